@@ -25,6 +25,7 @@ import type { CrossZoneState } from "./sources/zones.ts";
 import { hasBit } from "./blocks/bitmap.ts";
 import type { Feature, Features } from "../core/features/feature.ts";
 import type { DeltaCandidate } from "../storage/disk-results.ts";
+import type { Release } from "../core/model/release.ts";
 
 /**
  * After at least this long without a new block, a download also tries servers that have announced nothing or are in other zones.
@@ -152,6 +153,8 @@ export type Download = {
   deltas: BlockDeltas;
   /** The recipes from which blocks were rebuilt, for peers with the same old version. Null without block deltas. */
   recipes: RecipeTable | null;
+  /** The image's release. Absent until the stage has been prepared, and for an image without a manifest. */
+  release?: Release;
   /**
    * True if no local data was reused, so that our slices match those of every other server that started from scratch.
    */
@@ -476,4 +479,9 @@ export function slotOf({ blocks }: Download, block: number): number | null {
     else high = middle - 1;
   }
   return null;
+}
+
+/** Returns the version that a download would commit. */
+export function incomingVersionOf({ pending, release }: Download): Download["pending"] {
+  return release === undefined ? pending : { ...pending, release };
 }

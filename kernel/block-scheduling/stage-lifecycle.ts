@@ -117,6 +117,7 @@ export function handlePreparedStage(
   download.early = null;
   download.staging.afresh = false;
   download.staging.pendingCopies = stage.pendingCopies ?? null;
+  if (stage.release !== undefined) download.release = stage.release;
   view.out.push(countReusedData(download, stage));
   const isOpen = phase.kind === "blocks" && stage.stored.every((byte) => byte === 0);
   if (isOpen) for (const each of early?.held ?? []) view.out.push({ kind: "disk", download, ...each });
@@ -203,6 +204,7 @@ export function requestCommit(download: Download, view: DownloadContext, isReady
     wall: view.wall,
     ...(isReady ? { isReady } : {}),
     ...(hookState === null ? {} : { mark: hookState }),
+    ...(download.release && { release: download.release }),
   };
   view.out.push({ kind: "disk", download, purpose: { kind: "commit" }, request });
 }

@@ -37,6 +37,7 @@ import {
 import type { IncrementalListing } from "../core/wire/messages/incremental-listing.ts";
 import { LISTING_BYTES_MAX, LISTING_ENTRIES_MAX } from "../core/wire/limits.ts";
 import { type Listing, listedBytes } from "../core/wire/signed-state.ts";
+import type { Release } from "../core/model/release.ts";
 
 /** An accepted upload that is not committed yet, with the tag of its staging directory and its upload mode. */
 export type PendingUpload = Version & { readonly stage: string; readonly mode: UploadMode };
@@ -183,10 +184,15 @@ export function putPendingUpload(
 /**
  * Marks the pending upload with this stage tag as committed. Returns false and does nothing if it has been superseded.
  */
-export function commitPendingUpload(catalog: Catalog, path: VPath, stage: string): boolean {
+export function commitPendingUpload(
+  catalog: Catalog,
+  path: VPath,
+  stage: string,
+  release?: Release,
+): boolean {
   const { pending } = getEntry(catalog, path);
   if (pending === null || pending.stage !== stage) return false;
-  const { stage: _, mode: __, ...committed } = pending;
+  const { stage: _, mode: __, ...committed } = { ...pending, ...(release && { release }) };
   const { published } = sparseMetadataAt(catalog.sparse, path);
   // The newly committed version is at least as new as the stored high-water mark (`published`), so it now acts as the
   // mark and the stored one can be dropped.

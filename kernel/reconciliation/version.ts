@@ -49,8 +49,8 @@ export function stateOf(version: Version): SignedState {
   return { image, signatures: signatures.map((bytes) => ({ timestamp, bytes })), ...provenanceOf(version) };
 }
 
-export function provenanceOf({ first, author }: Provenance): Provenance {
-  return { ...(first && { first }), ...(author && { author }) };
+export function provenanceOf({ first, author, release }: Provenance): Provenance {
+  return { ...(first && { first }), ...(author && { author }), ...(release && { release }) };
 }
 
 /**
@@ -70,6 +70,7 @@ export function withProvenance(
   const keepsAuthor = after.timestamp % 2 === 1 || (replaced !== null && isRollbackOf(after, replaced));
   return {
     ...after,
+    ...(before.release && { release: before.release }),
     first: before.first ?? signing,
     ...(keepsAuthor && { author: before.author ?? signing }),
   };

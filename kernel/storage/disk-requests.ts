@@ -25,6 +25,7 @@ import type { CanaryPlan } from "../core/model/canary-plan.ts";
 import type { VoteRecord, VoterState } from "../core/model/votes.ts";
 import type { PersistedHookState } from "../core/wire/files/hook-file.ts";
 import type { SignedState } from "../core/wire/signed-state.ts";
+import type { Release } from "../core/model/release.ts";
 import type { RootName } from "./io/syscall-types.ts";
 import type {
   RecyclingInput,
@@ -312,6 +313,8 @@ type DiskRequestFields = {
     isReady?: true;
     /** The hook state to persist before the image becomes visible. */
     mark?: PersistedHookState;
+    /** The image's release, which the upload record could not name, because it was written before the index arrived. */
+    release?: Release;
   };
   /**
    * Finds the files that a hook has modified in a tree since a file system timestamp. `stage` is null for the visible

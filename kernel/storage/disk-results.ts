@@ -9,6 +9,7 @@ import type { CanaryPlan } from "../core/model/canary-plan.ts";
 import type { VoteRecord, VoterState } from "../core/model/votes.ts";
 import type { PathHookState } from "../core/wire/files/hook-file.ts";
 import type { SignedState } from "../core/wire/signed-state.ts";
+import type { Release } from "../core/model/release.ts";
 import type { FsCode } from "./io/syscall-types.ts";
 import type { FileGenerations, InheritedEntries } from "./reuse/file-generations.ts";
 import type { DigestCacheLookup } from "./source/digest-cache.ts";
@@ -163,6 +164,8 @@ export type DiskValue =
        * allow copying them.
        */
       readonly hasDeferredCopies?: true;
+      /** Set if the image has a manifest. */
+      readonly release?: Release;
     };
 
 /**

@@ -3,6 +3,7 @@
  * listing entry.
  */
 import { type ImageId, parseVPath } from "../model/ids.ts";
+import type { Release } from "../model/release.ts";
 import { utf8Length } from "../base/text.ts";
 import { BAD_FIELD, type Codec, listOf, Malformed, struct, tuple, where } from "./cbor/schema.ts";
 import { image, signature, unsigned } from "./cbor/value-codecs.ts";
@@ -16,12 +17,14 @@ export type SignedState = Provenance & {
   readonly image: ImageId;
   readonly signatures: readonly Signature[];
 };
-/** The earlier signatures of a re-signed image. They are never sent in listings, because peers cannot verify their role. */
+/** What a server knows about the origin of an image. It is never sent in listings, because peers cannot verify it. */
 export type Provenance = {
   /** The earliest signatures that this server knows. */
   readonly first?: Signing;
   /** The signatures of the last deployment, if the latest ones only restored or confirmed it. */
   readonly author?: Signing;
+  /** The release of an image that has a manifest. The server sets it when it prepares the image. */
+  readonly release?: Release;
 };
 export type Signing = { readonly timestamp: number; readonly signatures: readonly Uint8Array[] };
 

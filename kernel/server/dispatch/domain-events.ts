@@ -259,6 +259,7 @@ function updateHistory(
       if (isRollbackOf(event.by, event.download.pending)) retainUnreleased(node, event.download);
       return;
     case "removed":
+      node.history.switchedAt.delete(event.removal.path);
       return dropRetainedVersions(node, event.removal.path, () => true);
     case "directory_gone":
       return forgetRetainedVersions(node, event.directory.key);
@@ -272,9 +273,11 @@ function updateCatalog(
   event: EventOfKind<"committed" | "given_up" | "removed" | "resigned" | "directory_gone">,
 ): void {
   switch (event.kind) {
-    case "committed":
-      commitPendingUpload(node.catalog, event.download.path, event.download.pending.stage);
+    case "committed": {
+      const { path, pending, release } = event.download;
+      commitPendingUpload(node.catalog, path, pending.stage, release);
       return;
+    }
     case "given_up":
       abortPendingUpload(node.catalog, event.download.path, event.download.pending.stage);
       return;

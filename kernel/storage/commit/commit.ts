@@ -48,7 +48,7 @@ import { type FileTimes, openPreviousDirectory, computeFileTimes } from "./file-
 import { raiseFloor, readFloor } from "../database/replay-protection.ts";
 import { writeHookState } from "../database/hook-state.ts";
 import { loadIndex } from "../database/index-file.ts";
-import { readUploadRecord } from "../database/state-files.ts";
+import { addReleaseToUploadRecord, readUploadRecord } from "../database/state-files.ts";
 import {
   foreignName,
   imageName,
@@ -174,6 +174,9 @@ function* commitPendingUpload(
     return null;
   }
   if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
+  const { release } = progress.request;
+  if (release !== undefined && pending.state.release === undefined)
+    yield* addReleaseToUploadRecord(states, place.path, pending, release);
   return yield* usingBase(place, (base) => commitIn(base, states, index, pending.state, progress));
 }
 

@@ -44,6 +44,8 @@ import {
 } from "../io/on-disk-names.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
+import type { Release } from "../../core/model/release.ts";
+import { ownTreeOf, readManifest } from "../../core/index/retain-manifest.ts";
 
 const TAG = "index";
 const LF = 0x0a;
@@ -225,4 +227,12 @@ export function* sealIndex(tree: IndexBody, older?: ReusableIndexText): StorageR
   const image = toHex(yield* digest(tree.hashName, body)) as ImageId;
   writeIndexFooter(text, image);
   return { text, index: { ...tree, image, textBytes: text.length } };
+}
+
+/** Returns the release of an image, or null if it has no manifest. */
+export function* identifyRelease(index: PackedIndex): StorageRoutine<Release | null> {
+  const manifest = readManifest(index);
+  if (manifest === null) return null;
+  const own = yield* sealIndex(ownTreeOf(index, manifest));
+  return { id: own.index.image, isDerived: manifest.isDerived };
 }

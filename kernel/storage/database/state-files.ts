@@ -45,6 +45,7 @@ import { refuse } from "../io/storage-error.ts";
 import type { CanaryPlan } from "../../core/model/canary-plan.ts";
 import { usingBaseIfPresent } from "../io/base-directory.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
+import type { Release } from "../../core/model/release.ts";
 
 /**
  * Size limit for a state file. It is generous because 0.6.12 appends about 80 bytes per upload and never trims the
@@ -113,6 +114,18 @@ function* writeUploadRecordIn(dir: Handle, request: UploadRecordRequest): Storag
     uploadRecordFile(name),
     replaceFile(dir, uploadRecordFile(name), bytes, stage),
   );
+}
+
+/** Durably rewrites an upload record, so that the state file that it becomes names the image's release. */
+export function* addReleaseToUploadRecord(
+  dir: Handle,
+  path: VPath,
+  { state, stage, mode, canary }: StoredUploadRecord,
+  release: Release,
+): StorageRoutine<void> {
+  const bytes = encodeState(path, { ...state, release }, stage === null ? null : { stage, mode }, canary);
+  const file = uploadRecordFile(nameOf(path));
+  yield* restoreOnFailure(dir, file, replaceFile(dir, file, bytes, stage ?? STATE_TAG));
 }
 
 /**

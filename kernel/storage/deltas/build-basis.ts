@@ -2,7 +2,7 @@
  * Builds the basis for block deltas: selects the data of the old version that the new version no longer contains, and
  * computes its anchors.
  *
- * Only changed and removed files are candidates, and only those of their blocks that the stage has not reused. The
+ * Only changed, removed and outgoing files are candidates, and only those of their blocks that the stage has not reused. The
  * basis is limited to `bytesMax`, so its cost does not depend on the size of the image. The table takes 1 % of that.
  */
 import type { ByteString } from "../../core/base/text.ts";
@@ -18,6 +18,7 @@ import { RANGE_UNIT_BYTES } from "../../core/delta/ranges.ts";
 import { findFile, firstBlockOf, pathOf, sizeOf } from "../../core/index/accessors.ts";
 import { buildBlockTable, findEqualBlock } from "../../core/index/blocks/block-table.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
+import { readManifest } from "../../core/index/retain-manifest.ts";
 import { findCommonRanges, type IndexRange } from "../../core/index/trees/common-ranges.ts";
 import { loadCachedIndex } from "../database/index-file.ts";
 import type { DiskRequest } from "../disk-requests.ts";
@@ -88,6 +89,12 @@ function findUnusedExtents(
       const file = pathOf(old, entry);
       appendExtents(findFile(index, file) >= 0 ? changed : removed, old, entry, file, isReused);
     }
+  // An interim image still has the files that its new assets replace.
+  for (const file of readManifest(index)?.outgoing ?? []) {
+    const entry = findFile(old, file);
+    if (entry >= 0 && sizeOf(old, entry) >= RANGE_UNIT_BYTES)
+      appendExtents(removed, old, entry, file, isReused);
+  }
   return { changed, removed };
 }
 

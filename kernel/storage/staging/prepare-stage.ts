@@ -38,7 +38,7 @@ import {
 import { preserveForeignTree } from "../commit/commit.ts";
 import { agesAfter, type RecyclingInput, type SpareTree } from "../reuse/file-generations.ts";
 import { digestFile, sameHash } from "../io/hash-blocks.ts";
-import { loadCachedIndex, rejectNonUtf8Paths } from "../database/index-file.ts";
+import { identifyRelease, loadCachedIndex, rejectNonUtf8Paths } from "../database/index-file.ts";
 import {
   entryName,
   type IndexDirectory,
@@ -108,7 +108,8 @@ export function* prepareStage(
   yield* usingCreatedBase(place, (base) => prepareIn(base, preparation));
   if (movedBytesMin !== undefined)
     prepared.movable = yield* findDeltaCandidates(db, index, sources, prepared.stored, movedBytesMin);
-  return prepared;
+  const release = yield* identifyRelease(index);
+  return release === null ? prepared : { ...prepared, release };
 }
 
 type Preparation = DiskRequest<"prepare_stage"> & {

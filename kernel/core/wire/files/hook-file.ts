@@ -25,6 +25,8 @@ const FILE = struct({
   refused: orNull(failure),
   /** The committed version, if its `after` hook failed. */
   failed: orNull(failure),
+  /** The image for which the `after` hook last ran, if the committed image is another one of the same release. */
+  notified: advisory(image),
 });
 export type PersistedHookState = Decoded<typeof FILE>;
 
@@ -32,8 +34,8 @@ export type PathHookState = { readonly path: VPath; readonly mark: PersistedHook
 
 export const EMPTY_HOOK_STATE: PersistedHookState = { owed: [], refused: null, failed: null };
 
-export function isEmptyHookState({ owed: pending, refused, failed }: PersistedHookState): boolean {
-  return pending.length === 0 && refused === null && failed === null;
+export function isEmptyHookState({ owed: pending, refused, failed, notified }: PersistedHookState): boolean {
+  return pending.length === 0 && refused === null && failed === null && notified === undefined;
 }
 
 export function encodeHookState(state: PersistedHookState): Uint8Array<ArrayBuffer> {

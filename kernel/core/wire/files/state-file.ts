@@ -26,7 +26,17 @@ import {
   struct,
   where,
 } from "../cbor/schema.ts";
-import { checksum, checksumOfCbor, marker, path, signature, text, unsigned } from "../cbor/value-codecs.ts";
+import {
+  checksum,
+  checksumOfCbor,
+  flag,
+  image,
+  marker,
+  path,
+  signature,
+  text,
+  unsigned,
+} from "../cbor/value-codecs.ts";
 import { type Listing, SIGNED_STATE, type SignedState } from "../signed-state.ts";
 
 /** The extra fields of an upload record: the tag of its staging directory, and the upload mode. */
@@ -63,12 +73,13 @@ const FILE = struct({
   ...FIELDS,
   first: signing,
   author: signing,
+  release: advisory(struct({ id: image, isDerived: keyed("derived", flag) })),
   path: absentOr(path),
   check: absentOr(checksum),
 });
 
 /**
- * Encodes a state file. `path`, `check`, `first`, `author` and the fields of an upload record are our additions, and are never
+ * Encodes a state file. `path`, `check`, `first`, `author`, `release` and the fields of an upload record are our additions, and are never
  * part of a listing. Ciruela 0.6.12 ignores them, and drops them when it rewrites the file.
  */
 export function encodeState(
@@ -95,10 +106,10 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
     const hasState = !(SIGNED_STATE.decode(decoded.value) instanceof Malformed);
     return errorResult("state_invalid", hasState ? "damaged" : "not an image with signatures");
   }
-  const { state, pending, canary, isRejected, first, author, path = null, check } = file;
+  const { state, pending, canary, isRejected, first, author, release, path = null, check } = file;
   if (check !== undefined && !equalBytes(check, checksumOfCbor(CHECKED.encode(file))))
     return errorResult("state_invalid", "damaged");
-  const provenance = { ...(first && { first }), ...(author && { author }) };
+  const provenance = { ...(first && { first }), ...(author && { author }), ...(release && { release }) };
   return okResult({
     state: { ...state, ...provenance },
     pending,

@@ -99,10 +99,13 @@ function isNeeded(node: NodeState, image: ImageId): boolean {
   );
 }
 
-/** Returns true if a queued or running `after` hook needs this image's index to compute its list of changed files. */
+/** Returns true if a queued, running or future `after` hook needs this image's index to compute its list of changed files. */
 function isNeededByHook({ hooks }: NodeState, image: ImageId): boolean {
   const jobs = [...hooks.queue, ...Array.from(hooks.running.values(), ({ job }) => job)];
-  return jobs.some((due) => due.kind === "after" && due.old === image);
+  return (
+    jobs.some((due) => due.kind === "after" && due.old === image) ||
+    [...hooks.persisted.values()].some(({ notified }) => notified === image)
+  );
 }
 
 /** Returns true if an upload of the image is being admitted or downloaded. A download can outlive its catalog entry. */

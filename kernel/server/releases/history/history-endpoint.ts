@@ -23,6 +23,8 @@ export type HistoryPage = {
   /** Number of replaced versions that this server is configured to retain. */
   readonly keep_versions: number;
   readonly versions: readonly HistoryRow[];
+  /** A lower limit on how long the live image has been live here, in milliseconds. Absent unless it has a manifest. */
+  readonly live_ms?: number;
   /** The newer version that this server's `check` hook rejected, if any. */
   readonly refused: { readonly image: string; readonly timestamp: string } | null;
 };
@@ -44,6 +46,9 @@ export type HistoryRow = {
   readonly first: readonly SignatureRow[] | null;
   /** The signatures of the last deployment, if `signatures` only restored or confirmed it. Otherwise null. */
   readonly author: readonly SignatureRow[] | null;
+  /** The ID of the image's release, and whether the image is derived. Both are absent unless it has a manifest. */
+  readonly release?: string;
+  readonly derived?: boolean;
 };
 type SignatureRow = { readonly timestamp: string; readonly signature: string };
 
@@ -59,6 +64,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const { committed } = getEntry(node.catalog, path);
   const refused = newerRejectedVersionAt(node, path);
   const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
+  const switchedAt = node.history.switchedAt.get(path) ?? node.runtime.startedAt;
   return {
     path,
     keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,
@@ -75,6 +81,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
         : []),
       ...retainedAt(node.history, path).map((each) => rowOf(each, "kept", each.hasFailed === true)),
     ],
+    ...(committed?.release && { live_ms: Math.max(0, Math.floor(node.now.mono - switchedAt)) }),
     refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
   };
 }
@@ -100,7 +107,7 @@ function rowOf(
   afterFailed: boolean,
   unverified = canarySteps !== undefined,
 ): HistoryRow {
-  const { image, first, author } = version;
+  const { image, first, author, release } = version;
   return {
     image,
     state,
@@ -112,6 +119,7 @@ function rowOf(
     signatures: signaturesOf(version),
     first: first === undefined ? null : signaturesOf(first),
     author: author === undefined ? null : signaturesOf(author),
+    ...(release && { release: release.id, derived: release.isDerived }),
   };
 }
 

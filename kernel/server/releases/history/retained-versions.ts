@@ -9,6 +9,8 @@
  * `auto-clean`, retained versions count towards their base directory's limit and are dropped before any live image.
  * They are also evicted when disk space runs low.
  *
+ * The images of one release (`core/model/release.ts`) count as one version.
+ *
  * The version that an unfinished canary release would roll back to is exempt from all of these limits, even with
  * `keep-versions: 0`, because no other server may have it or be reachable.
  */
@@ -26,7 +28,7 @@ import {
 import { endGracePeriod, deferTreeDeletion } from "../../maintenance/gc/deferred-deletion.ts";
 import { discardLineages } from "../../maintenance/gc/tree-recycling.ts";
 import { directoryAt, type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
-import type { Download } from "../../../block-scheduling/download-state.ts";
+import { type Download, incomingVersionOf } from "../../../block-scheduling/download-state.ts";
 import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { type NodeState, requestDisk, logEvent, logDiskFailure } from "../../state/node-state.ts";
 import { scrubFirst } from "../../state/maintenance/scrub.ts";
@@ -39,9 +41,12 @@ import {
   setRetainedVersions,
 } from "../../state/releases/history.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { releaseIdOf } from "../../../core/model/release.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
-export function retainReplaced(node: NodeState, { path, directory, pending }: Download): void {
+export function retainReplaced(node: NodeState, download: Download): void {
+  const { path, directory } = download;
+  const pending = incomingVersionOf(download);
   const isSameImage = ({ version }: RetainedVersion): boolean => version.image === pending.image;
   const isRestore = retainedAt(node.history, path).some(isSameImage);
   if (isRestore) {
@@ -49,6 +54,8 @@ export function retainReplaced(node: NodeState, { path, directory, pending }: Do
     dropRetainedVersions(node, path, isSameImage);
   }
   const committed = heldVersionAt(node.catalog, path);
+  if (pending.release === undefined) node.history.switchedAt.delete(path);
+  else if (committed?.image !== pending.image) node.history.switchedAt.set(path, node.now.mono);
   // The replaced tree may not hold the image that the catalog names, if an earlier commit failed after its atomic
   // switch or the tree was restored from a backup.
   const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
@@ -70,9 +77,12 @@ export function retainReplaced(node: NodeState, { path, directory, pending }: Do
  */
 export function retainUnreleased(
   node: NodeState,
-  { path, directory, pending, phase }: Download,
+  download: Download,
   cause: Pick<RetainedVersion, "isRejected"> = {},
 ): void {
+  const { path, directory, phase } = download;
+  const pending = incomingVersionOf(download);
+  if (pending.release?.isDerived === true) return; // Its build has not failed, and only a client can complete its deployment.
   const { committed } = getEntry(node.catalog, path);
   if (phase.kind !== "held" || phase.isTouched || committed?.image === pending.image) return;
   const { stage, mode: _, ...version } = pending;
@@ -168,7 +178,16 @@ function enforceBaseLimits(node: NodeState, { key, keepMax }: DirectoryConfig): 
   }
   for (const [base, retained] of bases) {
     const images = node.catalog.bases.get(base)?.entries.size ?? 0;
-    dropFirst(node, retained, images + retained.length - keepMax);
+    const releaseOf = ({ path, version }: RetainedVersionAtPath): string => `${path} ${releaseIdOf(version)}`;
+    const isLive = ({ path, version }: RetainedVersionAtPath): boolean =>
+      getEntry(node.catalog, path).committed?.release?.id === releaseIdOf(version);
+    const releases = [...new Set(retained.filter((each) => !isLive(each)).map(releaseOf))];
+    const excess = releases.slice(0, Math.max(0, images + releases.length - keepMax));
+    dropFirst(
+      node,
+      retained.filter((each) => excess.includes(releaseOf(each))),
+      Infinity,
+    );
   }
 }
 
@@ -273,15 +292,20 @@ function setSorted(node: NodeState, path: VPath, versions: readonly RetainedVers
 }
 
 /** Drops a path's retained versions beyond its limit. `live` is the version that is live or about to become live. */
-function enforcePathLimit(
-  node: NodeState,
-  path: VPath,
-  live: Pick<Version, "timestamp" | "image" | "first"> | null,
-): void {
+function enforcePathLimit(node: NodeState, path: VPath, live: Version | null): void {
   const max = versionsMax(node, path, live);
   if (max === 0 && node.now.mono < node.history.enforceLimitsFrom) return;
-  const all = retainedAt(node.history, path).toSorted(compareRetained);
-  const withinLimit = all.slice(0, max);
+  const known = [
+    ...(live === null ? [] : [live]),
+    ...retainedAt(node.history, path).map(({ version }) => version),
+  ];
+  const all = retainedAt(node.history, path)
+    .filter(({ version }) => !known.some((other) => supersedesInRelease(other, version)))
+    .toSorted(compareRetained);
+  const liveRelease = live?.release === undefined ? null : live.release.id;
+  const others = new Set(all.map(({ version }) => releaseIdOf(version)).filter((id) => id !== liveRelease));
+  const releases = max === 0 ? [] : [liveRelease, ...[...others].slice(0, max)];
+  const withinLimit = all.filter(({ version }) => releases.includes(releaseIdOf(version)));
   const lastRolledBack = all.find(({ isTakenBack }) => isTakenBack);
   const deployedAt = (live?.first ?? live)?.timestamp ?? 0;
   // Keep the latest rolled-back version until a newer upload arrives, so that it can be released again.
@@ -290,6 +314,16 @@ function enforcePathLimit(
     isRollbackTarget(node, path, each.version.image) ||
     (each === lastRolledBack && each.version.timestamp > deployedAt);
   dropRetainedVersions(node, path, (each) => !shouldRetain(each));
+}
+
+/**
+ * Returns true if `version` need not be kept beside `other`. A release keeps the newest image from its author, for that
+ * signature, and the newest derived image after it, which a rollback can restore without breaking open pages.
+ */
+function supersedesInRelease(other: Version, version: Version): boolean {
+  if (other.image === version.image || releaseIdOf(other) !== releaseIdOf(version)) return false;
+  const isDerived = ({ release }: Version): boolean => release?.isDerived === true;
+  return compareVersions(other, version) > 0 && (isDerived(version) || !isDerived(other));
 }
 
 /**

@@ -18,6 +18,7 @@ import {
   commitStatusOf,
   type Download,
   downloadLocationOf,
+  incomingVersionOf,
 } from "../../../block-scheduling/download-state.ts";
 import { HOOK_EVENTS } from "../../../core/model/hook-events.ts";
 import { type ImageId, keyOf, type VPath } from "../../../core/model/ids.ts";
@@ -33,6 +34,7 @@ import {
   type HookOutcome,
   type HookReport,
 } from "../../../core/model/hook-report.ts";
+import { releaseIdOf } from "../../../core/model/release.ts";
 
 export function hookSettingsAt({ config }: Pick<NodeState, "config">, path: VPath): DirectorySettings {
   return settingsOf(config.settings, keyOf(path));
@@ -42,7 +44,9 @@ export function hookSettingsAt({ config }: Pick<NodeState, "config">, path: VPat
  * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook, in case
  * the commit fails.
  */
-export function hookStateForCommit(node: NodeState, { path, pending }: Download): PersistedHookState | null {
+export function hookStateForCommit(node: NodeState, download: Download): PersistedHookState | null {
+  const { path } = download;
+  const pending = incomingVersionOf(download);
   const before = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
   const { committed } = getEntry(node.catalog, path);
   const { timestamp, image } = pending;
@@ -51,18 +55,30 @@ export function hookStateForCommit(node: NodeState, { path, pending }: Download)
   const isSameImage = committed?.image === image;
   const replaced = isSameImage ? (node.gc.uncertainCommits.get(path) ?? image) : (committed?.image ?? null);
   const isNew = replaced !== image;
-  const needsHook = isNew && hookSettingsAt(node, path).after !== null;
+  const hasHook = hookSettingsAt(node, path).after !== null;
+  // The hook runs once for each release. If it has not succeeded yet, a later image of the release takes it over.
+  const isSameRelease = committed !== null && !isSameImage && releaseIdOf(committed) === releaseIdOf(pending);
+  const isSettled =
+    stillPending.length === 0 && before.failed === null && !node.gc.uncertainCommits.has(path);
+  const needsHook = isNew && hasHook && !(isSameRelease && isSettled);
+  const lastRun = before.notified === undefined || before.notified === image ? replaced : before.notified;
   // If the previous version's `after` hook has not started, it is skipped. The new version's hook must then also be
   // given the files that the skipped version changed.
   const skipped = stillPending.find((each) => !hasStarted(node, path, each));
   // Choose the image against which changed files are listed. When rolling back a version whose hook was skipped, use
   // that version: applications have seen it, and the list would otherwise be empty.
-  const old = skipped === undefined || skipped.old === image ? replaced : skipped.old;
+  const old = skipped === undefined || skipped.old === image ? lastRun : skipped.old;
   const pendingHooks = needsHook ? [...stillPending, { timestamp, image, old }] : stillPending;
   // Keep the record of the version that `check` rejected if the incoming version is older than it.
   const isOlder = before.refused !== null && compareVersions(pending, before.refused) < 0;
   const refused = isOlder ? before.refused : null;
-  const hookState = { owed: pendingHooks, refused, failed: isNew ? null : before.failed };
+  const notified = hasHook && !needsHook && lastRun !== image ? lastRun : null;
+  const hookState = {
+    owed: pendingHooks,
+    refused,
+    failed: isNew ? null : before.failed,
+    ...(notified && { notified }),
+  };
   return isEmptyHookState(hookState) && isEmptyHookState(before) ? null : hookState;
 }
 

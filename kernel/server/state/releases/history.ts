@@ -7,6 +7,8 @@ import type { ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 export type HistoryState = {
   /** Retained versions of each path, newest first. Paths without retained versions have no entry. */
   readonly retained: Map<VPath, readonly RetainedVersion[]>;
+  /** When this process switched each path to its live image. Only images with a manifest have an entry. */
+  readonly switchedAt: Map<VPath, MonoMs>;
   /** Number of paths that retain each image. Index garbage collection must keep these images' indexes. */
   readonly uses: Map<ImageId, number>;
   /**
@@ -59,7 +61,13 @@ export type HistoryOperation =
   | { readonly kind: "forget_version" };
 
 export function createHistoryState(): HistoryState {
-  return { retained: new Map(), uses: new Map(), enforceLimitsFrom: 0 as MonoMs, estimates: new Map() };
+  return {
+    retained: new Map(),
+    switchedAt: new Map(),
+    uses: new Map(),
+    enforceLimitsFrom: 0 as MonoMs,
+    estimates: new Map(),
+  };
 }
 
 export function retainedAt({ retained }: HistoryState, path: VPath): readonly RetainedVersion[] {
