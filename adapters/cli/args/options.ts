@@ -17,6 +17,7 @@ import {
 } from "../../client/input/values.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import type { ReadSettings, UploadSettings } from "../../client/settings.ts";
+import { findRetainPatternMistake } from "../../client/input/retain.ts";
 
 /**
  * Declares one command-line setting and the flags that set it. `absent` is its value when the user gives none of the
@@ -313,8 +314,8 @@ export type ClusterOptions = GlobalOptions &
   UploadSettings;
 
 /** Accepts a pattern in gitignore syntax, unless it is a known mistake. */
-function parsePattern(pattern: string): string {
-  const mistake = findPatternMistake(pattern);
+function parsePattern(pattern: string, findMistake = findPatternMistake): string {
+  const mistake = findMistake(pattern);
   if (mistake === null) return pattern;
   throw new InvalidArgumentError(`The pattern ${mistake.what}: ${mistake.remedy}.`);
 }
@@ -328,6 +329,11 @@ export const EXECUTABLE_OPTION = repeated(
   "--executable <PATTERN>",
   "treat the local files that match PATTERN (gitignore syntax) as executable, or with !PATTERN as not executable; on Windows, other files keep the bit of the current version",
   parsePattern,
+);
+export const RETAIN_OPTION = repeated(
+  "--retain <PATTERN>",
+  "serve the new files that match PATTERN (gitignore syntax) on every server before any server switches, and keep the old ones, so that no page loses its assets",
+  (pattern) => parsePattern(pattern, findRetainPatternMistake),
 );
 export const ALLOW_EMPTY_OPTION = flag(
   "--allow-empty",

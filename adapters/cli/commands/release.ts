@@ -42,12 +42,13 @@ import {
   missingVersionError,
 } from "../../client/upload/re-sign-version.ts";
 import { UNKNOWN_SIGNER } from "../../client/trust/identify-signer.ts";
-import { findVersionByPrefix, formatSignedBy } from "../../client/read/version-history.ts";
+import { formatSignedBy, findReleaseByPrefix } from "../../client/read/version-history.ts";
 import { printDryRun } from "../output/release-preview.ts";
 import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
 import { failRelease } from "../output/failures.ts";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import type { SignedVersion } from "../../client/report/operation-messages.ts";
+import { restoreVersion } from "../../client/upload/restore-version.ts";
 
 const SUBCOMMANDS = ["stop", "retry"] as const;
 const OPTIONS = {
@@ -179,7 +180,7 @@ async function retry(
       `${printable(path)}: ${displayId(reporter, arriving.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
     );
   const selected =
-    command.to === null ? null : await findVersionByPrefix(state, command.to, command, reporter);
+    command.to === null ? null : await findReleaseByPrefix(state, command.to, command, reporter);
   if (selected?.ok === false) return selected;
   const target = selected?.value ?? findVersionToRerelease(state, canary !== null);
   if (target === null && refused !== null)
@@ -230,6 +231,6 @@ async function retry(
       ? okResult([{ ...job, keepsAuthor: !target.isRevoked }])
       : await planCanaryRollout({ ...command, uploads: [job] }, canary, keys, reporter, () => command.to);
   if (!jobs.ok) return jobs;
-  const isDeployed = await resignVersion(command, target.image, jobs.value[0] ?? job, reporter, keys);
+  const isDeployed = await restoreVersion(command, state, target, jobs.value[0] ?? job, reporter, keys);
   return isDeployed ? EXIT.ok : EXIT.upload;
 }

@@ -19,11 +19,12 @@ import {
   parseImageIdPrefix,
 } from "../args/options.ts";
 import { changeTotalsOf, readChanges } from "../../client/read/version-diff.ts";
-import { announcePlan, resignVersion } from "../../client/upload/re-sign-version.ts";
+import { announcePlan } from "../../client/upload/re-sign-version.ts";
 import { formatChangeTotals, printEntryChanges } from "../output/entry-changes.ts";
 import { printDryRun } from "../output/release-preview.ts";
 import { failRelease } from "../output/failures.ts";
 import { prepareRollback } from "../../client/upload/plan-rollback.ts";
+import { restoreVersion } from "../../client/upload/restore-version.ts";
 
 const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
@@ -85,7 +86,7 @@ async function rollback(
   }
   if (!command.dryRun) {
     announcePlan(reporter, plan);
-    return (await resignVersion(command, target.image, job, reporter, keys)) ? EXIT.ok : EXIT.upload;
+    return (await restoreVersion(command, plan.state, target, job, reporter, keys)) ? EXIT.ok : EXIT.upload;
   }
   const changes = await readChanges(command, from ?? target, target);
   if (!changes.ok) return failRelease(reporter, path, changes);

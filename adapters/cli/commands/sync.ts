@@ -6,13 +6,12 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import {
+  planExitStatusOf,
+  uploadExitStatusOf,
   EXIT,
   EXIT_BY_ERROR,
   LEGACY_STATUSES,
-  planExitStatusOf,
-  uploadExitStatusOf,
 } from "../session/exit-status.ts";
-import { setUpUploadAccess, withSigningKeys } from "../session/load-credentials.ts";
 import { quoted, printable } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { parseClusters } from "../args/hosts.ts";
@@ -27,7 +26,9 @@ import {
   type OptionValues,
   WITHOUT_MAJORITY_OPTION,
   parseCanarySteps,
+  parseDurationOption,
   SOURCE_OPTIONS,
+  RETAIN_OPTION,
 } from "../args/options.ts";
 import { parseDirOption } from "../args/path-arguments.ts";
 import { checkMisplacedUpload, parseUploadArgument } from "../args/upload-argument.ts";
@@ -36,6 +37,8 @@ import { parseDestination } from "../../client/input/paths.ts";
 import { missingSettingError } from "../project/choose-target.ts";
 import { promptOf } from "../session/editor-and-prompts.ts";
 import { UPLOAD_MODES } from "../../client/input/values.ts";
+import { retainPolicyOf } from "../../client/input/retain.ts";
+import { setUpUploadAccess, withSigningKeys } from "../session/load-credentials.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -55,13 +58,22 @@ const OPTIONS = {
   ),
   dir: optional("-d, --dir <PATH>", "deploy the source of the target to PATH instead of its destination"),
   ...SOURCE_OPTIONS,
+  retain: RETAIN_OPTION,
+  retainForMs: optional(
+    "--retain-for <DURATION>",
+    "how long a retained file stays after it has left the live version (default: 24h)",
+    parseDurationOption,
+  ),
+  dropRetained: flag("--drop-retained", "remove all retained files, and deploy in one step"),
   withoutMajority: WITHOUT_MAJORITY_OPTION,
   canary: optional(
     "--canary <STEPS>",
     "roll out in steps, such as 1,10%,all or web1,all; if a hook fails on a canary, all servers return to the previous version",
     parseCanarySteps,
   ),
-  trustedKeys: trustedKeysOption("with --canary, require the rollback target to be signed by a key in FILE"),
+  trustedKeys: trustedKeysOption(
+    "with --canary or --retain, require the current version to be signed by a key in FILE",
+  ),
   dryRun: flag(
     "--dry-run",
     "list the files that would be added, changed, removed or excluded, and what each server has, without deploying",
@@ -72,12 +84,22 @@ type SyncCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
 export default defineCommand({
   options: OPTIONS,
-  common: ["--replace", "--append", "--exclude", "--identity", "--confirm", "--canary", "--dry-run"],
+  common: [
+    "--replace",
+    "--append",
+    "--exclude",
+    "--retain",
+    "--identity",
+    "--confirm",
+    "--canary",
+    "--dry-run",
+  ],
   examples: [
     "ciruela sync --target production",
     "ciruela sync -d /preview/pr-42",
     "ciruela sync --replace ./build:/site/current web1",
     "ciruela sync --replace ./build:/site/current --canary 1,all web1",
+    "ciruela sync --replace ./dist:/site/current --retain 'assets/**' web1",
     "ciruela sync --replace ./build:/site/current -m web1 web2 web3",
     "ciruela sync --append ./build:/site/v1.2.3 -m -- eu1 eu2 -- us1 us2",
   ],
@@ -158,7 +180,16 @@ function parse(
     return errorResult("see_help", "nothing to upload: add --replace SRC:DEST or --append SRC:DEST");
   if (clusters.value.length === 0)
     return errorResult("see_help", "no server given: add a host at the end of the command, or --target NAME");
-  return okResult({ uploads: [...uploads.values()], clusters: clusters.value });
+  const policy = retainPolicyOf(values.retain, values.retainForMs);
+  if (!policy.ok) return policy;
+  const isExplicit = values.retain.length > (target?.retain.length ?? 0);
+  if (isExplicit && ![...uploads.values()].some(({ mode }) => mode === "replace"))
+    return errorResult(
+      "see_help",
+      "--retain applies only to --replace, because a new path has no earlier files to retain",
+    );
+  const retention = policy.value && { policy: policy.value, dropsRetained: values.dropRetained };
+  return okResult({ uploads: [...uploads.values()], clusters: clusters.value, retention });
 }
 
 async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {

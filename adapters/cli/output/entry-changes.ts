@@ -5,8 +5,9 @@ import { formatBytes, printable, textOfPath } from "../../client/report/text-for
 import type { Reporter } from "../../client/report/reporter.ts";
 import { type ChangeTotals, type EntryChange, CHANGE_LABELS } from "../../client/read/version-diff.ts";
 
-export function formatChangeTotals({ added, changed, removed, bytes }: ChangeTotals): string {
-  return `${added} added, ${changed} changed, ${removed} removed, ${formatBytes(bytes)}`;
+export function formatChangeTotals({ added, changed, removed, retained, bytes }: ChangeTotals): string {
+  const kept = retained === undefined ? "" : `, ${retained} retained`;
+  return `${added} added, ${changed} changed, ${removed} removed${kept}, ${formatBytes(bytes)}`;
 }
 
 export function formatEntryChange({ kind, path, before, after }: EntryChange): string {

@@ -30,9 +30,10 @@ import { NO_TARGET_PROBLEM, parseProjectFile, TARGET_KEYS } from "../../client/p
 import { PROJECT_FILE_NAME, type Target } from "../../client/project/target.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import { addTarget, formatNewProject } from "./write-project-file.ts";
+import { type Framework, detectFramework } from "./detect-assets.ts";
 
 /** The command line of `ciruela init`. Local paths are as the user typed them, and `path` is the destination. */
-type InitCommand = Omit<Target, "source" | "destination"> & {
+type InitCommand = Omit<Target, "source" | "destination" | "retain-for"> & {
   readonly source: string;
   readonly path: VPath;
   readonly port: number;
@@ -49,10 +50,13 @@ export function initProject(command: InitCommand, reporter: Reporter): number {
   const existing = readProjectFile(directory, directory);
   if (!existing.ok) return fail(existing);
   const file = existing.value?.file ?? PROJECT_FILE_NAME;
-  const target = buildTarget(command, directory, file);
+  const framework = command.retain.length > 0 ? null : detectFramework(directory, command.source);
+  const target = buildTarget({ ...command, retain: framework?.retain ?? command.retain }, directory, file);
   if (!target.ok) return fail(target);
   const text =
-    existing.value === null ? okResult(formatNewProject(target.value)) : extend(existing.value, target.value);
+    existing.value === null
+      ? okResult(formatNewProject(target.value))
+      : extend(existing.value, target.value, command.retain.length > 0);
   if (!text.ok) return fail(text);
   const parsed = parseProjectFile(file, Buffer.from(text.value ?? existing.value?.bytes ?? ""));
   if (parsed.project === null) {
@@ -71,7 +75,8 @@ export function initProject(command: InitCommand, reporter: Reporter): number {
     );
   const { targets, defaultTarget } = parsed.project;
   const isDefault = targets.length === 1 || defaultTarget === command.name;
-  printSummary(target.value, { file, isChanged: text.value !== null, isDefault }, reporter);
+  const written = targets.find(({ name }) => name === command.name) ?? target.value;
+  printSummary(written, { file, isChanged: text.value !== null, isDefault, framework }, reporter);
   return SYSEXIT.ok;
 }
 
@@ -110,6 +115,8 @@ function buildTarget(command: InitCommand, directory: string, file: string): Res
     destination: command.path,
     exclude: [...new Set([...DEFAULT_EXCLUSIONS, ...ownFiles, ...command.exclude])],
     executable: command.executable,
+    retain: command.retain,
+    "retain-for": null,
     confirm: command.confirm,
     proxy: command.proxy,
   });
@@ -138,14 +145,27 @@ function portablePathOf(path: string, directory: string): string {
   return inHome === null ? path : `~/${inHome}`;
 }
 
-/** Returns the text of the file with the target added, or null if the file already has exactly this target. */
-function extend({ file, bytes }: ProjectFile, target: Target): Result<string | null, "project"> {
+/**
+ * Returns the text of the file with the target added, or null if the file already has exactly this target.
+ *
+ * @param isRetainGiven false if `retain` was only detected, so that it does not count as a difference
+ */
+function extend(
+  { file, bytes }: ProjectFile,
+  target: Target,
+  isRetainGiven: boolean,
+): Result<string | null, "project"> {
   const parsed = parseProjectFile(file, bytes);
   if (parsed.project === null && parsed.problems[0]?.what !== NO_TARGET_PROBLEM)
     return projectError(parsed.problems);
   const before = parsed.project?.targets.find(({ name }) => name === target.name);
   if (before === undefined) return okResult(addTarget(bytes.toString("utf8"), parsed.project, target));
-  const different = TARGET_KEYS.filter((key) => !isDeepStrictEqual(before[key], target[key]));
+  const different = TARGET_KEYS.filter(
+    (key) =>
+      key !== "retain-for" &&
+      (key !== "retain" || isRetainGiven) &&
+      !isDeepStrictEqual(before[key], target[key]),
+  );
   if (different.length === 0) return okResult(null);
   return errorResult(
     "project",
@@ -167,8 +187,13 @@ function writeAtomically(file: string, text: string): string | null {
 }
 
 function printSummary(
-  { name, hosts, cluster, source, destination, exclude }: Target,
-  { file, isChanged, isDefault }: { file: string; isChanged: boolean; isDefault: boolean },
+  { name, hosts, cluster, source, destination, exclude, retain }: Target,
+  {
+    file,
+    isChanged,
+    isDefault,
+    framework,
+  }: { file: string; isChanged: boolean; isDefault: boolean; framework: Framework | null },
   reporter: Reporter,
 ): void {
   const heading = isChanged
@@ -176,11 +201,13 @@ function printSummary(
     : `${file} already has the target ${name}:`;
   reporter.data(heading, jsonObject("target", { name, file, hosts, changed: isChanged }));
   const option = isDefault ? "" : ` --target ${name}`;
+  const detected = framework !== null && isChanged ? ` (the hashed assets of ${framework.name})` : "";
   const lines = [
     `  deploys   ${source} to ${destination}`,
     `  hosts     ${hosts.join(", ")}`,
     `  cluster   ${cluster ?? "no fingerprint; if the cluster is closed, add one to the file"}`,
     `  excludes  ${exclude.join(" ")}`,
+    ...(retain.length === 0 ? [] : [`  retains   ${retain.join(" ")}${detected}`]),
     `Preview with \`ciruela sync${option} --dry-run\`, and deploy with \`ciruela sync${option}\`.`,
   ];
   for (const line of lines) reporter.data(printable(line), null);

@@ -81,6 +81,12 @@ const RULES = {
     canary: parsedBy(canaryStepsOf, `a string of ${CANARY_SYNTAX}`),
     exclude: TEXTS,
     executable: TEXTS,
+    retain: TEXTS,
+    retainForMs: [
+      (value) => Number.isSafeInteger(value) && (value as number) >= 0,
+      "a whole number of milliseconds",
+    ],
+    dropRetained: BOOLEAN,
     allowEmpty: BOOLEAN,
     cache: BOOLEAN,
     withoutMajority: BOOLEAN,
@@ -131,9 +137,12 @@ export function fileArgument(text: unknown): ByteString {
   );
 }
 
-export function patternsArgument(patterns: readonly string[] = []): readonly string[] {
+export function patternsArgument(
+  patterns: readonly string[] = [],
+  findMistake = findPatternMistake,
+): readonly string[] {
   for (const pattern of patterns) {
-    const mistake = findPatternMistake(pattern);
+    const mistake = findMistake(pattern);
     if (mistake !== null)
       throw usageError(`the pattern ${quoted(pattern)} ${mistake.what}: ${mistake.remedy}`);
   }

@@ -124,6 +124,15 @@ export interface DeployOptions extends WriteOptions {
   readonly exclude?: readonly string[] | undefined;
   /** Patterns in gitignore syntax for the files to mark as executable. */
   readonly executable?: readonly string[] | undefined;
+  /**
+   * Patterns in gitignore syntax for the assets that pages refer to, such as `"assets/**"`, in addition to those of the target. Every server
+   * serves the new ones before any server switches, and keeps the old ones. It applies only to the mode `replace`.
+   */
+  readonly retain?: readonly string[] | undefined;
+  /** How long a retained file stays after it has left the live version. The default is the target's `retain-for`, or else 24 hours. */
+  readonly retainForMs?: number | undefined;
+  /** Removes all retained files, and deploys in one step. */
+  readonly dropRetained?: boolean | undefined;
   /** Allows a source without files to replace a version that has files. */
   readonly allowEmpty?: boolean | undefined;
   /** Set it to false to read every file of `directory`, even if its size and timestamps are unchanged. */
@@ -258,7 +267,8 @@ export interface Diff {
   readonly from: string;
   readonly to: string;
   readonly changes: readonly {
-    readonly kind: "added" | "removed" | "content" | "mode" | "type" | "target";
+    /** A `retained` file has left the build but is still served. An `expired` one is no longer retained. */
+    readonly kind: "added" | "removed" | "content" | "mode" | "type" | "target" | "retained" | "expired";
     readonly path: string;
     /** The sizes in the two versions. A size is null where the entry is not a file. */
     readonly oldSize: number | null;

@@ -12,9 +12,10 @@ import { deploy } from "../upload/deploy.ts";
 import { parseDestination } from "../input/paths.ts";
 import { prepareRollback } from "../upload/plan-rollback.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
-import { resignVersion } from "../upload/re-sign-version.ts";
 import { textOfPath } from "../report/text-formatting.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
+import { findRetainPatternMistake, retainPolicyOf } from "../input/retain.ts";
+import { restoreVersion } from "../upload/restore-version.ts";
 import { Call } from "./call.ts";
 import { CiruelaError } from "./error.ts";
 import {
@@ -50,9 +51,15 @@ export async function deploySource(
   const isStaged = typeof content !== "string";
   if (isStaged && options.exclude !== undefined)
     throw usageError("exclude applies only to a directory: leave those entries out of files");
+  const retain = patternsArgument(options.retain, findRetainPatternMistake);
+  if (retain.length > 0 && mode !== "replace") throw usageError('retain applies only to the mode "replace"');
+  const inherited = project?.retain ?? [];
+  const periodMs = options.retainForMs ?? (inherited.length > 0 ? project?.["retain-for"] : null) ?? null;
+  const policy = unwrap(retainPolicyOf([...inherited, ...retain], periodMs));
   const keys = call.signingKeys();
   const settings = {
     ...call.uploadSettings,
+    retention: policy && { policy, dropsRetained: options.dropRetained === true },
     allowEmpty,
     withoutMajority,
     isStaged,
@@ -150,10 +157,10 @@ export async function rollBack(
 ): Promise<api.Deployment> {
   const keys = call.signingKeys();
   const settings = { ...call.uploadSettings, path, to: to?.toLowerCase() ?? null, dryRun: false };
-  const { target, job } = unwrap(await prepareRollback(settings, keys, call.reporter));
+  const { state, target, job } = unwrap(await prepareRollback(settings, keys, call.reporter));
   if (job === null) return unchanged(path, target.image);
   call.mayHaveSent = true;
-  if (!(await resignVersion(settings, target.image, job, call.reporter, keys)))
+  if (!(await restoreVersion(settings, state, target, job, call.reporter, keys)))
     throw await call.uploadError();
   return call.deployment(path);
 }

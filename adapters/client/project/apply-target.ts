@@ -36,6 +36,8 @@ export function applyTarget(
     confirm,
     // The last matching pattern wins, so the options follow the target's patterns.
     executable: [...target.executable, ...((values["executable"] ?? []) as readonly string[])],
+    retain: [...target.retain, ...((values["retain"] ?? []) as readonly string[])],
+    retainForMs: isGiven("retainForMs") || target.retain.length === 0 ? null : target["retain-for"],
   };
   const applied = Object.entries(settings).filter(([name, value]) => name in values && value !== null);
   return {

@@ -28,6 +28,8 @@ import { findPatternMistake } from "../input/exclude-pattern.ts";
 import { HOST_EXAMPLES, validateHost } from "../input/hosts.ts";
 import { parseDestination } from "../input/paths.ts";
 import { confirmRequirementOf } from "../input/values.ts";
+import { findRetainPatternMistake } from "../input/retain.ts";
+import { parseDuration } from "../../config/duration.ts";
 import { type Target, TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "./target.ts";
 
 export const TARGET_KEYS = [
@@ -38,11 +40,13 @@ export const TARGET_KEYS = [
   "destination",
   "exclude",
   "executable",
+  "retain",
+  "retain-for",
   "confirm",
   "proxy",
 ] as const satisfies readonly (keyof Target)[];
 type TargetKey = (typeof TARGET_KEYS)[number];
-const PATTERN_KEYS: readonly TargetKey[] = ["exclude", "executable"];
+const PATTERN_KEYS: readonly TargetKey[] = ["exclude", "executable", "retain"];
 
 const PROJECT_KEYS = ["default", "targets"] as const;
 /** Includes the keys of a target, so that one that is indented too little gets a specific message. */
@@ -96,7 +100,7 @@ function selectProblems(problems: readonly ConfigProblem[], text: string): reado
   const byLine = new Map<number, ConfigProblem>();
   for (const problem of problems) {
     const line = lines[problem.line - 1] ?? "";
-    const match = /^(\s*-\s+|\s*(?:exclude|executable):\s+|.*?[[,]\s*)([*!][^\s,\]]+)/.exec(line);
+    const match = /^(\s*-\s+|\s*(?:exclude|executable|retain):\s+|.*?[[,]\s*)([*!][^\s,\]]+)/.exec(line);
     const [, before = "", pattern] = match ?? [];
     const unquoted = pattern !== undefined && /alias|tag/i.test(problem.what);
     if (byLine.has(problem.line)) continue;
@@ -186,6 +190,13 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
         );
     }
   }
+  const period = values.get("retain-for");
+  if (period !== undefined && !values.has("retain"))
+    report(
+      period.keyOffset,
+      "retain-for has no effect without retain",
+      'add a line such as retain: ["assets/**"]',
+    );
   return {
     name,
     hosts: list("hosts", /[\s,]+/, parseHost),
@@ -195,6 +206,8 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
     destination: single("destination", parseTargetDestination),
     exclude: list("exclude", /\n/, parsePattern),
     executable: list("executable", /\n/, parsePattern),
+    retain: list("retain", /\n/, (text) => parsePattern(text, findRetainPatternMistake)),
+    "retain-for": single("retain-for", parseRetainPeriod),
     confirm: single("confirm", parseConfirm),
     proxy: single("proxy", parseProxy),
   };
@@ -254,11 +267,16 @@ function parseTargetDestination(text: string): Result<VPath, string> {
   return path.ok ? path : errorResult(path.detail, `write a path such as ${path.code}`);
 }
 
-function parsePattern(text: string): Result<string, string> {
-  const mistake = findPatternMistake(text);
+function parsePattern(text: string, findMistake = findPatternMistake): Result<string, string> {
+  const mistake = findMistake(text);
   return mistake === null
     ? okResult(text)
     : errorResult(`the pattern ${quoteForMessage(text)} ${mistake.what}`, mistake.remedy);
+}
+
+function parseRetainPeriod(text: string): Result<number, string> {
+  const period = parseDuration(text);
+  return period.ok ? period : errorResult(`retain-for is ${quoteForMessage(text)}`, period.detail);
 }
 
 function parseConfirm(text: string): Result<ConfirmRequirement, string> {

@@ -23,6 +23,9 @@ export type Target = {
   readonly destination: VPath | null;
   readonly exclude: readonly string[];
   readonly executable: readonly string[];
+  readonly retain: readonly string[];
+  /** In milliseconds. */
+  readonly "retain-for": number | null;
   readonly confirm: ConfirmRequirement | null;
   readonly proxy: string | null;
 };

@@ -12,6 +12,7 @@ import {
   type SignatureInfo,
   type VersionHistory,
   type HistoryErrorCode,
+  asDeployed,
   explainUntrustedVersion,
   fetchVersionHistory,
   filterTrustedVersions,
@@ -55,10 +56,11 @@ export async function listVersions(
     return index;
   };
   const entries: VersionEntry[] = [];
-  for (const version of versions) {
-    const before = findPredecessor({ versions }, version);
+  for (const release of versions) {
+    const version = asDeployed(release);
+    const before = findPredecessor({ versions }, release);
     const [newer, older] =
-      before === null ? [null, null] : [await loadIndex(version), await loadIndex(before)];
+      before === null ? [null, null] : [await loadIndex(version), await loadIndex(asDeployed(before))];
     const changes = newer === null || older === null ? null : changeTotalsOf(changesBetween(older, newer));
     const entry = {
       ...version,

@@ -1,12 +1,14 @@
 /** Computes the differences between two versions, entry by entry and as totals. */
 import { type TreeDifference, differencesBetween } from "../../../kernel/core/index/trees/difference.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
-import { findFile, sizeOf } from "../../../kernel/core/index/accessors.ts";
+import { findFile, sizeOf, findDirectory, findLeaf } from "../../../kernel/core/index/accessors.ts";
 import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { findPredecessor } from "../../../kernel/client/survey/release-history.ts";
+import type { ByteString } from "../../../kernel/core/base/text.ts";
+import { ownTreeOf, readManifest } from "../../../kernel/core/index/retain-manifest.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { ReadSettings } from "../settings.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
@@ -14,6 +16,7 @@ import {
   type HistoryErrorCode,
   type HistoryVersion,
   KEEP_VERSIONS_ADVICE,
+  asDeployed,
   explainUntrustedVersion,
   fetchVersionHistory,
   filterTrustedVersions,
@@ -25,7 +28,12 @@ import {
 } from "./version-history.ts";
 import { formatReadError } from "./read-errors.ts";
 
-export type EntryChange = TreeDifference & {
+/** A `retained` file has left the build but is still served, and an `expired` one is no longer retained. */
+export type ChangeKind = TreeDifference["kind"] | "retained" | "expired";
+
+export type EntryChange = {
+  readonly kind: ChangeKind;
+  readonly path: ByteString;
   /**
    * The size of the file in the older version, or null if the entry is not a file there. `after` is the same for the
    * newer version.
@@ -38,30 +46,47 @@ export type ChangeTotals = {
   readonly added: number;
   readonly changed: number;
   readonly removed: number;
+  /** Absent if no file has become retained. */
+  readonly retained?: number;
   /** The total size of the files that were added or whose content changed. */
   readonly bytes: number;
 };
 
+/** Lists the changes to the build's own files, and then the retained files that are gone. It omits the manifests. */
 export function changesBetween(older: PackedIndex, newer: PackedIndex): readonly EntryChange[] {
-  return differencesBetween(older, newer).map((each) => ({
-    ...each,
-    before: fileSizeOf(older, each),
-    after: fileSizeOf(newer, each),
+  const own = differencesBetween(ownTreeOf(older), ownTreeOf(newer))
+    .filter(({ kind, path }) => kind !== "missing" || findDirectory(newer, path) < 0)
+    .map((each) =>
+      each.kind === "missing" && findLeaf(newer, each.path) >= 0
+        ? ({ ...each, kind: "retained" } as const)
+        : each,
+    );
+  const expired = [...(readManifest(older)?.files.keys() ?? [])].filter((path) => findLeaf(newer, path) < 0);
+  return [...own, ...expired.map((path) => ({ kind: "expired", path }) as const)].map(({ kind, path }) => ({
+    kind,
+    path,
+    before: kind === "extra" || kind === "retained" ? null : fileSizeOf(older, path),
+    after: fileSizeOf(newer, path),
   }));
 }
 
 export function changeTotalsOf(changes: readonly EntryChange[]): ChangeTotals {
-  const count = (matches: (kind: TreeDifference["kind"]) => boolean): number =>
-    changes.filter(({ kind }) => matches(kind)).length;
+  const count = (...kinds: readonly ChangeKind[]): number =>
+    changes.filter(({ kind }) => kinds.includes(kind)).length;
+  const retained = count("retained");
   return {
-    added: count((kind) => kind === "extra"),
-    changed: count((kind) => kind !== "extra" && kind !== "missing"),
-    removed: count((kind) => kind === "missing"),
-    bytes: changes.reduce((sum, { kind, after }) => sum + (kind === "mode" ? 0 : (after ?? 0)), 0),
+    added: count("extra"),
+    changed: count("type", "mode", "content", "target"),
+    removed: count("missing", "expired"),
+    ...(retained > 0 && { retained }),
+    bytes: changes.reduce(
+      (sum, { kind, after }) => sum + (kind === "mode" || kind === "retained" ? 0 : (after ?? 0)),
+      0,
+    ),
   };
 }
 
-function fileSizeOf(index: PackedIndex, { path }: TreeDifference): number | null {
+function fileSizeOf(index: PackedIndex, path: ByteString): number | null {
   const at = findFile(index, path);
   return at < 0 ? null : sizeOf(index, at);
 }
@@ -87,7 +112,9 @@ export async function diffVersions(
   if (!newer.ok) return newer;
   const before = newer.value === null ? null : findPredecessor(history, newer.value);
   const older =
-    from === null ? okResult(before) : await findVersionByPrefix(history, from, command, reporter);
+    from === null
+      ? okResult(before && asDeployed(before))
+      : await findVersionByPrefix(history, from, command, reporter);
   if (!older.ok) return older;
   if (older.value === null || newer.value === null)
     return (
@@ -132,4 +159,6 @@ export const CHANGE_LABELS = {
   mode: "mode",
   content: "content",
   target: "target",
-} as const satisfies Readonly<Record<TreeDifference["kind"], string>>;
+  retained: "retained",
+  expired: "expired",
+} as const satisfies Readonly<Record<ChangeKind, string>>;

@@ -29,7 +29,9 @@ export type SignatureInfo = VersionSigner & { readonly timestamp: number };
 
 /** A version in a path's history, with its most recent signature. */
 export type HistoryVersion = SignatureInfo &
-  Omit<ClusterVersion, keyof ListedSigning | "first"> & {
+  Omit<ClusterVersion, keyof ListedSigning | "first" | "source"> & {
+    /** If the image is derived, the deployment of its release by the author. */
+    readonly source?: HistoryVersion;
     /** The original signature, if the version has been re-signed since. */
     readonly first: SignatureInfo | null;
     /** Addresses from which to read the index: directly reachable servers that have it, or else their relays. */
@@ -84,16 +86,18 @@ export async function fetchVersionHistory(
     return (
       incompleteHistoryError(source, { historyServerCount, silent }) ?? historyError(source, "no_history")
     );
-  const versions: HistoryVersion[] = [];
-  for (const version of found.versions) {
-    const { first, revokedAuthor: _, ...facts } = version;
-    versions.push({
+  const resolve = async (version: ClusterVersion): Promise<HistoryVersion> => {
+    const { first, source, revokedAuthor: _, ...facts } = version;
+    return {
       ...facts,
+      ...(source && { source: await resolve(source) }),
       ...(await resolveSignature(version, trust)),
       first: first === null ? null : await resolveSignature(first, trust),
       sources: readableAddressesOf(servers.filter(({ address }) => facts.holders.includes(address))),
-    });
-  }
+    };
+  };
+  const versions: HistoryVersion[] = [];
+  for (const version of found.versions) versions.push(await resolve(version));
   const [newest] = versions;
   if (newest !== undefined && filterTrustedVersions(versions, trust).length === 0)
     return historyError(source, "not_signed", explainUntrustedVersion(newest, trust));
@@ -126,7 +130,9 @@ export function filterTrustedVersions(
   versions: readonly HistoryVersion[],
   { mustBeSigned }: TrustPolicy,
 ): readonly HistoryVersion[] {
-  return versions.filter(({ trust }) => !mustBeSigned || trust === "trusted");
+  return versions.filter(
+    ({ trust, source }) => !mustBeSigned || (trust === "trusted" && (source?.trust ?? trust) === trust),
+  );
 }
 
 /** Explains why `--trusted-keys` excludes a version. */
@@ -136,15 +142,33 @@ export function explainUntrustedVersion(version: HistoryVersion, trust: TrustPol
 
 const OTHER_PATHS_TIMEOUT_MS = 3_000;
 
-/** Finds the one version of the path whose image ID starts with `text`. If there is none, the error names a path that has it. */
+/** Returns a kept release with the ID and signature that its deployment printed, instead of those of a derived image. */
+export function asDeployed(version: HistoryVersion): HistoryVersion {
+  const { source, isPresent, afterFailed, isTakenBack } = version;
+  return source === undefined || isPresent ? version : { ...source, afterFailed, isTakenBack };
+}
+
+/** Like `findReleaseByPrefix`, but returns the author's own image if `text` names that one. */
 export async function findVersionByPrefix(
+  ...args: Parameters<typeof findReleaseByPrefix>
+): ReturnType<typeof findReleaseByPrefix> {
+  const found = await findReleaseByPrefix(...args);
+  return found.ok && found.value.source?.image.startsWith(args[1]) === true
+    ? okResult(found.value.source)
+    : found;
+}
+
+/** Finds the one entry of the history with an image ID that starts with `text`. If there is none, the error names a path that has it. */
+export async function findReleaseByPrefix(
   all: VersionHistory,
   text: string,
   source: HistorySource,
   reporter: Reporter,
 ): Promise<Result<HistoryVersion, HistoryErrorCode>> {
   const { path, access } = source;
-  const [one, other] = all.versions.filter(({ image }) => image.startsWith(text));
+  const [one, other] = all.versions.filter(({ image, aliases = [] }) =>
+    [image, ...aliases].some((id) => id.startsWith(text)),
+  );
   if (other !== undefined)
     return historyError(source, "ambiguous", `${quoted(text)} matches more than one image ID`);
   if (one !== undefined) return okResult(one);

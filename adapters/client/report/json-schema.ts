@@ -282,6 +282,7 @@ export const JSON_SCHEMAS = {
     "added?": "number",
     "changed?": "number",
     "removed?": "number",
+    "retained?": "number",
     "bytes?": "number",
   },
   "difference of diff": FILE_CHANGE_FIELDS,

@@ -38,8 +38,10 @@ export function describeDryRun(operation: ReleaseOperation, changes: string | nu
 }
 
 /** Returns the start of the success message, such as "Rolled back /site/current to 19076ed6". */
-export function describeSuccess(operation: ReleaseOperation): string {
-  return phrasesOf(operation, 0).done;
+export function describeSuccess(operation: ReleaseOperation, deployed: ImageId): string {
+  const derived =
+    deployed === operation.target.image ? "" : ` (${shortId(deployed)} with the retained files)`;
+  return phrasesOf(operation, 0).done + derived;
 }
 
 /** Returns follow-up advice to print before the success message. */

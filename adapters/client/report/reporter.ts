@@ -8,10 +8,11 @@
 import type { UploaderReport, UploadSubject } from "../../../kernel/boundary/upload-events.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { type JsonObject, type JsonFields, jsonObject } from "./json-schema.ts";
-import type { ClientErrorCode, WARNING_REASONS } from "./reason-codes.ts";
+import type { ClientErrorCode } from "./reason-codes.ts";
 import type { OutputState } from "./upload-state.ts";
 import { shortId } from "./text-formatting.ts";
 import type { ReleaseOperation } from "./operation-messages.ts";
+import type { WARNING_REASONS } from "./warning-codes.ts";
 
 export type Warning = JsonFields<"warning"> & {
   readonly reason: keyof typeof WARNING_REASONS | ClientErrorCode;

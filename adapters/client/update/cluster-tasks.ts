@@ -5,7 +5,7 @@ import type { Storage } from "../../runtime/ports.ts";
 import { createStatusClient } from "../connection/status-client.ts";
 import { readImage, surveyCluster, withEntryPoints } from "../read/read-image.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
-import { runUpload } from "../upload/run-upload.ts";
+import { runUpload, type UploadRunResult } from "../upload/run-upload.ts";
 import type { UploadSettings } from "../settings.ts";
 import { ClusterAccess } from "../connection/cluster-access.ts";
 import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
@@ -17,6 +17,8 @@ export type UploadTaskOptions = {
   readonly connections?: number;
   /** Wraps the storage port, for an upload whose files do not all come from the local disk. */
   readonly storage?: (disk: Storage) => Storage;
+  /** Receives the final state of each upload. */
+  readonly onEnded?: (run: UploadRunResult) => void;
 };
 
 /** Returns the hosts of the first cluster, which is the one that a change reads its base version from. */
@@ -50,11 +52,12 @@ export function queryPerformers(
 
 export function uploadPerformer(
   options: UploadSettings,
-  { keys, progressMs, ...overrides }: UploadTaskOptions,
+  { keys, progressMs, onEnded, ...overrides }: UploadTaskOptions,
 ): TaskPerformer<"upload"> {
   return async ({ job, entryPoints, onReport }, stop) => {
     const target = withEntryPoints(options, entryPoints);
     const run = await runUpload([job], target, progressMs, keys, onReport, { ...overrides, stop });
+    onEnded?.(run);
     const { succeeded, sourceFailed, transfers } = run;
     return { succeeded, sourceFailed, index: transfers?.[0]?.source.index ?? null };
   };

@@ -26,7 +26,10 @@ import type { StepPerformers } from "./run-routine.ts";
 
 type ReplaceCommand = UploadSettings & { readonly path: VPath };
 
-export type ReplaceSessionOptions = Pick<UploadTaskOptions, "keys" | "connections" | "storage"> & {
+export type ReplaceSessionOptions = Pick<
+  UploadTaskOptions,
+  "keys" | "connections" | "storage" | "onEnded"
+> & {
   readonly reporter: Reporter;
   /** Returns the keys that may have signed the current version. It is called only when a version is read. */
   readonly trust: () => TrustPolicy;

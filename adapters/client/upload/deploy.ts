@@ -10,6 +10,8 @@ import type { UploadSettings, Prompt } from "../settings.ts";
 import type { CanaryStep } from "../../../kernel/client/survey/canary-groups.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { type ExecutableOptions, planUploadExecutables } from "./plan-executables.ts";
+import type { RetainOptions } from "./retain.ts";
+import { createRetainHint } from "./retain-hint.ts";
 import { type UploadRunResult, runUpload } from "./run-upload.ts";
 
 export type DeploySettings = UploadSettings &
@@ -27,19 +29,28 @@ export async function deploy(
   settings: DeploySettings & {
     readonly uploads: readonly UploadJob[];
     readonly canary: readonly CanaryStep[] | null;
+    /** The files that outlive their version, or null. It applies only to uploads that replace a version. */
+    readonly retention: RetainOptions | null;
   },
   keys: readonly SigningKey[],
   reporter: Reporter,
 ): Promise<Result<UploadRunResult, ClientErrorCode>> {
-  if (settings.canary === null)
-    return okResult(await uploadSources(settings.uploads, settings, keys, reporter));
-  const { planCanaryRollout } = await import("./canary.ts");
-  const jobs = await planCanaryRollout(settings, settings.canary, keys, reporter);
+  const { uploads, canary, retention } = settings;
+  const jobs =
+    canary === null
+      ? okResult(uploads)
+      : await (await import("./canary.ts")).planCanaryRollout(settings, canary, keys, reporter);
   if (!jobs.ok) return jobs;
-  const rollout = await uploadSources(jobs.value, settings, keys, reporter);
-  const { finaliseCanaryRollouts } = await import("./finalise-canary.ts");
-  await finaliseCanaryRollouts(rollout, settings, keys, reporter);
-  return okResult(rollout);
+  if (retention !== null && uploads.some(({ mode }) => mode === "replace")) {
+    const { deployRetaining } = await import("./retain.ts");
+    return okResult(await deployRetaining(jobs.value, settings, retention, keys, reporter));
+  }
+  const hint = createRetainHint(uploads, settings, reporter);
+  const run = await uploadSources(jobs.value, settings, keys, reporter, hint.observe);
+  if (canary !== null)
+    await (await import("./finalise-canary.ts")).finaliseCanaryRollouts(run, settings, keys, reporter);
+  hint.finish(run.succeeded);
+  return okResult(run);
 }
 
 /**
@@ -51,6 +62,7 @@ export async function uploadSources(
   options: DeploySettings,
   keys: readonly SigningKey[],
   reporter: Reporter,
+  wrap = (disk: Storage): Storage => disk,
 ): Promise<UploadRunResult> {
   const marker = await planUploadExecutables(jobs, options, reporter);
   if (!marker.ok) {
@@ -59,7 +71,7 @@ export async function uploadSources(
   }
   const withExclusions =
     options.isStaged === true ? (disk: Storage) => disk : excludingStorage(options, reporter);
-  const storage = (disk: Storage): Storage => withExecutableBits(withExclusions(disk), marker.value);
+  const storage = (disk: Storage): Storage => wrap(withExecutableBits(withExclusions(disk), marker.value));
   const confirmedEmptySources = new Set<string>();
   for (;;) {
     let emptySource = null as string | null;

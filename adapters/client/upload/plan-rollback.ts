@@ -19,7 +19,8 @@ import type { ReleaseOperation } from "../report/operation-messages.ts";
 import { displayId, type Reporter } from "../report/reporter.ts";
 import {
   filterTrustedVersions,
-  findVersionByPrefix,
+  asDeployed,
+  findReleaseByPrefix,
   type HistoryVersion,
   formatSignedBy,
   KEEP_VERSIONS_ADVICE,
@@ -45,11 +46,12 @@ const SKIP_CAUSES: Readonly<Record<SkipCause, string>> = {
 };
 
 export type PreparedRollback = ResignPlan & {
+  readonly state: ReleaseState;
   readonly target: HistoryVersion;
   /** The newest version, and its entry in the history. The entry is null if that version is still being deployed. */
   readonly newest: ImageId;
   readonly from: HistoryVersion | null;
-  /** The overrides for `resignVersion`, or null if every server already has the target as its current version. */
+  /** The overrides for `restoreVersion`, or null if every server already has the target as its current version. */
   readonly job: Partial<UploadJob> | null;
 };
 
@@ -63,7 +65,7 @@ export async function prepareRollback(
   if (!fetched.ok) return fetched;
   const state = fetched.value;
   const selected =
-    command.to === null ? null : await findVersionByPrefix(state, command.to, command, reporter);
+    command.to === null ? null : await findReleaseByPrefix(state, command.to, command, reporter);
   if (selected?.ok === false) return selected;
   const target =
     selected?.value ??
@@ -79,7 +81,7 @@ export async function prepareRollback(
     ...state.behind,
     ...state.silent,
   ];
-  const versions = { target, newest: newest.image, from: from ?? null };
+  const versions = { state, target, newest: newest.image, from: from ?? null };
   if (isSame && outdatedServers.length === 0) {
     const message = `${printable(path)}: ${displayId(reporter, target.image)} is already the current version: nothing to do`;
     return okResult({ ...versions, message, operation: { kind: "redeploy", path, target }, job: null });
@@ -95,10 +97,11 @@ export async function prepareRollback(
       jsonObject("warning", { reason, message, path, image }),
     );
   }
+  const shown = asDeployed(target);
   const origin = kind === "restore" ? "no version is live, so going" : `from ${newest.image}, ${signed},`;
   const message = isSame
     ? `${printable(path)}: deploying ${target.image} again for ${formatServerNames(outdatedServers)}; to roll back to another version, use --to`
-    : `${printable(path)}: ${origin} back to ${target.image}, ${formatSignedBy(target)}`;
+    : `${printable(path)}: ${origin} back to ${shown.image}, ${formatSignedBy(shown)}`;
   if (selected === null && !isSame && from !== undefined && wasRestoredAfter(from, target))
     reporter.note(
       `warning: ${shortId(from.image)} was deployed to ${printable(path)} both before and after ${shortId(target.image)}, so this rollback restores ${shortId(target.image)}; to go further back, use --to with an ID from \`ciruela history\``,
@@ -112,7 +115,7 @@ export async function prepareRollback(
   const operation: ReleaseOperation =
     isSame || kind === "restore"
       ? { kind: "redeploy", path, target }
-      : { kind: "rollback", path, target, from: newest.image, isReversible };
+      : { kind: "rollback", path, target: shown, from: newest.image, isReversible };
   return okResult({ ...versions, message, operation, job });
 }
 

@@ -12,6 +12,7 @@ import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { VERSION_SIGNATURES_MAX } from "../../reconciliation/version.ts";
 import { uploadPayload } from "../../signatures/payload.ts";
 import { fromBase64 } from "../../core/base/text.ts";
+import type { Release } from "../../core/model/release.ts";
 
 export type ListedVersion = ListedSigning & {
   readonly image: ImageId;
@@ -26,6 +27,10 @@ export type ListedVersion = ListedSigning & {
   readonly isUnverified?: boolean;
   /** The machine IDs in each step of the canary rollout that was reverted. Absent if it had none, or on older servers. */
   readonly canarySteps?: readonly (readonly string[])[];
+  /** Absent if the image has no manifest, or on older servers. */
+  readonly release?: Release;
+  /** For the live image of a release, a lower limit on how long it has been live on this server. */
+  readonly liveMs?: number;
   /** The original signature, if the version has been signed again since. */
   readonly first: ListedSigning | null;
 };
@@ -49,10 +54,10 @@ export type ListedSigner = {
   readonly isRevoked: boolean;
 };
 
-const VERSIONS_MAX = 1_000; // a server retains at most 100
+const VERSIONS_MAX = 1_000; // a server retains at most 100 releases, of two images each
 
 export function parseListedVersions(page: JsonPage, path: VPath): readonly ListedVersion[] {
-  const { versions } = page;
+  const { versions, live_ms: liveMs } = page;
   const rows = Array.isArray(versions) ? versions.slice(0, VERSIONS_MAX).filter(isJsonObject) : [];
   return rows.flatMap((row) => {
     const image = parseImageId(stringFieldOf(row, "image") ?? "");
@@ -80,6 +85,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
       };
     };
     const { signatures, first, taken_back, after_failed, rejected, unverified, canary_steps } = row;
+    const release = parseImageId(stringFieldOf(row, "release") ?? "");
     const canarySteps = parseCanarySteps(canary_steps);
     const [latest, author] = [signingOf(signatures, ""), signingOf(row["author"], "author_")];
     return [
@@ -92,6 +98,8 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         ...(canarySteps.length > 0 ? { canarySteps } : {}),
         first: Array.isArray(first) ? signingOf(first, "first_") : null,
         ...(typeof unverified === "boolean" && { isUnverified: unverified }),
+        ...(release && { release: { id: release, isDerived: row["derived"] === true } }),
+        ...(isPresent && typeof liveMs === "number" && liveMs >= 0 && { liveMs }),
         ...latest,
         ...(author.isRevoked && !latest.isRevoked && { isRevoked: true, revokedAuthor: author }),
       },

@@ -12,13 +12,15 @@ import {
 } from "../../reconciliation/version.ts";
 import type { Address, ImageId } from "../../core/model/ids.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
+import { type Folded, foldReleases } from "./fold-releases.ts";
 import type { ListedVersion, SurveyedServer } from "./survey.ts";
 
 /**
  * A version across the cluster. `isPresent` marks the newest one served anywhere, and `afterFailed` a failure on every
  * holder.
  */
-export type ClusterVersion = MergedVersion & {
+export type ClusterVersion = Folded<JudgedVersion>;
+type JudgedVersion = MergedVersion & {
   /** True if the version counts as rolled back, and a `check` hook rejected it. */
   readonly wasRejected: boolean;
   /** True if the version has not passed its canary rollout, which is still running, has failed or was superseded. */
@@ -72,7 +74,7 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
     };
   });
   return {
-    versions,
+    versions: foldReleases(versions),
     arriving: findIncomingRelease(servers),
     behind: current === undefined ? [] : servers.filter((each) => isBehind(each, current.image)),
     refused: newestOf(servers.flatMap(({ refused }) => refused ?? [])),

@@ -18,7 +18,15 @@ import {
 } from "../upload/replace-outcome.ts";
 import type { UploadJob } from "../upload/uploader.ts";
 import { type BaseVersion, newestTimestampOf, type UpdateTarget } from "./read-base.ts";
-import { awaitTask, currentTime, hasEnded, startTask, type UpdateRoutine, waitUntil } from "./routine.ts";
+import {
+  awaitTask,
+  currentTime,
+  hasEnded,
+  runTask,
+  startTask,
+  type UpdateRoutine,
+  waitUntil,
+} from "./routine.ts";
 import { awaitRaceResult, type RaceResult } from "./unguarded-race.ts";
 
 export type FinishedReport = Extract<UploaderReport, { type: "finished" }>;
@@ -33,7 +41,10 @@ export type ReplaceSettings = UpdateTarget & {
 /** Where the uploader finds the new image. */
 export type ReplaceSource = Pick<UploadJob, "source" | "base" | "baseText" | "prepared">;
 
-export type ReplaceOptions = Pick<UploadJob, "isExclusive" | "attempt"> & {
+export type ReplaceOptions = Pick<
+  UploadJob,
+  "isExclusive" | "attempt" | "canary" | "keepsAuthor" | "withoutMajority"
+> & {
   /** How many more times the change may be reapplied on top of a competing version. */
   readonly redosLeft: number;
   /** Called if the upload proceeds without a reservation. */
@@ -133,6 +144,29 @@ export function* replaceVersion(
     refusals,
     sourceFailed: uploaded.sourceFailed,
     blockedBy: outcome.kind === "failed" && areAllConflicts(refusals) ? arriving : null,
+  };
+}
+
+/** Uploads a replace without a condition, as a plain `sync` does. Its outcome is that of the uploader. */
+export function* replaceAnyVersion(
+  { path, entryPoints }: ReplaceSettings,
+  source: ReplaceSource & Pick<UploadJob, "canary">,
+): UpdateRoutine<ReplaceResult> {
+  let finished = null as FinishedReport | null;
+  const { succeeded, sourceFailed, index } = yield* runTask("upload", {
+    job: { ...source, path, mode: "replace", oldImage: null },
+    entryPoints,
+    onReport: (report) => void (finished = report.type === "finished" ? report : finished),
+  });
+  const outcome = { kind: succeeded ? "made" : "failed" } as const;
+  return {
+    outcome,
+    image: index?.image ?? null,
+    winner: null,
+    finished,
+    refusals: [],
+    sourceFailed,
+    blockedBy: null,
   };
 }
 

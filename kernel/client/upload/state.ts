@@ -45,8 +45,13 @@ export type UploadJob = {
   readonly oldImage: ImageId | null;
   /** For a conditional change: an equal image that somebody else has deployed is a conflict, not a success. */
   readonly isExclusive?: boolean;
-  /** For a conditional change: how to proceed without a majority of the voters. By default, the upload waits. */
-  readonly withoutMajority?: "conditional" | "unconditional";
+  /**
+   * For a conditional change: how to proceed without a majority of the voters. By default, the upload waits. `conditional`
+   * succeeds on whichever servers are up, and the other two only if most servers have the image.
+   */
+  readonly withoutMajority?: "conditional" | "conditional_on_most" | "unconditional";
+  /** If true, the uploader stops once it has the source's index. All jobs of an uploader must agree on this. */
+  readonly isScanOnly?: boolean;
   /** The ID of a conditional change, as 32 hex digits. By default, it is random. */
   readonly attempt?: string;
   /** If true, a source without any file or symlink is an error, because it suggests a failed build. */

@@ -363,6 +363,7 @@ function handleWake(state: UploaderState): void {
 }
 
 function plan(state: UploaderState): void {
+  if (state.config.uploads.some((job) => job.isScanOnly === true)) return planScanOnly(state);
   queryLatestTimestamps(state);
   const awaitingTimestamps = new Set(
     state.transfers.filter((each) => awaitsTimestampQuery(state, each)).map(({ source }) => source),
@@ -389,6 +390,14 @@ function plan(state: UploaderState): void {
   for (const batch of state.batches) endBatch(state, batch);
   if (state.transfers.every(({ finished, unreportedSince }) => finished !== null && unreportedSince === null))
     stopUploader(state);
+}
+
+/** Advances the scans, and stops once every source is sealed and its scan cache has been written. */
+function planScanOnly(state: UploaderState): void {
+  const sources = [...state.sources.values()];
+  for (const source of sources) advanceScan(state, source);
+  const isWriting = [...state.waiting.values()].some(({ kind }) => kind === "keep");
+  if (!isWriting && sources.every(({ phase }) => phase === "sealed")) stopUploader(state);
 }
 
 /**

@@ -75,8 +75,8 @@ function stateOf({ isPresent, isTakenBack, wasRejected, isUnverified, afterFaile
 
 function describeChanges({ changes }: HistoryEntry): string {
   if (changes === null) return "";
-  const counts = (["added", "changed", "removed"] as const).flatMap((kind) =>
-    changes[kind] === 0 ? [] : `${changes[kind]} ${kind}`,
+  const counts = (["added", "changed", "removed", "retained"] as const).flatMap((kind) =>
+    (changes[kind] ?? 0) === 0 ? [] : `${changes[kind]} ${kind}`,
   );
   if (counts.length === 0) return "none";
   return counts.join(", ") + (changes.bytes === 0 ? "" : ` (${formatBytes(changes.bytes)})`);

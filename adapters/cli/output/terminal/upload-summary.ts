@@ -197,7 +197,7 @@ function describeDeployment(upload: UploadStatus, elapsedMs: number, context: Up
   const { label, operation } = context;
   const id = shortId(upload.image);
   const result = `on ${coverageOf(upload)} in ${formatDuration(elapsedMs)}`;
-  if (operation !== null) return `${describeSuccess(operation)} ${result}.`;
+  if (operation !== null) return `${describeSuccess(operation, upload.image)} ${result}.`;
   const sent = upload.bytes === 0 ? "nothing new to upload" : `${formatBytes(upload.bytes)} uploaded`;
   return `Deployed ${id} to ${label} ${result} (${describeTraffic(upload) ?? sent}).`;
 }

@@ -2,7 +2,6 @@
  * Implements `ciruela sync --dry-run`: shows what would be uploaded, how much of it is new, which version each server
  * has, and which files would be added, changed and removed.
  */
-import { differencesBetween } from "../../../../kernel/core/index/trees/difference.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/core/index/packed.ts";
 import {
   fileCount,
@@ -18,7 +17,7 @@ import { readPipes } from "../../../crypto/ssh-keys/piped-keys.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
-import { scanDirectoryIndex } from "../../../client/local/local-index.ts";
+import { scanDirectoryIndex, buildIndex } from "../../../client/local/local-index.ts";
 import { excludingStorage, type ExclusionOptions } from "../../../client/local/source-exclusions.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import { readSourceOf, readImage } from "../../../client/read/read-image.ts";
@@ -42,7 +41,13 @@ import type { ClusterFacts } from "../doctor/cluster-facts.ts";
 import { planCanaryRollout } from "../../../client/upload/canary.ts";
 import { predictDeployment } from "../doctor/predict-deployment.ts";
 import type { CanaryStep } from "../../../../kernel/client/survey/canary-groups.ts";
+import type { ReadResult } from "../../../../kernel/client/read/reader.ts";
+import { ownTreeOf } from "../../../../kernel/core/index/retain-manifest.ts";
+import { planDeployment } from "../../../../kernel/client/update/retain-base.ts";
 import type { ClusterOptions } from "../../args/options.ts";
+import type { RetainOptions } from "../../../client/upload/retain.ts";
+import type { SurveyedServer } from "../../../client/report/server-state.ts";
+import { printRetainNotice } from "../../../client/report/notices/retain-messages.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -52,6 +57,7 @@ type SyncCommand = ClusterOptions &
     readonly uploads: readonly UploadJob[];
     readonly allowEmpty: boolean;
     readonly canary: readonly CanaryStep[] | null;
+    readonly retention: RetainOptions | null;
   };
 
 /** `keys` is empty unless every key could be loaded without a passphrase. */
@@ -102,7 +108,7 @@ async function previewUpload(
   command: SyncCommand,
   job: UploadJob,
   cluster: ClusterJob,
-  index: PackedIndex,
+  build: PackedIndex,
   { keys, isUnusable }: UserKeys,
   reporter: Reporter,
 ): Promise<boolean> {
@@ -113,12 +119,13 @@ async function previewUpload(
   const servers = facts.servers.map(({ survey }) => survey);
   const currentRead = await readImage(path, { kind: "index" }, from, NO_TRUST);
   const old = currentRead.ok ? currentRead.index : null;
-  const counts = countEntries(index);
+  const index = await planImage(command, { ...job, cluster: name }, build, currentRead, servers, reporter);
+  const counts = countEntries(build);
   const newBytes = countNewBytes(index, old);
-  const changed = old === null ? null : differencesBetween(old, index).length;
+  const changed = old === null ? null : changesBetween(old, index).length;
   const uploadName = formatUploadName({ cluster: name, path });
   const needsAllowEmpty =
-    mode === "replace" && !command.allowEmpty && fileCount(index) === 0 && old !== null && fileCount(old) > 0;
+    mode === "replace" && !command.allowEmpty && fileCount(build) === 0 && old !== null && fileCount(old) > 0;
   // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
   const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
   const isKnown = currentRead.ok || currentRead.code === "nothing_there";
@@ -137,12 +144,12 @@ async function previewUpload(
   const failureCode = failure?.code ?? (isUnusable ? "keys" : null);
   const predicted = failureCode === null ? null : `the upload would fail (${failureCode})`;
   const failureText = failure !== null && failure === conflict ? obstacle : predicted;
-  const changes = !isKnown ? null : obstacle === null ? listChanges(index, old) : [];
+  const changes = !isKnown ? null : obstacle === null ? listChanges(old === null ? build : index, old) : [];
   const changeLines = (changes ?? []).map(formatEntryChange);
   const totals = changes === null ? null : formatChangeTotals(changeTotalsOf(changes));
   if (reporter.terminal !== undefined) {
     const label = reporter.terminal.labelOf({ cluster: name, path });
-    const sizes = { files: counts.files, bytes: index.totalBytes, newBytes };
+    const sizes = { files: counts.files, bytes: build.totalBytes, newBytes };
     const preview = { ...sizes, source, label, image: index.image, needsAllowEmpty, servers };
     if (hasResponded)
       reporter.terminal.conclude(
@@ -155,7 +162,7 @@ async function previewUpload(
     : failure === null
       ? ""
       : `; ${failureText}`;
-  const files = `${pluralise(counts.files, "file")}, ${formatBytes(index.totalBytes)}, ${formatBytes(newBytes)} of it new${refusal}`;
+  const files = `${pluralise(counts.files, "file")}, ${formatBytes(build.totalBytes)}, ${formatBytes(newBytes)} of it new${refusal}`;
   const line = `${uploadName}: would ${mode === "replace" ? "replace the current version with" : "deploy"} ${quoted(source)}: ${files}`;
   const object = jsonObject("dry_run of sync", {
     cluster: name,
@@ -165,7 +172,7 @@ async function previewUpload(
     image: index.image,
     ...counts,
     ...(needsAllowEmpty ? { reason: SOURCE_EMPTY } : {}),
-    bytes: index.totalBytes,
+    bytes: build.totalBytes,
     new_bytes: newBytes,
     present: old?.image ?? null,
     entries_changed: changed,
@@ -197,6 +204,29 @@ async function previewUpload(
   const outcome = failureText ?? (totals === null ? null : (obstacle ?? totals));
   if (outcome !== null) reporter.note(`${uploadName}: ${outcome}; nothing was changed`);
   return hasResponded;
+}
+
+/** Returns the image that the upload would deploy. With `retain`, it has more files than the build. */
+async function planImage(
+  { retention }: SyncCommand,
+  { mode, path, cluster }: UploadJob & { readonly cluster: string },
+  build: PackedIndex,
+  current: ReadResult,
+  servers: readonly SurveyedServer[],
+  reporter: Reporter,
+): Promise<PackedIndex> {
+  if (retention === null || mode !== "replace") return build;
+  const base = current.ok && !retention.dropsRetained ? current : null;
+  const responding = servers.filter(({ answered }) => answered);
+  const { plan, notices } = planDeployment(
+    { ...retention, isDerived: false },
+    ownTreeOf(build),
+    base,
+    responding,
+    Date.now(),
+  );
+  for (const notice of notices) printRetainNotice(reporter, { cluster, path }, notice);
+  return buildIndex(plan.next);
 }
 
 /** The reason code and the message with which the upload would fail. */
@@ -247,10 +277,9 @@ function findObstacle(
 
 /** Lists the changes to the current version. Removals come last, where a long list cannot hide them. */
 function listChanges(index: PackedIndex, old: PackedIndex | null): readonly EntryChange[] {
+  const isRemoval = ({ kind }: EntryChange): boolean => kind === "missing" || kind === "expired";
   if (old !== null)
-    return changesBetween(old, index).toSorted(
-      (a, b) => Number(a.kind === "missing") - Number(b.kind === "missing"),
-    );
+    return changesBetween(old, index).toSorted((a, b) => Number(isRemoval(a)) - Number(isRemoval(b)));
   const entries = Array.from({ length: index.entryCount }, (_, at): EntryChange => {
     const isFile = kindOf(index, at) !== KIND_DIRECTORY && kindOf(index, at) !== KIND_LINK;
     return { kind: "extra", path: pathOf(index, at), before: null, after: isFile ? sizeOf(index, at) : null };

@@ -4,8 +4,9 @@
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import type { TrustNotice } from "../../../net/tls/client-dialler.ts";
-import type { COMMAND_REASONS, WARNING_REASONS } from "../reason-codes.ts";
+import type { COMMAND_REASONS } from "../reason-codes.ts";
 import { printable, quoted } from "../text-formatting.ts";
+import type { WARNING_REASONS } from "../warning-codes.ts";
 import { NO_KEY_CAUSE } from "./upload-messages.ts";
 
 export type TlsNoticeReason =

@@ -4,8 +4,8 @@
  * The success rules are those of 0.6.12: all servers have the image, or enough of them do after the early-success time.
  * In addition, a transfer fails immediately when success has become impossible. A conditional change succeeds only once
  * the voters have decided it, and then does not wait for servers that are down. Neither does a change that the user
- * forces with `--without-majority`. A rollback takes that shortcut only if the voters have decided it and most servers
- * have it, because a script must not see success while most of them serve the bad version.
+ * forces with `--without-majority`. A rollback or a deployment with `retain` takes that shortcut only if the voters have
+ * decided it and most servers have it, because a script must not see success while most of them serve another version.
  */
 import { ATTEMPTS_BY_DISK_ERROR } from "../../../boundary/disk-reports.ts";
 import type { Address, MachineId } from "../../../core/model/ids.ts";
@@ -190,18 +190,18 @@ function countKnownServers(transfer: UploadTransfer): number {
 }
 
 /**
- * Returns the number of voters if a rollback proceeds without their majority, and otherwise 0. A server that restarted
+ * Returns the number of voters if such a change proceeds without their majority, and otherwise 0. A server that restarted
  * while it was cut off reports no peers, but still knows its voters.
  */
 function countKnownVoters(transfer: UploadTransfer): number {
   const { condition } = transfer;
-  return isRollback(transfer) && condition?.unguarded === "no_majority"
+  return needsMostServers(transfer) && condition?.unguarded === "no_majority"
     ? (condition.noMajority?.size ?? 0)
     : 0;
 }
 
-function isRollback({ job }: UploadTransfer): boolean {
-  return job.withoutMajority === "unconditional";
+function needsMostServers({ job }: UploadTransfer): boolean {
+  return job.withoutMajority !== undefined && job.withoutMajority !== "conditional";
 }
 
 /** Returns the servers that do not have the image, and have neither aborted nor permanently rejected the upload. */
@@ -261,7 +261,7 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer): UploadEn
   const why = decideByReceipts(state, transfer);
   if (condition === null) return why;
   const { outcome, unguarded } = condition;
-  const isForced = unguarded === "no_majority" && !isRollback(transfer);
+  const isForced = unguarded === "no_majority" && !needsMostServers(transfer);
   if (unguarded !== null && !isForced) return why;
   if (isForced || outcome?.kind === "made") {
     // Servers that have moved on to a later version send no receipt for ours.
@@ -270,7 +270,7 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer): UploadEn
       outcome?.kind === "made" &&
       (outcome.replacedBy !== null || isOvertaken) &&
       signed?.canary === undefined;
-    const isEnough = !isRollback(transfer) || 2 * countReceipts(transfer) > countKnownServers(transfer);
+    const isEnough = !needsMostServers(transfer) || 2 * countReceipts(transfer) > countKnownServers(transfer);
     const isDone = isReplaced || (isEnough && haveLiveServersReported(transfer));
     return state.config.confirm === null && isDone ? "received" : why;
   }

@@ -1,0 +1,106 @@
+/** The warnings and errors of a deployment with `retain`. */
+import type { RetainNotice, RetainResult } from "../../../../kernel/client/update/retain.ts";
+import type { UnusableCause } from "../../../../kernel/client/update/retain-base.ts";
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import type { ByteString } from "../../../../kernel/core/base/text.ts";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import { pluralise } from "../../../plural.ts";
+import type { ConnectionDiagnostics } from "../../connection/diagnostics.ts";
+import { formatReadError } from "../../read/read-errors.ts";
+import type { ClientErrorCode } from "../reason-codes.ts";
+import { printWarning, type Reporter, displayId } from "../reporter.ts";
+import { printable, quoted, textOfPath } from "../text-formatting.ts";
+import { formatServerNames } from "./server-descriptions.ts";
+
+const NAMES_MAX = 3;
+const SINGLE_STEP_REMEDY = "to deploy in one step and retain nothing, add --drop-retained";
+const UNUSABLE_CAUSES: Readonly<Record<UnusableCause, string>> = {
+  revoked: "the servers no longer accept its key",
+  unverified: "it has not passed its canary rollout",
+  format: "it uses another hash algorithm or block size",
+};
+
+export function formatFileSample(paths: readonly ByteString[]): string {
+  const sample = paths.slice(0, NAMES_MAX).map((path) => quoted(textOfPath(path).slice(1)));
+  return sample.join(", ") + (paths.length > NAMES_MAX ? ` and ${paths.length - NAMES_MAX} more` : "");
+}
+
+export function printRetainNotice(
+  reporter: Reporter,
+  where: { readonly cluster: string; readonly path: VPath },
+  notice: RetainNotice,
+): void {
+  const path = printable(where.path);
+  const warn = (reason: "retained_name_reused" | "retain_unmatched" | "not_retained", text: string): void =>
+    printWarning(reporter, { reason, message: `${path}: ${text}`, ...where });
+  switch (notice.kind) {
+    case "names_reused":
+      return warn(
+        "retained_name_reused",
+        `the content of ${pluralise(notice.names.length, "file")} changed under the same name (${formatFileSample(notice.names)}), so open pages get the new content: put a hash in such names, or leave them out of --retain`,
+      );
+    case "no_assets":
+      return warn(
+        "retain_unmatched",
+        "no file of the source matches --retain: patterns are relative to the source, as in assets/**",
+      );
+    case "base_unusable":
+      return warn(
+        "not_retained",
+        `no file of ${displayId(reporter, notice.image)} is retained, because ${UNUSABLE_CAUSES[notice.cause]}`,
+      );
+    case "servers_skipped":
+      return warn(
+        "not_retained",
+        `the new assets are missing on ${formatServerNames(notice.servers)}, and requests for them fail there until this version arrives: check \`ciruela status\``,
+      );
+    case "awaiting_servers":
+      if (notice.servers.length === 0) return;
+      return reporter.note(
+        `note: ${path}: waiting for ${formatServerNames(notice.servers)} to serve the new assets before any server switches`,
+      );
+    default:
+      return unreachable(notice);
+  }
+}
+
+/** Explains the failure that follows, which names the interim image instead of the user's version. */
+export function formatInterimFailure(path: VPath, isRejectedByCheck: boolean): string {
+  const advice = isRejectedByCheck
+    ? `; if the \`check\` hook objects to the current files, and not to the new assets, deploy with --drop-retained`
+    : "";
+  return `note: ${printable(path)}: the first step failed, which adds the new assets to the current version, so no server has switched to the new pages${advice}`;
+}
+
+export function describeRetainFailure(
+  name: string,
+  result: Exclude<RetainResult<string>, { kind: "uploaded" }>,
+  diagnostics: ConnectionDiagnostics,
+): readonly [code: ClientErrorCode, message: string] {
+  switch (result.kind) {
+    case "exit":
+      return ["not_signed", result.exit];
+    case "mismatch":
+      return [
+        "superseded",
+        `${name}: nothing was deployed, because the current version is ${result.current ?? "missing"}, and not the expected one`,
+      ];
+    case "unreadable": {
+      const { code } = result.error;
+      const advice =
+        code === "unreachable"
+          ? ""
+          : `; --retain must read the current version, so nothing was deployed; ${SINGLE_STEP_REMEDY}`;
+      return [code, formatReadError(name, result.error, diagnostics) + advice];
+    }
+    case "deadline": {
+      const cause =
+        result.servers.length === 0
+          ? "other deployments kept changing the path: deploy again"
+          : `${formatServerNames(result.servers)} did not serve the new assets: fix or stop that server, or add --confirm majority`;
+      return ["deadline", `${name}: no server has switched before the deadline, because ${cause}`];
+    }
+    default:
+      return unreachable(result);
+  }
+}

@@ -1,0 +1,159 @@
+/** The meaning and the remedy of each warning that the client prints. */
+import type { ReasonText } from "./reason-codes.ts";
+
+/** Reason codes of the JSON objects of type `warning`. */
+export const WARNING_REASONS = {
+  slow_clock: ["the newest signature is ahead of this machine's clock", "synchronise the clocks"],
+  clocks_differ: [
+    "a server's clock differs from this machine's",
+    "correct the clock identified by the `wrong` field",
+  ],
+  new_cluster: [
+    "this is the first connection to a cluster that uses TLS",
+    "verify the fingerprint in the message with the cluster's operator",
+  ],
+  outdated_fingerprint: [
+    "the pinned fingerprint is that of a replaced cluster key, and only clients that saw the rotation still trust the servers",
+    "pin the fingerprint in the message instead",
+  ],
+  untrusted_signer: [
+    "the command is signing files from a version that is not signed by a key you trust",
+    "if you know the key, add the line in the message to `trusted_keys`; use `--trusted-keys` to make this an error",
+  ],
+  revoked_live: [
+    "`status` found a live version that was signed by a revoked key, and may be forged",
+    "deploy a trusted copy, roll back, or retire a rotated key",
+  ],
+  sensitive_unchecked: [
+    "the version to restore could not be read in time, so it was not fully checked for sensitive files",
+    "review its files with `ciruela diff` or `ciruela ls`",
+  ],
+  repeated_option: [
+    "an option that takes one value was given different values, and only the last one is used",
+    "remove the others, or run the command once for each value",
+  ],
+  version_skipped: [
+    "`rollback` skipped a version for the cause that the message names, such as a failed hook or rollout",
+    "to restore that version, name it with `--to`",
+  ],
+  revoked_skipped: [
+    "`rollback` skipped a version whose key the servers no longer accept",
+    "to restore that version, name it with `--to`",
+  ],
+  trusted_keys_wrong: [
+    "a line in `trusted_keys` is invalid and was ignored",
+    "fix the line given in the message",
+  ],
+  no_majority: [
+    "a conditional change is waiting, because the servers in `hosts` are missing: it needs a majority of the voters, or every listed server if there are no voters yet",
+    "start them, or follow the message, which names `ciruela voters init` or `reset`",
+  ],
+  unguarded: [
+    "a conditional change proceeds without the guarantee; `cause` is `older_server`, `two_voters`, `voters_disagree`, `duplicate_machine_id` or `no_majority`",
+    "follow the message, and avoid concurrent changes until then",
+  ],
+  unconditional: [
+    "a rollback found no majority of the voters, and was sent as an unconditional upload",
+    "when the voters are back, check whether it replaced a change that you need",
+  ],
+  voters_disagree: [
+    "servers of an older release disagree on the voter list, so the change was decided by the previous voters",
+    "upgrade all servers",
+  ],
+  voters_at_risk: [
+    "`status`, `voters`: one more failure of a voter would block conditional changes",
+    "start or replace the voters in `hosts`, or add voters",
+  ],
+  voters_blocked: [
+    "`status`, `voters`: no majority of the voters is available",
+    "start the voters in `hosts`, or run `ciruela voters reset` if they are permanently lost",
+  ],
+  voters_shrunk: [
+    "`voters replace` shortened the list, because the new server was already a voter",
+    "add another voter",
+  ],
+  voters_reset: [
+    "`voters reset` can lose changes that only the unreachable voters have",
+    "keep those voters stopped unless you reset a test copy, and check the files afterwards",
+  ],
+  canary_skipped: [
+    "`release retry` deploys to all servers at once, although the failed rollout had canary steps",
+    "add the `--canary` option in the message",
+  ],
+  way_back_valid: [
+    "a canary rollout finished, but its pre-signed rollback may still be valid",
+    "deploy the same version again without `--canary`",
+  ],
+  key_skipped: [
+    "ssh-agent refused to sign with one of its keys, so only the other keys were used",
+    "choose a key with `-i KEY.pub`",
+  ],
+  signature_late: [
+    "ssh-agent did not sign within the 5 seconds that a closed cluster allows",
+    "confirm the agent's prompt when it appears again",
+  ],
+  source_rescanned: [
+    "the source changed while it was being read, so the client is scanning it again",
+    "finish the build before the upload starts",
+  ],
+  sensitive_file: [
+    "the source or the restored version includes `.git`, a `.env` file, a private key or a misnamed `.ciruelaignore`",
+    "exclude it, or add a negated pattern such as `!.env` if it is meant to be published",
+  ],
+  dangling_link: [
+    "a symbolic link leaves the source, or points to an excluded path",
+    "replace it with a copy, or name it in a negated pattern such as `!uploads` if the servers have its target",
+  ],
+  ignore_pattern: [
+    "an exclusion pattern probably does not match what was intended",
+    "follow the advice in the message, and check the result with `--dry-run`",
+  ],
+  executable_bits: [
+    "some files may not have the executable bit that you expect, because of Windows or an unused pattern",
+    "set the bit with `sync --executable` or `patch --set-exec`",
+  ],
+  unusable_key: [
+    "a dry run found a key problem that would make the upload fail",
+    "follow the advice in the message",
+  ],
+  would_fail: [
+    "a dry run found that the upload would fail, with the reason code in `cause`",
+    "follow the advice in the message",
+  ],
+  relayed: [
+    "the servers in `hosts` were not reached directly, so the server in `host` relayed their responses",
+    "nothing, if you work through a bastion or a load balancer; otherwise check the firewall",
+  ],
+  silent_unknown: [
+    "the servers are too old to report which servers in peers.txt are unreachable",
+    "check by other means that no server is down",
+  ],
+  download_stalled: [
+    "the servers are downloading a version, but no reachable server or client has its remaining blocks",
+    "run the interrupted command again or, if the path has a live version, `ciruela release stop -d PATH`; otherwise the servers abandon the version after two minutes",
+  ],
+  paths_hidden: [
+    "`status` shows only the destination of the target, but the servers have other paths",
+    "use `--all` to show every path",
+  ],
+  assets_deleted: [
+    "`sync` deleted scripts or style sheets with hashed names, which open pages may still request",
+    "add `--retain`, or `retain` in ciruela.yaml",
+  ],
+  retain_unmatched: [
+    "no file of the source matches the `retain` patterns",
+    "write the patterns relative to the source, such as `assets/**`",
+  ],
+  retained_name_reused: [
+    "a file that matches `retain` has new content under the same name, and the new content wins",
+    "put a hash in the file's name, or leave the file out of `retain`",
+  ],
+  not_retained: [
+    "the guarantee of `retain` does not hold for the version or the servers that the message names",
+    "follow the message; pages may miss assets until they are reloaded",
+  ],
+  features_differ: [
+    "some servers do not support a protocol extension, so the cluster is not using it",
+    "run the same Ciruela release on every server, without `--disable-feature`",
+  ],
+} as const satisfies Readonly<Record<string, ReasonText>>;

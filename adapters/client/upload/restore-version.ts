@@ -1,0 +1,107 @@
+/**
+ * Makes a kept version current again, as `rollback` and `release retry` do, without dropping the files that the current
+ * version retains.
+ *
+ * The previous release usually has them all, and is only signed again. For an older one, the client downloads the files
+ * that the current version does not have, and deploys that build with the current version's `retain` settings.
+ */
+import { join } from "node:path";
+import { isInRollout } from "../../../kernel/client/survey/release-plan.ts";
+import { planRetainedRollback } from "../../../kernel/client/update/retain-base.ts";
+import { hasSameFile, preparedTreeOf } from "../../../kernel/client/update/retain-plan.ts";
+import type { PreparedTree, UploadJob } from "../../../kernel/client/upload/uploader.ts";
+import type { ByteString } from "../../../kernel/core/base/text.ts";
+import { findFile, firstBlockOf, pathOf } from "../../../kernel/core/index/accessors.ts";
+import type { IndexBody } from "../../../kernel/core/index/builder.ts";
+import { selectEntries } from "../../../kernel/core/index/trees/select.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { removeQuietly } from "../../disk/remove-directory.ts";
+import { createTemporaryDirectory, isWriteError, runWithCleanup } from "../local/temporary-directory.ts";
+import { type HistoryVersion, readVersionIndex } from "../read/version-history.ts";
+import { printWarning, type Reporter } from "../report/reporter.ts";
+import { printable } from "../report/text-formatting.ts";
+import { copyFromVersion } from "./legacy-block-prefetch.ts";
+import { type ReleaseState, type ResignCommand, resignVersion } from "./re-sign-version.ts";
+
+/** A rollback is an emergency tool, so it waits only briefly for an index, or for a server that is behind. */
+const WAIT_MS = 5_000;
+const BLOCKS_FILE = "/blocks" as ByteString;
+
+/** Returns true on success. `job` is the upload that signs the target again. */
+export async function restoreVersion(
+  command: ResignCommand,
+  state: ReleaseState,
+  target: HistoryVersion,
+  job: Partial<UploadJob>,
+  reporter: Reporter,
+  keys: readonly SigningKey[],
+): Promise<boolean> {
+  const { path } = command;
+  const resign = (): Promise<boolean> => resignVersion(command, target.image, job, reporter, keys);
+  const resignWithWarning = (cause: string): Promise<boolean> => {
+    const message = `${printable(path)}: the assets of the current version may not be retained, because ${cause}`;
+    printWarning(reporter, { reason: "not_retained", message, path });
+    return resign();
+  };
+  const current = state.versions.find(({ isPresent }) => isPresent);
+  // A job with its own timestamp cancels or completes a running deployment, whose interim image has all the assets.
+  if (current?.release === undefined || current === target || job.signedAt !== undefined) return resign();
+  if (state.arriving !== null || isInRollout(state))
+    return resignWithWarning("another deployment is running");
+  const reading = { ...command, deadlineMs: command.access.withTunnelTime(WAIT_MS) };
+  const [live, kept] = await Promise.all([
+    readVersionIndex(reading, current),
+    readVersionIndex(reading, target),
+  ]);
+  if (!live.ok || !kept.ok) return resignWithWarning("the servers did not send the index of both versions");
+  const plan = planRetainedRollback(
+    { index: live.index, origin: current },
+    kept.index,
+    state.responding,
+    Date.now(),
+  );
+  if (plan === null) return resign();
+
+  const { build, policy } = plan;
+  const missing = selectEntries(build, (entry) => {
+    const file = pathOf(build, entry);
+    return findFile(build, file) >= 0 && !hasSameFile(build, live.index, file);
+  });
+  const directory = createTemporaryDirectory("ciruela-rollback-");
+  if (!directory.ok) return resignWithWarning(directory.detail);
+  const deploy = async (): Promise<boolean> => {
+    const blocks = preparedTreeOf(kept.index, missing).runs.flatMap(({ block, count }) =>
+      Array.from({ length: count }, (_, at) => block + at),
+    );
+    const version = { path, index: kept.index, text: kept.text, entryPoints: target.sources };
+    const isCopied = await copyFromVersion(version, command, (copy) =>
+      copy(join(directory.value, BLOCKS_FILE), blocks),
+    ).catch((error: unknown) => (isWriteError(error) ? false : Promise.reject(error)));
+    if (!isCopied) return resignWithWarning("the files of the kept version could not be downloaded");
+    // The file holds the blocks in the order of `missing`, each at a multiple of the block size.
+    const prepare = (tree: IndexBody): PreparedTree => ({
+      tree,
+      runs: preparedTreeOf(tree, missing).runs.map((run) => ({
+        ...run,
+        file: BLOCKS_FILE,
+        offset: firstBlockOf(missing, findFile(missing, run.file)) * missing.blockBytes,
+      })),
+    });
+    const { deployBuild } = await import("./retain.ts");
+    const run = await deployBuild(
+      { ...job, path, source: directory.value as RootName, mode: "replace", oldImage: current.image },
+      { tree: build, prepare, scanned: null, isDerived: true, skipLaggingAfterMs: WAIT_MS },
+      { ...command, policy, dropsRetained: false },
+      keys,
+      {
+        ...reporter,
+        report: (report) =>
+          report.type !== "scanned" &&
+          reporter.report(report.type === "finished" ? { ...report, isSignedAgain: true } : report),
+      },
+    );
+    return run.succeeded;
+  };
+  return runWithCleanup(deploy, () => removeQuietly(directory.value));
+}

@@ -1,0 +1,90 @@
+/**
+ * Suggests `retain` when a deployment without it deletes scripts or style sheets with hashed names.
+ *
+ * The hint needs the index of the replaced version. It is read during the upload, only if the source itself has such
+ * files, and the deployment never waits for it.
+ */
+import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
+import type { ByteString } from "../../../kernel/core/base/text.ts";
+import { baseNameOf, findLeaf, pathOf } from "../../../kernel/core/index/accessors.ts";
+import type { IndexBody } from "../../../kernel/core/index/builder.ts";
+import { pluralise } from "../../plural.ts";
+import type { Storage } from "../../runtime/ports.ts";
+import { printWarning, type Reporter } from "../report/reporter.ts";
+import { printable, shellQuote, textOfPath } from "../report/text-formatting.ts";
+import type { UploadSettings } from "../settings.ts";
+
+/** For a larger source, downloading the index would slow the deployment down. */
+const ENTRIES_MAX = 20_000;
+const READ_TIMEOUT_MS = 10_000;
+
+/** Returns true for the names that bundlers generate, such as `index-BxK3_a9Q.js` or `main.3f2a9c1b.chunk.css`. */
+export function looksHashed(name: string): boolean {
+  const hash = /(?:^|[.-])([\w-]{8}|[0-9a-f]{9,32})(?:\.chunk|\.min)?\.(?:m?js|css)$/.exec(name)?.[1] ?? "";
+  // Words and version numbers are no hashes: `polyfill.js`, `MyWidget.js`, `app-20240131.js`.
+  return (
+    (/[a-z]/i.test(hash) && !/^(?:[A-Z]?[a-z]{2,}[-_]?|v)+\d*$/.test(hash)) ||
+    (/^[0-9a-f]{8,}$/.test(hash) && /[a-f]\d/.test(hash))
+  );
+}
+
+function hashedFilesOf(tree: IndexBody): readonly ByteString[] {
+  const entries = Array.from(tree.kinds.keys()).filter((entry) => looksHashed(baseNameOf(tree, entry)));
+  return entries.map((entry) => pathOf(tree, entry));
+}
+
+export type RetainHint = {
+  /** Wraps the uploader's storage, to see each source as soon as it has been walked. */
+  readonly observe: (disk: Storage) => Storage;
+  /** Stops any read, and prints the hint if the deployment has deleted such files. */
+  finish(hasSucceeded: boolean): void;
+};
+
+export function createRetainHint(
+  jobs: readonly UploadJob[],
+  settings: UploadSettings,
+  reporter: Reporter,
+): RetainHint {
+  const stop = new AbortController();
+  let isReading = false;
+  let found = null as { readonly job: UploadJob; readonly deleted: readonly ByteString[] } | null;
+
+  async function compare(job: UploadJob, tree: IndexBody): Promise<void> {
+    const { readImage, readSourceOf } = await import("../read/read-image.ts");
+    const { NO_TRUST } = await import("../trust/trusted-keys.ts");
+    const from = { ...readSourceOf(settings, READ_TIMEOUT_MS), asksOthers: false };
+    const read = await readImage(job.path, { kind: "index" }, from, NO_TRUST, stop.signal);
+    if (read.ok)
+      found = { job, deleted: hashedFilesOf(read.index).filter((path) => findLeaf(tree, path) < 0) };
+  }
+
+  function inspect(root: string, tree: IndexBody): void {
+    const job = jobs.find(({ source, mode }) => source === root && mode === "replace");
+    if (isReading || job === undefined || tree.entryCount > ENTRIES_MAX || hashedFilesOf(tree).length === 0)
+      return;
+    isReading = true;
+    compare(job, tree).catch(() => {}); // The upload reports any problem with the servers or the keys.
+  }
+
+  return {
+    observe: (disk) => ({
+      run: (request, done) =>
+        disk.run(request, (result) => {
+          if (request.kind === "walk" && result.ok && "tree" in result.value)
+            inspect(request.root, result.value.tree);
+          done(result);
+        }),
+    }),
+    finish(hasSucceeded) {
+      stop.abort();
+      const [first] = found?.deleted ?? [];
+      if (!hasSucceeded || found === null || first === undefined) return;
+      const name = textOfPath(first).slice(1);
+      const pattern = name.includes("/")
+        ? `${name.slice(0, name.indexOf("/"))}/**`
+        : `*${name.slice(name.lastIndexOf("."))}`;
+      const message = `${printable(found.job.path)}: this deployment deleted ${pluralise(found.deleted.length, "file")} with a hashed name, such as ${printable(name)}, which open pages may still request; to keep such files for a day, add --retain ${printable(shellQuote(pattern))}`;
+      printWarning(reporter, { reason: "assets_deleted", message, path: found.job.path }, "note");
+    },
+  };
+}

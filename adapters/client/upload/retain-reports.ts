@@ -1,0 +1,69 @@
+/**
+ * Presents the two uploads of a deployment with `retain` as one. A script must not take the interim image for the
+ * deployed version, so only its progress and warnings are shown, unless it fails.
+ */
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import type { RetainStep } from "../../../kernel/client/update/retain.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { formatInterimFailure } from "../report/notices/retain-messages.ts";
+import { isWarningReport } from "../report/notices/upload-warnings.ts";
+import type { ReportOf } from "../report/report-types.ts";
+import type { Reporter } from "../report/reporter.ts";
+
+export type StepReporter = {
+  readonly reporter: Reporter;
+  /** Called before each upload. */
+  begin(step: RetainStep): void;
+  /** Prints the withheld reports of an interim image that has failed. */
+  reveal(path: VPath): void;
+};
+
+const TRANSFER_COUNTERS = ["bytes", "changedBytes", "sentBytes"] as const;
+
+/** @param scanned the scan of the source, whose counts and warnings replace those of each planned image */
+export function createStepReporter(reporter: Reporter, scanned: ReportOf<"scanned"> | null): StepReporter {
+  const startedAt = performance.now();
+  let withheld: UploaderReport[] | null = null;
+  const earlier = { bytes: 0, changedBytes: 0, sentBytes: 0 };
+  let latest: Partial<typeof earlier> = {};
+  const warnings = new Set<string>();
+
+  function withTotals(report: UploaderReport): UploaderReport {
+    if (report.type === "scanned") return { ...report, ...scanned, image: report.image };
+    if (report.type !== "progress" && report.type !== "finished") return report;
+    latest = report;
+    const totals = Object.fromEntries(
+      TRANSFER_COUNTERS.map((name) => [name, earlier[name] + (report[name] ?? 0)]),
+    );
+    const elapsed = report.type === "finished" && { elapsedMs: Math.round(performance.now() - startedAt) };
+    return { ...report, ...totals, ...elapsed };
+  }
+
+  function report(original: UploaderReport): void {
+    const each = withTotals(original);
+    if (isWarningReport(each)) {
+      const key = `${each.type} ${"host" in each ? each.host : ""}`;
+      if (!warnings.has(key)) reporter.report(each);
+      warnings.add(key);
+    } else if (withheld === null || ["waiting", "unreachable", "membership"].includes(each.type))
+      reporter.report(each);
+    else if (each.type === "progress") reporter.report({ ...each, received: [], holders: [] });
+    else withheld.push(each);
+  }
+
+  return {
+    reporter: { ...reporter, report },
+    begin(step) {
+      for (const name of TRANSFER_COUNTERS) earlier[name] += latest[name] ?? 0;
+      latest = {};
+      withheld = step === "interim" ? [] : null;
+    },
+    reveal(path) {
+      for (const each of withheld ?? []) reporter.report(each);
+      const isRejected =
+        withheld?.some((each) => "hooks" in each && each.hooks?.check === "refused") === true;
+      withheld = null;
+      reporter.note(formatInterimFailure(path, isRejected));
+    },
+  };
+}

@@ -1,0 +1,114 @@
+/** Judges, from a survey, whether and since when the files of the current version can be retained. */
+import type { IndexBody } from "../../core/index/builder.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
+import { ownTreeOf, readManifest, type RetainPolicy } from "../../core/index/retain-manifest.ts";
+import type { ImageId } from "../../core/model/ids.ts";
+import { releaseIdOf } from "../../core/model/release.ts";
+import type { VersionRank } from "../../reconciliation/version.ts";
+import { mergeReleaseHistories, servedImageOf } from "../survey/release-history.ts";
+import type { SurveyedServer } from "../survey/survey.ts";
+import type { ByteString } from "../../core/base/text.ts";
+import type { IndexOrigin } from "../read/reader.ts";
+import { canStandIn, planRetention, type RetainInput, type RetainPlan } from "./retain-plan.ts";
+
+export type UnusableCause = "revoked" | "unverified" | "format";
+
+export type PlanNotice =
+  | { readonly kind: "names_reused"; readonly names: readonly ByteString[] }
+  | { readonly kind: "no_assets" }
+  /** Nothing is retained from the current version. */
+  | { readonly kind: "base_unusable"; readonly cause: UnusableCause; readonly image: ImageId };
+
+/**
+ * Plans a deployment on top of `base`, or from the build alone if that is null or unusable.
+ *
+ * @param servers the servers that responded
+ */
+export function planDeployment(
+  { policy, isDerived }: Pick<RetainInput, "policy" | "isDerived">,
+  build: IndexBody,
+  base: { readonly index: PackedIndex; readonly origin: Pick<IndexOrigin, "timestamp"> } | null,
+  servers: readonly SurveyedServer[],
+  now: number,
+): {
+  readonly plan: RetainPlan;
+  readonly notices: readonly PlanNotice[];
+  readonly cause: UnusableCause | null;
+} {
+  const cause = base === null ? null : findUnusableCause(base.index, build, servers);
+  const usable = cause === null ? base : null;
+  const liveSince =
+    usable === null
+      ? now
+      : liveSinceOf({ image: usable.index.image, timestamp: usable.origin.timestamp ?? now }, servers, now);
+  const plan = planRetention({ base: usable?.index ?? null, build, policy, liveSince, now, isDerived });
+  const notices: PlanNotice[] = [];
+  if (base !== null && cause !== null)
+    notices.push({ kind: "base_unusable", cause, image: base.index.image });
+  if (plan.assetCount === 0 && !isDerived) notices.push({ kind: "no_assets" });
+  if (plan.reusedNames.length > 0) notices.push({ kind: "names_reused", names: plan.reusedNames });
+  return { plan, notices, cause };
+}
+
+/**
+ * Returns why nothing may be retained from a version, or null. The interim image would put its files on every server
+ * under the user's signature, which neither a revoked key nor a failed rollout must achieve.
+ */
+function findUnusableCause(
+  base: PackedIndex,
+  build: IndexBody,
+  servers: readonly SurveyedServer[],
+): UnusableCause | null {
+  const listed = mergeReleaseHistories(servers).versions.find(({ image }) => image === base.image);
+  if (listed?.isRevoked === true) return "revoked";
+  if (listed?.isUnverified === true) return "unverified";
+  return base.hashName === build.hashName && base.blockBytes === build.blockBytes ? null : "format";
+}
+
+/**
+ * Returns when the last responding server switched to a version, in Unix milliseconds. Its signature can be much older,
+ * as after a long canary rollout, so that time is used only for servers that are too old to report their own.
+ */
+function liveSinceOf(version: VersionRank, servers: readonly SurveyedServer[], now: number): number {
+  const times = servers.flatMap((server) => {
+    const served = servedImageOf(server);
+    if (served !== version.image) return served === null ? [] : now;
+    const liveMs = server.versions?.find(({ isPresent }) => isPresent)?.liveMs;
+    return liveMs === undefined ? version.timestamp : now - liveMs;
+  });
+  return times.length === 0 ? now : times.reduce((a, b) => Math.max(a, b));
+}
+
+/**
+ * Returns true if a server's `check` hook has kept it on an earlier build. It would reject every interim image of the
+ * current one too, so waiting for it would block the deployment that fixes the build.
+ */
+export function hasRejectedRelease(
+  server: SurveyedServer,
+  servers: readonly SurveyedServer[],
+  current: ImageId,
+): boolean {
+  const listed = servers.flatMap(({ versions }) => versions ?? []);
+  const releaseOf = (image: ImageId | null): ImageId | null => {
+    const version = listed.find((each) => each.image === image && each.release !== undefined);
+    return version === undefined ? image : releaseIdOf(version);
+  };
+  return server.refused !== null && releaseOf(servedImageOf(server)) !== releaseOf(current);
+}
+
+/**
+ * Decides how to roll back from `live` to `kept`. Returns null if signing `kept` again loses no retained file, and
+ * otherwise the build and the policy with which to deploy it.
+ */
+export function planRetainedRollback(
+  live: { readonly index: PackedIndex; readonly origin: Pick<IndexOrigin, "timestamp"> },
+  kept: PackedIndex,
+  servers: readonly SurveyedServer[],
+  now: number,
+): { readonly build: IndexBody; readonly policy: RetainPolicy } | null {
+  const manifest = readManifest(live.index);
+  if (manifest === null) return null;
+  const [build, policy] = [ownTreeOf(kept), { patterns: manifest.patterns, periodMs: manifest.periodMs }];
+  const { plan, cause } = planDeployment({ policy, isDerived: true }, build, live, servers, now);
+  return cause !== null || plan.isSameBuild || canStandIn(kept, plan, live.index) ? null : { build, policy };
+}

@@ -1,0 +1,295 @@
+/**
+ * Deploys a build with `retain`, so that no page ever refers to an asset that a reachable server does not serve.
+ *
+ *   read the base -> plan -> interim image -> wait until every reachable server serves it -> next image
+ *         ^                        |                                                          |
+ *         '------------------------'-------------- another change came first ----------------'
+ *
+ * Both uploads are conditional changes, so concurrent deployments build on each other. Each step is decided from what the
+ * servers serve, so the same command also completes the work of a client that died between the steps.
+ */
+import type { IndexBody } from "../../core/index/builder.ts";
+import { ownTreeOf, type RetainPolicy } from "../../core/index/retain-manifest.ts";
+import type { ImageId, MonoMs } from "../../core/model/ids.ts";
+import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
+import { servedImageOf } from "../survey/release-history.ts";
+import type { SurveyedServer } from "../survey/survey.ts";
+import { isConflict } from "../upload/replace-outcome.ts";
+import type { UploadJob } from "../upload/uploader.ts";
+import { type BaseVersion, type FailedRead, isRollingOut, readNextBase } from "./read-base.ts";
+import {
+  type ReplacedVersion,
+  replacedVersionOf,
+  type ReplaceResult,
+  type ReplaceSettings,
+  type ReplaceSource,
+  replaceAnyVersion,
+  replaceVersion,
+} from "./replace.ts";
+import { hasRejectedRelease, planDeployment, type PlanNotice } from "./retain-base.ts";
+import type { RetainPlan } from "./retain-plan.ts";
+import { awaitTask, currentTime, runTask, sleep, startTask, type UpdateRoutine } from "./routine.ts";
+
+/** How many times a deployment starts again because other changes came first. */
+const REDOS_MAX = 100;
+const POLL_MS = 100;
+const POLL_MS_MAX = 2_000;
+const WAIT_NOTICE_DELAY_MS = 3_000;
+
+export type RetainSettings = ReplaceSettings & {
+  readonly policy: RetainPolicy;
+  /** If true, nothing is retained from the current version, and the build is deployed in one step. */
+  readonly dropsRetained: boolean;
+  /** True if the build comes from a kept version, as in a rollback. */
+  readonly isDerived: boolean;
+  /** The only image that may be replaced, or null. */
+  readonly oldImage: ImageId | null;
+  /** The steps of a canary rollout, and its fallback if the current version is not used as the base. */
+  readonly canary: UploadJob["canary"];
+  /** True if the user accepts success on a minority of the servers. */
+  readonly withoutMajority: boolean;
+  /** How long to wait for a reachable server before the others switch without it, or null if the deployment fails. */
+  readonly skipLaggingAfterMs: number | null;
+  /** The Unix time in milliseconds at which the routine starts. */
+  readonly startedAt: number;
+};
+
+export type RetainStep = "interim" | "next";
+
+export type RetainNotice =
+  | PlanNotice
+  | { readonly kind: "awaiting_servers" | "servers_skipped"; readonly servers: readonly SurveyedServer[] };
+
+/** The caller's part of a deployment. `Exit` is its own reason for ending without an upload. */
+export type RetainStrategy<Exit> = {
+  /** Decides whether the user may sign the files of a version. Returns null if so. */
+  checkBase(base: BaseVersion): UpdateRoutine<Exit | null>;
+  /** Returns the upload of a planned image. It is called just before that upload starts. */
+  sourceOf(tree: IndexBody, step: RetainStep): ReplaceSource;
+  notify(notice: RetainNotice): void;
+};
+
+export type RetainResult<Exit> =
+  | { readonly kind: "unreadable"; readonly error: FailedRead }
+  | { readonly kind: "mismatch"; readonly current: ImageId | null }
+  | { readonly kind: "exit"; readonly exit: Exit }
+  /** No server has switched. `servers` are those that did not serve the build's assets in time, if that was the cause. */
+  | { readonly kind: "deadline"; readonly servers: readonly SurveyedServer[] }
+  /** The last upload. If it is the interim image, it has failed, and no server has switched. */
+  | { readonly kind: "uploaded"; readonly step: RetainStep; readonly result: ReplaceResult };
+
+/** The state of a running deployment. */
+type Deployment<Exit> = {
+  readonly settings: RetainSettings;
+  readonly build: IndexBody;
+  readonly strategy: RetainStrategy<Exit>;
+  readonly start: MonoMs;
+  /** The images that we have uploaded, or whose signer has been checked. */
+  readonly approved: Set<ImageId | null>;
+  readonly notified: Set<RetainNotice["kind"]>;
+  redosLeft: number;
+  /** Our latest upload of an interim image. */
+  interim: { readonly result: ReplaceResult; readonly endedAt: MonoMs } | null;
+  /** A version that is known to have been replaced, so that the next read must not settle for it. */
+  superseded: BaseVersion | null;
+};
+
+/** The result of one round. `again` reads the base at once, and `wait` after a pause. */
+type Progress<Exit> =
+  | RetainResult<Exit>
+  | { readonly kind: "again" | "wait"; readonly servers: readonly SurveyedServer[] };
+
+export function* deployWithRetention<Exit>(
+  settings: RetainSettings,
+  scanned: IndexBody,
+  strategy: RetainStrategy<Exit>,
+): UpdateRoutine<RetainResult<Exit>> {
+  const run: Deployment<Exit> = {
+    settings,
+    build: ownTreeOf(scanned), // A directory that `ciruela get` wrote has a manifest of its own.
+    strategy,
+    start: yield* currentTime(),
+    approved: new Set(),
+    notified: new Set(),
+    redosLeft: settings.oldImage === null ? REDOS_MAX : 0,
+    interim: null,
+    superseded: null,
+  };
+  if (settings.dropsRetained) return yield* replaceEverything(run);
+  for (let pollMs = POLL_MS; ; ) {
+    const progress = yield* advance(run);
+    if (progress.kind !== "again" && progress.kind !== "wait") return progress as RetainResult<Exit>;
+    const { servers } = progress;
+    const elapsedMs = (yield* currentTime()) - run.start;
+    if (elapsedMs >= settings.deadlineMs) return { kind: "deadline", servers };
+    if (progress.kind === "again") continue;
+    if (elapsedMs >= WAIT_NOTICE_DELAY_MS) notifyOnce(run, { kind: "awaiting_servers", servers });
+    yield* sleep(pollMs);
+    pollMs = Math.min(2 * pollMs, POLL_MS_MAX);
+  }
+}
+
+/** Reads the current version, and takes the next step on top of it. */
+function* advance<Exit>(run: Deployment<Exit>): UpdateRoutine<Progress<Exit>> {
+  const { settings, build, approved } = run;
+  const { base, servers } = yield* observe(run);
+  if (!base.ok && base.code !== "nothing_there") return { kind: "unreadable", error: base };
+  const current = base.ok ? base.index.image : null;
+  if (settings.oldImage !== null && current !== settings.oldImage && !approved.has(current))
+    return { kind: "mismatch", current };
+  if (!base.ok) {
+    // An entry point that has just joined the cluster does not have the path yet.
+    const isDeployed = servers.some((server) => servedImageOf(server) !== null);
+    const empty = servers.filter((server) => servedImageOf(server) === null);
+    return isDeployed ? { kind: "wait", servers: empty } : yield* replaceEverything(run);
+  }
+  const { image } = base.index;
+  const now = settings.startedAt + (yield* currentTime()) - run.start;
+  const { plan, notices, cause } = planDeployment(settings, build, base, servers, now);
+  if (cause === "unverified" && isRollingOut(servers, image)) return { kind: "wait", servers: [] };
+  const exit = cause !== null || approved.has(image) ? null : yield* run.strategy.checkBase(base);
+  if (exit !== null) return { kind: "exit", exit };
+  approved.add(image);
+  for (const notice of notices) notifyOnce(run, notice);
+  if (cause !== null) return yield* replaceEverything(run);
+  const replaced = replacedVersionOf(base);
+  if (plan.isSameBuild) return yield* switchServers(run, plan, base, replaced);
+
+  const outdated = servers.filter((server) => hasRejectedRelease(server, servers, image));
+  if (outdated.length > 0) notifyOnce(run, { kind: "servers_skipped", servers: outdated });
+  const serving = servers.filter((server) => servedImageOf(server) !== null && !outdated.includes(server));
+  const lagging = serving.filter((server) => servedImageOf(server) !== image);
+  if (plan.addsAssets || (run.interim === null && (plan.interim !== null || lagging.length > 0)))
+    return yield* publishAssets(run, plan, base, serving);
+  return (yield* awaitLaggingServers(run, lagging)) ?? (yield* switchServers(run, plan, base, replaced));
+}
+
+/** Returns the current version, and the responding servers that are configured for its path. */
+function* observe<Exit>(
+  run: Deployment<Exit>,
+): UpdateRoutine<{ readonly base: BaseVersion | FailedRead; readonly servers: readonly SurveyedServer[] }> {
+  const request = { entryPoints: run.settings.entryPoints, deadlineMs: ROLLOUT_SURVEY_TIMEOUT_MS };
+  const survey = yield* startTask("survey", request);
+  const base = yield* readNextBase(run.settings, run.superseded);
+  run.superseded = null;
+  const relevant = (all: readonly SurveyedServer[]): readonly SurveyedServer[] =>
+    all.filter(({ answered, isConfigured }) => answered && isConfigured !== false);
+  const servers = relevant(yield* awaitTask(survey));
+  // The read may have waited for a download or a rollout, and the survey then describes an earlier state.
+  const isCurrent = (server: SurveyedServer): boolean =>
+    base.ok && servedImageOf(server) === base.index.image && server.versions?.[0]?.isUnverified !== true;
+  const isFresh = !base.ok || (servers.length > 0 && servers.every(isCurrent));
+  return { base, servers: isFresh ? servers : relevant(yield* runTask("survey", request)) };
+}
+
+/**
+ * Uploads the interim image, and switches at once if every server in `serving` has confirmed it. Without new assets, it
+ * uploads the base again, which makes a lagging server retry that version or report why it cannot.
+ */
+function* publishAssets<Exit>(
+  run: Deployment<Exit>,
+  plan: RetainPlan,
+  base: BaseVersion,
+  serving: readonly SurveyedServer[],
+): UpdateRoutine<Progress<Exit>> {
+  const replaced = replacedVersionOf(base);
+  const result = yield* upload(run, "interim", plan.interim ?? base.index, replaced);
+  const { outcome, image, finished } = result;
+  if (outcome.kind === "redo") return redo(run, base);
+  const holders = new Set(finished?.holders?.map(({ machine }) => machine));
+  // The upload also fails if only some servers refuse it. The next round decides whether they matter.
+  const isLive = outcome.kind === "made" || (outcome.kind === "failed" && holders.size > 0);
+  if (!isLive || image === null) return { kind: "uploaded", step: "interim", result };
+  run.interim = { result, endedAt: yield* currentTime() };
+  const unconfirmed = serving.filter(({ machine }) => !holders.has(machine));
+  if (serving.length === 0 || unconfirmed.length > 0) {
+    run.superseded = image === base.index.image ? null : base;
+    return { kind: "again", servers: unconfirmed };
+  }
+  const newest = finished?.offer?.timestamp ?? replaced.newest ?? 0;
+  return yield* switchServers(run, plan, base, { ...replaced, image, newest });
+}
+
+/** Decides about the servers that do not serve the build's assets yet. Returns null if the others may switch. */
+function* awaitLaggingServers<Exit>(
+  run: Deployment<Exit>,
+  lagging: readonly SurveyedServer[],
+): UpdateRoutine<Progress<Exit> | null> {
+  if (lagging.length === 0 || run.interim === null) return null;
+  const { result, endedAt } = run.interim;
+  const refusals = result.finished?.missing?.filter(
+    ({ refusal }) => refusal !== null && !isConflict(refusal),
+  );
+  const awaited = lagging.filter(
+    (server) => refusals?.some(({ machine }) => machine === server.machine) !== true,
+  );
+  // If the upload succeeded despite a refusal, the user's success rules tolerate that server.
+  if (awaited.length < lagging.length && result.outcome.kind !== "made")
+    return { kind: "uploaded", step: "interim", result };
+  const isSkipping = (yield* currentTime()) - endedAt >= (run.settings.skipLaggingAfterMs ?? Infinity);
+  if (awaited.length > 0 && !isSkipping) return { kind: "wait", servers: awaited };
+  notifyOnce(run, { kind: "servers_skipped", servers: lagging });
+  return null;
+}
+
+function* switchServers<Exit>(
+  run: Deployment<Exit>,
+  plan: RetainPlan,
+  base: BaseVersion,
+  replaced: ReplacedVersion,
+): UpdateRoutine<Progress<Exit>> {
+  const result = yield* upload(run, "next", plan.next, replaced);
+  // A version that was rolled back has not lost a race, and must not be deployed again.
+  const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
+  return hasLostRace ? redo(run, base) : { kind: "uploaded", step: "next", result };
+}
+
+/** Deploys the build in one step, and retains nothing. */
+function* replaceEverything<Exit>(run: Deployment<Exit>): UpdateRoutine<RetainResult<Exit>> {
+  const { settings, build } = run;
+  const { oldImage, entryPoints } = settings;
+  const { plan, notices } = planDeployment(settings, build, null, [], settings.startedAt);
+  for (const notice of notices) notifyOnce(run, notice);
+  const replaced = { image: oldImage, arriving: null, entryPoints };
+  return { kind: "uploaded", step: "next", result: yield* upload(run, "next", plan.next, replaced, false) };
+}
+
+function redo<Exit>(run: Deployment<Exit>, superseded: BaseVersion): Progress<Exit> {
+  run.redosLeft -= 1;
+  run.interim = null;
+  run.superseded = superseded;
+  return { kind: "again", servers: [] };
+}
+
+/** @param isFallback true if `replaced` has the build's assets, so that a failed canary rollout must restore it */
+function* upload<Exit>(
+  run: Deployment<Exit>,
+  step: RetainStep,
+  tree: IndexBody,
+  replaced: Omit<ReplacedVersion, "image"> & { readonly image: ImageId | null },
+  isFallback = true,
+): UpdateRoutine<ReplaceResult> {
+  const { settings, redosLeft } = run;
+  const { canary, withoutMajority } = settings;
+  const { image } = replaced;
+  const source = run.strategy.sourceOf(tree, step);
+  // A plain `sync` deploys without a majority of the voters, so neither step may wait for one.
+  const options =
+    step === "interim"
+      ? ({ withoutMajority: "conditional", keepsAuthor: true } as const)
+      : ({
+          withoutMajority: withoutMajority ? "conditional" : "conditional_on_most",
+          ...(canary && { canary: { ...canary, before: isFallback ? image : canary.before } }),
+        } as const);
+  const result =
+    image === null
+      ? yield* replaceAnyVersion(settings, { ...source, ...options })
+      : yield* replaceVersion(settings, source, { ...replaced, image }, { ...options, redosLeft });
+  run.approved.add(result.image);
+  return result;
+}
+
+function notifyOnce<Exit>({ notified, strategy }: Deployment<Exit>, notice: RetainNotice): void {
+  if (!notified.has(notice.kind)) strategy.notify(notice);
+  notified.add(notice.kind);
+}
