@@ -20,12 +20,9 @@ const READ_TIMEOUT_MS = 10_000;
 
 /** Returns true for the names that bundlers generate, such as `index-BxK3_a9Q.js` or `main.3f2a9c1b.chunk.css`. */
 export function looksHashed(name: string): boolean {
-  const hash = /(?:^|[.-])([\w-]{8}|[0-9a-f]{9,32})(?:\.chunk|\.min)?\.(?:m?js|css)$/.exec(name)?.[1] ?? "";
-  // Words and version numbers are no hashes: `polyfill.js`, `MyWidget.js`, `app-20240131.js`.
-  return (
-    (/[a-z]/i.test(hash) && !/^(?:[A-Z]?[a-z]{2,}[-_]?|v)+\d*$/.test(hash)) ||
-    (/^[0-9a-f]{8,}$/.test(hash) && /[a-f]\d/.test(hash))
-  );
+  const hash = /.[.-]([\w-]{8}|[0-9a-f]{9,32})(?:\.chunk|\.min)?\.(?:m?js|css)$/.exec(name)?.[1] ?? "";
+  // Unlike a word or a date, a hash has an inner capital letter, or consists of hexadecimal digits of both kinds.
+  return /.[A-Z]/.test(hash) || /^(?=.*\d)(?=.*[a-f])[0-9a-f]+$/.test(hash);
 }
 
 function hashedFilesOf(tree: IndexBody): readonly ByteString[] {

@@ -4,6 +4,7 @@
  * The entry is the image that is live, or else the newest, because that one has the assets of the next release and can
  * be restored as it is. The author's own deployment remains as its `source`, so that revoking that key revokes the entry.
  */
+import { assert } from "../../core/base/assert.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import { releaseIdOf } from "../../core/model/release.ts";
 import type { ListedVersion } from "./history-page.ts";
@@ -33,7 +34,8 @@ export function foldReleases<Version extends ListedVersion>(
 function fold<Version extends ListedVersion>(
   members: readonly Version[],
 ): readonly [Version, Folded<Version>] {
-  const head = members.find(({ isPresent }) => isPresent) ?? (members[0] as Version);
+  const head = members.find(({ isPresent }) => isPresent) ?? members[0];
+  assert(head !== undefined, "a release has at least one image");
   const aliases = members.filter((each) => each !== head).map(({ image }) => image);
   if (aliases.length === 0) return [head, head];
   const source =

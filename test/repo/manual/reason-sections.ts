@@ -1,5 +1,15 @@
 /** Generates the sections of `docs/reference/reasons.md` from the tables of explanations that the client prints. */
-import { CHANGE_REASONS, COMMAND_REASONS, READ_REASONS, SOURCE_REASONS, UPLOAD_REASONS, VOTERS_REASONS, type RetryAdvice, type UPLOAD_OUTCOME_TEXTS, type ReasonText } from "../../../adapters/client/report/reason-codes.ts";
+import {
+  CHANGE_REASONS,
+  COMMAND_REASONS,
+  READ_REASONS,
+  SOURCE_REASONS,
+  UPLOAD_REASONS,
+  VOTERS_REASONS,
+  type RetryAdvice,
+  type UPLOAD_OUTCOME_TEXTS,
+  type ReasonText,
+} from "../../../adapters/client/report/reason-codes.ts";
 import { WARNING_REASONS } from "../../../adapters/client/report/warning-codes.ts";
 import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
 

@@ -1,0 +1,256 @@
+/** Tests `sync --retain` on three real servers. Each test has its own path. */
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import type * as api from "../../../../adapters/client/api/declarations.d.ts";
+import { build } from "../../../support/ensure-built.ts";
+import { collectOutput, pause, until } from "../../../support/rig/child-processes.ts";
+import {
+  ClusterRig,
+  parseJsonResult,
+  parseJsonRows,
+  writeFileTree,
+} from "../../../support/rig/cluster-rig.ts";
+
+const SERVERS = [1, 2, 3];
+let rig: ClusterRig;
+let leaked: ReturnType<ClusterRig["newKey"]>;
+
+beforeAll(async () => {
+  await build();
+  rig = await ClusterRig.create("127.0.166");
+  leaked = rig.newKey("leaked");
+  const after = rig.script(`
+    echo "$CIRUELA_OLD_IMAGE $(grep -v ciruela-retain | tr '\\n' ' ')" >> "$1.\${CIRUELA_PATH##*/}"
+    ! grep -q unhealthy "$CIRUELA_DIR/index.html"`);
+  const check = rig.script(`
+    while [ -e "$1.hold.\${CIRUELA_PATH##*/}" ]; do sleep 0.05; done
+    [ ! -e "$1.strict" ] || ! grep -rq strict "$CIRUELA_DIR/index.html" || exit 1
+    ! grep -rq invalid "$CIRUELA_DIR"`);
+  for (const server of SERVERS) {
+    rig.writeFiles(server, SERVERS, { site: {} }, { masterKeys: [rig.publicKey, leaked.publicLine] });
+    const own = rig.path(`hook${server}`);
+    const settings = `keep-versions: 2\nafter: [${after}, ${own}]\ncheck: [${check}, ${own}]\n`;
+    writeFileSync(join(rig.configOf(server), "server.yaml"), settings);
+  }
+  await rig.startAll(3);
+}, 60_000);
+afterAll(() => rig.close());
+
+let sources = 0;
+const sourceOf = (name: string, more: Record<string, string> = {}): string =>
+  writeFileTree(rig.path(`source${sources++}`), {
+    "index.html": name,
+    [`assets/${name}.js`]: `script ${name}`,
+    ...more,
+  });
+
+function site(name: string) {
+  const path = `/site/${name}`;
+  const host = rig.addressOf(1);
+  const words = (source: string, ...more: string[]) =>
+    rig.signed("sync", "--replace", `${source}:${path}`, "--retain", "assets/**", ...more, host);
+  const stateOn = (server: number): string => {
+    const root = join(rig.rootOf(server), name);
+    const assets = readdirSync(join(root, "assets")).map((file) => file.replace(".js", ""));
+    return `${readFileSync(join(root, "index.html"), "utf8")}: ${assets.sort().join(" ")}`;
+  };
+  const run = (command: string, ...more: string[]) =>
+    rig.client(rig.signed(command, "-d", path, ...more, host));
+  return {
+    path,
+    words,
+    run,
+    stateOn,
+    /** Returns the page and the assets of all servers, which must agree. */
+    state: (): string => [...new Set(SERVERS.map(stateOn))].join(" | "),
+    async deploy(build: string, ...more: string[]): Promise<string> {
+      const ended = await rig.client(words(sourceOf(build), "--json", ...more));
+      expect(ended.status, ended.stdout).toBe(0);
+      return String(parseJsonResult(ended)["image"]);
+    },
+    history: async () =>
+      parseJsonRows(await run("history", "--json")).flatMap(({ type, image }) =>
+        type === "version" ? [image] : [],
+      ),
+    hookRuns: () =>
+      readFileSync(rig.path(`hook2.${name}`), "utf8")
+        .trimEnd()
+        .split("\n"),
+  };
+}
+
+test("a release is one entry in the history, one kept version and one run of the `after` hook", async () => {
+  const { deploy, state, history, hookRuns, run } = site("releases");
+  const images = [await deploy("a"), await deploy("b"), await deploy("c")];
+  expect(state()).toBe("c: a b c");
+  expect(await history()).toEqual(images.toReversed());
+  expect(await deploy("c")).toBe(images[2]);
+  expect(hookRuns()).toHaveLength(3);
+  expect(hookRuns()[2]).toMatch(
+    new RegExp(`^${images[1]} (?=.*added /?assets/c.js)(?=.*changed /?index.html)`),
+  );
+  expect((await run("diff")).stdout).toBe(
+    "content  /index.html  1 B -> 1 B\nretained  /assets/b.js  8 B\nadded  /assets/c.js  8 B\n",
+  );
+  images.push(await deploy("d"));
+  expect(await history()).toEqual(images.slice(1).toReversed());
+}, 30_000);
+
+test("a rollback keeps the assets in both directions, also to an older release and after a restart", async () => {
+  const { deploy, state, history, run } = site("rollback");
+  const [a, b, c] = [await deploy("a"), await deploy("b"), await deploy("c")];
+  expect(await run("rollback")).toMatchObject({ status: 0 });
+  expect(state()).toBe("b: a b c");
+  for (const server of SERVERS) await rig.stop(server);
+  await rig.startAll(3);
+  expect(await history()).toEqual([expect.not.stringMatching(b), c, a]);
+  expect(await run("rollback")).toMatchObject({ status: 0 });
+  expect(state()).toBe("c: a b c");
+  const ended = await run("rollback", "--to", a.slice(0, 8));
+  expect(ended.status, ended.stderr).toBe(0);
+  expect(state()).toBe("a: a b c");
+  expect((await history()).slice(1)).toEqual([c, b]);
+}, 40_000);
+
+test("the next deployment after the period removes the old files, and a rollback brings back only its own", async () => {
+  const { deploy, state, words, run } = site("expiry");
+  await deploy("a");
+  const b = await deploy("b");
+  await pause(1_200);
+  const preview = await rig.client(words(sourceOf("c"), "--retain-for", "10ms", "--dry-run"));
+  expect(preview.stdout).toMatch(
+    /retained {2}\/assets\/b.js.*\nadded {2}\/assets\/c.js.*\nexpired {2}\/assets\/a.js/,
+  );
+  await deploy("c", "--retain-for", "10ms");
+  expect(state()).toBe("c: b c");
+  await deploy("d", "--drop-retained");
+  expect(state()).toBe("d: d");
+  expect(await run("rollback", "--to", b)).toMatchObject({ status: 0 });
+  expect(state()).toBe("b: b d");
+}, 30_000);
+
+test("a failed canary and a rejected version leave the old pages live, with the assets of both", async () => {
+  const { deploy, state, words, run, history } = site("failures");
+  await deploy("first");
+  await deploy("good");
+  expect(await rig.client(words(sourceOf("unhealthy"), "--canary", "1,all"))).toMatchObject({ status: 3 });
+  await until("the canary has rolled back", () => state() === "good: first good unhealthy");
+  expect(await history()).toHaveLength(3);
+  expect(await rig.client(words(sourceOf("page", { "about.html": "invalid" })))).toMatchObject({ status: 3 });
+  expect(state()).toBe("good: first good page unhealthy");
+  const ended = await rig.client(words(sourceOf("invalid")));
+  expect(ended).toMatchObject({ status: 3, stderr: expect.stringContaining("no server has switched") });
+  expect(state()).toBe("good: first good page unhealthy");
+  expect(await run("rollback")).toMatchObject({ status: 0 });
+  expect(state()).toBe("first: first good page unhealthy");
+}, 30_000);
+
+test("no server switches while one is missing the assets, and a second run completes the work of a killed client", async () => {
+  const { deploy, state, stateOn, words, history } = site("killed");
+  const a = await deploy("a");
+  writeFileSync(rig.path("hook3.hold.killed"), "");
+  const source = sourceOf("b");
+  const client = rig.spawnClient(words(source, "--confirm", "majority"));
+  const killed = collectOutput(client);
+  await until("two servers have the assets", () => stateOn(1) === "a: a b" && stateOn(2) === "a: a b");
+  await pause(700);
+  client.kill("SIGKILL");
+  await killed;
+  const second = rig.client(words(source, "--json"));
+  await pause(1_200);
+  expect(state()).toBe("a: a b | a: a");
+  rmSync(rig.path("hook3.hold.killed"));
+  const b = parseJsonResult(await second)["image"];
+  expect(state()).toBe("b: a b");
+  expect(await history()).toEqual([b, a]);
+}, 30_000);
+
+test("concurrent deployments keep each other's assets", async () => {
+  const { deploy, state } = site("concurrent");
+  await deploy("a");
+  await Promise.all(["b", "c", "d"].map((build) => deploy(build)));
+  await until("the servers agree", () => /^[bcd]: a b c d$/.test(state()));
+}, 40_000);
+
+test("a server whose `check` hook rejected the current build does not block the next one", async () => {
+  const { deploy, state, words } = site("outdated");
+  await deploy("a");
+  writeFileSync(rig.path("hook3.strict"), "");
+  expect(await rig.client(words(sourceOf("strict")))).toMatchObject({ status: 3 });
+  expect(state()).toBe("strict: a strict | a: a strict");
+  await deploy("fixed");
+  expect(state()).toBe("fixed: a fixed strict");
+}, 30_000);
+
+test("a name with new content is reported, and a sync without the option suggests it", async () => {
+  const { words, path } = site("names");
+  const hashed = (hash: string, text: string) => sourceOf("a", { [`assets/index-${hash}.js`]: text });
+  await rig.client(words(hashed("Bx3k_a9Q", "one")));
+  const reused = await rig.client(words(hashed("Bx3k_a9Q", "two"), "--json"));
+  expect(parseJsonRows(reused)).toContainEqual(expect.objectContaining({ reason: "retained_name_reused" }));
+  expect(readFileSync(join(rig.rootOf(3), "names/assets/index-Bx3k_a9Q.js"), "utf8")).toBe("two");
+  writeFileSync(rig.path("hook1.hold.names"), "");
+  const plain = rig.sync("--replace", `${hashed("D0pq-71z", "three")}:${path}`, rig.addressOf(1));
+  await pause(1_500);
+  rmSync(rig.path("hook1.hold.names"));
+  expect(await plain).toMatchObject({
+    status: 0,
+    stderr: expect.stringContaining("add --retain 'assets/**'"),
+  });
+  expect(existsSync(join(rig.rootOf(3), "names/.ciruela-retain"))).toBe(false);
+}, 30_000);
+
+test("the library retains files, and a change to one file is a release of its own", async () => {
+  const { state, path, history } = site("library");
+  for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
+  const library = createRequire(import.meta.url)("ciruela") as typeof api;
+  const cluster = await library.connect({ hosts: [rig.addressOf(1)], port: rig.port, key: rig.keyFile });
+  const deploy = (name: string) =>
+    cluster.deploy(
+      path,
+      { files: { "index.html": name, [`assets/${name}.js`]: name } },
+      { retain: ["assets/**"] },
+    );
+  const results = [
+    await deploy("a"),
+    await deploy("b"),
+    await cluster.update(path, "index.html", () => "edited"),
+  ];
+  expect(state()).toBe("edited: a b");
+  expect(await history()).toEqual(results.map(({ image }) => image).toReversed());
+  await expect(cluster.deploy(path, { files: { a: "" } }, { retainForMs: 1 })).rejects.toMatchObject({
+    code: "usage",
+  });
+  await cluster.close();
+  vi.unstubAllEnvs();
+}, 30_000);
+
+test("a server that was down catches up with the retained files, and no file of a revoked key is retained", async () => {
+  const { deploy, state, words, path } = site("returning");
+  await deploy("a");
+  await rig.stop(3);
+  await deploy("b");
+  await deploy("c");
+  await rig.start(3);
+  await until("the server has caught up", () => state() === "c: a b c");
+  const forged = [
+    "sync",
+    "-i",
+    leaked.file,
+    "--replace",
+    `${sourceOf("forged")}:${path}`,
+    "--retain",
+    "assets/**",
+  ];
+  expect(await rig.client([...forged, rig.addressOf(1)])).toMatchObject({ status: 0 });
+  for (const server of SERVERS) {
+    await rig.stop(server);
+    writeFileSync(join(rig.configOf(server), "master.key"), rig.publicKey);
+  }
+  await rig.startAll(3);
+  const ended = await rig.client(words(sourceOf("trusted")));
+  expect(ended).toMatchObject({ status: 0, stderr: expect.stringContaining("no longer accept its key") });
+  expect(state()).toBe("trusted: trusted");
+}, 60_000);
