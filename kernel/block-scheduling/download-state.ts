@@ -409,6 +409,8 @@ export type DownloadContext = {
   hasIndexMemory(): boolean;
   /** Returns true if the complete tree must wait for a check hook or a canary step before it is committed. */
   waitsForCheck(download: Download): boolean;
+  /** Returns true if the version that the download replaces has a manifest of retained files. */
+  replacesRelease(download: Download): boolean;
   /** Returns the hook state to persist before the image becomes visible, or null if there is none. */
   hookStateOf(download: Download): PersistedHookState | null;
 };

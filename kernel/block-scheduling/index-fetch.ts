@@ -43,7 +43,9 @@ export function startLoadingIndex(download: Download, view: DownloadContext): vo
   // Request the index as a delta against that of the previous version, or of the newest image in the same base
   // directory, which probably shares most of its lines.
   const like = download.reuse[0]?.image;
-  const orSumsOf = like === undefined ? {} : { orSumsOf: { like, bytesMin: view.limits.differenceBytesMin } };
+  // Most of an index with retained files is unchanged, and each deployment sends two, so even a small one is worth a delta.
+  const bytesMin = view.replacesRelease(download) ? 0 : view.limits.differenceBytesMin;
+  const orSumsOf = like === undefined ? {} : { orSumsOf: { like, bytesMin } };
   const request: DiskRequest = { kind: "load_index", image: download.pending.image, ...orSumsOf };
   view.out.push({ kind: "disk", download, purpose: { kind: "load" }, request });
 }

@@ -33,6 +33,8 @@ export type ReplaceSessionOptions = Pick<
   readonly reporter: Reporter;
   /** Returns the keys that may have signed the current version. It is called only when a version is read. */
   readonly trust: () => TrustPolicy;
+  /** Receives every report, including a final one that is withheld. */
+  readonly onReport?: (report: UploaderReport) => void;
   /** Rewrites a report before it is shown to the user. */
   readonly rewriteReport?: ((report: UploaderReport) => UploaderReport) | undefined;
 };
@@ -82,6 +84,7 @@ export function createReplaceSession(
         const onReport = (report: UploaderReport): void => {
           applyReport(latest.state, report);
           request.onReport(report);
+          options.onReport?.(report);
           if (report.type !== "finished" || !withholdsFinished) reporter.report(rewriteReport(report));
         };
         return upload({ ...request, onReport }, stop);

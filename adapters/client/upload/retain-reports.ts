@@ -14,6 +14,8 @@ export type StepReporter = {
   readonly reporter: Reporter;
   /** Called before each upload. */
   begin(step: RetainStep): void;
+  /** Records the traffic of the current upload, which later reports include. */
+  count(report: UploaderReport): void;
   /** Prints the withheld reports of an interim image that has failed. */
   reveal(path: VPath): void;
 };
@@ -31,7 +33,6 @@ export function createStepReporter(reporter: Reporter, scanned: ReportOf<"scanne
   function withTotals(report: UploaderReport): UploaderReport {
     if (report.type === "scanned") return { ...report, ...scanned, image: report.image };
     if (report.type !== "progress" && report.type !== "finished") return report;
-    latest = report;
     const totals = Object.fromEntries(
       TRANSFER_COUNTERS.map((name) => [name, earlier[name] + (report[name] ?? 0)]),
     );
@@ -57,6 +58,9 @@ export function createStepReporter(reporter: Reporter, scanned: ReportOf<"scanne
       for (const name of TRANSFER_COUNTERS) earlier[name] += latest[name] ?? 0;
       latest = {};
       withheld = step === "interim" ? [] : null;
+    },
+    count(each) {
+      if (each.type === "progress" || each.type === "finished") latest = each;
     },
     reveal(path) {
       for (const each of withheld ?? []) reporter.report(each);

@@ -101,6 +101,8 @@ export async function deployBuild(
     keys,
     reporter: steps.reporter,
     trust: () => trust.value,
+    connections: 1, // The index lists every retained file, so it is sent once, and the servers pass it on.
+    onReport: (report) => steps.count(report),
     onEnded: (run) => void (transfers = run.transfers),
   });
   const routine = deployWithRetention<string>(

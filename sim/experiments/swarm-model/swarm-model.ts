@@ -413,6 +413,7 @@ function createFetchView(
     supportsNonUtf8Names: () => true,
     hasIndexMemory: () => true,
     waitsForCheck: () => false,
+    replacesRelease: () => false,
     hookStateOf: () => null,
   };
 }

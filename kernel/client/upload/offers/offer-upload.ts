@@ -3,6 +3,8 @@
  *
  * Peers that servers have reported as configured for the path are tried before the remaining entry points.
  */
+import { findDirectory } from "../../../core/index/accessors.ts";
+import { MANIFEST_DIRECTORY } from "../../../core/index/retain-manifest.ts";
 import { escapeBytes } from "../../../core/index/format/escape.ts";
 import { findNonUtf8File } from "../../../core/index/format/non-utf8-names.ts";
 import type { Address, ConnId, ImageId, MachineId, MonoMs } from "../../../core/model/ids.ts";
@@ -171,6 +173,13 @@ function sendOffer(
     ? PUSHED_INDEX_COMPRESSION_BYTES_MAX
     : PUSHED_INDEX_BYTES_MAX;
   if (text === null || text.length > pushedBytesMax || !connSupports(state.links, conn, "follow")) return;
+  // The server has most of an index with retained files already, and requests a delta.
+  if (
+    transfer.job.oldImage !== null &&
+    source.index !== null &&
+    findDirectory(source.index, MANIFEST_DIRECTORY) >= 0
+  )
+    return;
   sendNotification(state, conn, { type: "Index", image, text });
   transfer.sentBytes += text.length;
 }

@@ -24,6 +24,7 @@ import { isConnOpen, mayDial, connSupports } from "../../../rpc/connections.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { allPeersSupportNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
 
 /**
  * Builds the block scheduler's view of the server. Under a bandwidth limit, `blocks` caps the download's in-flight
@@ -44,6 +45,7 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     linkSpeedOf: (holder) => linkSpeedOf(node.connections, connOf(node, holder)),
     hasIndexMemory: () => fitsIndexBudget(node.downloads.running.values(), node.config.limits),
     waitsForCheck: (download) => mustHoldBeforeCommit(node, download),
+    replacesRelease: ({ path }) => getEntry(node.catalog, path).committed?.release !== undefined,
     hookStateOf: (download) => hookStateForCommit(node, download),
   };
 }
