@@ -55,7 +55,7 @@ export default defineCommand({
   locateHosts: (_, words) => ({ hosts: words.filter((word) => word !== "--"), needsTargetOption: true }),
   parse,
   run: withSigningKeys(async (command: ParsedCommand<typeof OPTIONS, typeof parse>, reporter, keys) => {
-    const { uploadSources } = await import("../../client/upload/deploy.ts");
+    const { uploadSources } = await import("../../client/upload/upload-sources.ts");
     const statuses: number[] = [];
     for (const { job, clusters } of command.parts) {
       const result = await uploadSources(

@@ -16,10 +16,10 @@ import { checkSignerOfRead } from "../trust/check-base-signer.ts";
 import { loadTrustPolicy, trustScopeOf } from "../trust/trusted-keys.ts";
 import { createReplaceSession, replaceSettingsOf } from "../update/conditional-replace.ts";
 import { locally, runUpdateRoutine } from "../update/run-routine.ts";
-import { type DeploySettings, uploadSources } from "./deploy.ts";
 import { finaliseCanaryRollouts } from "./finalise-canary.ts";
 import { createStepReporter } from "./retain-reports.ts";
 import type { UploadRunResult } from "./run-upload.ts";
+import { type DeploySettings, uploadSources } from "./upload-sources.ts";
 
 export type RetainOptions = { readonly policy: RetainPolicy; readonly dropsRetained: boolean };
 

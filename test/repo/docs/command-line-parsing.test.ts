@@ -29,6 +29,8 @@ const findTarget: CommandEnvironment["findTarget"] = async (name) =>
     hosts: ["node1"],
     exclude: [],
     executable: [],
+    retain: [],
+    "retain-for": null,
     source: "build",
     destination: "/site/current" as VPath,
     cluster: null,

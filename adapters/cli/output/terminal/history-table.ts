@@ -17,6 +17,7 @@ export type HistoryEntry = SignedVersion &
   VersionSigners &
   Pick<VersionEntry, "isPresent" | "isTakenBack" | "wasRejected" | "isUnverified" | "afterFailed"> &
   Pick<VersionEntry, "servers" | "changes"> & {
+    readonly source?: { readonly image: ImageId };
     /** The signature of the version's first deployment if it was re-signed later, and otherwise null. */
     readonly original: (Omit<SignedVersion, "image"> & VersionSigners) | null;
   };
@@ -42,10 +43,10 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
     entry.servers.join(" of "),
     describeChanges(entry),
   ]);
-  const redeployed = entries.flatMap(({ image, original, isPresent, key }) =>
+  const redeployed = entries.flatMap(({ image, original, isPresent, key, source }) =>
     original === null || (!isPresent && original.key === key)
       ? []
-      : `${shortId(image, images)} was first deployed ${relativeTime(original.timestamp, nowMs)} by ${formatSignerNames(original)}.`,
+      : `${shortId(image, images)} was first deployed ${source === undefined ? "" : `as ${shortId(source.image, images)} `}${relativeTime(original.timestamp, nowMs)} by ${formatSignerNames(original)}.`,
   );
   const revokedKeys = entries.flatMap((each) =>
     (each.revokedAuthor ?? each).signers.filter(({ isRevoked }) => isRevoked),

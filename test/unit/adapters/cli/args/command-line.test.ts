@@ -24,6 +24,10 @@ async function sync(...args: readonly string[]): Promise<SyncCommand> {
 test("`sync` uses the same defaults as 0.6.12 when no options are given", async () => {
   expect(await sync("sync", "--replace", "./build:/site/current", "n1")).toEqual({
     kind: "sync",
+    retain: [],
+    retainForMs: null,
+    dropRetained: false,
+    retention: null,
     plain: null,
     dir: null,
     cluster: null,
