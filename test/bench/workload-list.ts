@@ -16,6 +16,7 @@ import { clusterUpdateBenchmark } from "./rows/cluster-update-traffic.ts";
 import { clusterSizeBenchmarks } from "./rows/cluster-size-scaling.ts";
 import { libraryBenchmarks } from "./rows/library-calls.ts";
 import { mountBenchmarks } from "./rows/mount-reads.ts";
+import { retainedAssetsBenchmark } from "./rows/retained-assets.ts";
 import { serverCountBenchmarks } from "./rows/server-count-scaling.ts";
 import { smallUploadBenchmarks } from "./rows/small-upload-latency.ts";
 import { serverStartupBenchmarks } from "./rows/server-startup.ts";
@@ -33,6 +34,7 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   insertionBenchmark,
   ...realDataBenchmarks,
   clusterUpdateBenchmark,
+  retainedAssetsBenchmark,
   ...clusterSizeBenchmarks,
   smallUploadBenchmarks,
   libraryBenchmarks,
