@@ -13,7 +13,6 @@ import { entryOf, findLeaf, firstBlockOf, pathOf, sameContent } from "../../core
 import type { IndexBody } from "../../core/index/builder.ts";
 import { KIND_DIRECTORY } from "../../core/index/packed.ts";
 import {
-  canListPath,
   isInManifest,
   manifestTreeOf,
   ownTreeOf,
@@ -62,9 +61,7 @@ export function createAssetMatcher(patterns: readonly string[]): (path: ByteStri
   }));
   return (path) => {
     const relative = (textOfByteString(path) ?? path).slice(1);
-    return (
-      matchers.findLast(({ files }) => files.ignores(relative))?.isNegated === false && canListPath(path)
-    );
+    return matchers.findLast(({ files }) => files.ignores(relative))?.isNegated === false;
   };
 }
 

@@ -5,25 +5,26 @@
  *   /.ciruela-retain/pattern-N-TEXT   the Nth pattern, percent-encoded
  *                    period-MS        how long a file is retained
  *                    derived          the client took the build from the servers, and not from its source
- *                    latest/PATH      a file that is retained from the time when this image went live
- *                    since-S/PATH     a file that is retained from this Unix time, in seconds
- *                    outgoing/PATH    an own file that the next version retires, and thus a basis for block deltas
+ *                    latest-KEYS      files that are retained from the time when this image went live
+ *                    since-S-KEYS     files that are retained from this Unix time, in seconds
+ *                    outgoing-KEYS    own files that the next version retires, and thus a basis for block deltas
  *
  * Every entry is an empty file, so the index alone holds the whole manifest. Servers can therefore read it before they
- * have any block, and a client needs no further request. Entries that do not parse are ignored.
+ * have any block, and a client needs no further request. A key is a hash of a file's path, so that one entry lists many
+ * files of any depth. The format and the hash are stored in images, and must not change. Unknown entries are ignored.
  */
-import { type ByteString, byteStringOfText, textOfByteString } from "../base/text.ts";
-import { entryOfDirectory, findDirectory, findLeaf, pathOf, subtreeEnd } from "./accessors.ts";
+import { type ByteString, bytesOf, byteStringOfText, textOfByteString } from "../base/text.ts";
+import { baseNameOf, entryOfDirectory, findDirectory, findLeaf, pathOf } from "./accessors.ts";
 import { addDirectory, addFile, build, createBuilder, type IndexBody } from "./builder.ts";
-import { DEPTH_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX } from "./limits.ts";
+import { NAME_BYTES_MAX } from "./limits.ts";
 import { KIND_DIRECTORY } from "./packed.ts";
-import { createDirectoryNode, ensureDirectoryNode, indexOfTree, splitPath } from "./trees/mutable-tree.ts";
 import { selectEntries } from "./trees/select.ts";
 
 export const MANIFEST_DIRECTORY = "/.ciruela-retain";
-/** The longest prefix that the manifest puts before a path, and before a pattern. */
-const PATH_PREFIX_BYTES = `${MANIFEST_DIRECTORY}/since-999999999999`.length;
 const PATTERN_PREFIX_BYTES = "pattern-99999-".length;
+/** Each half of a key is a 32-bit number in base 36. */
+const HALF_KEY_LENGTH = 7;
+const KEYS_PER_NAME = 16;
 
 export type RetainPolicy = {
   /** Patterns in gitignore syntax. The last one that matches a file decides. */
@@ -44,11 +45,6 @@ export function isInManifest(path: string): boolean {
   return path.startsWith(MANIFEST_DIRECTORY) && (path[MANIFEST_DIRECTORY.length] ?? "/") === "/";
 }
 
-/** Returns true if the manifest can list the path without exceeding the limits of an index. */
-export function canListPath(path: string): boolean {
-  return path.length + PATH_PREFIX_BYTES <= PATH_BYTES_MAX && splitPath(path).length + 2 <= DEPTH_MAX;
-}
-
 export function canListPattern(pattern: string): boolean {
   return PATTERN_PREFIX_BYTES + encodePattern(pattern).length <= NAME_BYTES_MAX;
 }
@@ -64,28 +60,72 @@ function decodePattern(name: string): string | null {
   return textOfByteString(name.replace(/%([0-9a-f]{2})/g, unescape) as ByteString);
 }
 
+/** The state of two independent multiplicative hashes. They only have to tell the paths of one tree apart. */
+type PathHash = readonly [low: number, high: number];
+const EMPTY_HASH: PathHash = [0x811c9dc5, 0x9e3779b9];
+const SLASH = Uint8Array.of(0x2f);
+
+function extendHash([low, high]: PathHash, bytes: Uint8Array, from = 0, end = bytes.length): PathHash {
+  for (let at = from; at < end; at++) {
+    const byte = bytes[at] ?? 0;
+    low = Math.imul(low ^ byte, 0x01000193);
+    high = Math.imul(high ^ (high >>> 15) ^ byte, 0x85ebca6b);
+  }
+  return [low >>> 0, high >>> 0];
+}
+
+function keyOf(hash: PathHash): string {
+  return hash.map((half) => half.toString(36).padStart(HALF_KEY_LENGTH, "0")).join("");
+}
+
+/** Returns the paths of the files and links that have one of the keys, by key. It builds no string for the others. */
+function resolveKeys(index: IndexBody, keys: readonly string[]): ReadonlyMap<string, ByteString> {
+  const lows = new Set(keys.map((key) => Number.parseInt(key.slice(0, HALF_KEY_LENGTH), 36)));
+  const paths = new Map<string, ByteString>();
+  const { directories, directoryStarts, directoryOf, names, nameStarts } = index;
+  let prefix = EMPTY_HASH;
+  for (let entry = 0; entry < index.entryCount && lows.size > 0; entry++) {
+    const directory = directoryOf[entry] ?? 0;
+    if (index.kinds[entry] === KIND_DIRECTORY) {
+      const [from, end] = [directoryStarts[directory], directoryStarts[directory + 1]];
+      prefix = extendHash(extendHash(EMPTY_HASH, directories, from, end), SLASH);
+      continue;
+    }
+    const hash = extendHash(prefix, names, nameStarts[entry], nameStarts[entry + 1]);
+    if (lows.has(hash[0]) && !isInManifest(pathOf(index, entry)))
+      paths.set(keyOf(hash), pathOf(index, entry));
+  }
+  return paths;
+}
+
 /** Returns the manifest of a tree, or null if it has none. Listed files that the tree does not have are omitted. */
 export function readManifest(index: IndexBody): RetainManifest | null {
   const directory = findDirectory(index, MANIFEST_DIRECTORY);
   if (directory < 0) return null;
-  const first = entryOfDirectory(index, directory) + 1;
   const patterns: (readonly [number, string])[] = [];
-  const files = new Map<ByteString, number | null>();
-  const outgoing: ByteString[] = [];
+  const listed: { readonly key: string; readonly group: string; readonly seconds: string | undefined }[] = [];
   let [periodMs, isDerived] = [0, false];
-  for (let entry = first, end = subtreeEnd(index, directory, first); entry < end; entry++) {
-    if (index.kinds[entry] === KIND_DIRECTORY) continue;
-    const name = pathOf(index, entry).slice(MANIFEST_DIRECTORY.length + 1);
-    const [, group, seconds, path] = /^(latest|outgoing|since-(\d{1,12}))(\/.*)$/s.exec(name) ?? [];
-    if (path !== undefined && findLeaf(index, path) >= 0 && !isInManifest(path)) {
-      if (group === "outgoing") outgoing.push(path as ByteString);
-      else files.set(path as ByteString, seconds === undefined ? null : 1_000 * Number(seconds));
-    }
+  for (let entry = entryOfDirectory(index, directory) + 1; index.directoryOf[entry] === directory; entry++) {
+    const name = baseNameOf(index, entry);
+    const [, group = "", seconds, keys = ""] = /^(latest|outgoing|since-(\d{1,12}))-(\w+)$/.exec(name) ?? [];
+    for (let at = 0; at < keys.length; at += 2 * HALF_KEY_LENGTH)
+      listed.push({ key: keys.slice(at, at + 2 * HALF_KEY_LENGTH), group, seconds });
     const [, position, encoded] = /^pattern-(\d{1,5})-([\w%-]+)$/.exec(name) ?? [];
     const pattern = encoded === undefined ? null : decodePattern(encoded);
     if (pattern !== null) patterns.push([Number(position), pattern]);
     periodMs = Number(/^period-(\d{1,16})$/.exec(name)?.[1] ?? periodMs);
     isDerived ||= name === "derived";
+  }
+  const paths = resolveKeys(
+    index,
+    listed.map(({ key }) => key),
+  );
+  const files = new Map<ByteString, number | null>();
+  const outgoing: ByteString[] = [];
+  for (const { key, group, seconds } of listed) {
+    const path = paths.get(key);
+    if (path !== undefined && group === "outgoing") outgoing.push(path);
+    else if (path !== undefined) files.set(path, seconds === undefined ? null : 1_000 * Number(seconds));
   }
   const ordered = patterns.toSorted(([a], [b]) => a - b).map(([, pattern]) => pattern);
   return { patterns: ordered, periodMs, files, outgoing, isDerived };
@@ -93,25 +133,26 @@ export function readManifest(index: IndexBody): RetainManifest | null {
 
 /** Returns a tree that consists of the manifest, with the block format of `like`. Times are rounded up. */
 export function manifestTreeOf(manifest: RetainManifest, like: IndexBody): IndexBody {
-  const groupOf = (since: number | null): string =>
-    since === null ? "latest" : `since-${Math.ceil(since / 1_000)}`;
-  const names = [
-    ...manifest.patterns.map((pattern, at) => `pattern-${at + 1}-${encodePattern(pattern)}`),
-    `period-${manifest.periodMs}`,
-    ...(manifest.isDerived ? ["derived"] : []),
-    ...Array.from(manifest.files, ([path, since]) => groupOf(since) + path),
-    ...manifest.outgoing.map((path) => `outgoing${path}`),
-  ];
-  const builder = createBuilder(like.hashName, like.blockBytes);
-  addDirectory(builder, "/" as ByteString);
-  addFile(builder, "empty" as ByteString, false, 0);
-  const emptyFile = { kind: "indexed", index: build(builder), entry: 1, executable: null } as const;
-  const root = createDirectoryNode();
-  for (const name of names) {
-    const parts = splitPath(`${MANIFEST_DIRECTORY}/${name}`);
-    ensureDirectoryNode(root, parts.slice(0, -1)).leaves.set(parts.at(-1) ?? "", emptyFile);
+  const groups = new Map<string, string[]>();
+  const list = (group: string, path: ByteString): void => {
+    const keys = groups.get(group) ?? [];
+    keys.push(keyOf(extendHash(EMPTY_HASH, bytesOf(path))));
+    groups.set(group, keys);
+  };
+  for (const [path, since] of manifest.files)
+    list(since === null ? "latest" : `since-${Math.ceil(since / 1_000)}`, path);
+  for (const path of manifest.outgoing) list("outgoing", path);
+  const names = manifest.patterns.map((pattern, at) => `pattern-${at + 1}-${encodePattern(pattern)}`);
+  names.push(`period-${manifest.periodMs}`, ...(manifest.isDerived ? ["derived"] : []));
+  for (const [group, keys] of groups) {
+    keys.sort();
+    for (let at = 0; at < keys.length; at += KEYS_PER_NAME)
+      names.push(`${group}-${keys.slice(at, at + KEYS_PER_NAME).join("")}`);
   }
-  return indexOfTree(root, like);
+  const builder = createBuilder(like.hashName, like.blockBytes);
+  for (const directory of ["/", MANIFEST_DIRECTORY]) addDirectory(builder, directory as ByteString);
+  for (const name of new Set(names.toSorted())) addFile(builder, name as ByteString, false, 0);
+  return build(builder);
 }
 
 /** Returns the build's own tree: without the manifest, the retained files, and the directories that hold only those. */

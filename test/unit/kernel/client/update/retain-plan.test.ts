@@ -141,3 +141,18 @@ test("a pattern covers the files of a directory, and a later one can exempt some
   const paths = ["/_nuxt/a.js", "/dists/main/by-hash/SHA256/0f", "/_nuxt/builds/latest.json", "/index.html"];
   expect(paths.map((path) => isAsset(path as ByteString))).toEqual([true, true, false, false]);
 });
+
+test("the names of a manifest are a stored format", () => {
+  const { next } = plan(plan(null, treeOf({ "/assets/a": 1 })).next, treeOf({}));
+  expect(
+    [...next.kinds.keys()]
+      .map((at) => pathOf(next, at))
+      .filter((path) => path.startsWith("/.ciruela-retain/")),
+  ).toMatchInlineSnapshot(`
+    [
+      "/.ciruela-retain/latest-14ur2t30eypsfy",
+      "/.ciruela-retain/pattern-1-assets%2f%2a%2a",
+      "/.ciruela-retain/period-10000",
+    ]
+  `);
+});
