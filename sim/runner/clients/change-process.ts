@@ -2,10 +2,6 @@
  * The process of a `change` client. It runs the kernel's real routines, and takes the place of the command that would
  * supply the edit: it adds one file to whichever version it has read.
  */
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import * as reader from "../../../kernel/client/read/reader.ts";
-import * as survey from "../../../kernel/client/survey/survey.ts";
 import { applyChange } from "../../../kernel/client/update/change.ts";
 import {
   type CommitCluster,
@@ -24,55 +20,39 @@ import {
   replaceVersion,
 } from "../../../kernel/client/update/replace.ts";
 import { sleep, type UpdateRoutine } from "../../../kernel/client/update/routine.ts";
-import * as uploader from "../../../kernel/client/upload/uploader.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
 import { toHex } from "../../../kernel/core/base/text.ts";
-import { formatFeaturesHeader } from "../../../kernel/core/features/handshake-header.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import { isSameTree } from "../../../kernel/core/index/trees/same-tree.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
-import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
 import type { ChangeVerb } from "../../scenarios/script/script.ts";
 import { withChangeFile } from "../../world/disk/content/change-files.ts";
-import {
-  changedEntries,
-  type Content,
-  writeGeneratedTree,
-} from "../../world/disk/content/generated-trees.ts";
+import { changedEntries, type Content } from "../../world/disk/content/generated-trees.ts";
 import { buildPartialUpload, preparedTreeOf } from "../../world/disk/content/partial-upload.ts";
 import type { SimDisk } from "../../world/disk/disk.ts";
 import type { Process, Start } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
-import { createRoutineMachine, type TaskMachineFactories } from "./routine-machine.ts";
-import { versionToSign } from "./signatures.ts";
+import { type UpdateClient, type UpdateObserver, updateProcess, writeSource } from "./update-process.ts";
 import type { Change, Version } from "../../model/facts.ts";
 
 /** The run's side of a change: what it knows about images, and what it is told. */
-export type ChangeObserver = {
+export type ChangeObserver = Omit<UpdateObserver, "signed"> & {
   /** Returns the content of an image that has been signed for the path. */
   contentOf(image: string): Content;
-  /** Called when an upload starts. */
-  uploading(): void;
   signed(version: Version, content: Content, oldImage: string | null): void;
-  reported(report: UploaderReport): void;
-  ended(ending: Change["ending"]): void;
 };
 
 /** A change that is being made. `content` is the tree of its current upload. */
-type ChangeRun = Pick<Start, "crypto"> & {
+type ChangeRun = UpdateClient & {
   readonly verb: ChangeVerb;
-  readonly client: ClientSpec;
-  readonly settings: ReplaceSettings;
-  readonly disk: SimDisk;
   readonly observer: ChangeObserver;
   content: Content;
 };
 
-const VERSION_QUERY_MS = 2_000; // the same as in the real commands
 /** How often a mount commits. A commit after one with an unknown outcome consults the upload log. */
 const MOUNT_COMMITS_MAX = 2;
 
@@ -90,22 +70,11 @@ export function changeProcess(
     mustConfirm: false,
     hasOtherClusters: false,
   };
-  const run: ChangeRun = { verb, client, settings, disk, observer, crypto, content: new Map() };
-  const routine = verb.isMount === true ? changeThroughMount(run, seed) : changeFile(run);
-  const machine = createRoutineMachine(routine, taskMachinesOf(run, seed), (ending) => {
-    observer.ended(ending);
-    return [{ kind: "trace", mark: "upload_ended", fields: { ok: ending === "made", ending } }];
-  });
-  return {
-    machine,
-    inspect: () => machine.inspect(),
-    programOf: (request) => routineFor(request, { db: client.db }),
-    events: [],
-    listens: "at_once",
-    offer: formatFeaturesHeader(client.features),
-    user: [crypto.publicKeyOf(client.secret)],
-    sign: (payload) => [crypto.sign(client.secret, payload)],
-  };
+  const run: ChangeRun = { verb, client, settings, disk, observer, crypto, seed, content: new Map() };
+  const routine = verb.isMount === true ? changeThroughMount(run) : changeFile(run);
+  const signed: UpdateObserver["signed"] = (version, job) =>
+    observer.signed(version, run.content, job.oldImage);
+  return updateProcess(run, routine, { ...observer, signed }, { connections: 1 });
 }
 
 /** Behaves like `ciruela put-file`. An exclusive change first reads the image that it names in `--old-image`. */
@@ -131,7 +100,7 @@ function* changeFile(run: ChangeRun): UpdateRoutine<Change["ending"]> {
   return change.kind === "uploaded" ? endingOf(change.result) : isIncluded ? "unknown" : "refused";
 }
 
-function endingOf({ outcome }: ReplaceResult): Change["ending"] {
+export function endingOf({ outcome }: ReplaceResult): Change["ending"] {
   if (outcome.kind === "failed") return outcome.isAbsent === true ? "refused" : "unknown";
   return outcome.kind === "made" ? "made" : outcome.isIn === true ? "unknown" : "refused";
 }
@@ -139,7 +108,7 @@ function endingOf({ outcome }: ReplaceResult): Change["ending"] {
 type MountTree = SealedTree & { readonly content: Content };
 
 /** Behaves like `ciruela mount --write`, followed by `ciruela mount commit`. */
-function* changeThroughMount(run: ChangeRun, seed: string): UpdateRoutine<Change["ending"]> {
+function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
   const { verb, settings, observer } = run;
   const mounted = yield* readBaseVersion(settings);
   if (!mounted.ok) return "refused";
@@ -180,7 +149,7 @@ function* changeThroughMount(run: ChangeRun, seed: string): UpdateRoutine<Change
     },
     dropAttempts: (image) => void (attempts = attempts.filter((each) => each.image !== image)),
   };
-  const ids = keyedPrng(seed, "attempts");
+  const ids = keyedPrng(run.seed, "attempts");
   for (let commit = 1; ; commit++) {
     const earlier: readonly EarlierCommit[] =
       images.size === 0 ? [] : [{ index: changed.tree, images: [...images], hasArrived: false, attempts }];
@@ -211,81 +180,9 @@ function* changeThroughMount(run: ChangeRun, seed: string): UpdateRoutine<Change
   }
 }
 
-function sealedTreeOf({ client, disk, crypto }: ChangeRun, content: Content): MountTree {
+export function sealedTreeOf({ client, disk, crypto }: UpdateClient, content: Content): MountTree {
   const { tree } = preparedTreeOf(buildPartialUpload(content, content), crypto);
   const sealed = runRoutine(disk, routineFor({ kind: "seal_index", tree }, { db: client.db }));
   assert(sealed.ok && sealed.value.kind === "sealed", "sealing a tree returns its index");
   return { tree, image: sealed.value.index.image, content };
-}
-
-/** Writes the files of one upload to a new source directory. */
-function writeSource({ disk, client }: ChangeRun, files: Content): RootName {
-  const root = `${client.source}${disk.roots().length}` as RootName;
-  disk.makeRoot(root);
-  writeGeneratedTree(disk, root, files);
-  return root;
-}
-
-function taskMachinesOf(run: ChangeRun, seed: string): TaskMachineFactories {
-  const { client, settings, observer } = run;
-  const { path } = settings;
-  const { features } = client;
-  const keys = [run.crypto.publicKeyOf(client.secret)];
-  let count = 0;
-  const nextSeed = (): string => `${seed}/${count++}`;
-  return {
-    read(request, now) {
-      const config = { ...request, path, keys, mustBeSigned: false, asksOthers: true, features };
-      const state = reader.createReader(config, nextSeed(), now);
-      return {
-        state,
-        step: (event, at) => reader.step(state, event, at),
-        wakeAt: () => reader.wakeAt(state),
-        result: () => reader.readResultOf(state) ?? { ok: false, code: "unreachable", detail: "" },
-      };
-    },
-    survey(request, now) {
-      const state = survey.createSurvey({ ...request, path, history: true }, now);
-      return {
-        state,
-        step: (event, at) => survey.step(state, event, at),
-        wakeAt: () => survey.wakeAt(state),
-        result: () => survey.surveyResults(state),
-      };
-    },
-    upload({ job, entryPoints, onReport }, now) {
-      const config = {
-        ...uploader.UPLOADER_DEFAULTS,
-        features,
-        uploads: [{ ...job, trusted: { keys } }],
-        clusters: [{ name: "cluster", entryPoints }],
-        connections: 1,
-        deadlineMs: settings.deadlineMs,
-        lookMs: VERSION_QUERY_MS,
-      };
-      const state = uploader.createUploader(config, nextSeed(), now);
-      const indexOf = () => state.transfers[0]?.source.index ?? null;
-      observer.uploading();
-      const observe = (effect: Effect): readonly Effect[] => {
-        if (effect.kind === "report") {
-          observer.reported(effect.report);
-          onReport(effect.report);
-        }
-        const version = effect.kind === "sign" ? versionToSign(path, effect) : null;
-        if (version === null) return [effect];
-        observer.signed(version, run.content, job.oldImage);
-        return [effect, { kind: "trace", mark: "signing", fields: version }];
-      };
-      return {
-        state,
-        step: (event, at) => uploader.step(state, event, at).flatMap(observe),
-        wakeAt: () => uploader.wakeAt(state),
-        result: () => ({
-          succeeded: uploader.didUploadsSucceed(state),
-          sourceFailed: false,
-          index: indexOf(),
-        }),
-      };
-    },
-  };
 }
