@@ -66,6 +66,12 @@ export const INVARIANTS = {
   hook_blind: "the check hook sees the complete version, and the after hook sees it at its path",
   hook_forgotten: "the after hook runs for every version that stays current",
   received_early: "a server confirms an upload only after its after hook has finished",
+  hook_repeated: "the after hook does not run again for another image of the live release",
+  asset_late:
+    "with `retain`, every reachable server serves a build's assets before any server serves its page",
+  asset_dropped:
+    "with `retain`, a build's assets stay for the period after its page has left the live version",
+  asset_kept: "with `retain`, a deployment after the period removes the expired assets",
   version_skipped: "a rollback skips no healthy version that a responding server keeps",
   version_lost: "a server retains the configured number of previous versions, each complete and only once",
   wrong_shutdown: "a server knows at its start whether its previous process shut down cleanly",

@@ -54,6 +54,18 @@ export type Change = {
   readonly timestamp: number;
 };
 
+/** A deployment with `retain`, or a rollback of one. */
+export type Deployment = Pick<Change, "client" | "path" | "to" | "startedAt"> & {
+  /** The files that the client was given. For a rollback, this is the image that it has chosen. */
+  readonly build: Content;
+  /** Null for a rollback, which takes over the period of the live version. */
+  readonly periodMs: number | null;
+  readonly drops: boolean;
+  /** The servers that responded to its latest survey. */
+  readonly responding: readonly string[];
+  readonly warnings: readonly string[];
+};
+
 /** A seat in a list of voters. The token identifies a database. */
 export type Member = { readonly machine: string | null; readonly token: string | null };
 
@@ -114,6 +126,7 @@ type FactFields = {
   // What clients do.
   signed: { signature: Signature };
   change_updated: { change: Change };
+  deployment_updated: { deployment: Deployment };
   /** The holder of a master key has started a `voters` command. */
   voters_ordered: { action: string; to: readonly string[]; at: number };
   /** A `voters` command has told its user that only these machines are needed any more. */

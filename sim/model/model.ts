@@ -13,6 +13,7 @@ import type { Content } from "../world/disk/content/generated-trees.ts";
 import { imageOf, isOlder, isSame, isSameTree, newestOf } from "./facts.ts";
 import type {
   Change,
+  Deployment,
   Fact,
   Founding,
   Impairment,
@@ -99,6 +100,8 @@ export class Model {
   readonly signatures: Map<string, Signature[]> = new Map();
   /** By client, the state of its conditional change. */
   readonly changes: Map<string, Change> = new Map();
+  /** By client, the state of its deployment with `retain`. */
+  readonly deployments: Map<string, Deployment> = new Map();
   /** By server, the latest configuration. */
   readonly servers: Map<string, NodeSpec> = new Map();
   /** By epoch ID, the start of its cluster. */
@@ -170,6 +173,8 @@ export class Model {
     if (fact.kind === "signed")
       getOrCreate(this.signatures, fact.signature.path, () => []).push(fact.signature);
     else if (fact.kind === "change_updated") this.changes.set(fact.change.client, fact.change);
+    else if (fact.kind === "deployment_updated")
+      this.deployments.set(fact.deployment.client, fact.deployment);
     else if (fact.kind === "voters_ordered") this.votersCommands.push(fact);
     else if ("path" in fact) this.applyToReplica(this.replica(fact.host, fact.path), fact);
     else this.applyToHost(this.host(fact.host), fact);

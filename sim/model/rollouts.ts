@@ -5,6 +5,7 @@ import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
 import type { Signature, Version } from "./facts.ts";
 import type { Model } from "./model.ts";
+import { servedWith } from "./releases.ts";
 
 /** Returns the configurations under which a server may have handled a version: those since it was signed. */
 export function configsFor(
@@ -46,12 +47,13 @@ export function canariesBefore({ steps }: Signature, machine: string): readonly 
   return (own < 0 ? steps : steps.slice(0, own)).flat();
 }
 
-/** Returns true if a canary has served the image, and its `after` hook has succeeded. */
+/** Returns true if a canary has served the image, and its `after` hook has succeeded for that release. */
 export function hasPassed(model: Model, host: string, { path, image }: Signature): boolean {
   const replica = model.replica(host, path);
   return (
     replica.hasServed(image) &&
-    (replica.passed.after.has(image) || !mustRunHook(model, host, path, image, "after"))
+    (servedWith(model, host, path, image).some((each) => replica.passed.after.has(each)) ||
+      !mustRunHook(model, host, path, image, "after"))
   );
 }
 

@@ -13,6 +13,7 @@ import { quorate } from "./quorate.ts";
 import { retained } from "./retained.ts";
 import { reversible } from "./reversible.ts";
 import { scrubbed } from "./scrubbed.ts";
+import { seamless } from "./seamless.ts";
 import { signed } from "./signed.ts";
 
 export const GUARANTEES: readonly InvariantFactory[] = [
@@ -23,6 +24,7 @@ export const GUARANTEES: readonly InvariantFactory[] = [
   gated,
   reversible,
   retained,
+  seamless,
   compareAndSwap,
   isolated,
   confined,

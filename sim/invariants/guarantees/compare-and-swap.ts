@@ -120,6 +120,8 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
 
   return {
     onFact(fact) {
+      if (fact.kind === "deployment_updated" && fact.deployment.warnings.includes("unconditional"))
+        unguarded.add(fact.deployment.client);
       if (fact.kind !== "recording") return;
       checkCondition(fact);
       const founding = foundingOf(model, fact.host);

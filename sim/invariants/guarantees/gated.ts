@@ -11,6 +11,7 @@ import {
   relaysRollouts,
   serversWithId,
 } from "../../model/rollouts.ts";
+import { isSameRelease } from "../../model/releases.ts";
 import { deleteHost, locationKey } from "../tables.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
@@ -18,6 +19,8 @@ import { Violation } from "../violation.ts";
 export function gated({ model }: CheckedRun): Invariant {
   /** By host and path, the live image whose `after` hook has yet to finish. */
   const afterDue = new Map<string, string>();
+  /** By host and path, the last run of the `after` hook for the live release, if it has succeeded. */
+  const succeededAt = new Map<string, { readonly image: string; readonly at: number }>();
 
   function isReleasedTo(host: string, signature: Signature): boolean {
     return model
@@ -48,19 +51,45 @@ export function gated({ model }: CheckedRun): Invariant {
       : own;
     if (!releases.some((each) => !each.isAutomatic && isReleasedTo(host, each)) && relaysRollouts(model))
       throw new Violation("taken_early", `${what} before its canaries have passed these files`);
-    if (mustRunHook(model, host, path, image, "after")) afterDue.set(locationKey(host, path), image);
   }
 
   function onTreeChanged({ host, path, tree, version, by }: Fact<"tree_changed">): void {
-    if (imageOf(tree) === imageOf(model.replica(host, path).tree)) return;
-    afterDue.delete(locationKey(host, path));
+    const [key, { tree: before, results }] = [locationKey(host, path), model.replica(host, path)];
+    if (imageOf(tree) === imageOf(before)) return;
+    // The hook runs once for each release, so another image of it takes over only a run that is due or has failed.
+    const isSettled = !afterDue.has(key) && (results.after.get(imageOf(before) ?? "") ?? "ok") === "ok";
+    const isSame = isSameRelease(model, path, imageOf(before), imageOf(tree));
+    afterDue.delete(key);
+    if (!isSame) succeededAt.delete(key);
     // A repair restores the committed image, which has already passed the gates.
     if (
-      by === "server" &&
-      version !== null &&
-      model.env.records(host, path).committed?.image !== version.image
+      by !== "server" ||
+      version === null ||
+      model.env.records(host, path).committed?.image === version.image
     )
-      checkSwitch(host, path, version);
+      return;
+    checkSwitch(host, path, version);
+    if (!(isSame && isSettled) && mustRunHook(model, host, path, version.image, "after"))
+      afterDue.set(key, version.image);
+  }
+
+  /** A server that has restarted, or whose disk has failed, may not know that the hook has succeeded. */
+  function checkRepetition({ host, path, image }: Fact<"hook_started">): void {
+    const last = succeededAt.get(locationKey(host, path));
+    const { startedAt, impairments, damage } = model.host(host);
+    if (
+      last === undefined ||
+      last.image === image ||
+      startedAt > last.at ||
+      impairments.size + damage.size > 0
+    )
+      return;
+    const isLater = model.signaturesOf(path, image).every(({ signedAt }) => signedAt > last.at);
+    if (isLater && isSameRelease(model, path, last.image, image))
+      throw new Violation(
+        "hook_repeated",
+        `${host} runs its after hook again for the live release of ${path}`,
+      );
   }
 
   function isAfterDue(host: string, path: string, image: string): boolean {
@@ -83,6 +112,13 @@ export function gated({ model }: CheckedRun): Invariant {
             "hook_blind",
             `the ${fact.hook} hook of ${host} does not see the complete version of ${path}`,
           );
+      }
+      if (fact.kind === "hook_started" && fact.hook === "after") checkRepetition(fact);
+      if (fact.kind === "hook_ended" && fact.hook === "after") {
+        const isLive = imageOf(model.replica(host, path).tree) === image;
+        if (fact.result === "ok" && isLive)
+          succeededAt.set(locationKey(host, path), { image, at: model.env.now() });
+        else succeededAt.delete(locationKey(host, path));
       }
       if (!isAfterDue(host, path, image)) return;
       if (fact.kind === "hook_ended" && fact.hook === "after") afterDue.delete(locationKey(host, path));

@@ -16,7 +16,7 @@ export function isolated({ model, clients }: CheckedRun): Invariant {
     if (model.config(host).peers.some(({ name }) => hasVersion(name))) return;
     const signatures = model.signaturesOf(path, version);
     const isLinked = signatures.some(({ client }) => {
-      const change = model.changes.get(client);
+      const change = model.changes.get(client) ?? model.deployments.get(client);
       const named = change?.to ?? clients.get(client)?.upload.to ?? [];
       if (named.includes(host)) return true;
       const sources = [...named, ...[...model.servers.keys()].filter(hasVersion)];

@@ -4,6 +4,7 @@
  */
 import { type Fact, imageOf, isOlder, type Version } from "../../model/facts.ts";
 import { serves, trusts } from "../../model/configuration.ts";
+import { isSameRelease } from "../../model/releases.ts";
 import { failsHook, relaysRollouts } from "../../model/rollouts.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
@@ -25,7 +26,13 @@ export function reversible({ model }: CheckedRun): Invariant {
 
   function checkPlan({ host, path, from, target, kept }: Fact<"rollback_planned">): void {
     if (target.image === from.image) return;
-    const skipped = kept.find(
+    // The newest image of a release stands for it.
+    const releases = kept.filter((each) =>
+      [from, target, ...kept.filter((other) => isOlder(each, other))].every(
+        ({ image }) => image === each.image || !isSameRelease(model, path, image, each.image),
+      ),
+    );
+    const skipped = releases.find(
       (each) => target.timestamp < each.timestamp && each.timestamp < from.timestamp && isHealthy(path, each),
     );
     if (skipped !== undefined)

@@ -3,6 +3,7 @@ import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { imageOf } from "../../model/facts.ts";
+import { isSameRelease } from "../../model/releases.ts";
 import { baseOf } from "../../model/configuration.ts";
 import { diskPathOf, runningStateOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import { describeTreeDifference } from "../../runner/observation/tree-difference.ts";
@@ -44,7 +45,11 @@ export const noLeftovers: InvariantFactory = (run) => {
     }
     if (!hasIntactDisk(model, name) || !hasFixedLayout(model, name)) return null;
     for (const [path, { history: trees, confirmed }] of model.host(name).replicas) {
-      const [previous, current] = trees.slice(-2).map(({ tree }) => imageOf(tree));
+      const served = trees.map(({ tree }) => imageOf(tree));
+      const current = served.at(-1) ?? null;
+      const previous = served
+        .slice(0, -1)
+        .findLast((each) => each === current || !isSameRelease(model, path, each, current));
       const retains = ({ settings, clean }: NodeSpec): boolean =>
         clean === null && (settings?.everywhere.keepVersions ?? 0) > 0;
       if (
@@ -64,6 +69,11 @@ export const noLeftovers: InvariantFactory = (run) => {
       ];
       if (new Set(images).size < images.length)
         return ["version_lost", `${name} has a version of ${path} twice`];
+      // A release counts once, however many of its images are kept, and the live one does not count.
+      const count = images.filter(
+        (image, at) =>
+          at > 0 && !images.slice(0, at).some((other) => isSameRelease(model, path, image, other)),
+      ).length;
       // The last version that was rolled back, or that a canary has replaced, is retained beyond the limit.
       const extra = Number(
         versions.some((each) => each.isTakenBack) ||
@@ -72,9 +82,9 @@ export const noLeftovers: InvariantFactory = (run) => {
       if (
         model
           .configsSince(name, 0)
-          .every(({ settings }) => versions.length > (settings?.everywhere.keepVersions ?? 0) + extra)
+          .every(({ settings }) => count > (settings?.everywhere.keepVersions ?? 0) + extra)
       )
-        return ["version_lost", `${name} retains ${versions.length} versions of ${path}`];
+        return ["version_lost", `${name} retains ${count} versions of ${path}`];
       for (const { version, stage } of versions) {
         const [tree, content] = [subtreeAt(host, path, stage), model.contentOf(path, version.image)];
         const difference =

@@ -178,6 +178,16 @@ function simplerActions(verb: ScriptAction): readonly ScriptAction[] {
         ...withEachItem(verb, "to"),
         ...withEachField(verb, { ...CHANGE_DEFAULTS, redo: 0, think: 0, skew: 0 }),
       ];
+    case "deploy":
+      return [
+        ...withEachItem(verb, "to"),
+        ...withEachField(verb, {
+          skew: 0,
+          canary: undefined,
+          confirm: undefined,
+          deadline: CHANGE_DEFAULTS.deadline,
+        }),
+      ];
     case "read": {
       const plain = { isSigned: false, key: undefined, asksOthers: true, deadline: DEFAULT_DEADLINE_MICROS };
       return [...withEachItem(verb, "from"), ...withEachField(verb, plain)];

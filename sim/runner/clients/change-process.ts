@@ -15,7 +15,6 @@ import {
 import { type BaseVersion, readBaseVersion } from "../../../kernel/client/update/read-base.ts";
 import {
   type ReplaceResult,
-  type ReplaceSettings,
   type ReplaceSource,
   replaceVersion,
 } from "../../../kernel/client/update/replace.ts";
@@ -24,18 +23,17 @@ import { assert } from "../../../kernel/core/base/assert.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
 import { toHex } from "../../../kernel/core/base/text.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
+import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { isSameTree } from "../../../kernel/core/index/trees/same-tree.ts";
-import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
 import type { ChangeVerb } from "../../scenarios/script/script.ts";
 import { withChangeFile } from "../../world/disk/content/change-files.ts";
 import { changedEntries, type Content } from "../../world/disk/content/generated-trees.ts";
 import { buildPartialUpload, preparedTreeOf } from "../../world/disk/content/partial-upload.ts";
-import type { SimDisk } from "../../world/disk/disk.ts";
-import type { Process, Start } from "../../world/hosts/host-types.ts";
+import type { Process } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import { type UpdateClient, type UpdateObserver, updateProcess, writeSource } from "./update-process.ts";
 import type { Change, Version } from "../../model/facts.ts";
 
@@ -56,21 +54,8 @@ type ChangeRun = UpdateClient & {
 /** How often a mount commits. A commit after one with an unknown outcome consults the upload log. */
 const MOUNT_COMMITS_MAX = 2;
 
-export function changeProcess(
-  verb: ChangeVerb,
-  client: ClientSpec,
-  disk: SimDisk,
-  observer: ChangeObserver,
-  { seed, crypto }: Start,
-): Process {
-  const settings = {
-    path: verb.path as VPath,
-    entryPoints: verb.to,
-    deadlineMs: verb.deadline / MILLISECOND,
-    mustConfirm: false,
-    hasOtherClusters: false,
-  };
-  const run: ChangeRun = { verb, client, settings, disk, observer, crypto, seed, content: new Map() };
+export function changeProcess(client: UpdateClient, verb: ChangeVerb, observer: ChangeObserver): Process {
+  const run: ChangeRun = { ...client, verb, observer, content: new Map() };
   const routine = verb.isMount === true ? changeThroughMount(run) : changeFile(run);
   const signed: UpdateObserver["signed"] = (version, job) =>
     observer.signed(version, run.content, job.oldImage);
@@ -180,9 +165,13 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
   }
 }
 
-export function sealedTreeOf({ client, disk, crypto }: UpdateClient, content: Content): MountTree {
+export function sealedTreeOf(
+  { client, disk, crypto }: UpdateClient,
+  content: Content,
+): MountTree & { readonly index: PackedIndex } {
   const { tree } = preparedTreeOf(buildPartialUpload(content, content), crypto);
   const sealed = runRoutine(disk, routineFor({ kind: "seal_index", tree }, { db: client.db }));
   assert(sealed.ok && sealed.value.kind === "sealed", "sealing a tree returns its index");
-  return { tree, image: sealed.value.index.image, content };
+  const { index } = sealed.value;
+  return { tree, index, image: index.image, content };
 }

@@ -1,17 +1,20 @@
 /** Implements the `change` verb: runs a conditional change on its own host, and records what the client signs and reports. */
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
-import type { Address } from "../../../kernel/core/model/ids.ts";
+import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { Violation } from "../../invariants/violation.ts";
 import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
-import type { ChangeVerb, UploadVerb } from "../../scenarios/script/script.ts";
-import { contentBytes } from "../../world/disk/content/generated-trees.ts";
+import type { ChangeVerb, DeployVerb, UploadVerb } from "../../scenarios/script/script.ts";
+import { type Content, contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import { type ChangeObserver, changeProcess } from "./change-process.ts";
 import { type ChangingClients, type SimulatedCluster, addClientHost } from "../cluster/cluster-state.ts";
 import type { Change } from "../../model/facts.ts";
+import type { Model } from "../../model/model.ts";
+import type { Process } from "../../world/hosts/host-types.ts";
+import type { UpdateClient } from "./update-process.ts";
 import { countChangeFiles } from "../../world/disk/content/change-files.ts";
 
 const SOURCE_ROOT = "/home/source" as RootName;
@@ -37,11 +40,7 @@ function observerOf(cluster: SimulatedCluster, client: string, verb: ChangeVerb)
   update({});
   let isNewAttempt = false;
   return {
-    contentOf(image) {
-      const content = model.contentOf(path, image);
-      if (content !== null) return content;
-      throw new Violation("wrong_reading", `${client} uses an image that nobody has uploaded`);
-    },
+    contentOf: (image) => signedContentOf(model, client, path, image),
     uploading: () => void (isNewAttempt = true),
     signed(version, content, condition) {
       if (isNewAttempt) cluster.bytes += contentBytes(content);
@@ -80,33 +79,10 @@ export function createChangingClients(): ChangingClients {
       return { name, address: `10.96.0.${number}:0` as Address };
     },
     start(cluster, verb, secret) {
-      const { world } = cluster;
-      const { name, address } = this.register(world, verb.client);
-      const { path, content, skew, to } = verb;
-      const upload = parseVerbText(
-        `upload ${verb.client} ${path} #${content} to ${to.join(" ")}`,
-      ) as UploadVerb;
-      const client: ClientSpec = {
-        name,
-        address,
-        db: DB_ROOT,
-        source: SOURCE_ROOT,
-        id: 0,
-        upload: { ...upload, skew },
-        servers: to.map(addressOf),
-        secret,
-        oldImage: null,
-        known: null,
-        part: null,
-        isChange: true,
-        features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
-      };
-      const observer = observerOf(cluster, name, verb);
-      const host = addClientHost(world, name, client.address, (start) =>
-        changeProcess(verb, client, host.disk, observer, start),
-      );
-      host.clock.stepWall(Math.round(skew / MILLISECOND));
-      host.start();
+      startUpdateClient(cluster, verb, secret, (name) => {
+        const observer = observerOf(cluster, name, verb);
+        return (client) => changeProcess(client, verb, observer);
+      });
     },
     findPending({ world }) {
       const running = changes.find((name) => world.host(name)?.state() === "running");
@@ -115,4 +91,51 @@ export function createChangingClients(): ChangingClients {
         : ["change_hangs", `${running} is still running long after its deadline`];
     },
   };
+}
+
+/** Starts a client that runs an update routine on its own host. `prepare` receives the name of that host. */
+export function startUpdateClient(
+  cluster: SimulatedCluster,
+  verb: ChangeVerb | DeployVerb,
+  secret: Uint8Array,
+  prepare: (name: string) => (client: UpdateClient) => Process,
+): void {
+  const { world } = cluster;
+  const { name, address } = cluster.changes.register(world, verb.client);
+  const { path, content, skew, to } = verb;
+  const upload = parseVerbText(`upload ${verb.client} ${path} #${content} to ${to.join(" ")}`) as UploadVerb;
+  const client: ClientSpec = {
+    name,
+    address,
+    db: DB_ROOT,
+    source: SOURCE_ROOT,
+    id: 0,
+    upload: { ...upload, skew },
+    servers: to.map(addressOf),
+    secret,
+    oldImage: null,
+    known: null,
+    part: null,
+    isChange: true,
+    features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
+  };
+  const settings = {
+    path: path as VPath,
+    entryPoints: to,
+    deadlineMs: verb.deadline / MILLISECOND,
+    mustConfirm: false,
+    hasOtherClusters: false,
+  };
+  const processOf = prepare(name);
+  const host = addClientHost(world, name, client.address, ({ seed, crypto }) =>
+    processOf({ client, settings, disk: host.disk, seed, crypto }),
+  );
+  host.clock.stepWall(Math.round(skew / MILLISECOND));
+  host.start();
+}
+
+export function signedContentOf(model: Model, client: string, path: string, image: string): Content {
+  const content = model.contentOf(path, image);
+  if (content !== null) return content;
+  throw new Violation("wrong_reading", `${client} uses an image that nobody has uploaded`);
 }

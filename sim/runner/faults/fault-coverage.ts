@@ -55,6 +55,8 @@ export const RARE_EVENTS = [
   "machine_changed",
   "news_in_several_packets",
   "upload_replaced_in_flight",
+  "lagging_server_awaited",
+  "rollback_redeployed",
 ] as const;
 export type RareEvent = (typeof RARE_EVENTS)[number];
 

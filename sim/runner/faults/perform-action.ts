@@ -10,6 +10,7 @@ import { makeByzantine } from "./byzantine-server.ts";
 import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
+import { startDeployment } from "../clients/deploying-clients.ts";
 import { startUpload } from "../clients/uploading-clients.ts";
 import { startWatcher } from "../clients/watching-client.ts";
 import { startVotersCommand } from "../clients/voters-command.ts";
@@ -38,6 +39,9 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       return true;
     case "change":
       if (protocol.speaks) cluster.changes.start(cluster, verb, secretOf(cluster.script, "known"));
+      return protocol.speaks;
+    case "deploy":
+      if (protocol.speaks) startDeployment(cluster, verb, secretOf(cluster.script, "known"));
       return protocol.speaks;
     case "voters": {
       const retire = (): void => {

@@ -1,7 +1,7 @@
 /** Records what uploading clients sign, and what a custom protocol says about its uploads. */
 import { ROLLBACK_OFFSET_MS } from "../../../kernel/reconciliation/version.ts";
 import { Violation } from "../../invariants/violation.ts";
-import { isOlder, isSame, type Version } from "../../model/facts.ts";
+import { isOlder, isSame, type Signature, type Version } from "../../model/facts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 import type { ClientSpec, MachineOutput, RunLookup } from "../protocols/protocol-interface.ts";
@@ -51,11 +51,21 @@ function recordSignature(cluster: SimulatedCluster, client: ClientSpec, { image,
         hasFiles: client.known === null && client.part === null,
       }
     : { condition: image, steps: [], isAutomatic: true, hasFiles: false };
-  monitor.record({ kind: "signed", signature: { ...common, ...own, image, timestamp, content, mode } });
+  const signature = { ...common, ...own, image, timestamp, content, mode };
+  monitor.record({ kind: "signed", signature });
   if (!isOwn) return;
   signed.set(name, { image, timestamp });
   deliveries.signed(client.id, common.signedAt);
-  const [fallback] = model.signaturesOf(path, canary?.before ?? "");
+  recordFallback(cluster, signature, canary?.before ?? null);
+}
+
+/** Records the rollback that a client signs together with a canary rollout. */
+export function recordFallback(
+  { model, monitor }: SimulatedCluster,
+  { path, client, key, signedAt, timestamp }: Signature,
+  image: string | null,
+): void {
+  const [fallback] = model.signaturesOf(path, image ?? "");
   if (fallback === undefined) return;
   const rollback = {
     timestamp: timestamp + ROLLBACK_OFFSET_MS,
@@ -64,7 +74,10 @@ function recordSignature(cluster: SimulatedCluster, client: ClientSpec, { image,
     isAutomatic: true,
     hasFiles: false,
   };
-  monitor.record({ kind: "signed", signature: { ...fallback, ...common, ...rollback, mode: "replace" } });
+  monitor.record({
+    kind: "signed",
+    signature: { ...fallback, client, key, signedAt, ...rollback, mode: "replace" },
+  });
 }
 
 function lookupIn({ nodes, clients, signed }: SimulatedCluster): RunLookup {

@@ -14,11 +14,17 @@ type Version = {
   readonly size: string;
 };
 
+/** The content numbers of builds differ from those of other trees, because hooks and invariants recognise a tree by it. */
+const BUILDS_FROM = 200;
+
 export class ClientHistory {
   /** The versions that clients upload from their own files. */
   readonly versions: Version[] = [];
   /** The content numbers for which the `after` hook must fail. */
   readonly broken: number[] = [];
+  /** The content numbers of the `deploy` lines. */
+  readonly builds: number[] = [];
+  #period: string | undefined;
   readonly #trees: TreeFamily;
   readonly #isAppendOnly: boolean;
   #content: number;
@@ -65,6 +71,14 @@ export class ClientHistory {
       read: (options = "", from = server) => `read ${newClient()} ${stepPath} ${options} from ${from}`,
       change: (options, to, content) =>
         `change ${newClient()} ${stepPath} #${content ?? this.#clients} ${options} to ${to}`,
+      deploy: (options = "", { to = server, isBroken = false, isRepeated = false } = {}) => {
+        const keepsBuild = isRepeated || options.includes("back=");
+        const content = (this.builds.at(-1) ?? BUILDS_FROM + pick(0, 3, 6)) + Number(!keepsBuild);
+        this.builds.push(content);
+        if (isBroken) this.broken.push(content);
+        this.#period ??= pick("2s", "5s", "20s", "3600s");
+        return `deploy ${newClient()} ${stepPath} #${content} period=${this.#period} ${options} to ${to}`;
+      },
       voters: (command, to = server) => `voters ${newClient()} ${command} to ${to}`,
       client: () => `c${this.#clients}`,
       uploader: () => versionsOf().at(-1)?.client ?? "c1",

@@ -1,12 +1,15 @@
 /** Gives every tree of a script the random names, link targets and files of one variant. */
 import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
-import { actionOfVerb, type Script, type UploadVerb } from "../script/script.ts";
+import { actionOfVerb, type DeployVerb, type Script, type UploadVerb } from "../script/script.ts";
 
-function mapUploads(script: Script, change: (verb: UploadVerb) => UploadVerb): Script {
+function mapUploads(
+  script: Script,
+  change: (verb: UploadVerb | DeployVerb) => UploadVerb | DeployVerb,
+): Script {
   const lines = script.lines.map(({ at, verb }) => {
     const action = actionOfVerb(verb);
-    if (action.kind !== "upload") return { at, verb };
+    if (action.kind !== "upload" && action.kind !== "deploy") return { at, verb };
     return { at, verb: verb.kind === "when" ? { ...verb, deed: change(action) } : change(action) };
   });
   return { ...script, lines };
@@ -26,6 +29,6 @@ export function withContentVariant(script: Script, variant: number): Script {
   return mapUploads({ ...script, cluster }, (verb) => ({
     ...verb,
     content: moved(verb.content),
-    ...(verb.other === undefined ? {} : { other: moved(verb.other) }),
+    ...(verb.kind === "deploy" || verb.other === undefined ? {} : { other: moved(verb.other) }),
   }));
 }

@@ -168,11 +168,11 @@ function linesOf(startMs: number, sequence: Sequence): readonly Line[] {
 /** Makes each configured hook fail for some of the versions after the first, and the `after` hook for the broken ones. */
 function hooksOf(
   { hooks }: ClusterSettings,
-  { versions, broken }: ClientHistory,
+  { versions, builds, broken }: ClientHistory,
   { oneIn }: Random,
 ): Pick<ClusterSettings, "hooks"> {
   if (hooks === undefined && broken.length === 0) return {};
-  const later = [...new Set(versions.map(({ content }) => content))].slice(1);
+  const later = [...new Set([...versions.map(({ content }) => content), ...builds])].slice(1);
   const failing = byHookEvent((event) => {
     const required = event === "after" ? broken : [];
     if (hooks?.[event] == null && required.length === 0) return null;

@@ -39,6 +39,11 @@ export type ClientLines = {
   readonly back: UploadLine;
   readonly read: (options?: string, from?: string) => string;
   readonly change: (options: string, to: string, content?: number) => string;
+  /** Deploys a new build with `retain`, or the latest one again. The `after` hook fails for a broken one. */
+  readonly deploy: (
+    options?: string,
+    target?: { readonly to?: string; readonly isBroken?: boolean; readonly isRepeated?: boolean },
+  ) => string;
   readonly voters: (command: string, to?: string) => string;
   /** Returns the client of the latest line. */
   readonly client: () => string;

@@ -12,6 +12,7 @@ import type { Script } from "../script/script.ts";
 import { FAULTS, TRANSIENT_FAULTS } from "./faults/fault-table.ts";
 import { CLIENT_FEATURES } from "./features/clients.ts";
 import { CLUSTER_FEATURES } from "./features/cluster.ts";
+import { DEPLOYMENT_FEATURES } from "./features/deployments.ts";
 import { OVERRIDE_VALUES } from "./features/limit-overrides.ts";
 import { RELEASE_FEATURES } from "./features/releases.ts";
 import { STORAGE_FEATURES } from "./features/storage.ts";
@@ -55,6 +56,7 @@ export const WORLD_FEATURES: FeatureTable = {
   ...STORAGE_FEATURES,
   ...CLUSTER_FEATURES,
   ...VOTER_FEATURES,
+  ...DEPLOYMENT_FEATURES,
 };
 
 /** One in this many seeds is a large world. The number is prime, so that every shard of a range gets its share. */
@@ -70,6 +72,8 @@ const CROWDED_NODES = 18;
 const BATCHED_NODES_MIN = 200;
 /** Every seed in this range focuses on conditional changes, and the odd ones change the membership meanwhile. */
 const CHANGE_SEEDS = { from: 63_000_000, count: 1_000_000 };
+/** Every seed in this range focuses on deployments with `retain`. */
+const DEPLOYMENT_SEEDS = { from: 91_000_000, count: 100_000 };
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
 const GOLDEN_RATIO = 0x9e3779b9;
 /** These settings make small trees take the code paths of large ones. */
@@ -168,6 +172,8 @@ function featureOf(name: string): Feature {
 function focusOf(seed: number): string {
   if (seed >= CHANGE_SEEDS.from && seed < CHANGE_SEEDS.from + CHANGE_SEEDS.count)
     return seed % 2 === 0 ? "changes" : "voters";
+  if (seed >= DEPLOYMENT_SEEDS.from && seed < DEPLOYMENT_SEEDS.from + DEPLOYMENT_SEEDS.count)
+    return "deployments";
   const spread = (Math.imul(seed - 1, GOLDEN_RATIO) >>> 0) / 2 ** 32;
   return FEATURES_BY_WEIGHT[Math.floor(spread * FEATURES_BY_WEIGHT.length)] as string;
 }

@@ -3,7 +3,7 @@ import { fault, reboot } from "../faults/fault-table.ts";
 import type { FeatureTable, Operation, Step } from "../generator-context.ts";
 import { read, upload, uploadAgain } from "./clients.ts";
 
-function canary({ server, other, others, pick }: Step): string {
+export function canary({ server, other, others, pick }: Step): string {
   return `canary=${others.length === 0 ? server : pick(server, server, other, `${server}/${other}`, `${server}/${others.slice(0, 2).join()}`)}`;
 }
 

@@ -1,0 +1,185 @@
+/**
+ * Seamless: with `retain`, every reachable server serves a build's assets before any server serves its page, and keeps
+ * them for the period after that page has gone. A later deployment then removes them.
+ *
+ * The invariant compares the trees that servers serve with the builds that clients were given. It uses the manifest only
+ * to tell the build of a rollback from the files that its image retains.
+ */
+import {
+  type Deployment,
+  type Fact,
+  imageOf,
+  isOlder,
+  type Signature,
+  type Version,
+} from "../../model/facts.ts";
+import { ownFilesOf } from "../../model/releases.ts";
+import { type Content, isSameEntry } from "../../world/disk/content/generated-trees.ts";
+import { ASSET_DIRECTORY } from "../../world/disk/content/web-builds.ts";
+import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import type { CheckedRun, Invariant } from "../invariant.ts";
+import { getOrCreate } from "../tables.ts";
+import { Violation } from "../violation.ts";
+
+/** The time during which a server served the page of one build. `version` is the last one with that page. */
+type Tenure = { readonly host: string; readonly build: Content; version: Version; until: number };
+
+/** After these warnings, the guarantee does not cover a deployment. */
+const WARNINGS = ["unguarded", "unconditional", "servers_skipped", "base_unusable", "not_retained"];
+/** A manifest rounds its times up to whole seconds. */
+const ROUNDING_MS = 1_000;
+
+const hasSamePage = (a: Content, b: Content): boolean => isSameEntry(a.get("number"), b.get("number"));
+const assetsOf = (tree: Content): readonly string[] =>
+  [...tree].flatMap(([name, { kind }]) =>
+    kind === "file" && name.startsWith(`${ASSET_DIRECTORY}/`) ? name : [],
+  );
+
+export function seamless({ model }: CheckedRun): Invariant {
+  /** By path, the tenures on servers that have been reachable ever since. */
+  const tenures = new Map<string, Tenure[]>();
+  /** By signature of a deployment, the servers that had responded to its last survey and served a version. */
+  const reachable = new Map<Signature, readonly string[]>();
+  /** By client, the servers that served a version when it started. */
+  const serving = new Map<string, readonly string[]>();
+  /** The offsets of the clients' clocks from simulated time, in milliseconds. */
+  const offsets: number[] = [];
+
+  const clockErrorMs = (): number => Math.max(...offsets) - Math.min(...offsets);
+  const deploymentsOf = (path: string): readonly Deployment[] =>
+    [...model.deployments.values()].filter((each) => each.path === path);
+  const periodsOf = (path: string): readonly number[] =>
+    deploymentsOf(path).flatMap(({ periodMs }) => periodMs ?? []);
+  const treeOn = (host: string, path: string): Content | null =>
+    model.contentOf(path, imageOf(model.replica(host, path).tree) ?? "");
+
+  /** Returns false for an upload without `retain`, a first deployment, `--drop-retained`, and a client that has warned. */
+  function isCovered({ client }: Signature): boolean {
+    const deployment = model.deployments.get(client);
+    if (deployment === undefined || deployment.drops) return false;
+    const isFirst = !deployment.responding.some((host) => serving.get(client)?.includes(host));
+    return !isFirst && !deployment.warnings.some((each) => WARNINGS.includes(each));
+  }
+
+  /** If builds use one name for different contents, the tree may have any of them. */
+  function findMissingAsset(path: string, build: Content, tree: Content): string | undefined {
+    const builds = deploymentsOf(path).map((each) => each.build);
+    return assetsOf(ownFilesOf(build)).find(
+      (name) => !tree.has(name) || !builds.some((each) => isSameEntry(each.get(name), tree.get(name))),
+    );
+  }
+
+  function checkArrival(host: string, signature: Signature): void {
+    const { path, client, content } = signature;
+    const { build, startedAt } = model.deployments.get(client) as Deployment;
+    if (!hasSamePage(build, content)) return;
+    for (const other of reachable.get(signature) ?? []) {
+      const tree = treeOn(other, path);
+      // A server that has moved on is subject to the period instead.
+      if (other === host || tree === null || !isOlder(model.replica(other, path).version, signature))
+        continue;
+      const missing = findMissingAsset(path, build, tree);
+      if (missing !== undefined && model.host(other).diskReplacedAt < startedAt)
+        throw new Violation(
+          "asset_late",
+          `${host} serves the page of ${client} at ${path}, but ${other} does not serve ${missing}`,
+        );
+    }
+  }
+
+  function checkRetention(host: string, signature: Signature): void {
+    const { path, content } = signature;
+    const expiredBefore = model.env.now() - (Math.min(...periodsOf(path)) - clockErrorMs()) * MILLISECOND;
+    const uncovered = (model.signatures.get(path) ?? []).filter(
+      (each) => !isCovered(each) && !isOlder(signature, each),
+    );
+    for (const { host: witness, build, version, until } of tenures.get(path) ?? []) {
+      if (Math.min(until, model.env.now()) <= expiredBefore || !isOlder(version, signature)) continue;
+      const missing = findMissingAsset(path, build, content);
+      if (missing !== undefined && !uncovered.some((each) => isOlder(version, each)))
+        throw new Violation(
+          "asset_dropped",
+          `${host} serves ${model.describe(path, signature)} at ${path} without ${missing}, whose page ${witness} served within the period`,
+        );
+    }
+  }
+
+  function onSwitch({ host, path, tree, version, by }: Fact<"tree_changed">): void {
+    const [before, content] = [treeOn(host, path), model.contentOf(path, imageOf(tree) ?? "")];
+    const isNewPage = before === null || content === null || !hasSamePage(before, content);
+    const [signature] = version === null ? [] : model.signaturesOf(path, version);
+    if (by === "server" && signature !== undefined && isCovered(signature)) {
+      if (isNewPage) checkArrival(host, signature);
+      checkRetention(host, signature);
+    }
+    const all = getOrCreate(tenures, path, () => []);
+    const current = all.findLast(
+      (each) => each.host === host && before !== null && hasSamePage(each.build, before),
+    );
+    if (isNewPage && current !== undefined) current.until = Math.min(current.until, model.env.now());
+    if (signature === undefined || by !== "server") return;
+    const build = deploymentsOf(path).find((each) => hasSamePage(each.build, signature.content))?.build;
+    if (isNewPage && build !== undefined) all.push({ host, build, version: signature, until: Infinity });
+  }
+
+  /** A deployment that finds the cluster unchanged for the whole period keeps only its own assets and the live ones. */
+  function checkExpiry(
+    { path, content }: Signature,
+    { client, build, periodMs, startedAt }: Deployment,
+  ): void {
+    if (periodMs === null || !hasSamePage(build, content)) return;
+    const quietFrom = startedAt - (periodMs + clockErrorMs() + ROUNDING_MS) * MILLISECOND;
+    const others = (model.signatures.get(path) ?? []).filter((each) => each.client !== client);
+    const live = new Set<string | null>();
+    for (const host of model.servers.keys()) {
+      const last = model.replica(host, path).history.findLast(({ at }) => at < startedAt);
+      if (Math.max(last?.at ?? 0, model.host(host).startedAt) > quietFrom) return;
+      if (last !== undefined) live.add(imageOf(last.tree));
+    }
+    const base = model.contentOf(path, [...live][0] ?? "");
+    if (live.size !== 1 || base === null || others.some(({ signedAt }) => signedAt > quietFrom)) return;
+    const expired = assetsOf(content).find((name) => !build.has(name) && !ownFilesOf(base).has(name));
+    if (expired !== undefined)
+      throw new Violation(
+        "asset_kept",
+        `${client} deploys ${expired} to ${path} again after its period has ended`,
+      );
+  }
+
+  function onSigned(signature: Signature, deployment: Deployment): void {
+    const { path, client } = signature;
+    offsets.push(model.env.wall(client) - model.env.now() / MILLISECOND);
+    const servers = deployment.responding.filter((host) => serving.get(client)?.includes(host));
+    reachable.set(signature, servers);
+    if (!signature.isAutomatic) checkExpiry(signature, deployment);
+    const witnessed = (tenures.get(path) ?? []).filter(({ host }) => servers.includes(host));
+    tenures.set(path, witnessed);
+    // For a server that is still behind when another deployment starts, the period starts then.
+    for (const tenure of witnessed) {
+      const isAhead = (host: string): boolean =>
+        isOlder(tenure.version, model.replica(host, path).version) &&
+        !hasSamePage(tenure.build, treeOn(host, path) ?? tenure.build);
+      if ([...model.servers.keys()].some(isAhead))
+        tenure.until = Math.min(tenure.until, deployment.startedAt);
+    }
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind === "deployment_updated") {
+        const { client, path } = fact.deployment;
+        getOrCreate(serving, client, () =>
+          [...model.servers.keys()].filter((host) => treeOn(host, path) !== null),
+        );
+      }
+      if (model.deployments.size === 0) return;
+      if (
+        fact.kind === "tree_changed" &&
+        imageOf(fact.tree) !== imageOf(model.replica(fact.host, fact.path).tree)
+      )
+        onSwitch(fact);
+      const deployment = fact.kind === "signed" ? model.deployments.get(fact.signature.client) : undefined;
+      if (fact.kind === "signed" && deployment !== undefined) onSigned(fact.signature, deployment);
+    },
+  };
+}
