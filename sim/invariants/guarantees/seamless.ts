@@ -25,7 +25,9 @@ import { Violation } from "../violation.ts";
 type Tenure = { readonly host: string; readonly build: Content; version: Version; until: number };
 
 /** After these warnings, the guarantee does not cover a deployment. */
-const WARNINGS = ["unguarded", "unconditional", "servers_skipped", "base_unusable", "not_retained"];
+const WARNINGS = ["servers_skipped", "base_unusable", "not_retained"];
+/** These warnings matter only if another version competes with the deployment. */
+const RACE_WARNINGS = ["unguarded", "unconditional"];
 /** A manifest rounds its times up to whole seconds. */
 const ROUNDING_MS = 1_000;
 
@@ -54,11 +56,35 @@ export function seamless({ model }: CheckedRun): Invariant {
     model.contentOf(path, imageOf(model.replica(host, path).tree) ?? "");
 
   /** Returns false for an upload without `retain`, a first deployment, `--drop-retained`, and a client that has warned. */
-  function isCovered({ client }: Signature): boolean {
+  function isCovered({ client, path, timestamp }: Signature): boolean {
+    // A rollback that cancels such an upload has no interim image to restore.
+    const cancelled = model.signatures.get(path)?.find((each) => each.timestamp === timestamp - 1);
+    if (cancelled !== undefined && !isCovered(cancelled)) return false;
     const deployment = model.deployments.get(client);
     if (deployment === undefined || deployment.drops) return false;
     const isFirst = !deployment.responding.some((host) => serving.get(client)?.includes(host));
-    return !isFirst && !deployment.warnings.some((each) => WARNINGS.includes(each));
+    const hasWarned = (codes: readonly string[]): boolean =>
+      deployment.warnings.some((each) => codes.includes(each));
+    return !isFirst && !hasWarned(WARNINGS) && !(hasWarned(RACE_WARNINGS) && isContended(deployment));
+  }
+
+  /** Returns true if servers disagreed when the deployment started, or another version was in flight before it ended. */
+  function isContended({ client, path, startedAt }: Deployment): boolean {
+    const signatures = model.signatures.get(path) ?? [];
+    const endedAt = signatures.findLast((each) => each.client === client)?.signedAt ?? 0;
+    const isRival = (each: Signature): boolean => each.client !== client && each.signedAt <= endedAt;
+    const replicas = [...model.servers.keys()].map((host) => model.replica(host, path));
+    const trees = replicas.flatMap(({ history }) => history.findLast(({ at }) => at < startedAt)?.tree ?? []);
+    return (
+      new Set(trees.map(imageOf)).size > 1 ||
+      replicas.some(
+        ({ admitted, history }) =>
+          admitted.some((each) => each.at >= startedAt && model.signaturesOf(path, each).some(isRival)) ||
+          history.some(
+            ({ at, tree }) => at >= startedAt && model.signaturesOf(path, imageOf(tree) ?? "").every(isRival),
+          ),
+      )
+    );
   }
 
   /** If builds use one name for different contents, the tree may have any of them. */
