@@ -47,9 +47,7 @@ export const noLeftovers: InvariantFactory = (run) => {
     for (const [path, { history: trees, confirmed }] of model.host(name).replicas) {
       const served = trees.map(({ tree }) => imageOf(tree));
       const current = served.at(-1) ?? null;
-      const previous = served
-        .slice(0, -1)
-        .findLast((each) => each === current || !isSameRelease(model, path, each, current));
+      const previous = served.slice(0, -1).findLast((each) => !isSameRelease(model, path, each, current));
       const retains = ({ settings, clean }: NodeSpec): boolean =>
         clean === null && (settings?.everywhere.keepVersions ?? 0) > 0;
       if (

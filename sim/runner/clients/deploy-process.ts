@@ -22,9 +22,8 @@ import {
   type UploadJob,
 } from "../../../kernel/client/upload/uploader.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
-import { pathOf } from "../../../kernel/core/index/accessors.ts";
+import { entryOf, pathOf } from "../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
-import { KIND_DIRECTORY } from "../../../kernel/core/index/packed.ts";
 import { isInManifest } from "../../../kernel/core/index/retain-manifest.ts";
 import { selectEntries } from "../../../kernel/core/index/trees/select.ts";
 import type { MachineId } from "../../../kernel/core/model/ids.ts";
@@ -213,14 +212,16 @@ function contentOfPlan(tree: IndexBody, sources: readonly KnownTree[]): Content 
   const content = new Map<string, ContentEntry>();
   for (let entry = 1; entry < tree.entryCount; entry++) {
     const path = pathOf(tree, entry);
+    const listed = entryOf(tree, entry);
     const found =
-      tree.kinds[entry] === KIND_DIRECTORY
+      listed.kind === "directory"
         ? ({ kind: "directory" } as const)
         : isInManifest(path)
           ? fileOf(new Uint8Array(0))
           : sources.find((each) => hasSameFile(tree, each.tree, path))?.content.get(path.slice(1));
     assert(found !== undefined, "a planned image has only files of the build and of its bases");
-    content.set(path.slice(1), found);
+    const isFile = found.kind === "file" && listed.kind === "file";
+    content.set(path.slice(1), isFile ? fileOf(found.bytes, listed.executable) : found);
   }
   return content;
 }
