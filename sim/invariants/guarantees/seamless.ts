@@ -42,8 +42,6 @@ export function seamless({ model }: CheckedRun): Invariant {
   const tenures = new Map<string, Tenure[]>();
   /** By signature of a deployment, the servers that had responded to its last survey and served a version. */
   const reachable = new Map<Signature, readonly string[]>();
-  /** By client, the servers that served a version when it started. */
-  const serving = new Map<string, readonly string[]>();
   /** The offsets of the clients' clocks from simulated time, in milliseconds. */
   const offsets: number[] = [];
 
@@ -55,14 +53,21 @@ export function seamless({ model }: CheckedRun): Invariant {
   const treeOn = (host: string, path: string): Content | null =>
     model.contentOf(path, imageOf(model.replica(host, path).tree) ?? "");
 
+  function hasServedSince(host: string, path: string, time: number): boolean {
+    const { history } = model.replica(host, path);
+    const first = history.findLastIndex(({ at }) => at < time);
+    return first >= 0 && history.slice(first).every(({ tree }) => tree.kind === "image");
+  }
+
   /** Returns false for an upload without `retain`, a first deployment, `--drop-retained`, and a client that has warned. */
-  function isCovered({ client, path, timestamp }: Signature): boolean {
+  function isCovered(signature: Signature): boolean {
+    const { client, path, timestamp } = signature;
     // A rollback that cancels such an upload has no interim image to restore.
     const cancelled = model.signatures.get(path)?.find((each) => each.timestamp === timestamp - 1);
     if (cancelled !== undefined && !isCovered(cancelled)) return false;
     const deployment = model.deployments.get(client);
     if (deployment === undefined || deployment.drops) return false;
-    const isFirst = !deployment.responding.some((host) => serving.get(client)?.includes(host));
+    const isFirst = reachable.get(signature)?.length === 0;
     const hasWarned = (codes: readonly string[]): boolean =>
       deployment.warnings.some((each) => codes.includes(each));
     return !isFirst && !hasWarned(WARNINGS) && !(hasWarned(RACE_WARNINGS) && isContended(deployment));
@@ -175,7 +180,7 @@ export function seamless({ model }: CheckedRun): Invariant {
   function onSigned(signature: Signature, deployment: Deployment): void {
     const { path, client } = signature;
     offsets.push(model.env.wall(client) - model.env.now() / MILLISECOND);
-    const servers = deployment.responding.filter((host) => serving.get(client)?.includes(host));
+    const servers = deployment.responding.filter((host) => hasServedSince(host, path, deployment.startedAt));
     reachable.set(signature, servers);
     if (!signature.isAutomatic) checkExpiry(signature, deployment);
     const witnessed = (tenures.get(path) ?? []).filter(({ host }) => servers.includes(host));
@@ -192,12 +197,6 @@ export function seamless({ model }: CheckedRun): Invariant {
 
   return {
     onFact(fact) {
-      if (fact.kind === "deployment_updated") {
-        const { client, path } = fact.deployment;
-        getOrCreate(serving, client, () =>
-          [...model.servers.keys()].filter((host) => treeOn(host, path) !== null),
-        );
-      }
       if (model.deployments.size === 0) return;
       if (
         fact.kind === "tree_changed" &&
