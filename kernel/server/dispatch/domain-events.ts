@@ -411,7 +411,8 @@ function updateGc(
   const retainedFlag = isRetained ? ({ isKept: true } as const) : {};
   if (event.kind === "given_up")
     return requestCleanup(node, "abort", { kind: "abort", place: location, stage, ...retainedFlag });
-  if (isRetained) return;
+  // The commit may have retained the replaced tree and dropped it at once, which has already queued it.
+  if (isRetained || node.gc.oldTrees.some((tree) => tree.path === path && tree.stage === stage)) return;
   if (event.kind === "committed") deferTreeDeletion(node, { path, directory, stage });
   else requestCleanup(node, "superseded", { kind: "delete_old", place: location, stage });
 }
