@@ -8,6 +8,10 @@ const MANIFEST = ".ciruela-retain";
 const LISTED = /^\.ciruela-retain\/(?:latest|since-\d+)\/(.*)$/s;
 const ownFiles = new WeakMap<Content, Content>();
 
+export function hasManifest(content: Content | null): boolean {
+  return content?.has(MANIFEST) === true;
+}
+
 /** Returns the build of an image, without directories. */
 export function ownFilesOf(content: Content): Content {
   return getOrCreate(ownFiles, content, () => {
@@ -22,7 +26,7 @@ export function isSameRelease(model: Model, path: string, a: string | null, b: s
   if (a === null || b === null) return false;
   if (a === b) return true;
   const [one, other] = [model.contentOf(path, a), model.contentOf(path, b)];
-  if (one === null || other === null || !(one.has(MANIFEST) || other.has(MANIFEST))) return false;
+  if (one === null || other === null || !(hasManifest(one) || hasManifest(other))) return false;
   const [own, others] = [ownFilesOf(one), ownFilesOf(other)];
   return own.size === others.size && changedEntries(own, others).size === 0;
 }

@@ -13,7 +13,7 @@ import {
   type Signature,
   type Version,
 } from "../../model/facts.ts";
-import { ownFilesOf } from "../../model/releases.ts";
+import { hasManifest, ownFilesOf } from "../../model/releases.ts";
 import { type Content, isSameEntry } from "../../world/disk/content/generated-trees.ts";
 import { ASSET_DIRECTORY } from "../../world/disk/content/web-builds.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
@@ -42,6 +42,10 @@ export function seamless({ model }: CheckedRun): Invariant {
   const tenures = new Map<string, Tenure[]>();
   /** By signature of a deployment, the servers that had responded to its last survey and served a version. */
   const reachable = new Map<Signature, readonly string[]>();
+  /** The signatures whose page a server was already serving. */
+  const repeats = new Set<Signature>();
+  /** The clients that roll back from a version that was uploaded without `retain`. */
+  const plainRollbacks = new Set<string>();
   /** The offsets of the clients' clocks from simulated time, in milliseconds. */
   const offsets: number[] = [];
 
@@ -62,9 +66,14 @@ export function seamless({ model }: CheckedRun): Invariant {
   /** Returns false for an upload without `retain`, a first deployment, `--drop-retained`, and a client that has warned. */
   function isCovered(signature: Signature): boolean {
     const { client, path, timestamp } = signature;
-    // A rollback that cancels such an upload has no interim image to restore.
+    // A rollback has no interim image to restore if it cancels such an upload, and no policy if it replaces a plain one.
     const cancelled = model.signatures.get(path)?.find((each) => each.timestamp === timestamp - 1);
-    if (cancelled !== undefined && !isCovered(cancelled)) return false;
+    const originals = cancelled === undefined ? [] : model.signaturesOf(path, cancelled.image);
+    if (
+      plainRollbacks.has(client) ||
+      originals.some((each) => each.timestamp < timestamp && !isCovered(each))
+    )
+      return false;
     const deployment = model.deployments.get(client);
     if (deployment === undefined || deployment.drops) return false;
     const isFirst = reachable.get(signature)?.length === 0;
@@ -103,7 +112,7 @@ export function seamless({ model }: CheckedRun): Invariant {
   function checkArrival(host: string, signature: Signature): void {
     const { path, client, content } = signature;
     const { build, startedAt } = model.deployments.get(client) as Deployment;
-    if (!hasSamePage(build, content)) return;
+    if (!hasSamePage(build, content) || repeats.has(signature)) return;
     for (const other of reachable.get(signature) ?? []) {
       const tree = treeOn(other, path);
       // A server that has moved on is subject to the period instead.
@@ -182,6 +191,12 @@ export function seamless({ model }: CheckedRun): Invariant {
     offsets.push(model.env.wall(client) - model.env.now() / MILLISECOND);
     const servers = deployment.responding.filter((host) => hasServedSince(host, path, deployment.startedAt));
     reachable.set(signature, servers);
+    if (
+      [...model.servers.keys()].some((host) =>
+        hasSamePage(signature.content, treeOn(host, path) ?? new Map()),
+      )
+    )
+      repeats.add(signature);
     if (!signature.isAutomatic) checkExpiry(signature, deployment);
     const witnessed = (tenures.get(path) ?? []).filter(({ host }) => servers.includes(host));
     tenures.set(path, witnessed);
@@ -198,6 +213,8 @@ export function seamless({ model }: CheckedRun): Invariant {
   return {
     onFact(fact) {
       if (model.deployments.size === 0) return;
+      if (fact.kind === "rollback_planned" && !hasManifest(model.contentOf(fact.path, fact.from.image)))
+        plainRollbacks.add(fact.host);
       if (
         fact.kind === "tree_changed" &&
         imageOf(fact.tree) !== imageOf(model.replica(fact.host, fact.path).tree)
