@@ -15,7 +15,7 @@ import {
 } from "../../model/facts.ts";
 import { hasManifest, ownFilesOf } from "../../model/releases.ts";
 import { type Content, isSameEntry } from "../../world/disk/content/generated-trees.ts";
-import { ASSET_DIRECTORY } from "../../world/disk/content/web-builds.ts";
+import { ASSET_DIRECTORY, PAGE } from "../../world/disk/content/web-builds.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { getOrCreate } from "../tables.ts";
@@ -31,7 +31,7 @@ const RACE_WARNINGS = ["unguarded", "unconditional"];
 /** A manifest rounds its times up to whole seconds. */
 const ROUNDING_MS = 1_000;
 
-const hasSamePage = (a: Content, b: Content): boolean => isSameEntry(a.get("number"), b.get("number"));
+const hasSamePage = (a: Content, b: Content): boolean => isSameEntry(a.get(PAGE), b.get(PAGE));
 const assetsOf = (tree: Content): readonly string[] =>
   [...tree].flatMap(([name, { kind }]) =>
     kind === "file" && name.startsWith(`${ASSET_DIRECTORY}/`) ? name : [],

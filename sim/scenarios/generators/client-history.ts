@@ -14,7 +14,7 @@ type Version = {
   readonly size: string;
 };
 
-/** The content numbers of builds differ from those of other trees, because hooks and invariants recognise a tree by it. */
+/** The content numbers of builds differ from those of other trees, because hooks recognise a tree by its number. */
 const BUILDS_FROM = 200;
 
 export class ClientHistory {
