@@ -54,11 +54,13 @@ export function gated({ model }: CheckedRun): Invariant {
   }
 
   function onTreeChanged({ host, path, tree, version, by }: Fact<"tree_changed">): void {
-    const [key, { tree: before, results }] = [locationKey(host, path), model.replica(host, path)];
-    if (imageOf(tree) === imageOf(before)) return;
+    const [key, { tree: previous, results }] = [locationKey(host, path), model.replica(host, path)];
+    if (imageOf(tree) === imageOf(previous)) return;
+    // If the operator has deleted the tree, the server's live release is still the one that it has recorded.
+    const before = imageOf(previous) ?? model.env.records(host, path).committed?.image ?? null;
     // The hook runs once for each release, so another image of it takes over only a run that is due or has failed.
-    const isSettled = !afterDue.has(key) && (results.after.get(imageOf(before) ?? "") ?? "ok") === "ok";
-    const isSame = isSameRelease(model, path, imageOf(before), imageOf(tree));
+    const isSettled = !afterDue.has(key) && (results.after.get(before ?? "") ?? "ok") === "ok";
+    const isSame = before !== imageOf(tree) && isSameRelease(model, path, before, imageOf(tree));
     afterDue.delete(key);
     if (!isSame) succeededAt.delete(key);
     // A repair restores the committed image, which has already passed the gates.

@@ -118,7 +118,11 @@ export function seamless({ model }: CheckedRun): Invariant {
       // A server that has moved on is subject to the period instead.
       if (other === host || tree === null || !isOlder(model.replica(other, path).version, signature))
         continue;
-      const missing = findMissingAsset(path, build, tree);
+      // Neither votes nor conditions stop a plain upload or a cancelling rollback from replacing the interim image.
+      const isOverwritten = model
+        .signaturesOf(path, model.replica(other, path).version ?? "")
+        .some((each) => each.client !== client && each.condition === null && each.signedAt > startedAt);
+      const missing = isOverwritten ? undefined : findMissingAsset(path, build, tree);
       if (missing !== undefined && model.host(other).diskReplacedAt < startedAt)
         throw new Violation(
           "asset_late",
