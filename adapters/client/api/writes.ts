@@ -78,8 +78,10 @@ export async function deploySource(
       mode,
       oldImage: parseImageId(oldImage?.toLowerCase() ?? ""),
     };
-    const { succeeded } = unwrap(await deploy({ ...settings, uploads: [job] }, keys, call.reporter));
-    if (!succeeded) throw await call.uploadError();
+    const { succeeded, isUnswitched } = unwrap(
+      await deploy({ ...settings, uploads: [job] }, keys, call.reporter),
+    );
+    if (!succeeded) throw await call.uploadError(isUnswitched === true ? "not_applied" : undefined);
     return call.deployment(path);
   };
   return isStaged ? withStagedFiles(content, upload) : upload(content);

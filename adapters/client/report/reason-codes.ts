@@ -362,6 +362,10 @@ export const COMMAND_REASONS = {
     "the command would sign the files of a version whose key the servers no longer accept",
     "deploy a trusted copy, name the version as the message shows, or retire a rotated key",
   ],
+  assets_rejected: [
+    "`--retain`: a server's `check` hook rejected the current version with the new assets, so no server has switched",
+    "correct the assets or, if the hook objects to the current files, deploy with `--drop-retained`",
+  ],
   nothing_open: [
     "`release`: the newest version is live on all servers, and no version was rejected or cancelled",
     "see `ciruela history`, or use `ciruela rollback` to return to the previous version",

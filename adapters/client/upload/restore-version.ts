@@ -6,8 +6,7 @@
  * that the current version does not have, and deploys that build with the current version's `retain` settings.
  */
 import { join } from "node:path";
-import { isInRollout } from "../../../kernel/client/survey/release-plan.ts";
-import { planRetainedRollback } from "../../../kernel/client/update/retain-base.ts";
+import { planRetainedRollback, classifyRestore } from "../../../kernel/client/update/retain-base.ts";
 import { hasSameFile, preparedTreeOf } from "../../../kernel/client/update/retain-plan.ts";
 import type { PreparedTree, UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
@@ -18,7 +17,7 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { createTemporaryDirectory, isWriteError, runWithCleanup } from "../local/temporary-directory.ts";
-import { type HistoryVersion, readVersionIndex } from "../read/version-history.ts";
+import { type HistoryVersion, readVersionIndex, filterTrustedVersions } from "../read/version-history.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
 import { printable } from "../report/text-formatting.ts";
 import { copyFromVersion } from "./legacy-block-prefetch.ts";
@@ -26,6 +25,13 @@ import { type ReleaseState, type ResignCommand, resignVersion } from "./re-sign-
 
 /** A rollback is an emergency tool, so it waits only briefly for an index, or for a server that is behind. */
 const WAIT_MS = 5_000;
+const INTERIM_RULES = {
+  confirm: null,
+  earlyMs: WAIT_MS,
+  earlyHosts: 1,
+  earlyShare: 0,
+  deadlineMs: 12 * WAIT_MS,
+};
 const BLOCKS_FILE = "/blocks" as ByteString;
 
 /** Returns true on success. `job` is the upload that signs the target again. */
@@ -38,17 +44,17 @@ export async function restoreVersion(
   keys: readonly SigningKey[],
 ): Promise<boolean> {
   const { path } = command;
-  const resign = (): Promise<boolean> => resignVersion(command, target.image, job, reporter, keys);
-  const resignWithWarning = (cause: string): Promise<boolean> => {
-    const message = `${printable(path)}: the assets of the current version may not be retained, because ${cause}`;
+  const resign = (overrides = job): Promise<boolean> =>
+    resignVersion(command, target.image, overrides, reporter, keys);
+  const resignWithWarning = (cause: string, overrides = job): Promise<boolean> => {
+    const message = `${printable(path)}: the version is restored as it was kept, with the retained files of that time, because ${cause}`;
     printWarning(reporter, { reason: "not_retained", message, path });
-    return resign();
+    return resign(overrides);
   };
-  const current = state.versions.find(({ isPresent }) => isPresent);
-  // A job with its own timestamp cancels or completes a running deployment, whose interim image has all the assets.
-  if (current?.release === undefined || current === target || job.signedAt !== undefined) return resign();
-  if (state.arriving !== null || isInRollout(state))
-    return resignWithWarning("another deployment is running");
+  const method = classifyRestore(state, target, job);
+  if (method.kind !== "compare")
+    return method.kind === "busy" ? resignWithWarning("another deployment is running") : resign();
+  const { current } = method;
   const reading = { ...command, deadlineMs: command.access.withTunnelTime(WAIT_MS) };
   const [live, kept] = await Promise.all([
     readVersionIndex(reading, current),
@@ -60,10 +66,11 @@ export async function restoreVersion(
     kept.index,
     state.responding,
     Date.now(),
+    filterTrustedVersions([current], state.trust).length > 0,
   );
   if (plan === null) return resign();
 
-  const { build, policy } = plan;
+  const { build, policy, dropsRetained } = plan;
   const missing = selectEntries(build, (entry) => {
     const file = pathOf(build, entry);
     return findFile(build, file) >= 0 && !hasSameFile(build, live.index, file);
@@ -91,8 +98,15 @@ export async function restoreVersion(
     const { deployBuild } = await import("./retain.ts");
     const run = await deployBuild(
       { ...job, path, source: directory.value as RootName, mode: "replace", oldImage: current.image },
-      { tree: build, prepare, scanned: null, isDerived: true, skipLaggingAfterMs: WAIT_MS },
-      { ...command, policy, dropsRetained: false },
+      {
+        tree: build,
+        prepare,
+        scanned: null,
+        isDerived: true,
+        skipLaggingAfterMs: 0,
+        interimRules: INTERIM_RULES,
+      },
+      { ...command, policy, dropsRetained },
       keys,
       {
         ...reporter,
@@ -101,7 +115,9 @@ export async function restoreVersion(
           reporter.report(report.type === "finished" ? { ...report, isSignedAgain: true } : report),
       },
     );
-    return run.succeeded;
+    if (run.unreported === undefined) return run.succeeded;
+    // Some servers may have the interim image by now, so the condition on the current version no longer applies.
+    return resignWithWarning("its assets could not be deployed first", { ...job, oldImage: null });
   };
   return runWithCleanup(deploy, () => removeQuietly(directory.value));
 }

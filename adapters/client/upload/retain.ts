@@ -14,7 +14,11 @@ import type { Reporter } from "../report/reporter.ts";
 import type { UploadSettings } from "../settings.ts";
 import { checkSignerOfRead } from "../trust/check-base-signer.ts";
 import { loadTrustPolicy, trustScopeOf } from "../trust/trusted-keys.ts";
-import { createReplaceSession, replaceSettingsOf } from "../update/conditional-replace.ts";
+import {
+  createReplaceSession,
+  replaceSettingsOf,
+  type ReplaceSessionOptions,
+} from "../update/conditional-replace.ts";
 import { locally, runUpdateRoutine } from "../update/run-routine.ts";
 import { finaliseCanaryRollouts } from "./finalise-canary.ts";
 import { createStepReporter } from "./retain-reports.ts";
@@ -27,6 +31,8 @@ export type RetainOptions = { readonly policy: RetainPolicy; readonly dropsRetai
 export type RetainedBuild = Pick<RetainSettings, "isDerived" | "skipLaggingAfterMs"> & {
   readonly tree: IndexBody;
   readonly prepare: (image: IndexBody) => PreparedTree;
+  /** The success rules for the interim image, if they differ from the user's. */
+  readonly interimRules?: Partial<UploadSettings>;
   /** The result of scanning the source, or null if the build comes from the servers. */
   readonly scanned: ReportOf<"scanned"> | null;
 };
@@ -75,19 +81,23 @@ export async function deployRetaining(
   return {
     succeeded: results.every(({ succeeded }) => succeeded),
     sourceFailed: results.some(({ sourceFailed }) => sourceFailed),
+    isUnswitched: results.every(({ isUnswitched }) => isUnswitched === true),
     transfers: results.flatMap(({ transfers = [] }) => transfers),
   };
 }
 const CONCURRENT_DEPLOYMENTS_MAX = 8;
 
-/** Deploys one build to one cluster, and reports any failure. */
+/**
+ * Deploys one build to one cluster, and reports any failure. If a derived build fails before its last step, and has not
+ * lost to another deployment, the result is `unreported` instead, so that the caller can try another way.
+ */
 export async function deployBuild(
-  { path, source, oldImage, canary }: UploadJob,
+  { path, source, oldImage, canary, isExclusive = false }: UploadJob,
   build: RetainedBuild,
   settings: UploadSettings & RetainOptions,
   keys: readonly SigningKey[],
   reporter: Reporter,
-): Promise<UploadRunResult> {
+): Promise<UploadRunResult & { readonly unreported?: true }> {
   const command = { ...settings, path };
   const where = { cluster: settings.clusters[0]?.name ?? "", path };
   const trust = await loadTrustPolicy(command, path, keys);
@@ -97,14 +107,17 @@ export async function deployBuild(
   }
   const steps = createStepReporter(reporter, build.scanned);
   let transfers: UploadRunResult["transfers"] = [];
-  const session = createReplaceSession(command, {
+  let isInterim = false;
+  const options: ReplaceSessionOptions = {
     keys,
     reporter: steps.reporter,
     trust: () => trust.value,
     connections: 1, // The index lists every retained file, so it is sent once, and the servers pass it on.
     onReport: (report) => steps.count(report),
     onEnded: (run) => void (transfers = run.transfers),
-  });
+  };
+  const session = createReplaceSession(command, options);
+  const interim = createReplaceSession({ ...command, ...build.interimRules }, options);
   const routine = deployWithRetention<string>(
     {
       ...replaceSettingsOf(command),
@@ -114,6 +127,7 @@ export async function deployBuild(
       skipLaggingAfterMs: build.skipLaggingAfterMs,
       withoutMajority: settings.withoutMajority === true,
       oldImage,
+      isExclusive,
       canary,
       startedAt: Date.now(),
     },
@@ -122,19 +136,27 @@ export async function deployBuild(
       checkBase: (base) =>
         locally(() => checkSignerOfRead(trustScopeOf(command, path), base, trust.value, reporter)),
       sourceOf(tree, step) {
+        isInterim = step === "interim";
         steps.begin(step);
         return { source, prepared: build.prepare(tree) };
       },
       notify: (notice) => printRetainNotice(reporter, where, notice),
     },
   );
-  const ended = await runUpdateRoutine(routine, session.performers);
+  const ended = await runUpdateRoutine(routine, {
+    ...session.performers,
+    upload: (request, stop) => (isInterim ? interim : session).performers.upload(request, stop),
+  });
+  const isUnswitched = ended.kind !== "uploaded" || ended.step === "interim";
+  const hasLost = ended.kind === "mismatch" || (ended.kind === "uploaded" && "by" in ended.result.outcome);
+  if (build.isDerived && isUnswitched && !hasLost)
+    return { succeeded: false, sourceFailed: false, unreported: true };
   if (ended.kind !== "uploaded") {
     reporter.error(
       ...describeRetainFailure(formatUploadName(where), ended, settings.access.diagnostics),
       where,
     );
-    return { succeeded: false, sourceFailed: false };
+    return { succeeded: false, sourceFailed: false, isUnswitched };
   }
   const { result, step } = ended;
   if (step === "interim") steps.reveal(path);
@@ -143,6 +165,7 @@ export async function deployBuild(
     succeeded: step === "next" && result.outcome.kind === "made",
     sourceFailed: result.sourceFailed,
     transfers,
+    isUnswitched,
   };
   await finaliseCanaryRollouts(run, settings, keys, reporter);
   return run;

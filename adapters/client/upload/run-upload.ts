@@ -26,6 +26,8 @@ export type UploadRunResult = {
   readonly succeeded: boolean;
   /** True if a source could not be read, either during the scan or later, when servers requested its blocks. */
   readonly sourceFailed: boolean;
+  /** True if a deployment with `retain` has failed before its last step, whatever became of its interim image. */
+  readonly isUnswitched?: boolean;
   /** The final state of each upload. Absent if no upload was started. */
   readonly transfers?: Readonly<UploaderState["transfers"]>;
 };

@@ -17,14 +17,23 @@ export type Folded<Version> = Version & {
 };
 
 /** @param versions newest first */
-export function foldReleases<Version extends ListedVersion>(
+export function foldReleases<Version extends ListedVersion & { readonly shownBy: number }>(
   versions: readonly Version[],
 ): readonly Folded<Version>[] {
-  const releases = new Map<ImageId, Version[]>();
+  const releases = new Map<string, Version[]>();
+  const current = versions.find(({ isPresent }) => isPresent);
+  const isInterimLive = (version: Version): boolean =>
+    version !== current &&
+    current?.release?.isDerived === true &&
+    current.release.id === releaseIdOf(version);
   for (const version of versions) {
     // A revoked key may have added files to a derived image, so it neither stands for the release nor hides in it.
+    const isApart = version.isRevoked && version.release?.isDerived === true;
+    // While a server still serves the image that an interim one replaces, `rollback` and `release stop` must find it.
     const id =
-      version.isRevoked && version.release?.isDerived === true ? version.image : releaseIdOf(version);
+      isApart || (version.shownBy > 0 && isInterimLive(version))
+        ? `${version.image} alone`
+        : releaseIdOf(version);
     releases.set(id, [...(releases.get(id) ?? []), version]);
   }
   const entries = new Map(Array.from(releases.values(), (members) => fold(members)));

@@ -5,10 +5,17 @@ import { ownTreeOf, readManifest, type RetainPolicy } from "../../core/index/ret
 import type { ImageId } from "../../core/model/ids.ts";
 import { releaseIdOf } from "../../core/model/release.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
-import { mergeReleaseHistories, servedImageOf } from "../survey/release-history.ts";
-import type { SurveyedServer } from "../survey/survey.ts";
+import {
+  mergeReleaseHistories,
+  servedImageOf,
+  type ReleaseView,
+  type VersionSummary,
+} from "../survey/release-history.ts";
+import type { SurveyedServer, ListedVersion } from "../survey/survey.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import type { IndexOrigin } from "../read/reader.ts";
+import type { UploadJob } from "../upload/uploader.ts";
+import { isInRollout } from "../survey/release-plan.ts";
 import { canStandIn, planRetention, type RetainInput, type RetainPlan } from "./retain-plan.ts";
 
 export type UnusableCause = "revoked" | "unverified" | "format";
@@ -97,18 +104,48 @@ export function hasRejectedRelease(
 }
 
 /**
- * Decides how to roll back from `live` to `kept`. Returns null if signing `kept` again loses no retained file, and
- * otherwise the build and the policy with which to deploy it.
+ * Decides from the history alone how to restore a version. `compare` means that `planRetainedRollback` must decide, and
+ * `busy` that it cannot, because the current version is about to change.
+ *
+ * @param job the upload that would sign the target again
+ */
+export function classifyRestore<Version extends VersionSummary & Pick<ListedVersion, "release">>(
+  releases: ReleaseView<Version>,
+  target: Version,
+  job: Pick<UploadJob, "signedAt">,
+): { readonly kind: "resign" | "busy" } | { readonly kind: "compare"; readonly current: Version } {
+  const current = releases.versions.find(({ isPresent }) => isPresent);
+  // A job with its own timestamp cancels or completes a running deployment, whose interim image has all the assets.
+  if (current === undefined || current === target || job.signedAt !== undefined) return { kind: "resign" };
+  if (current.release === undefined && target.release === undefined) return { kind: "resign" };
+  return releases.arriving !== null || isInRollout(releases)
+    ? { kind: "busy" }
+    : { kind: "compare", current };
+}
+
+/**
+ * Decides how to roll back from `live` to `kept`. Returns null if signing `kept` again neither loses a retained file nor
+ * brings back a dropped one, and otherwise the build and the settings with which to deploy it.
+ *
+ * @param isTrusted false if the user must not sign the files of `live`
  */
 export function planRetainedRollback(
   live: { readonly index: PackedIndex; readonly origin: Pick<IndexOrigin, "timestamp"> },
   kept: PackedIndex,
   servers: readonly SurveyedServer[],
   now: number,
-): { readonly build: IndexBody; readonly policy: RetainPolicy } | null {
-  const manifest = readManifest(live.index);
+  isTrusted = true,
+): { readonly build: IndexBody; readonly policy: RetainPolicy; readonly dropsRetained: boolean } | null {
+  const dropsRetained = !isTrusted || findUnusableCause(live.index, kept, servers) !== null;
+  const manifest = (dropsRetained ? null : readManifest(live.index)) ?? readManifest(kept);
   if (manifest === null) return null;
   const [build, policy] = [ownTreeOf(kept), { patterns: manifest.patterns, periodMs: manifest.periodMs }];
-  const { plan, cause } = planDeployment({ policy, isDerived: true }, build, live, servers, now);
-  return cause !== null || plan.isSameBuild || canStandIn(kept, plan, live.index) ? null : { build, policy };
+  const { plan } = planDeployment(
+    { policy, isDerived: true },
+    build,
+    dropsRetained ? null : live,
+    servers,
+    now,
+  );
+  return plan.isSameBuild || canStandIn(kept, plan, live.index) ? null : { build, policy, dropsRetained };
 }

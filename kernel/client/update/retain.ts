@@ -44,6 +44,8 @@ export type RetainSettings = ReplaceSettings & {
   readonly isDerived: boolean;
   /** The only image that may be replaced, or null. */
   readonly oldImage: ImageId | null;
+  /** With `oldImage`: an equal image that somebody else has deployed is a conflict, not a success. */
+  readonly isExclusive?: boolean;
   /** The steps of a canary rollout, and its fallback if the current version is not used as the base. */
   readonly canary: UploadJob["canary"];
   /** True if the user accepts success on a minority of the servers. */
@@ -75,6 +77,8 @@ export type RetainResult<Exit> =
   | { readonly kind: "exit"; readonly exit: Exit }
   /** No server has switched. `servers` are those that did not serve the build's assets in time, if that was the cause. */
   | { readonly kind: "deadline"; readonly servers: readonly SurveyedServer[] }
+  /** No server has switched, because the `check` hook of these servers has rejected the interim image. */
+  | { readonly kind: "rejected"; readonly servers: readonly SurveyedServer[] }
   /** The last upload. If it is the interim image, it has failed, and no server has switched. */
   | { readonly kind: "uploaded"; readonly step: RetainStep; readonly result: ReplaceResult };
 
@@ -161,7 +165,9 @@ function* advance<Exit>(run: Deployment<Exit>): UpdateRoutine<Progress<Exit>> {
   const lagging = serving.filter((server) => servedImageOf(server) !== image);
   if (plan.addsAssets || (run.interim === null && (plan.interim !== null || lagging.length > 0)))
     return yield* publishAssets(run, plan, base, serving);
-  return (yield* awaitLaggingServers(run, lagging)) ?? (yield* switchServers(run, plan, base, replaced));
+  return (
+    (yield* awaitLaggingServers(run, base, lagging)) ?? (yield* switchServers(run, plan, base, replaced))
+  );
 }
 
 /** Returns the current version, and the responding servers that are configured for its path. */
@@ -213,6 +219,7 @@ function* publishAssets<Exit>(
 /** Decides about the servers that do not serve the build's assets yet. Returns null if the others may switch. */
 function* awaitLaggingServers<Exit>(
   run: Deployment<Exit>,
+  { index, origin }: BaseVersion,
   lagging: readonly SurveyedServer[],
 ): UpdateRoutine<Progress<Exit> | null> {
   if (lagging.length === 0 || run.interim === null) return null;
@@ -226,6 +233,11 @@ function* awaitLaggingServers<Exit>(
   // If the upload succeeded despite a refusal, the user's success rules tolerate that server.
   if (awaited.length < lagging.length && result.outcome.kind !== "made")
     return { kind: "uploaded", step: "interim", result };
+  // With `--confirm majority`, the upload can end before a slow hook does.
+  const rejecting = awaited.filter(
+    ({ refused }) => refused?.image === index.image && refused.timestamp === origin.timestamp,
+  );
+  if (rejecting.length > 0) return { kind: "rejected", servers: rejecting };
   const isSkipping = (yield* currentTime()) - endedAt >= (run.settings.skipLaggingAfterMs ?? Infinity);
   if (awaited.length > 0 && !isSkipping) return { kind: "wait", servers: awaited };
   notifyOnce(run, { kind: "servers_skipped", servers: lagging });
@@ -279,6 +291,7 @@ function* upload<Exit>(
       ? ({ withoutMajority: "conditional", keepsAuthor: true } as const)
       : ({
           withoutMajority: withoutMajority ? "conditional" : "conditional_on_most",
+          isExclusive: settings.oldImage !== null && settings.isExclusive === true,
           ...(canary && { canary: { ...canary, before: isFallback ? image : canary.before } }),
         } as const);
   const result =

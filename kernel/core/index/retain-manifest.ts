@@ -4,7 +4,7 @@
  *
  *   /.ciruela-retain/pattern-N-TEXT   the Nth pattern, percent-encoded
  *                    period-MS        how long a file is retained
- *                    derived          the client took the build from the servers, and not from its source
+ *                    derived-KEY      the client took the build with this checksum from the servers, and not from its source
  *                    latest-KEYS      files that are retained from the time when this image went live
  *                    since-S-KEYS     files that are retained from this Unix time, in seconds
  *                    outgoing-KEYS    own files that the next version retires, and thus a basis for block deltas
@@ -99,12 +99,12 @@ function resolveKeys(index: IndexBody, keys: readonly string[]): ReadonlyMap<str
 }
 
 /** Returns the manifest of a tree, or null if it has none. Listed files that the tree does not have are omitted. */
-export function readManifest(index: IndexBody): RetainManifest | null {
+export function readManifest(index: IndexBody): Omit<RetainManifest, "isDerived"> | null {
   const directory = findDirectory(index, MANIFEST_DIRECTORY);
   if (directory < 0) return null;
   const patterns: (readonly [number, string])[] = [];
   const listed: { readonly key: string; readonly group: string; readonly seconds: string | undefined }[] = [];
-  let [periodMs, isDerived] = [0, false];
+  let periodMs = 0;
   for (let entry = entryOfDirectory(index, directory) + 1; index.directoryOf[entry] === directory; entry++) {
     const name = baseNameOf(index, entry);
     const [, group = "", seconds, keys = ""] = /^(latest|outgoing|since-(\d{1,12}))-(\w+)$/.exec(name) ?? [];
@@ -114,7 +114,6 @@ export function readManifest(index: IndexBody): RetainManifest | null {
     const pattern = encoded === undefined ? null : decodePattern(encoded);
     if (pattern !== null) patterns.push([Number(position), pattern]);
     periodMs = Number(/^period-(\d{1,16})$/.exec(name)?.[1] ?? periodMs);
-    isDerived ||= name === "derived";
   }
   const paths = resolveKeys(
     index,
@@ -128,10 +127,10 @@ export function readManifest(index: IndexBody): RetainManifest | null {
     else if (path !== undefined) files.set(path, seconds === undefined ? null : 1_000 * Number(seconds));
   }
   const ordered = patterns.toSorted(([a], [b]) => a - b).map(([, pattern]) => pattern);
-  return { patterns: ordered, periodMs, files, outgoing, isDerived };
+  return { patterns: ordered, periodMs, files, outgoing };
 }
 
-/** Returns a tree that consists of the manifest, with the block format of `like`. Times are rounded up. */
+/** Returns a tree that consists of the manifest, for the build whose own files are `like`. Times are rounded up. */
 export function manifestTreeOf(manifest: RetainManifest, like: IndexBody): IndexBody {
   const groups = new Map<string, string[]>();
   const list = (group: string, path: ByteString): void => {
@@ -143,7 +142,7 @@ export function manifestTreeOf(manifest: RetainManifest, like: IndexBody): Index
     list(since === null ? "latest" : `since-${Math.ceil(since / 1_000)}`, path);
   for (const path of manifest.outgoing) list("outgoing", path);
   const names = manifest.patterns.map((pattern, at) => `pattern-${at + 1}-${encodePattern(pattern)}`);
-  names.push(`period-${manifest.periodMs}`, ...(manifest.isDerived ? ["derived"] : []));
+  names.push(`period-${manifest.periodMs}`, ...(manifest.isDerived ? [derivedNameOf(like)] : []));
   for (const [group, keys] of groups) {
     keys.sort();
     for (let at = 0; at < keys.length; at += KEYS_PER_NAME)
@@ -153,6 +152,22 @@ export function manifestTreeOf(manifest: RetainManifest, like: IndexBody): Index
   for (const directory of ["/", MANIFEST_DIRECTORY]) addDirectory(builder, directory as ByteString);
   for (const name of new Set(names.toSorted())) addFile(builder, name as ByteString, false, 0);
   return build(builder);
+}
+
+/**
+ * Returns true if an image is marked as derived. The mark names its build, so it lapses when a change such as `patch`
+ * copies the manifest into another one.
+ */
+export function isDerivedImage(index: IndexBody, own: IndexBody): boolean {
+  return findLeaf(index, `${MANIFEST_DIRECTORY}/${derivedNameOf(own)}`) >= 0;
+}
+
+function derivedNameOf(own: IndexBody): string {
+  let hash = extendHash(extendHash(EMPTY_HASH, own.hashes), own.targets);
+  for (const [entry, kind] of own.kinds.entries())
+    if (kind !== KIND_DIRECTORY)
+      hash = extendHash(hash, bytesOf(`${kind}${pathOf(own, entry)}` as ByteString));
+  return `derived-${keyOf(hash)}`;
 }
 
 /** Returns the build's own tree: without the manifest, the retained files, and the directories that hold only those. */

@@ -45,7 +45,7 @@ import {
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import type { Release } from "../../core/model/release.ts";
-import { ownTreeOf, readManifest } from "../../core/index/retain-manifest.ts";
+import { ownTreeOf, readManifest, isDerivedImage } from "../../core/index/retain-manifest.ts";
 
 const TAG = "index";
 const LF = 0x0a;
@@ -233,6 +233,6 @@ export function* sealIndex(tree: IndexBody, older?: ReusableIndexText): StorageR
 export function* identifyRelease(index: PackedIndex): StorageRoutine<Release | null> {
   const manifest = readManifest(index);
   if (manifest === null) return null;
-  const own = yield* sealIndex(ownTreeOf(index, manifest));
-  return { id: own.index.image, isDerived: manifest.isDerived };
+  const own = (yield* sealIndex(ownTreeOf(index, manifest))).index;
+  return { id: own.image, isDerived: isDerivedImage(index, own) };
 }

@@ -93,6 +93,11 @@ export function describeRetainFailure(
           : `; --retain must read the current version, so nothing was deployed; ${SINGLE_STEP_REMEDY}`;
       return [code, formatReadError(name, result.error, diagnostics) + advice];
     }
+    case "rejected":
+      return [
+        "assets_rejected",
+        `${name}: no server has switched, because the \`check\` hook of ${formatServerNames(result.servers)} rejected the current version with the new assets: \`ciruela status\` shows its output`,
+      ];
     case "deadline": {
       const cause =
         result.servers.length === 0

@@ -98,7 +98,8 @@ export function retainUnreleased(
  */
 export function retainAfterFailedCheck(node: NodeState, download: Download): void {
   const isRollback = retainedAt(node.history, download.path).some(
-    ({ version, isTakenBack }) => version.image === download.pending.image && !isTakenBack,
+    ({ version, isTakenBack }) =>
+      releaseIdOf(version) === releaseIdOf(incomingVersionOf(download)) && !isTakenBack,
   );
   if (!isRollback) retainUnreleased(node, download, { isRejected: true });
 }

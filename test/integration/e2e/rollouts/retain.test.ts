@@ -167,6 +167,45 @@ test("no server switches while one is missing the assets, and a second run compl
   expect(await history()).toEqual([b, a]);
 }, 30_000);
 
+test("`release stop` during the first step keeps the current release", async () => {
+  const { deploy, state, stateOn, words, run } = site("stopped");
+  await deploy("a");
+  await deploy("b");
+  writeFileSync(rig.path("hook3.hold.stopped"), "");
+  const client = rig.spawnClient(words(sourceOf("c")));
+  const killed = collectOutput(client);
+  await until("two servers have the assets", () => stateOn(1) === "b: a b c" && stateOn(2) === "b: a b c");
+  client.kill("SIGKILL");
+  await killed;
+  const stopped = await rig.client(rig.signed("release", "stop", "-d", "/site/stopped", rig.addressOf(1)));
+  rmSync(rig.path("hook3.hold.stopped"));
+  expect(stopped.status, stopped.stderr).toBe(0);
+  expect(state()).toBe("b: a b");
+  expect(await run("rollback")).toMatchObject({ status: 0 });
+  expect(state()).toBe("a: a b");
+}, 30_000);
+
+test("a rollback after a sync without the option does not bring back the files that it dropped", async () => {
+  const { deploy, state, path, run } = site("leak");
+  await deploy("a");
+  await deploy("secret");
+  await run("rollback");
+  await rig.sync("--replace", `${sourceOf("c")}:${path}`, rig.addressOf(1));
+  expect(await run("rollback")).toMatchObject({ status: 0 });
+  expect(state()).toBe("a: a c");
+}, 30_000);
+
+test("a rollback succeeds even if the `check` hook now rejects the current files", async () => {
+  const { deploy, state, run } = site("emergency");
+  await deploy("a");
+  await deploy("strict", "--drop-retained");
+  for (const server of SERVERS) writeFileSync(rig.path(`hook${server}.strict`), "");
+  const ended = await run("rollback");
+  for (const server of SERVERS) rmSync(rig.path(`hook${server}.strict`));
+  expect(ended).toMatchObject({ status: 0, stderr: expect.stringContaining("restored as it was kept") });
+  expect(state()).toBe("a: a");
+}, 30_000);
+
 test("concurrent deployments keep each other's assets", async () => {
   const { deploy, state } = site("concurrent");
   await deploy("a");
@@ -223,6 +262,7 @@ test("the library retains files, and a change to one file is a release of its ow
   await expect(cluster.deploy(path, { files: { a: "" } }, { retainForMs: 1 })).rejects.toMatchObject({
     code: "usage",
   });
+  await expect(deploy("invalid")).rejects.toMatchObject({ outcome: "not_applied" });
   await cluster.close();
   vi.unstubAllEnvs();
 }, 30_000);

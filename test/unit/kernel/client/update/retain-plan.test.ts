@@ -17,7 +17,12 @@ import {
 } from "../../../../../kernel/core/index/builder.ts";
 import { parseIndex } from "../../../../../kernel/core/index/format/parse.ts";
 import { KIND_DIRECTORY } from "../../../../../kernel/core/index/packed.ts";
-import { manifestTreeOf, ownTreeOf, readManifest } from "../../../../../kernel/core/index/retain-manifest.ts";
+import {
+  isDerivedImage,
+  manifestTreeOf,
+  ownTreeOf,
+  readManifest,
+} from "../../../../../kernel/core/index/retain-manifest.ts";
 import { obstacleAt, overlay } from "../../../../../kernel/core/index/trees/overlay.ts";
 import { isSameTree } from "../../../../../kernel/core/index/trees/same-tree.ts";
 import { printIndex } from "../../../../support/print-index.ts";
@@ -130,8 +135,8 @@ test("the interim image can be restored as it is, but the author's image of the 
 test("the manifest preserves any pattern, and their order", () => {
   const patterns = fc.array(fc.string({ unit: "grapheme", minLength: 1, maxLength: 8 }), { maxLength: 12 });
   const property = fc.property(patterns, (each) => {
-    const manifest = { patterns: each, periodMs: 5, files: new Map(), outgoing: [], isDerived: true };
-    expect(readManifest(manifestTreeOf(manifest, treeOf({})))).toEqual(manifest);
+    const manifest = { patterns: each, periodMs: 5, files: new Map(), outgoing: [] };
+    expect(readManifest(manifestTreeOf({ ...manifest, isDerived: true }, treeOf({})))).toEqual(manifest);
   });
   fc.assert(property, { seed: 93 });
 });
@@ -155,4 +160,10 @@ test("the names of a manifest are a stored format", () => {
       "/.ciruela-retain/period-10000",
     ]
   `);
+});
+
+test("a change to an interim image is not derived, because its signer is the author of that change", () => {
+  const interim = plan(treeOf({ "/assets/a": 1 }), treeOf({ "/assets/b": 1 })).interim!;
+  const patched = overlay(interim, treeOf({ "/about.html": 1 }));
+  expect([interim, patched].map((tree) => isDerivedImage(tree, ownTreeOf(tree)))).toEqual([true, false]);
 });
