@@ -5,19 +5,33 @@ import { imageOf } from "./facts.ts";
 import type { Model } from "./model.ts";
 
 const MANIFEST = ".ciruela-retain";
-const LISTED = /^\.ciruela-retain\/(?:latest|since-\d+)\/(.*)$/s;
+const LISTED = /^\.ciruela-retain\/(?:latest|since-\d+)-(.*)$/;
 const ownFiles = new WeakMap<Content, Content>();
 
 export function hasManifest(content: Content | null): boolean {
   return content?.has(MANIFEST) === true;
 }
 
+/** Returns the key under which a manifest lists a path. This is a stored format, so the model has its own implementation. */
+function keyOf(path: string): string {
+  const halves = [
+    [0x811c9dc5, (hash: number, byte: number) => Math.imul(hash ^ byte, 0x01000193)],
+    [0x9e3779b9, (hash: number, byte: number) => Math.imul(hash ^ (hash >>> 15) ^ byte, 0x85ebca6b)],
+  ] as const;
+  const bytes = Array.from(path, (byte) => byte.charCodeAt(0));
+  return halves
+    .map(([start, step]) => (bytes.reduce<number>(step, start) >>> 0).toString(36).padStart(7, "0"))
+    .join("");
+}
+
 /** Returns the build of an image, without directories. */
 export function ownFilesOf(content: Content): Content {
   return getOrCreate(ownFiles, content, () => {
     const files = [...content].filter(([, { kind }]) => kind !== "directory");
-    const listed = new Set(files.map(([path]) => LISTED.exec(path)?.[1]));
-    return new Map(files.filter(([path]) => !path.startsWith(`${MANIFEST}/`) && !listed.has(path)));
+    const listed = new Set(files.flatMap(([path]) => LISTED.exec(path)?.[1]?.match(/.{14}/g) ?? []));
+    return new Map(
+      files.filter(([path]) => !path.startsWith(`${MANIFEST}/`) && !listed.has(keyOf(`/${path}`))),
+    );
   });
 }
 

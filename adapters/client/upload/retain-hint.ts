@@ -21,8 +21,8 @@ const READ_TIMEOUT_MS = 10_000;
 /** Returns true for the names that bundlers generate, such as `index-BxK3_a9Q.js` or `main.3f2a9c1b.chunk.css`. */
 export function looksHashed(name: string): boolean {
   const hash = /.[.-]([\w-]{8}|[0-9a-f]{9,32})(?:\.chunk|\.min)?\.(?:m?js|css)$/.exec(name)?.[1] ?? "";
-  // Unlike a word or a date, a hash has an inner capital letter, or consists of hexadecimal digits of both kinds.
-  return /.[A-Z]/.test(hash) || /^(?=.*\d)(?=.*[a-f])[0-9a-f]+$/.test(hash);
+  // Unlike a word or a date, a hash mixes capital letters or hexadecimal letters with other characters.
+  return /.[A-Z]|^[A-Z].*\d./.test(hash) || /^(?=.*\d)(?=.*[a-f])[0-9a-f]+$/.test(hash);
 }
 
 function hashedFilesOf(tree: IndexBody): readonly ByteString[] {

@@ -115,7 +115,7 @@ export function classifyRestore<Version extends VersionSummary & Pick<ListedVers
   job: Pick<UploadJob, "signedAt">,
 ): { readonly kind: "resign" | "busy" } | { readonly kind: "compare"; readonly current: Version } {
   const current = releases.versions.find(({ isPresent }) => isPresent);
-  // A job with its own timestamp cancels or completes a running deployment, whose interim image has all the assets.
+  // A job with its own timestamp cancels or completes a running deployment, and must not wait for anything.
   if (current === undefined || current === target || job.signedAt !== undefined) return { kind: "resign" };
   if (current.release === undefined && target.release === undefined) return { kind: "resign" };
   return releases.arriving !== null || isInRollout(releases)

@@ -6,14 +6,13 @@ import { type ClusterVersion, mergeReleaseHistories } from "../../../kernel/clie
 import {
   chooseRollbackTarget,
   chooseRolloutFallback,
-  isInRollout,
   planRollback,
   ROLLOUT_SURVEY_TIMEOUT_MS,
 } from "../../../kernel/client/survey/release-plan.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { finalisationJobsOf, finaliseRollout } from "../../../kernel/client/update/finalise-canary.ts";
 import { deployWithRetention, type RetainSettings } from "../../../kernel/client/update/retain.ts";
-import { planRetainedRollback } from "../../../kernel/client/update/retain-base.ts";
+import { classifyRestore, planRetainedRollback } from "../../../kernel/client/update/retain-base.ts";
 import { hasSameFile, preparedTreeOf } from "../../../kernel/client/update/retain-plan.ts";
 import { runTask, sleep, type UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import {
@@ -112,6 +111,7 @@ function* sync(run: DeployRun): Ending {
   const build = sealedTreeOf(run, webBuildOf(verb.content));
   const ending = yield* deploy(run, build, build.tree, {
     policy: { patterns: [`${ASSET_DIRECTORY}/**`], periodMs: Math.floor(verb.period / MILLISECOND) },
+    dropsRetained: verb.drops === true,
     isDerived: false,
     oldImage: null,
     canary,
@@ -149,10 +149,9 @@ function* rollBack(run: DeployRun, steps: number): Ending {
     const { succeeded } = yield* runTask("upload", { job: upload, entryPoints, onReport() {} });
     return succeeded ? "made" : "unknown";
   }
-  const current = versions.find(({ isPresent }) => isPresent);
-  if (current?.release === undefined || current === target || job.signedAt !== undefined)
-    return yield* resign();
-  if (releases.arriving !== null || isInRollout(releases)) return yield* resign("not_retained");
+  const method = classifyRestore(releases, target, job);
+  if (method.kind !== "compare") return yield* resign(method.kind === "busy" ? "not_retained" : undefined);
+  const { current } = method;
   // The real command downloads both indexes and the missing files. `read` lines cover such reads.
   const [live, old] = [current, target].map(({ image }) => sealedTreeOf(run, observer.contentOf(image)));
   assert(live !== undefined && old !== undefined, "both versions have a tree");
@@ -163,10 +162,12 @@ function* rollBack(run: DeployRun, steps: number): Ending {
     observer.wall(),
   );
   if (plan === null) return yield* resign();
-  const { build, policy } = plan;
+  const { build, policy, dropsRetained } = plan;
+  if (dropsRetained) observer.warned("base_unusable");
   const missing = selectEntries(build, (entry) => !hasSameFile(build, live.index, pathOf(build, entry)));
   return yield* deploy(run, { tree: build, content: old.content }, missing, {
     policy,
+    dropsRetained,
     isDerived: true,
     oldImage: current.image,
     canary: undefined,
@@ -179,16 +180,17 @@ function* deploy(
   run: DeployRun,
   build: KnownTree,
   local: IndexBody,
-  options: Pick<RetainSettings, "policy" | "isDerived" | "oldImage" | "canary" | "skipLaggingAfterMs">,
+  options: Pick<
+    RetainSettings,
+    "policy" | "dropsRetained" | "isDerived" | "oldImage" | "canary" | "skipLaggingAfterMs"
+  >,
 ): Ending {
-  const { verb, observer } = run;
+  const { observer } = run;
   const source = writeSource(run, build.content);
   const known = [build];
-  const dropsRetained = verb.drops === true;
   const settings = {
     ...run.settings,
     ...options,
-    dropsRetained,
     withoutMajority: false,
     startedAt: observer.wall(),
   };
