@@ -23,7 +23,9 @@ function neighbourTimeoutMsOf(download: Download): number {
 /** Returns true if nothing is in flight and the neighbours have not supplied a block for a while. */
 export function haveNeighboursTimedOut(download: FetchingDownload, now: MonoMs): boolean {
   const { slots, progress } = download;
-  return slots.inFlightBytes === 0 && now - progress.lastProgressAt >= neighbourTimeoutMsOf(download);
+  // Downloads that take turns with the index memory may each have it for less than the timeout, so earlier turns count.
+  const idleMs = progress.idleMs + now - progress.lastProgressAt;
+  return slots.inFlightBytes === 0 && idleMs >= neighbourTimeoutMsOf(download);
 }
 
 /** Returns how long a server that has its own share waits before it requests other shares from the uploader. */
