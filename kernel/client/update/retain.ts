@@ -175,7 +175,8 @@ function* observe<Exit>(
   run: Deployment<Exit>,
 ): UpdateRoutine<{ readonly base: BaseVersion | FailedRead; readonly servers: readonly SurveyedServer[] }> {
   const request = { entryPoints: run.settings.entryPoints, deadlineMs: ROLLOUT_SURVEY_TIMEOUT_MS };
-  const survey = yield* startTask("survey", request);
+  // The history pages suffice if every server has one, and serves the base. That halves the requests.
+  const survey = yield* startTask("survey", { ...request, holdings: false });
   const base = yield* readNextBase(run.settings, run.superseded);
   run.superseded = null;
   const relevant = (all: readonly SurveyedServer[]): readonly SurveyedServer[] =>
@@ -184,7 +185,7 @@ function* observe<Exit>(
   // The read may have waited for a download or a rollout, and the survey then describes an earlier state.
   const isCurrent = (server: SurveyedServer): boolean =>
     base.ok && servedImageOf(server) === base.index.image && server.versions?.[0]?.isUnverified !== true;
-  const isFresh = !base.ok || (servers.length > 0 && servers.every(isCurrent));
+  const isFresh = base.ok ? servers.length > 0 && servers.every(isCurrent) : base.code !== "nothing_there";
   return { base, servers: isFresh ? servers : relevant(yield* runTask("survey", request)) };
 }
 

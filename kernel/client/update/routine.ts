@@ -14,7 +14,7 @@ import { assert } from "../../core/base/assert.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { Address, ImageId, MonoMs } from "../../core/model/ids.ts";
 import type { ReaderConfig, ReadResult } from "../read/reader.ts";
-import type { SurveyedServer } from "../survey/survey.ts";
+import type { SurveyConfig, SurveyedServer } from "../survey/survey.ts";
 import type { UploadJob } from "../upload/uploader.ts";
 
 /** The request and the result of each kind of task. All of them concern the path that is being changed. */
@@ -23,7 +23,10 @@ export type UpdateTasks = {
     readonly request: ClusterRequest & Pick<ReaderConfig, "wanted" | "wantsNewest" | "attempt">;
     readonly result: ReadResult;
   };
-  readonly survey: { readonly request: ClusterRequest; readonly result: readonly SurveyedServer[] };
+  readonly survey: {
+    readonly request: ClusterRequest & Pick<SurveyConfig, "holdings">;
+    readonly result: readonly SurveyedServer[];
+  };
   readonly resolve: { readonly request: { readonly name: string }; readonly result: readonly Address[] };
   /** Fetches one status page. The result is null if the server does not respond or has no such page. */
   readonly page: { readonly request: PageRequest; readonly result: JsonPage | null };

@@ -13,7 +13,7 @@ import {
   encodeState,
   type StateFile,
 } from "../../core/wire/files/state-file.ts";
-import { discardTree, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
+import { discardTree, readBoundedFile, replaceFile, putFile } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { raiseFloor } from "./replay-protection.ts";
 import {
@@ -116,7 +116,7 @@ function* writeUploadRecordIn(dir: Handle, request: UploadRecordRequest): Storag
   );
 }
 
-/** Durably rewrites an upload record, so that the state file that it becomes names the image's release. */
+/** Rewrites an upload record, so that the state file that it becomes names the image's release. The commit syncs `dir`. */
 export function* addReleaseToUploadRecord(
   dir: Handle,
   path: VPath,
@@ -124,8 +124,7 @@ export function* addReleaseToUploadRecord(
   release: Release,
 ): StorageRoutine<void> {
   const bytes = encodeState(path, { ...state, release }, stage === null ? null : { stage, mode }, canary);
-  const file = uploadRecordFile(nameOf(path));
-  yield* restoreOnFailure(dir, file, replaceFile(dir, file, bytes, stage ?? STATE_TAG));
+  yield* putFile(dir, uploadRecordFile(nameOf(path)), bytes, stage ?? STATE_TAG);
 }
 
 /**
