@@ -143,6 +143,11 @@ test("a failed canary and a rejected version leave the old pages live, with the 
   const ended = await rig.client(words(sourceOf("invalid")));
   expect(ended).toMatchObject({ status: 3, stderr: expect.stringContaining("no server has switched") });
   expect(state()).toBe("good: first good page unhealthy");
+  // While a server is still checking the rejected image, a rollback would only cancel that upload.
+  await until("no server is downloading", async () => {
+    const pages = await Promise.all(SERVERS.map((server) => rig.page(server, "/downloading/")));
+    return pages.every((page) => Object.keys(page as object).length === 0);
+  });
   expect(await run("rollback")).toMatchObject({ status: 0 });
   expect(state()).toBe("first: first good page unhealthy");
 }, 30_000);
@@ -213,15 +218,24 @@ test("concurrent deployments keep each other's assets", async () => {
   await until("the servers agree", () => /^[bcd]: a b c d$/.test(state()));
 }, 40_000);
 
-test("a server whose `check` hook rejected the current build does not block the next one", async () => {
-  const { deploy, state, words } = site("outdated");
-  await deploy("a");
-  writeFileSync(rig.path("hook3.strict"), "");
-  expect(await rig.client(words(sourceOf("strict")))).toMatchObject({ status: 3 });
-  expect(state()).toBe("strict: a strict | a: a strict");
-  await deploy("fixed");
-  expect(state()).toBe("fixed: a fixed strict");
-}, 30_000);
+test.each([1, 3])(
+  "server %d does not block the next build after its `check` hook has rejected the current one",
+  async (server) => {
+    const { deploy, stateOn, state, words } = site(`outdated${server}`);
+    await deploy("a");
+    writeFileSync(rig.path(`hook${server}.strict`), "");
+    expect(await rig.client(words(sourceOf("strict")))).toMatchObject({ status: 3 });
+    await until(
+      "the other servers have switched",
+      () => stateOn(2) === "strict: a strict" && stateOn(4 - server) === stateOn(2),
+    );
+    expect(stateOn(server)).toBe("a: a strict");
+    await deploy("fixed");
+    rmSync(rig.path(`hook${server}.strict`));
+    expect(state()).toBe("fixed: a fixed strict");
+  },
+  30_000,
+);
 
 test("a name with new content is reported, and a sync without the option suggests it", async () => {
   const { words, path } = site("names");
