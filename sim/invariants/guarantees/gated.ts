@@ -11,7 +11,7 @@ import {
   relaysRollouts,
   serversWithId,
 } from "../../model/rollouts.ts";
-import { isSameRelease } from "../../model/releases.ts";
+import { isSameRelease, servedWith } from "../../model/releases.ts";
 import { deleteHost, locationKey } from "../tables.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
@@ -122,6 +122,11 @@ export function gated({ model }: CheckedRun): Invariant {
           succeededAt.set(locationKey(host, path), { image, at: model.env.now() });
         else succeededAt.delete(locationKey(host, path));
       }
+      // A run that was still going on at the switch counts for the next image of its release, if it succeeds.
+      const due = afterDue.get(locationKey(host, path));
+      const hasSucceeded = fact.kind === "hook_ended" && fact.hook === "after" && fact.result === "ok";
+      if (hasSucceeded && due !== undefined && servedWith(model, host, path, due).includes(image))
+        afterDue.delete(locationKey(host, path));
       if (!isAfterDue(host, path, image)) return;
       if (fact.kind === "hook_ended" && fact.hook === "after") afterDue.delete(locationKey(host, path));
       if (fact.kind === "receipt_sent")

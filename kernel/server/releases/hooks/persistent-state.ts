@@ -145,7 +145,11 @@ export function persistHookState(
   const download = node.downloads.running.get(target.path);
   const next =
     download === undefined || commitStatusOf(download) === null ? null : hookStateForCommit(node, download);
-  const written = { ...hookState, owed: next?.owed ?? hookState.owed };
+  const written = {
+    ...hookState,
+    owed: next?.owed ?? hookState.owed,
+    ...(next?.notified && { notified: next.notified }),
+  };
   requestDisk(node, { kind: "hook_marked", ...target }, { kind: "put_mark", place: location, mark: written });
 }
 
