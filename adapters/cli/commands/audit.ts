@@ -11,6 +11,7 @@ import {
   reasonNothingToAudit,
   resultForRelayedServer,
   stalledImageOf,
+  findImageOfBuild,
 } from "../../../kernel/client/survey/audit.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import { isIsolationProblem } from "../../../kernel/client/survey/survey.ts";
@@ -209,7 +210,12 @@ async function loadExpectedVersions(
   if (local !== null) {
     const scanned = await scanLocalDirectory(local, command, reporter);
     if (!scanned.ok) return scanned;
-    out.push({ name: `--local ${quoted(local)}`, image: scanned.value.image, index: scanned.value });
+    out.push({
+      name: `--local ${quoted(local)}`,
+      image: scanned.value.image,
+      index: scanned.value,
+      isBuild: true,
+    });
   }
   for (const each of [index, file !== null && existsSync(file) ? file : null]) {
     if (each === null) continue;
@@ -299,7 +305,9 @@ function compare(
     }),
   });
   if (expectedVersions.length > 0)
-    return expectedVersions.map((each) => compareWith(withIndexFromServers(each, readings), each.image));
+    return expectedVersions
+      .map((each) => ({ ...each, ...findImageOfBuild(each, readings) }))
+      .map((each) => compareWith(withIndexFromServers(each, readings), each.image));
   return [
     // `--json` prints this name in the field `by`, so its wording is frozen.
     compareWith(newest === null ? null : { ...newest, name: "the newest signature" }, null),

@@ -2,6 +2,7 @@
  * `ciruela rollback`: makes an earlier version current again by re-signing it. If a newer version is still being
  * deployed, the command rolls back from that version.
  */
+import { okResult } from "../../../kernel/core/base/result.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
@@ -18,13 +19,13 @@ import {
   type OptionValues,
   parseImageIdPrefix,
 } from "../args/options.ts";
-import { changeTotalsOf, readChanges } from "../../client/read/version-diff.ts";
+import { changeTotalsOf, readChanges, changesBetween } from "../../client/read/version-diff.ts";
 import { announcePlan } from "../../client/upload/re-sign-version.ts";
 import { formatChangeTotals, printEntryChanges } from "../output/entry-changes.ts";
 import { printDryRun } from "../output/release-preview.ts";
 import { failRelease } from "../output/failures.ts";
 import { prepareRollback } from "../../client/upload/plan-rollback.ts";
-import { restoreVersion } from "../../client/upload/restore-version.ts";
+import { restoreVersion, planRestore } from "../../client/upload/restore-version.ts";
 
 const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
@@ -88,7 +89,11 @@ async function rollback(
     announcePlan(reporter, plan);
     return (await restoreVersion(command, plan.state, target, job, reporter, keys)) ? EXIT.ok : EXIT.upload;
   }
-  const changes = await readChanges(command, from ?? target, target);
+  const restore = await planRestore(command, plan.state, target, job);
+  const changes =
+    restore.kind === "deploy"
+      ? okResult(changesBetween(restore.live.index, restore.next))
+      : await readChanges(command, from ?? target, target);
   if (!changes.ok) return failRelease(reporter, path, changes);
   printEntryChanges(changes.value, reporter);
   const totals = from === null ? null : formatChangeTotals(changeTotalsOf(changes.value));

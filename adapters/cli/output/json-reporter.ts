@@ -58,6 +58,7 @@ export function createJsonReporter({
   return withFail({
     progressMs,
     uploads: state.uploads,
+    interimPaths: state.interimPaths,
     keys(keys) {
       publicKeys = keys;
     },

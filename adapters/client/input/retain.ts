@@ -1,13 +1,15 @@
 /** Checks the `retain` settings, which come from the command line, the project file and the library. */
-import { canListPattern, type RetainPolicy } from "../../../kernel/core/index/retain-manifest.ts";
+import { type RetainPolicy, canListPattern } from "../../../kernel/core/index/retain-manifest.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
-import { findPatternMistake, type PatternMistake } from "./exclude-pattern.ts";
+import { type PatternMistake, findPatternMistake } from "./exclude-pattern.ts";
 
 const PERIOD_MS_DEFAULT = 86_400_000;
 const PATTERNS_MAX = 100;
 
 export function findRetainPatternMistake(pattern: string): PatternMistake | null {
   const tooLong = { what: "is too long", remedy: "use at most 80 bytes, for example with a wildcard" };
+  if (/^(?:true|false|yes|no|on|off)$/i.test(pattern))
+    return { what: "is a switch, and names no file", remedy: "name the files to retain, such as assets/**" };
   return findPatternMistake(pattern) ?? (canListPattern(pattern) ? null : tooLong);
 }
 

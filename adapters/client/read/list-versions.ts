@@ -3,6 +3,7 @@ import { findPredecessor, RELEASE_END_OFFSET_MS } from "../../../kernel/client/s
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { type Result, okResult } from "../../../kernel/core/base/result.ts";
+import { ownTreeOf } from "../../../kernel/core/index/retain-manifest.ts";
 import type { ReadSettings } from "../settings.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
@@ -61,7 +62,8 @@ export async function listVersions(
     const before = findPredecessor({ versions }, release);
     const [newer, older] =
       before === null ? [null, null] : [await loadIndex(version), await loadIndex(asDeployed(before))];
-    const changes = newer === null || older === null ? null : changeTotalsOf(changesBetween(older, newer));
+    const changes =
+      newer === null || older === null ? null : changeTotalsOf(changesBetween(ownTreeOf(older), newer));
     const entry = {
       ...version,
       original: originalDeploymentOf(version),

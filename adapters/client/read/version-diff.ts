@@ -1,6 +1,5 @@
 /** Computes the differences between two versions, entry by entry and as totals. */
 import { type TreeDifference, differencesBetween } from "../../../kernel/core/index/trees/difference.ts";
-import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { findFile, sizeOf, findDirectory, findLeaf } from "../../../kernel/core/index/accessors.ts";
 import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
@@ -9,6 +8,7 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { findPredecessor } from "../../../kernel/client/survey/release-history.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { ownTreeOf, readManifest } from "../../../kernel/core/index/retain-manifest.ts";
+import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { ReadSettings } from "../settings.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
@@ -53,7 +53,7 @@ export type ChangeTotals = {
 };
 
 /** Lists the changes to the build's own files, and then the retained files that are gone. It omits the manifests. */
-export function changesBetween(older: PackedIndex, newer: PackedIndex): readonly EntryChange[] {
+export function changesBetween(older: IndexBody, newer: IndexBody): readonly EntryChange[] {
   const own = differencesBetween(ownTreeOf(older), ownTreeOf(newer))
     .filter(({ kind, path }) => kind !== "missing" || findDirectory(newer, path) < 0)
     .map((each) =>
@@ -61,8 +61,10 @@ export function changesBetween(older: PackedIndex, newer: PackedIndex): readonly
         ? ({ ...each, kind: "retained" } as const)
         : each,
     );
+  // A version without a manifest retains nothing, however recent the files are.
+  const goneKind = readManifest(newer) === null ? "missing" : "expired";
   const expired = [...(readManifest(older)?.files.keys() ?? [])].filter((path) => findLeaf(newer, path) < 0);
-  return [...own, ...expired.map((path) => ({ kind: "expired", path }) as const)].map(({ kind, path }) => ({
+  return [...own, ...expired.map((path) => ({ kind: goneKind, path }) as const)].map(({ kind, path }) => ({
     kind,
     path,
     before: kind === "extra" || kind === "retained" ? null : fileSizeOf(older, path),
@@ -86,7 +88,7 @@ export function changeTotalsOf(changes: readonly EntryChange[]): ChangeTotals {
   };
 }
 
-function fileSizeOf(index: PackedIndex, path: ByteString): number | null {
+function fileSizeOf(index: IndexBody, path: ByteString): number | null {
   const at = findFile(index, path);
   return at < 0 ? null : sizeOf(index, at);
 }

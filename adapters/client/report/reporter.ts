@@ -43,6 +43,7 @@ export type Reporter = {
   readonly terminal?: TerminalReporterMethods;
   /** The uploads reported so far, to which `surveyFailedUploads` adds the final state of the servers. */
   readonly uploads?: OutputState["uploads"];
+  readonly interimPaths?: OutputState["interimPaths"];
   /** The interval between progress reports. */
   readonly progressMs: number;
   /** Prints the user's public keys, given in key file format, and any warnings about the files that they came from. */

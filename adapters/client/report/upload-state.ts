@@ -75,6 +75,8 @@ export type UploadStatus = {
 export type OutputState = {
   readonly diagnostics: ConnectionDiagnostics;
   readonly uploads: Map<string, UploadStatus>;
+  /** The paths whose deployment with `retain` has begun its first step, but not its second. */
+  readonly interimPaths: Set<VPath>;
   /**
    * Keys of the messages that were already printed and must not repeat, such as a scan result or an unreachable host.
    */
@@ -94,6 +96,7 @@ export function createOutputState(diagnostics = new ConnectionDiagnostics()): Ou
   return {
     diagnostics,
     uploads: new Map(),
+    interimPaths: new Set(),
     printedKeys: new Set(),
     sizes: new Map(),
     scans: new Map(),

@@ -104,7 +104,7 @@ export async function prepareRollback(
     : `${printable(path)}: ${origin} back to ${shown.image}, ${formatSignedBy(shown)}`;
   if (selected === null && !isSame && from !== undefined && wasRestoredAfter(from, target))
     reporter.note(
-      `warning: ${shortId(from.image)} was deployed to ${printable(path)} both before and after ${shortId(target.image)}, so this rollback restores ${shortId(target.image)}; to go further back, use --to with an ID from \`ciruela history\``,
+      `warning: ${shortId(from.image)} was deployed to ${printable(path)} both before and after ${shortId(shown.image)}, so this rollback restores ${shortId(shown.image)}; to go further back, use --to with an ID from \`ciruela history\``,
     );
   const isReversible =
     selected === null &&

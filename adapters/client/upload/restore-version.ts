@@ -6,7 +6,11 @@
  * that the current version does not have, and deploys that build with the current version's `retain` settings.
  */
 import { join } from "node:path";
-import { planRetainedRollback, classifyRestore } from "../../../kernel/client/update/retain-base.ts";
+import {
+  planRetainedRollback,
+  classifyRestore,
+  type RetainedRollback,
+} from "../../../kernel/client/update/retain-base.ts";
 import { hasSameFile, preparedTreeOf } from "../../../kernel/client/update/retain-plan.ts";
 import type { PreparedTree, UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
@@ -14,6 +18,7 @@ import { findFile, firstBlockOf, pathOf } from "../../../kernel/core/index/acces
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import { selectEntries } from "../../../kernel/core/index/trees/select.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { createTemporaryDirectory, isWriteError, runWithCleanup } from "../local/temporary-directory.ts";
@@ -34,6 +39,45 @@ const INTERIM_RULES = {
 };
 const BLOCKS_FILE = "/blocks" as ByteString;
 
+type ReadVersion = Extract<ReadResult, { ok: true }>;
+export type RestorePlan =
+  /** `obstacle` says why the retained files could not be considered. */
+  | { readonly kind: "resign"; readonly obstacle?: string }
+  | (RetainedRollback & {
+      readonly kind: "deploy";
+      readonly current: HistoryVersion;
+      readonly live: ReadVersion;
+      readonly kept: ReadVersion;
+    });
+
+export async function planRestore(
+  command: ResignCommand,
+  state: ReleaseState,
+  target: HistoryVersion,
+  job: Partial<UploadJob>,
+): Promise<RestorePlan> {
+  const method = classifyRestore(state, target, job);
+  if (method.kind !== "compare")
+    return { kind: "resign", ...(method.kind === "busy" && { obstacle: "another deployment is running" }) };
+  const { current } = method;
+  const reading = { ...command, deadlineMs: command.access.withTunnelTime(WAIT_MS) };
+  const [live, kept] = await Promise.all([
+    readVersionIndex(reading, current),
+    readVersionIndex(reading, target),
+  ]);
+  if (!live.ok || !kept.ok)
+    return { kind: "resign", obstacle: "the servers did not send the index of both versions" };
+  const isTrusted = filterTrustedVersions([current], state.trust).length > 0;
+  const plan = planRetainedRollback(
+    { index: live.index, origin: current },
+    kept.index,
+    state.responding,
+    Date.now(),
+    isTrusted,
+  );
+  return plan === null ? { kind: "resign" } : { kind: "deploy", ...plan, current, live, kept };
+}
+
 /** Returns true on success. `job` is the upload that signs the target again. */
 export async function restoreVersion(
   command: ResignCommand,
@@ -51,25 +95,10 @@ export async function restoreVersion(
     printWarning(reporter, { reason: "not_retained", message, path });
     return resign(overrides);
   };
-  const method = classifyRestore(state, target, job);
-  if (method.kind !== "compare")
-    return method.kind === "busy" ? resignWithWarning("another deployment is running") : resign();
-  const { current } = method;
-  const reading = { ...command, deadlineMs: command.access.withTunnelTime(WAIT_MS) };
-  const [live, kept] = await Promise.all([
-    readVersionIndex(reading, current),
-    readVersionIndex(reading, target),
-  ]);
-  if (!live.ok || !kept.ok) return resignWithWarning("the servers did not send the index of both versions");
-  const plan = planRetainedRollback(
-    { index: live.index, origin: current },
-    kept.index,
-    state.responding,
-    Date.now(),
-    filterTrustedVersions([current], state.trust).length > 0,
-  );
-  if (plan === null) return resign();
-
+  const plan = await planRestore(command, state, target, job);
+  if (plan.kind === "resign")
+    return plan.obstacle === undefined ? resign() : resignWithWarning(plan.obstacle);
+  const { current, live, kept } = plan;
   const { build, policy, dropsRetained } = plan;
   const missing = selectEntries(build, (entry) => {
     const file = pathOf(build, entry);

@@ -8,6 +8,7 @@ import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { baseNameOf, findLeaf, pathOf } from "../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../plural.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
@@ -30,6 +31,8 @@ function hashedFilesOf(tree: IndexBody): readonly ByteString[] {
   return entries.map((entry) => pathOf(tree, entry));
 }
 
+type TreePair = { readonly older: IndexBody; readonly newer: IndexBody };
+
 export type RetainHint = {
   /** Wraps the uploader's storage, to see each source as soon as it has been walked. */
   readonly observe: (disk: Storage) => Storage;
@@ -44,15 +47,14 @@ export function createRetainHint(
 ): RetainHint {
   const stop = new AbortController();
   let isReading = false;
-  let found = null as { readonly job: UploadJob; readonly deleted: readonly ByteString[] } | null;
+  let found = null as (TreePair & { readonly path: VPath }) | null;
 
   async function compare(job: UploadJob, tree: IndexBody): Promise<void> {
     const { readImage, readSourceOf } = await import("../read/read-image.ts");
     const { NO_TRUST } = await import("../trust/trusted-keys.ts");
     const from = { ...readSourceOf(settings, READ_TIMEOUT_MS), asksOthers: false };
     const read = await readImage(job.path, { kind: "index" }, from, NO_TRUST, stop.signal);
-    if (read.ok)
-      found = { job, deleted: hashedFilesOf(read.index).filter((path) => findLeaf(tree, path) < 0) };
+    if (read.ok) found = { path: job.path, older: read.index, newer: tree };
   }
 
   function inspect(root: string, tree: IndexBody): void {
@@ -74,14 +76,25 @@ export function createRetainHint(
     }),
     finish(hasSucceeded) {
       stop.abort();
-      const [first] = found?.deleted ?? [];
-      if (!hasSucceeded || found === null || first === undefined) return;
-      const name = textOfPath(first).slice(1);
-      const pattern = name.includes("/")
-        ? `${name.slice(0, name.indexOf("/"))}/**`
-        : `*${name.slice(name.lastIndexOf("."))}`;
-      const message = `${printable(found.job.path)}: this deployment deleted ${pluralise(found.deleted.length, "file")} with a hashed name, such as ${printable(name)}, which open pages may still request; to keep such files for a day, add --retain ${printable(shellQuote(pattern))}`;
-      printWarning(reporter, { reason: "assets_deleted", message, path: found.job.path }, "note");
+      if (hasSucceeded && found !== null) suggestRetain(reporter, found.path, found, "deleted");
     },
   };
+}
+
+/** Prints the hint if the older tree has hashed files that the newer one does not. */
+export function suggestRetain(
+  reporter: Reporter,
+  path: VPath,
+  { older, newer }: TreePair,
+  verb: "deleted" | "would delete",
+): void {
+  const deleted = hashedFilesOf(older).filter((file) => findLeaf(newer, file) < 0);
+  const [first] = deleted;
+  if (first === undefined) return;
+  const name = textOfPath(first).slice(1);
+  const pattern = name.includes("/")
+    ? `${name.slice(0, name.indexOf("/"))}/**`
+    : `*${name.slice(name.lastIndexOf("."))}`;
+  const message = `${printable(path)}: this deployment ${verb} ${pluralise(deleted.length, "file")} with a hashed name, such as ${printable(name)}, which open pages may still request; to keep such files for a day, add --retain ${printable(shellQuote(pattern))}`;
+  printWarning(reporter, { reason: "assets_deleted", message, path }, "note");
 }

@@ -9,6 +9,7 @@ import { formatInterimFailure } from "../report/notices/retain-messages.ts";
 import { isWarningReport } from "../report/notices/upload-warnings.ts";
 import type { ReportOf } from "../report/report-types.ts";
 import type { Reporter } from "../report/reporter.ts";
+import { CANARY_FAILED, TAKEN_BACK } from "../report/outcome/failure-causes.ts";
 
 export type StepReporter = {
   readonly reporter: Reporter;
@@ -17,21 +18,32 @@ export type StepReporter = {
   /** Records the traffic of the current upload, which later reports include. */
   count(report: UploaderReport): void;
   /** Prints the withheld reports of an interim image that has failed. */
-  reveal(path: VPath): void;
+  reveal(): void;
 };
 
 const TRANSFER_COUNTERS = ["bytes", "changedBytes", "sentBytes"] as const;
 
 /** @param scanned the scan of the source, whose counts and warnings replace those of each planned image */
-export function createStepReporter(reporter: Reporter, scanned: ReportOf<"scanned"> | null): StepReporter {
+export function createStepReporter(
+  reporter: Reporter,
+  path: VPath,
+  scanned: ReportOf<"scanned"> | null,
+): StepReporter {
   const startedAt = performance.now();
   let withheld: UploaderReport[] | null = null;
   const earlier = { bytes: 0, changedBytes: 0, sentBytes: 0 };
   let latest: Partial<typeof earlier> = {};
+  let isRolledBack = false;
   const warnings = new Set<string>();
 
   function withTotals(report: UploaderReport): UploaderReport {
     if (report.type === "scanned") return { ...report, ...scanned, image: report.image };
+    isRolledBack ||= report.type === "aborted" && [CANARY_FAILED, TAKEN_BACK].includes(report.reason);
+    // The voters give no verdict on a version that was rolled back, but the servers have reported its fate.
+    if (report.type === "finished" && isRolledBack && report.outcome?.kind === "unknown") {
+      const { outcome: _, ...rest } = report;
+      return withTotals(rest);
+    }
     if (report.type !== "progress" && report.type !== "finished") return report;
     const totals = Object.fromEntries(
       TRANSFER_COUNTERS.map((name) => [name, earlier[name] + (report[name] ?? 0)]),
@@ -58,11 +70,13 @@ export function createStepReporter(reporter: Reporter, scanned: ReportOf<"scanne
       for (const name of TRANSFER_COUNTERS) earlier[name] += latest[name] ?? 0;
       latest = {};
       withheld = step === "interim" ? [] : null;
+      if (step === "interim") reporter.interimPaths?.add(path);
+      else reporter.interimPaths?.delete(path);
     },
     count(each) {
       if (each.type === "progress" || each.type === "finished") latest = each;
     },
-    reveal(path) {
+    reveal() {
       for (const each of withheld ?? []) reporter.report(each);
       const isRejected =
         withheld?.some((each) => "hooks" in each && each.hooks?.check === "refused") === true;

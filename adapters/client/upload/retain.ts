@@ -20,6 +20,7 @@ import {
   type ReplaceSessionOptions,
 } from "../update/conditional-replace.ts";
 import { locally, runUpdateRoutine } from "../update/run-routine.ts";
+import { printable } from "../report/text-formatting.ts";
 import { finaliseCanaryRollouts } from "./finalise-canary.ts";
 import { createStepReporter } from "./retain-reports.ts";
 import type { UploadRunResult } from "./run-upload.ts";
@@ -105,9 +106,9 @@ export async function deployBuild(
     reporter.error(trust.code, trust.detail, where);
     return { succeeded: false, sourceFailed: false };
   }
-  const steps = createStepReporter(reporter, build.scanned);
+  const steps = createStepReporter(reporter, path, build.scanned);
   let transfers: UploadRunResult["transfers"] = [];
-  let isInterim = false;
+  let [isInterim, hasInterim] = [false, false];
   const options: ReplaceSessionOptions = {
     keys,
     reporter: steps.reporter,
@@ -137,6 +138,7 @@ export async function deployBuild(
         locally(() => checkSignerOfRead(trustScopeOf(command, path), base, trust.value, reporter)),
       sourceOf(tree, step) {
         isInterim = step === "interim";
+        hasInterim ||= isInterim;
         steps.begin(step);
         return { source, prepared: build.prepare(tree) };
       },
@@ -159,7 +161,11 @@ export async function deployBuild(
     return { succeeded: false, sourceFailed: false, isUnswitched };
   }
   const { result, step } = ended;
-  if (step === "interim") steps.reveal(path);
+  if (step === "interim") steps.reveal();
+  else if (result.outcome.kind !== "made" && hasInterim)
+    reporter.note(
+      `note: ${printable(path)}: the first step has added the new assets to the previous version, which therefore has a new ID`,
+    );
   session.reportResult(result, null);
   const run = {
     succeeded: step === "next" && result.outcome.kind === "made",

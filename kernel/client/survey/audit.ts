@@ -13,9 +13,16 @@ import type { ReadResult } from "../read/reader.ts";
 import { blocksDownloads } from "../../boundary/status/server-status.ts";
 import type { ServerHolding, SurveyedServer } from "./survey.ts";
 import { byteString, fromHex } from "../../core/base/text.ts";
+import { isSameTree } from "../../core/index/trees/same-tree.ts";
+import { ownTreeOf } from "../../core/index/retain-manifest.ts";
 
 /** The image that every server should have, and its index if that is known. */
-export type AuditExpectation = { readonly image: ImageId; readonly index: PackedIndex | null };
+export type AuditExpectation = {
+  readonly image: ImageId;
+  readonly index: PackedIndex | null;
+  /** True if the index is that of a source directory, which has no retained files. */
+  readonly isBuild?: boolean;
+};
 
 /** The way in which a server differs from the expected image. */
 export type AuditFinding =
@@ -178,8 +185,8 @@ function classifyInvalidIndex(
     : { kind: "corrupt_index", detail, differences };
 }
 
-function differencesTo({ index }: AuditExpectation, found: PackedIndex): readonly TreeDifference[] {
-  return index === null ? [] : differencesBetween(index, found);
+function differencesTo({ index, isBuild }: AuditExpectation, found: PackedIndex): readonly TreeDifference[] {
+  return index === null ? [] : differencesBetween(index, isBuild === true ? ownTreeOf(found) : found);
 }
 
 const IMAGE_ID_PATTERN = /^[0-9a-f]{64}$/;
@@ -190,4 +197,16 @@ function parseUnverifiedIndex(text: Uint8Array): PackedIndex | null {
   if (!IMAGE_ID_PATTERN.test(footer)) return null;
   const parsed = parseIndex(text, { image: null, anyBlockBytes: true }, () => fromHex(footer));
   return parsed.ok ? parsed.value : null;
+}
+
+/** Returns the newest image that consists of the expected build and retained files, or null if no server has one. */
+export function findImageOfBuild(
+  { image, index, isBuild }: AuditExpectation,
+  results: readonly ReadResult[],
+): AuditExpectation | null {
+  if (isBuild !== true || index === null) return null;
+  const found = chooseExpectedImage(
+    results.filter((each) => each.ok && isSameTree(ownTreeOf(each.index), index)),
+  );
+  return found && { ...found, isBuild: found.image === image };
 }

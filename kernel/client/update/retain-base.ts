@@ -123,9 +123,17 @@ export function classifyRestore<Version extends VersionSummary & Pick<ListedVers
     : { kind: "compare", current };
 }
 
+/** The build and the settings with which to deploy it, and the image that they would produce now. */
+export type RetainedRollback = {
+  readonly build: IndexBody;
+  readonly policy: RetainPolicy;
+  readonly dropsRetained: boolean;
+  readonly next: IndexBody;
+};
+
 /**
  * Decides how to roll back from `live` to `kept`. Returns null if signing `kept` again neither loses a retained file nor
- * brings back a dropped one, and otherwise the build and the settings with which to deploy it.
+ * brings back a dropped one.
  *
  * @param isTrusted false if the user must not sign the files of `live`
  */
@@ -135,7 +143,7 @@ export function planRetainedRollback(
   servers: readonly SurveyedServer[],
   now: number,
   isTrusted = true,
-): { readonly build: IndexBody; readonly policy: RetainPolicy; readonly dropsRetained: boolean } | null {
+): RetainedRollback | null {
   const dropsRetained = !isTrusted || findUnusableCause(live.index, kept, servers) !== null;
   const manifest = (dropsRetained ? null : readManifest(live.index)) ?? readManifest(kept);
   if (manifest === null) return null;
@@ -147,5 +155,7 @@ export function planRetainedRollback(
     servers,
     now,
   );
-  return plan.isSameBuild || canStandIn(kept, plan, live.index) ? null : { build, policy, dropsRetained };
+  return plan.isSameBuild || canStandIn(kept, plan, live.index)
+    ? null
+    : { build, policy, dropsRetained, next: plan.next };
 }

@@ -13,7 +13,7 @@
  * have any block, and a client needs no further request. A key is a hash of a file's path, so that one entry lists many
  * files of any depth. The format and the hash are stored in images, and must not change. Unknown entries are ignored.
  */
-import { type ByteString, bytesOf, byteStringOfText, textOfByteString } from "../base/text.ts";
+import { type ByteString, bytesOf, byteStringOfText, compareText, textOfByteString } from "../base/text.ts";
 import { baseNameOf, entryOfDirectory, findDirectory, findLeaf, pathOf } from "./accessors.ts";
 import { addDirectory, addFile, build, createBuilder, type IndexBody } from "./builder.ts";
 import { NAME_BYTES_MAX } from "./limits.ts";
@@ -144,13 +144,13 @@ export function manifestTreeOf(manifest: RetainManifest, like: IndexBody): Index
   const names = manifest.patterns.map((pattern, at) => `pattern-${at + 1}-${encodePattern(pattern)}`);
   names.push(`period-${manifest.periodMs}`, ...(manifest.isDerived ? [derivedNameOf(like)] : []));
   for (const [group, keys] of groups) {
-    keys.sort();
+    keys.sort(compareText);
     for (let at = 0; at < keys.length; at += KEYS_PER_NAME)
       names.push(`${group}-${keys.slice(at, at + KEYS_PER_NAME).join("")}`);
   }
   const builder = createBuilder(like.hashName, like.blockBytes);
   for (const directory of ["/", MANIFEST_DIRECTORY]) addDirectory(builder, directory as ByteString);
-  for (const name of new Set(names.toSorted())) addFile(builder, name as ByteString, false, 0);
+  for (const name of new Set(names.toSorted(compareText))) addFile(builder, name as ByteString, false, 0);
   return build(builder);
 }
 

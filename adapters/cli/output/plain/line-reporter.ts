@@ -90,6 +90,7 @@ export function createLineReporter(options: LineReporterOptions): Reporter {
   return withFail({
     progressMs,
     uploads: state.uploads,
+    interimPaths: state.interimPaths,
     keys(keys, warnings) {
       publicKeys = keys;
       print(...formatKeyLines(version, keys, warnings));

@@ -28,7 +28,10 @@ import {
   quoted,
   truncatedList,
 } from "../../../client/report/text-formatting.ts";
-import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
+import {
+  formatUploadName,
+  describeInterruptedInterim,
+} from "../../../client/report/notices/upload-messages.ts";
 import { pluralise } from "../../../plural.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";
 
@@ -267,33 +270,36 @@ export function formatUploadFailure({
 
 /** Describes the state of each upload when a signal interrupts the client. */
 export function formatInterruption(state: OutputState, signal: string): readonly string[] {
-  const uploads = [...state.uploads.values()];
+  const uploads = [...state.uploads.values()].filter(({ path }) => !state.interimPaths.has(path));
+  const interim = Array.from(state.interimPaths, (path) => `${signal}: ${describeInterruptedInterim(path)}`);
   // An interrupted upload may still be deployed: its request can be sent as soon as the scan ends, and servers that
   // already have all blocks need nothing more.
   const unanswered =
     "no server has accepted the upload yet, but one may have received it: see `ciruela status`";
-  if (uploads.length === 0)
+  if (uploads.length + interim.length === 0)
     return [`${signal}: ${state.sizes.size === 0 ? "nothing was uploaded" : unanswered}`];
-  return uploads.map((upload) => {
-    const prefix = `${signal}: ${formatUploadName(upload)}:`;
-    const { received, finished } = upload;
-    if (finished?.ok === true)
-      return `${prefix} the upload has succeeded, fetched from ${formatHosts(holderNamesOf(upload), finished.known)}`;
-    if (received.length > 0) {
-      const one = received.length === 1;
-      const verbs = one ? ["has", "replicates"] : ["have", "replicate"];
-      return `${prefix} ${formatHosts(holderNamesOf(upload), received.length)} ${verbs[0]} all blocks of ${upload.image} and ${verbs[1]} them to the other servers`;
-    }
-    // These servers have all blocks, but are still running hooks or waiting for the canary servers.
-    const whole = [...upload.whole].filter((address) => !upload.rejected.has(address));
-    if (whole.length > 0) {
-      const has = `${formatHosts(whole, whole.length)} ${whole.length === 1 ? "has" : "have"} all blocks of ${upload.image}`;
-      return `${prefix} ${has}, and the deployment continues without this client; to cancel it, run \`ciruela release stop -d ${upload.path} HOST\``;
-    }
-    return upload.accepted.length > 0
-      ? `${prefix} no server has confirmed yet that it has all blocks of ${upload.image}: see \`ciruela status\`, or run the command again`
-      : `${prefix} ${unanswered}`;
-  });
+  return interim.concat(
+    uploads.map((upload) => {
+      const prefix = `${signal}: ${formatUploadName(upload)}:`;
+      const { received, finished } = upload;
+      if (finished?.ok === true)
+        return `${prefix} the upload has succeeded, fetched from ${formatHosts(holderNamesOf(upload), finished.known)}`;
+      if (received.length > 0) {
+        const one = received.length === 1;
+        const verbs = one ? ["has", "replicates"] : ["have", "replicate"];
+        return `${prefix} ${formatHosts(holderNamesOf(upload), received.length)} ${verbs[0]} all blocks of ${upload.image} and ${verbs[1]} them to the other servers`;
+      }
+      // These servers have all blocks, but are still running hooks or waiting for the canary servers.
+      const whole = [...upload.whole].filter((address) => !upload.rejected.has(address));
+      if (whole.length > 0) {
+        const has = `${formatHosts(whole, whole.length)} ${whole.length === 1 ? "has" : "have"} all blocks of ${upload.image}`;
+        return `${prefix} ${has}, and the deployment continues without this client; to cancel it, run \`ciruela release stop -d ${upload.path} HOST\``;
+      }
+      return upload.accepted.length > 0
+        ? `${prefix} no server has confirmed yet that it has all blocks of ${upload.image}: see \`ciruela status\`, or run the command again`
+        : `${prefix} ${unanswered}`;
+    }),
+  );
 }
 
 function formatConfirmations({ servers, relayed }: UploadStatus): string {

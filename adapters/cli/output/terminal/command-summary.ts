@@ -2,6 +2,7 @@
  * The last lines of a command: details first, then the outcome of each upload, with failures last. Errors are collected until the end,
  * because only then is it known whether an error ended the command, and which errors are merely consequences of another.
  */
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
 import type { UploadStatus } from "../../../client/report/upload-state.ts";
@@ -11,6 +12,7 @@ import { capitalise, compareNames, groupBy, joinNames } from "../../../client/re
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";
+import { describeInterruptedInterim } from "../../../client/report/notices/upload-messages.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };
 type ConnectionFailure = ReportOf<"unreachable">;
@@ -18,6 +20,8 @@ type ConnectionFailure = ReportOf<"unreachable">;
 export type CommandOutcome = {
   readonly status: number;
   readonly isInterrupted: boolean;
+  /** The paths whose deployment with `retain` was interrupted before its second step. */
+  readonly interimPaths?: readonly VPath[];
   /** True if the command would have deployed a version, as opposed to only reading. */
   readonly isDeployment: boolean;
   /** True once a source directory has been scanned. From then on, an upload request may have reached a server. */
@@ -64,7 +68,9 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
     ...(status === EXIT.ok ? [] : describeDeniedUploads(run)),
     ...failures.map(({ outcome }) => outcome),
   ];
-  if (isInterrupted && run.uploads.length === 0)
+  const { interimPaths = [] } = run;
+  outcomes.push(...interimPaths.map((path) => `Interrupted: ${describeInterruptedInterim(path)}.`));
+  if (isInterrupted && run.uploads.length + interimPaths.length === 0)
     outcomes.push(
       run.hasScanned
         ? "Interrupted: no server has accepted the upload yet, but one may have received it. Check `ciruela status`."

@@ -152,6 +152,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
   return withFail({
     progressMs: options.progressMs,
     uploads: state.uploads,
+    interimPaths: state.interimPaths,
     terminal: {
       columns: () => screen().columns,
       labelOf: labelOfUpload,
@@ -200,7 +201,8 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
       stderr.write(canRedraw ? "\r\u001b[K" : "\n");
     },
     result(status) {
-      const uploads = [...state.uploads.values()];
+      const interim = isInterrupted ? [...state.interimPaths] : [];
+      const uploads = [...state.uploads.values()].filter(({ path }) => !interim.includes(path));
       const hasScanned = state.sizes.size > 0;
       const summary = summariseCommand({
         diagnostics: state.diagnostics,
@@ -208,6 +210,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
         isInterrupted,
         isDeployment,
         hasScanned,
+        interimPaths: interim,
         uploads,
         errors,
         connectionFailures: [...state.connectionFailures.values()],

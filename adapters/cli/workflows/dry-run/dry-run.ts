@@ -48,6 +48,7 @@ import type { ClusterOptions } from "../../args/options.ts";
 import type { RetainOptions } from "../../../client/upload/retain.ts";
 import type { SurveyedServer } from "../../../client/report/server-state.ts";
 import { printRetainNotice } from "../../../client/report/notices/retain-messages.ts";
+import { suggestRetain } from "../../../client/upload/retain-hint.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -120,6 +121,8 @@ async function previewUpload(
   const currentRead = await readImage(path, { kind: "index" }, from, NO_TRUST);
   const old = currentRead.ok ? currentRead.index : null;
   const index = await planImage(command, { ...job, cluster: name }, build, currentRead, servers, reporter);
+  if (command.retention === null && mode === "replace" && old !== null)
+    suggestRetain(reporter, path, { older: old, newer: build }, "would delete");
   const counts = countEntries(build);
   const newBytes = countNewBytes(index, old);
   const changed = old === null ? null : changesBetween(old, index).length;

@@ -42,7 +42,7 @@ export function printRetainNotice(
     case "no_assets":
       return warn(
         "retain_unmatched",
-        "no file of the source matches --retain: patterns are relative to the source, as in assets/**",
+        "no file of the source matches the patterns to retain: they are relative to the source, as in assets/**",
       );
     case "base_unusable":
       return warn(

@@ -1,5 +1,6 @@
 /** Formats the errors and warnings of an upload that every output format shares. */
 import { join } from "node:path";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { explainSourceReason } from "../reason-codes.ts";
 import { formatClock, printable, quoted } from "../text-formatting.ts";
 import { clusterLabelOf } from "../../input/hosts.ts";
@@ -105,4 +106,9 @@ export function formatConnectionFailure(
     report.host,
   );
   return `${printable(clusterLabelOf(report.cluster))}: cannot connect to ${printable(report.host)}: ${printable(report.reason)}; ${remedy}`;
+}
+
+/** Describes a deployment with `retain` that was interrupted before its second step. */
+export function describeInterruptedInterim(path: VPath): string {
+  return `no server has switched ${printable(path)} to the new pages, but the new assets may become public; run the command again to finish`;
 }

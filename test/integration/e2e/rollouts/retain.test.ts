@@ -65,7 +65,7 @@ function site(name: string) {
     stateOn,
     /** Returns the page and the assets of all servers, which must agree. */
     state: (): string => [...new Set(SERVERS.map(stateOn))].join(" | "),
-    async deploy(build: string, ...more: string[]): Promise<string> {
+    deploy: async (build: string, ...more: string[]): Promise<string> => {
       const ended = await rig.client(words(sourceOf(build), "--json", ...more));
       expect(ended.status, ended.stdout).toBe(0);
       return String(parseJsonResult(ended)["image"]);
@@ -94,6 +94,11 @@ test("a release is one entry in the history, one kept version and one run of the
   expect((await run("diff")).stdout).toBe(
     "content  /index.html  1 B -> 1 B\nretained  /assets/b.js  8 B\nadded  /assets/c.js  8 B\n",
   );
+  expect(await run("audit", "--local", sourceOf("c"))).toMatchObject({ status: 0 });
+  expect(await run("audit", "--local", sourceOf("b"))).toMatchObject({
+    status: 2,
+    stdout: expect.not.stringContaining("ciruela-retain"),
+  });
   images.push(await deploy("d"));
   expect(await history()).toEqual(images.slice(1).toReversed());
 }, 30_000);
@@ -108,6 +113,7 @@ test("a rollback keeps the assets in both directions, also to an older release a
   expect(await history()).toEqual([expect.not.stringMatching(b), c, a]);
   expect(await run("rollback")).toMatchObject({ status: 0 });
   expect(state()).toBe("c: a b c");
+  expect((await run("rollback", "--to", a, "--dry-run")).stdout).not.toMatch(/^(removed|expired)/m);
   const ended = await run("rollback", "--to", a.slice(0, 8));
   expect(ended.status, ended.stderr).toBe(0);
   expect(state()).toBe("a: a b c");
@@ -135,7 +141,8 @@ test("a failed canary and a rejected version leave the old pages live, with the 
   const { deploy, state, words, run, history } = site("failures");
   await deploy("first");
   await deploy("good");
-  expect(await rig.client(words(sourceOf("unhealthy"), "--canary", "1,all"))).toMatchObject({ status: 3 });
+  const canary = await rig.client(words(sourceOf("unhealthy"), "--canary", "1,all"));
+  expect(canary).toMatchObject({ status: 3, stderr: expect.not.stringContaining("outcome is unknown") });
   await until("the canary has rolled back", () => state() === "good: first good unhealthy");
   expect(await history()).toHaveLength(3);
   expect(await rig.client(words(sourceOf("page", { "about.html": "invalid" })))).toMatchObject({ status: 3 });
@@ -161,8 +168,8 @@ test("no server switches while one is missing the assets, and a second run compl
   const killed = collectOutput(client);
   await until("two servers have the assets", () => stateOn(1) === "a: a b" && stateOn(2) === "a: a b");
   await pause(700);
-  client.kill("SIGKILL");
-  await killed;
+  client.kill("SIGINT");
+  expect((await killed).stderr).toContain("the new assets may become public");
   const second = rig.client(words(source, "--json"));
   await pause(1_200);
   expect(state()).toBe("a: a b | a: a");
