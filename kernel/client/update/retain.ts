@@ -44,7 +44,7 @@ export type RetainSettings = ReplaceSettings & {
   readonly isDerived: boolean;
   /** The only image that may be replaced, or null. */
   readonly oldImage: ImageId | null;
-  /** With `oldImage`: an equal image that somebody else has deployed is a conflict, not a success. */
+  /** With `oldImage`: an equal image that another client has deployed is a conflict, not a success. */
   readonly isExclusive?: boolean;
   /** The steps of a canary rollout, and its fallback if the current version is not used as the base. */
   readonly canary: UploadJob["canary"];

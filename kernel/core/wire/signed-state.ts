@@ -17,7 +17,7 @@ export type SignedState = Provenance & {
   readonly image: ImageId;
   readonly signatures: readonly Signature[];
 };
-/** What a server knows about the origin of an image. It is never sent in listings, because peers cannot verify it. */
+/** A server's own record of the origin of an image. It is never sent in listings, because peers cannot verify it. */
 export type Provenance = {
   /** The earliest signatures that this server knows. */
   readonly first?: Signing;

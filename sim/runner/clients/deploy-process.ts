@@ -36,7 +36,7 @@ import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { endingOf, sealedTreeOf } from "./change-process.ts";
 import { type UpdateClient, type UpdateObserver, updateProcess, writeSource } from "./update-process.ts";
 
-/** The run's side of a deployment: what it knows about images and hosts, and what it is told. */
+/** The run's side of a deployment: its lookups of images and hosts, and its callbacks. */
 export type DeployObserver = Pick<UpdateObserver, "reported" | "surveyed" | "ended"> & {
   contentOf(image: string): Content;
   machineOf(host: string): MachineId;
