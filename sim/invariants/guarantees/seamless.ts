@@ -13,6 +13,7 @@ import {
   type Signature,
   type Version,
 } from "../../model/facts.ts";
+import { serves } from "../../model/configuration.ts";
 import { hasManifest, ownFilesOf } from "../../model/releases.ts";
 import { type Content, isSameEntry } from "../../world/disk/content/generated-trees.ts";
 import { ASSET_DIRECTORY, PAGE } from "../../world/disk/content/web-builds.ts";
@@ -60,7 +61,8 @@ export function seamless({ model }: CheckedRun): Invariant {
   function hasServedSince(host: string, path: string, time: number): boolean {
     const { history } = model.replica(host, path);
     const first = history.findLastIndex(({ at }) => at < time);
-    return first >= 0 && history.slice(first).every(({ tree }) => tree.kind === "image");
+    const isConfigured = model.configsSince(host, time).every((config) => serves(config, path));
+    return isConfigured && first >= 0 && history.slice(first).every(({ tree }) => tree.kind === "image");
   }
 
   /** Returns false for an upload without `retain`, a first deployment, `--drop-retained`, and a client that has warned. */
