@@ -137,5 +137,5 @@ export function startUpdateClient(
 export function signedContentOf(model: Model, client: string, path: string, image: string): Content {
   const content = model.contentOf(path, image);
   if (content !== null) return content;
-  throw new Violation("wrong_reading", `${client} uses an image that nobody has uploaded`);
+  throw new Violation("wrong_reading", `${client} uses an image that no client has uploaded`);
 }

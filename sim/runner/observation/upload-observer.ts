@@ -41,7 +41,7 @@ function recordSignature(cluster: SimulatedCluster, client: ClientSpec, { image,
   const isOwn = (signed.get(name)?.image ?? image) === image;
   const content = isOwn ? sources.get(name) : model.contentOf(path, image);
   if (content === undefined || content === null)
-    throw new Violation("unauthorised", `${name} signed an image that nobody has uploaded`);
+    throw new Violation("unauthorised", `${name} signed an image that no client has uploaded`);
   const common = { path, client: name, key, signedAt: model.env.now() };
   const own = isOwn
     ? {
