@@ -54,8 +54,8 @@ export function uploadPerformer(
   options: UploadSettings,
   { keys, progressMs, onEnded, ...overrides }: UploadTaskOptions,
 ): TaskPerformer<"upload"> {
-  return async ({ job, entryPoints, onReport }, stop) => {
-    const target = withEntryPoints(options, entryPoints);
+  return async ({ job, entryPoints, rules, onReport }, stop) => {
+    const target = withEntryPoints({ ...options, ...rules }, entryPoints);
     const run = await runUpload([job], target, progressMs, keys, onReport, { ...overrides, stop });
     onEnded?.(run);
     const { succeeded, sourceFailed, transfers } = run;

@@ -22,7 +22,7 @@ import type { TrustPolicy } from "../trust/trusted-keys.ts";
 import type { UploadSettings } from "../settings.ts";
 import { formatDeployedThenReplaced } from "../report/notices/upload-messages.ts";
 import { entryPointsOf, queryPerformers, uploadPerformer, type UploadTaskOptions } from "./cluster-tasks.ts";
-import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
+import type { StepPerformers } from "./run-routine.ts";
 
 type ReplaceCommand = UploadSettings & { readonly path: VPath };
 
@@ -40,7 +40,7 @@ export type ReplaceSessionOptions = Pick<
 };
 
 export type ReplaceSession = {
-  readonly performers: StepPerformers & { readonly upload: TaskPerformer<"upload"> };
+  readonly performers: StepPerformers;
   /** Prints the final report of the latest upload, which is withheld until the outcome is known. */
   reportFinished(result: ReplaceResult): void;
   /** Prints the final report, followed by any notes that explain the outcome. It warns if the result is `base`. */

@@ -19,6 +19,7 @@ import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import { selectEntries } from "../../../kernel/core/index/trees/select.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
+import { ROLLBACK_WAIT_MS } from "../../../kernel/client/update/retain.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { createTemporaryDirectory, isWriteError, runWithCleanup } from "../local/temporary-directory.ts";
@@ -28,15 +29,6 @@ import { printable } from "../report/text-formatting.ts";
 import { copyFromVersion } from "./legacy-block-prefetch.ts";
 import { type ReleaseState, type ResignCommand, resignVersion } from "./re-sign-version.ts";
 
-/** A rollback is an emergency tool, so it waits only briefly for an index, or for a server that is behind. */
-const WAIT_MS = 5_000;
-const INTERIM_RULES = {
-  confirm: null,
-  earlyMs: WAIT_MS,
-  earlyHosts: 1,
-  earlyShare: 0,
-  deadlineMs: 12 * WAIT_MS,
-};
 const BLOCKS_FILE = "/blocks" as ByteString;
 
 type ReadVersion = Extract<ReadResult, { ok: true }>;
@@ -60,7 +52,7 @@ export async function planRestore(
   if (method.kind !== "compare")
     return { kind: "resign", ...(method.kind === "busy" && { obstacle: "another deployment is running" }) };
   const { current } = method;
-  const reading = { ...command, deadlineMs: command.access.withTunnelTime(WAIT_MS) };
+  const reading = { ...command, deadlineMs: command.access.withTunnelTime(ROLLBACK_WAIT_MS) };
   const [live, kept] = await Promise.all([
     readVersionIndex(reading, current),
     readVersionIndex(reading, target),
@@ -98,8 +90,11 @@ export async function restoreVersion(
   const plan = await planRestore(command, state, target, job);
   if (plan.kind === "resign")
     return plan.obstacle === undefined ? resign() : resignWithWarning(plan.obstacle);
-  const { current, live, kept } = plan;
-  const { build, policy, dropsRetained } = plan;
+  const { current, live, kept, build, policy, dropsRetained } = plan;
+  if (dropsRetained) {
+    const message = `${printable(path)}: no file of the current version is retained, because its key is revoked or untrusted, or its rollout has not passed`;
+    printWarning(reporter, { reason: "not_retained", message, path });
+  }
   const missing = selectEntries(build, (entry) => {
     const file = pathOf(build, entry);
     return findFile(build, file) >= 0 && !hasSameFile(build, live.index, file);
@@ -132,8 +127,6 @@ export async function restoreVersion(
         prepare,
         scanned: null,
         isDerived: true,
-        skipLaggingAfterMs: 0,
-        interimRules: INTERIM_RULES,
       },
       { ...command, policy, dropsRetained },
       keys,
@@ -144,8 +137,7 @@ export async function restoreVersion(
           reporter.report(report.type === "finished" ? { ...report, isSignedAgain: true } : report),
       },
     );
-    if (run.unreported === undefined) return run.succeeded;
-    // Some servers may have the interim image by now, so the condition on the current version no longer applies.
+    if (run.mustResign === undefined) return run.succeeded;
     return resignWithWarning("its assets could not be deployed first", { ...job, oldImage: null });
   };
   return runWithCleanup(deploy, () => removeQuietly(directory.value));

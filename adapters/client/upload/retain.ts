@@ -14,11 +14,7 @@ import type { Reporter } from "../report/reporter.ts";
 import type { UploadSettings } from "../settings.ts";
 import { checkSignerOfRead } from "../trust/check-base-signer.ts";
 import { loadTrustPolicy, trustScopeOf } from "../trust/trusted-keys.ts";
-import {
-  createReplaceSession,
-  replaceSettingsOf,
-  type ReplaceSessionOptions,
-} from "../update/conditional-replace.ts";
+import { createReplaceSession, replaceSettingsOf } from "../update/conditional-replace.ts";
 import { locally, runUpdateRoutine } from "../update/run-routine.ts";
 import { printable } from "../report/text-formatting.ts";
 import { finaliseCanaryRollouts } from "./finalise-canary.ts";
@@ -26,14 +22,14 @@ import { createStepReporter } from "./retain-reports.ts";
 import type { UploadRunResult } from "./run-upload.ts";
 import { type DeploySettings, uploadSources } from "./upload-sources.ts";
 
+const CONCURRENT_DEPLOYMENTS_MAX = 8;
+
 export type RetainOptions = { readonly policy: RetainPolicy; readonly dropsRetained: boolean };
 
 /** A build, and the means to upload the images that contain it. */
-export type RetainedBuild = Pick<RetainSettings, "isDerived" | "skipLaggingAfterMs"> & {
+export type RetainedBuild = Pick<RetainSettings, "isDerived"> & {
   readonly tree: IndexBody;
   readonly prepare: (image: IndexBody) => PreparedTree;
-  /** The success rules for the interim image, if they differ from the user's. */
-  readonly interimRules?: Partial<UploadSettings>;
   /** The result of scanning the source, or null if the build comes from the servers. */
   readonly scanned: ReportOf<"scanned"> | null;
 };
@@ -52,9 +48,6 @@ export async function deployRetaining(
   const scanJobs = jobs.map((job) => ({ ...job, isScanOnly: true }));
   const scan = await uploadSources(scanJobs, settings, keys, { ...reporter, report });
   if (scan.sourceFailed || scan.transfers === undefined) return scan;
-  // With `--confirm N` or `majority`, the user has said that a deployment need not wait for every server.
-  const skipLaggingAfterMs =
-    settings.confirm === null || settings.confirm === "all" ? null : settings.earlyMs;
   const results: UploadRunResult[] = [];
   const pending = [...scan.transfers];
   const work = async (): Promise<void> => {
@@ -69,7 +62,6 @@ export async function deployRetaining(
         prepare,
         scanned: scans.get(job.path) ?? null,
         isDerived: false,
-        skipLaggingAfterMs,
       };
       results.push(
         job.mode === "replace"
@@ -86,19 +78,15 @@ export async function deployRetaining(
     transfers: results.flatMap(({ transfers = [] }) => transfers),
   };
 }
-const CONCURRENT_DEPLOYMENTS_MAX = 8;
 
-/**
- * Deploys one build to one cluster, and reports any failure. If a derived build fails before its last step, and has not
- * lost to another deployment, the result is `unreported` instead, so that the caller can try another way.
- */
+/** Deploys one build to one cluster, and reports any failure. `mustResign` is the kernel's `resign_instead`, which is no failure yet. */
 export async function deployBuild(
   { path, source, oldImage, canary, isExclusive = false }: UploadJob,
   build: RetainedBuild,
   settings: UploadSettings & RetainOptions,
   keys: readonly SigningKey[],
   reporter: Reporter,
-): Promise<UploadRunResult & { readonly unreported?: true }> {
+): Promise<UploadRunResult & { readonly mustResign?: true }> {
   const command = { ...settings, path };
   const where = { cluster: settings.clusters[0]?.name ?? "", path };
   const trust = await loadTrustPolicy(command, path, keys);
@@ -108,24 +96,23 @@ export async function deployBuild(
   }
   const steps = createStepReporter(reporter, path, build.scanned);
   let transfers: UploadRunResult["transfers"] = [];
-  let [isInterim, hasInterim] = [false, false];
-  const options: ReplaceSessionOptions = {
+  let hasInterim = false;
+  const session = createReplaceSession(command, {
     keys,
     reporter: steps.reporter,
     trust: () => trust.value,
     connections: 1, // The index lists every retained file, so it is sent once, and the servers pass it on.
     onReport: (report) => steps.count(report),
     onEnded: (run) => void (transfers = run.transfers),
-  };
-  const session = createReplaceSession(command, options);
-  const interim = createReplaceSession({ ...command, ...build.interimRules }, options);
+  });
   const routine = deployWithRetention<string>(
     {
       ...replaceSettingsOf(command),
       policy: settings.policy,
       dropsRetained: settings.dropsRetained,
       isDerived: build.isDerived,
-      skipLaggingAfterMs: build.skipLaggingAfterMs,
+      confirm: settings.confirm,
+      earlyMs: settings.earlyMs,
       withoutMajority: settings.withoutMajority === true,
       oldImage,
       isExclusive,
@@ -137,22 +124,16 @@ export async function deployBuild(
       checkBase: (base) =>
         locally(() => checkSignerOfRead(trustScopeOf(command, path), base, trust.value, reporter)),
       sourceOf(tree, step) {
-        isInterim = step === "interim";
-        hasInterim ||= isInterim;
+        hasInterim ||= step === "interim";
         steps.begin(step);
         return { source, prepared: build.prepare(tree) };
       },
       notify: (notice) => printRetainNotice(reporter, where, notice),
     },
   );
-  const ended = await runUpdateRoutine(routine, {
-    ...session.performers,
-    upload: (request, stop) => (isInterim ? interim : session).performers.upload(request, stop),
-  });
+  const ended = await runUpdateRoutine(routine, session.performers);
+  if (ended.kind === "resign_instead") return { succeeded: false, sourceFailed: false, mustResign: true };
   const isUnswitched = ended.kind !== "uploaded" || ended.step === "interim";
-  const hasLost = ended.kind === "mismatch" || (ended.kind === "uploaded" && "by" in ended.result.outcome);
-  if (build.isDerived && isUnswitched && !hasLost)
-    return { succeeded: false, sourceFailed: false, unreported: true };
   if (ended.kind !== "uploaded") {
     reporter.error(
       ...describeRetainFailure(formatUploadName(where), ended, settings.access.diagnostics),

@@ -26,6 +26,7 @@ import {
   startTask,
   type UpdateRoutine,
   waitUntil,
+  type UploadRequest,
 } from "./routine.ts";
 import { awaitRaceResult, type RaceResult } from "./unguarded-race.ts";
 
@@ -47,6 +48,7 @@ export type ReplaceOptions = Pick<
 > & {
   /** How many more times the change may be reapplied on top of a competing version. */
   readonly redosLeft: number;
+  readonly rules?: UploadRequest["rules"];
   /** Called if the upload proceeds without a reservation. */
   readonly onUnguarded?: () => void;
 };
@@ -97,7 +99,7 @@ export function* replaceVersion(
   settings: ReplaceSettings,
   source: ReplaceSource,
   replaced: ReplacedVersion,
-  { redosLeft, onUnguarded, ...condition }: ReplaceOptions,
+  { redosLeft, rules, onUnguarded, ...condition }: ReplaceOptions,
 ): UpdateRoutine<ReplaceResult> {
   const { path, deadlineMs, hasOtherClusters } = settings;
   const { image: oldImage, newest, entryPoints, arriving } = replaced;
@@ -113,6 +115,7 @@ export function* replaceVersion(
       ...(newest === undefined ? {} : { newest }),
     },
     entryPoints,
+    rules,
     onReport(report) {
       recordReplaceReport(attempt, report);
       if (report.type === "unguarded") onUnguarded?.();

@@ -15,7 +15,7 @@ import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
 import { servedImageOf } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/survey.ts";
 import { isConflict } from "../upload/replace-outcome.ts";
-import type { UploadJob } from "../upload/uploader.ts";
+import type { UploaderConfig, UploadJob } from "../upload/uploader.ts";
 import { type BaseVersion, type FailedRead, isRollingOut, readNextBase } from "./read-base.ts";
 import {
   type ReplacedVersion,
@@ -35,26 +35,34 @@ const REDOS_MAX = 100;
 const POLL_MS = 100;
 const POLL_MS_MAX = 2_000;
 const WAIT_NOTICE_DELAY_MS = 3_000;
-
-export type RetainSettings = ReplaceSettings & {
-  readonly policy: RetainPolicy;
-  /** If true, nothing is retained from the current version, and the build is deployed in one step. */
-  readonly dropsRetained: boolean;
-  /** True if the build comes from a kept version, as in a rollback. */
-  readonly isDerived: boolean;
-  /** The only image that may be replaced, or null. */
-  readonly oldImage: ImageId | null;
-  /** With `oldImage`: an equal image that another client has deployed is a conflict, not a success. */
-  readonly isExclusive?: boolean;
-  /** The steps of a canary rollout, and its fallback if the current version is not used as the base. */
-  readonly canary: UploadJob["canary"];
-  /** True if the user accepts success on a minority of the servers. */
-  readonly withoutMajority: boolean;
-  /** How long to wait for a reachable server before the others switch without it, or null if the deployment fails. */
-  readonly skipLaggingAfterMs: number | null;
-  /** The Unix time in milliseconds at which the routine starts. */
-  readonly startedAt: number;
+/** A rollback is an emergency tool, so it waits only this long for an index, or for a server that is behind. */
+export const ROLLBACK_WAIT_MS = 5_000;
+const ROLLBACK_INTERIM_RULES = {
+  confirm: null,
+  earlyMs: ROLLBACK_WAIT_MS,
+  earlyHosts: 1,
+  earlyShare: 0,
+  deadlineMs: 60_000,
 };
+
+export type RetainSettings = ReplaceSettings &
+  Pick<UploaderConfig, "confirm" | "earlyMs"> & {
+    readonly policy: RetainPolicy;
+    /** If true, nothing is retained from the current version, and the build is deployed in one step. */
+    readonly dropsRetained: boolean;
+    /** True if the build comes from a kept version, as in a rollback. */
+    readonly isDerived: boolean;
+    /** The only image that may be replaced, or null. */
+    readonly oldImage: ImageId | null;
+    /** With `oldImage`: an equal image that another client has deployed is a conflict, not a success. */
+    readonly isExclusive?: boolean;
+    /** The steps of a canary rollout, and its fallback if the current version is not used as the base. */
+    readonly canary: UploadJob["canary"];
+    /** True if the user accepts success on a minority of the servers. */
+    readonly withoutMajority: boolean;
+    /** The Unix time in milliseconds at which the routine starts. */
+    readonly startedAt: number;
+  };
 
 export type RetainStep = "interim" | "next";
 
@@ -79,6 +87,11 @@ export type RetainResult<Exit> =
   | { readonly kind: "deadline"; readonly servers: readonly SurveyedServer[] }
   /** No server has switched, because the `check` hook of these servers has rejected the interim image. */
   | { readonly kind: "rejected"; readonly servers: readonly SurveyedServer[] }
+  /**
+   * The assets of a derived build could not be deployed first, and no other deployment has won. The caller signs the kept
+   * image again instead, without a condition, because some servers may have the interim image by now.
+   */
+  | { readonly kind: "resign_instead" }
   /** The last upload. If it is the interim image, it has failed, and no server has switched. */
   | { readonly kind: "uploaded"; readonly step: RetainStep; readonly result: ReplaceResult };
 
@@ -104,6 +117,18 @@ type Progress<Exit> =
   | { readonly kind: "again" | "wait"; readonly servers: readonly SurveyedServer[] };
 
 export function* deployWithRetention<Exit>(
+  settings: RetainSettings,
+  scanned: IndexBody,
+  strategy: RetainStrategy<Exit>,
+): UpdateRoutine<RetainResult<Exit>> {
+  const ended = yield* runSteps(settings, scanned, strategy);
+  const isFinal =
+    ended.kind === "mismatch" ||
+    (ended.kind === "uploaded" && (ended.step === "next" || "by" in ended.result.outcome));
+  return settings.isDerived && !isFinal ? { kind: "resign_instead" } : ended;
+}
+
+function* runSteps<Exit>(
   settings: RetainSettings,
   scanned: IndexBody,
   strategy: RetainStrategy<Exit>,
@@ -239,10 +264,17 @@ function* awaitLaggingServers<Exit>(
     ({ refused }) => refused?.image === index.image && refused.timestamp === origin.timestamp,
   );
   if (rejecting.length > 0) return { kind: "rejected", servers: rejecting };
-  const isSkipping = (yield* currentTime()) - endedAt >= (run.settings.skipLaggingAfterMs ?? Infinity);
+  const isSkipping = (yield* currentTime()) - endedAt >= laggingWaitMsOf(run.settings);
   if (awaited.length > 0 && !isSkipping) return { kind: "wait", servers: awaited };
   notifyOnce(run, { kind: "servers_skipped", servers: lagging });
   return null;
+}
+
+/** Returns how long to wait, after the interim upload, for a reachable server before the others switch without it. */
+function laggingWaitMsOf({ isDerived, confirm, earlyMs }: RetainSettings): number {
+  if (isDerived) return 0; // The interim upload has already waited.
+  // With `--confirm N` or `majority`, the user has chosen not to depend on every server.
+  return confirm === null || confirm === "all" ? Infinity : earlyMs;
 }
 
 function* switchServers<Exit>(
@@ -289,7 +321,11 @@ function* upload<Exit>(
   // A plain `sync` deploys without a majority of the voters, so neither step may wait for one.
   const options =
     step === "interim"
-      ? ({ withoutMajority: "conditional", keepsAuthor: true } as const)
+      ? ({
+          withoutMajority: "conditional",
+          keepsAuthor: true,
+          ...(settings.isDerived && { rules: ROLLBACK_INTERIM_RULES }),
+        } as const)
       : ({
           withoutMajority: withoutMajority ? "conditional" : "conditional_on_most",
           isExclusive: settings.oldImage !== null && settings.isExclusive === true,

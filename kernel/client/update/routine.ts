@@ -15,7 +15,7 @@ import type { PackedIndex } from "../../core/index/packed.ts";
 import type { Address, ImageId, MonoMs } from "../../core/model/ids.ts";
 import type { ReaderConfig, ReadResult } from "../read/reader.ts";
 import type { SurveyConfig, SurveyedServer } from "../survey/survey.ts";
-import type { UploadJob } from "../upload/uploader.ts";
+import type { UploaderConfig, UploadJob } from "../upload/uploader.ts";
 
 /** The request and the result of each kind of task. All of them concern the path that is being changed. */
 export type UpdateTasks = {
@@ -49,6 +49,10 @@ export type UploadRequest = {
   readonly job: UploadJob;
   /** The hosts of the first cluster. They may differ from those that the user named. */
   readonly entryPoints: readonly string[];
+  /** Replaces the user's success rules and deadline for this upload. */
+  readonly rules?:
+    | Pick<UploaderConfig, "confirm" | "earlyMs" | "earlyHosts" | "earlyShare" | "deadlineMs">
+    | undefined;
   /** Receives every report of the uploader. The interpreter then resumes a waiting routine. */
   readonly onReport: (report: UploaderReport) => void;
 };

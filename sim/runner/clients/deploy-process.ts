@@ -62,8 +62,6 @@ type DeployRun = UpdateClient & {
 };
 type Ending = UpdateRoutine<Change["ending"]>;
 
-const ROLLBACK_WAIT_MS = 5_000; // the same as in the real command
-
 export function deployProcess(client: UpdateClient, verb: DeployVerb, observer: DeployObserver): Process {
   const run: DeployRun = { ...client, verb, observer, planned: null, uploader: null };
   function signed(version: Version, job: UploadJob): void {
@@ -115,7 +113,6 @@ function* sync(run: DeployRun): Ending {
     isDerived: false,
     oldImage: null,
     canary,
-    skipLaggingAfterMs: verb.confirm === undefined ? null : UPLOADER_DEFAULTS.earlyMs,
   });
   for (const job of finalisationJobsOf(run.uploader?.transfers ?? []))
     yield* finaliseRollout(job, settings.entryPoints);
@@ -136,11 +133,11 @@ function* rollBack(run: DeployRun, steps: number): Ending {
   const { job, from } = planRollback(releases, target);
   const kept = steps === 1 ? responding.flatMap((server) => server.versions ?? []) : [];
   observer.plannedRollback({ from, target, kept });
-  function* resign(warning?: string): Ending {
+  function* resign(warning?: string, planned = job): Ending {
     if (warning !== undefined) observer.warned(warning);
     const { path, entryPoints } = settings;
     const upload = {
-      ...job,
+      ...planned,
       source: "" as RootName,
       known: (target as ClusterVersion).image,
       path,
@@ -165,14 +162,19 @@ function* rollBack(run: DeployRun, steps: number): Ending {
   const { build, policy, dropsRetained } = plan;
   if (dropsRetained) observer.warned("base_unusable");
   const missing = selectEntries(build, (entry) => !hasSameFile(build, live.index, pathOf(build, entry)));
-  return yield* deploy(run, { tree: build, content: old.content }, missing, {
-    policy,
-    dropsRetained,
-    isDerived: true,
-    oldImage: current.image,
-    canary: undefined,
-    skipLaggingAfterMs: ROLLBACK_WAIT_MS,
-  });
+  return yield* deploy(
+    run,
+    { tree: build, content: old.content },
+    missing,
+    {
+      policy,
+      dropsRetained,
+      isDerived: true,
+      oldImage: current.image,
+      canary: undefined,
+    },
+    () => resign("not_retained", { ...job, oldImage: null }),
+  );
 }
 
 /** @param local the files of the build that the client can supply itself */
@@ -180,17 +182,17 @@ function* deploy(
   run: DeployRun,
   build: KnownTree,
   local: IndexBody,
-  options: Pick<
-    RetainSettings,
-    "policy" | "dropsRetained" | "isDerived" | "oldImage" | "canary" | "skipLaggingAfterMs"
-  >,
+  options: Pick<RetainSettings, "policy" | "dropsRetained" | "isDerived" | "oldImage" | "canary">,
+  resign?: () => Ending,
 ): Ending {
-  const { observer } = run;
+  const { observer, verb } = run;
   const source = writeSource(run, build.content);
   const known = [build];
   const settings = {
     ...run.settings,
     ...options,
+    confirm: verb.confirm ?? null,
+    earlyMs: UPLOADER_DEFAULTS.earlyMs,
     withoutMajority: false,
     startedAt: observer.wall(),
   };
@@ -206,6 +208,7 @@ function* deploy(
     },
     notify: ({ kind }) => observer.warned(kind),
   });
+  if (ended.kind === "resign_instead" && resign !== undefined) return yield* resign();
   return ended.kind === "uploaded" && ended.step === "next" ? endingOf(ended.result) : "refused";
 }
 

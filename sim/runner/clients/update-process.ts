@@ -101,7 +101,7 @@ function taskMachinesOf(
         },
       };
     },
-    upload({ job, entryPoints, onReport }, now) {
+    upload({ job, entryPoints, rules, onReport }, now) {
       const config = {
         ...uploader.UPLOADER_DEFAULTS,
         features,
@@ -110,6 +110,7 @@ function taskMachinesOf(
         deadlineMs: settings.deadlineMs,
         lookMs: VERSION_QUERY_MS,
         ...overrides,
+        ...rules,
       };
       const state = uploader.createUploader(config, nextSeed(), now);
       const indexOf = () => state.transfers[0]?.source.index ?? null;

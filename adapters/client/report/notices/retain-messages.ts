@@ -69,12 +69,12 @@ export function formatInterimFailure(path: VPath, isRejectedByCheck: boolean): s
   const advice = isRejectedByCheck
     ? `; if the \`check\` hook objects to the current files, and not to the new assets, deploy with --drop-retained`
     : "";
-  return `note: ${printable(path)}: the first step failed, which adds the new assets to the current version, so no server has switched to the new pages${advice}`;
+  return `note: ${printable(path)}: the first step failed, which adds the new assets to the current version, so no server has switched to the new pages; \`release retry\` cannot complete it, so deploy again${advice}`;
 }
 
 export function describeRetainFailure(
   name: string,
-  result: Exclude<RetainResult<string>, { kind: "uploaded" }>,
+  result: Exclude<RetainResult<string>, { kind: "uploaded" | "resign_instead" }>,
   diagnostics: ConnectionDiagnostics,
 ): readonly [code: ClientErrorCode, message: string] {
   switch (result.kind) {
