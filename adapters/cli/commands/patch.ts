@@ -80,7 +80,8 @@ import {
 } from "../../client/local/temporary-directory.ts";
 import { createTreeFilters, type TreeFilterFactory } from "../workflows/patch/tree-filter.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../../client/trust/trusted-keys.ts";
-import { areAllServersLegacy, copyFromVersion } from "../../client/upload/legacy-block-prefetch.ts";
+import { copyFromVersion } from "../../client/blocks/copy-version.ts";
+import { areAllServersLegacy } from "../../client/upload/legacy-block-prefetch.ts";
 import { UnstageablePath } from "../../client/local/staged-paths.ts";
 import { warnAboutUnmarkedPrograms } from "../../client/local/unmarked-programs.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";

@@ -26,7 +26,7 @@ import { createTemporaryDirectory, isWriteError, runWithCleanup } from "../local
 import { type HistoryVersion, readVersionIndex, filterTrustedVersions } from "../read/version-history.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
 import { printable } from "../report/text-formatting.ts";
-import { copyFromVersion } from "./legacy-block-prefetch.ts";
+import { copyFromVersion } from "../blocks/copy-version.ts";
 import { type ReleaseState, type ResignCommand, resignVersion } from "./re-sign-version.ts";
 
 const BLOCKS_FILE = "/blocks" as ByteString;

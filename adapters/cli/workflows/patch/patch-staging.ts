@@ -26,7 +26,7 @@ import {
 import type { PatchChange } from "./patch-changes.ts";
 import { isWriteError, formatTemporaryFileError } from "../../../client/local/temporary-directory.ts";
 import { quoted, textOfPath } from "../../../client/report/text-formatting.ts";
-import type { BlockCopier } from "../../../client/upload/legacy-block-prefetch.ts";
+import type { BlockCopier } from "../../../client/blocks/copy-version.ts";
 import { setExecutable } from "../../../disk/portable/file-modes.ts";
 import { createPathStager, UnstageablePath } from "../../../client/local/staged-paths.ts";
 
