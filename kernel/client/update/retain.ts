@@ -35,6 +35,8 @@ const REDOS_MAX = 100;
 const POLL_MS = 100;
 const POLL_MS_MAX = 2_000;
 const WAIT_NOTICE_DELAY_MS = 3_000;
+/** The wait for another client's first version is short, because that client may have been interrupted. */
+const FIRST_VERSION_WAIT_MS = 5_000;
 /** A rollback is an emergency tool, so it waits only this long for an index, or for a server that is behind. */
 export const ROLLBACK_WAIT_MS = 5_000;
 const ROLLBACK_INTERIM_RULES = {
@@ -166,12 +168,7 @@ function* advance<Exit>(run: Deployment<Exit>): UpdateRoutine<Progress<Exit>> {
   const current = base.ok ? base.index.image : null;
   if (settings.oldImage !== null && current !== settings.oldImage && !approved.has(current))
     return { kind: "mismatch", current };
-  if (!base.ok) {
-    // An entry point that has just joined the cluster does not have the path yet.
-    const isDeployed = servers.some((server) => servedImageOf(server) !== null);
-    const empty = servers.filter((server) => servedImageOf(server) === null);
-    return isDeployed ? { kind: "wait", servers: empty } : yield* replaceEverything(run);
-  }
+  if (!base.ok) return yield* deployFirstVersion(run, servers);
   const { image } = base.index;
   const now = settings.startedAt + (yield* currentTime()) - run.start;
   const { plan, notices, cause } = planDeployment(settings, build, base, servers, now);
@@ -186,13 +183,36 @@ function* advance<Exit>(run: Deployment<Exit>): UpdateRoutine<Progress<Exit>> {
 
   const outdated = servers.filter((server) => hasRejectedRelease(server, servers, image));
   if (outdated.length > 0) notifyOnce(run, { kind: "servers_skipped", servers: outdated });
-  const serving = servers.filter((server) => servedImageOf(server) !== null && !outdated.includes(server));
+  const hasFiles = (server: SurveyedServer): boolean =>
+    servedImageOf(server) !== null || isInstalling(server);
+  const serving = servers.filter((server) => hasFiles(server) && !outdated.includes(server));
   const lagging = serving.filter((server) => servedImageOf(server) !== image);
   if (plan.addsAssets || (run.interim === null && (plan.interim !== null || lagging.length > 0)))
     return yield* publishAssets(run, plan, base, serving);
   return (
     (yield* awaitLaggingServers(run, base, lagging)) ?? (yield* switchServers(run, plan, base, replaced))
   );
+}
+
+/** A server that is installing a version can have the files in place before it reports them. */
+function isInstalling({ holdings }: SurveyedServer): boolean {
+  return holdings.some(({ state }) => state === "downloading");
+}
+
+/** Deploys the build in one step, unless the path turns out to have a version, or is about to get one. */
+function* deployFirstVersion<Exit>(
+  run: Deployment<Exit>,
+  servers: readonly SurveyedServer[],
+): UpdateRoutine<Progress<Exit>> {
+  // An entry point that has just joined the cluster does not have the path yet.
+  const empty = servers.filter((server) => servedImageOf(server) === null);
+  if (empty.length < servers.length) return { kind: "wait", servers: empty };
+  const installing = servers.filter(isInstalling);
+  if (installing.length > 0) {
+    if ((yield* currentTime()) - run.start < FIRST_VERSION_WAIT_MS) return { kind: "wait", servers: [] };
+    notifyOnce(run, { kind: "servers_skipped", servers: installing });
+  }
+  return yield* replaceEverything(run);
 }
 
 /** Returns the current version, and the responding servers that are configured for its path. */
