@@ -106,7 +106,10 @@ function* queryServer(poller: Poller, address: Address): UpdateRoutine<VersionPo
     // it is configured for the directory.
     const configs = yield* probe(poller, address, "/configs/");
     if (configs.page === null) return { kind: configs.isForbidden ? "not_configured" : "silent" };
-    return { kind: Object.hasOwn(configs.page, keyOf(path)) ? "nothing" : "not_configured" };
+    if (!Object.hasOwn(configs.page, keyOf(path))) return { kind: "not_configured" };
+    const depth = path.split("/").length - 2;
+    const levels = (configs.page[keyOf(path)] as pages.JsonPage | null)?.["num_levels"] ?? depth;
+    return { kind: levels === depth ? "nothing" : "not_configured" };
   }
   const { page, isForbidden, isKeyRefused } = yield* probe(poller, address, "/downloading/");
   if (page === null) return { kind: isForbidden || isKeyRefused ? "refused" : "silent" };
