@@ -111,6 +111,14 @@ export type ServerSettings = {
 export type DirectorySettings = ByHookEvent<Hook | null> & {
   /** Number of replaced versions to retain. */
   readonly keepVersions: number;
+  /** Number of entries that the directory's log keeps. The default is `DEFAULT_KEEP_LOG`. */
+  readonly keepLog?: number;
+  /** Number of distinct keys that must sign or approve a deployment. The default is 1. */
+  readonly requiredSignatures?: number;
+  /** The environment that every record must name. */
+  readonly environment?: string;
+  /** Whether any deploy key may delete a path. By default, only keys that could replace it may. */
+  readonly allowDelete?: boolean;
   /** The pinned voters for conditional changes. A majority of the current voters must agree on a new value. */
   readonly voters?: readonly string[];
   /** The number of an epoch whose voters may be replaced without a majority of them. */
@@ -126,6 +134,8 @@ export type Hook = {
   /** Absolute path of the hook's working directory. Defaults to the directory of the version. */
   readonly directory?: string;
 };
+
+export const DEFAULT_KEEP_LOG = 10_000;
 
 export const DEFAULT_SETTINGS: ServerSettings = {
   zone: null,

@@ -2,6 +2,7 @@
  * Effects: all the I/O that the kernel can request, for both servers and clients. The kernel must not assume that an
  * effect has taken place until the corresponding event arrives.
  */
+import type { Annotations } from "../core/model/record.ts";
 import type { Hook } from "./config.ts";
 import type { HookEvent } from "../core/model/hook-events.ts";
 import type { Address, ConnId, ImageId, OpId } from "../core/model/ids.ts";
@@ -129,6 +130,8 @@ export type HookRun = {
   readonly image: ImageId;
   /** The previous image at the path, or null if there was none. */
   readonly old: ImageId | null;
+  /** The version's message and metadata, if it has any. */
+  readonly annotations?: Annotations;
   /** The list of changed files, as returned by the `list_changes` disk request. */
   readonly changes: Uint8Array;
 };

@@ -72,6 +72,18 @@ export const LOG_EVENTS = {
     levelOfPeers: "debug",
   },
   upload_learnt: { level: "info", members: ["path", "image", "timestamp"], optional: ["peer", ...SIGNER] },
+  // Events about deletions and approvals.
+  record_accepted: {
+    level: "info",
+    members: ["kind", "path", "time", "key"],
+    optional: ["image", "peer", "key_comment"],
+  },
+  record_refused: {
+    level: "info",
+    members: ["kind", "path", "time", "key", "reason"],
+    optional: ["image", "peer", "key_comment"],
+    levelOfPeers: "debug",
+  },
   // Events about downloads.
   download_started: { level: "info", members: ["path", "image", "timestamp"] },
   download_done: {
@@ -92,7 +104,7 @@ export const LOG_EVENTS = {
   // Events about stored images.
   image_missing: { level: "info", members: ["path", "image"] },
   image_damaged: { level: "info", members: ["path", "image", "what", "detail"] },
-  image_removed: { level: "info", members: ["path", "image", "timestamp"] },
+  image_removed: { level: "info", members: ["path", "image", "timestamp"], optional: ["cause"] },
   version_evicted: { level: "warn", members: ["path", "image", "timestamp"] },
   index_dropped: { level: "info", members: ["image"] },
   disk_failed: { level: "warn", members: ["what", "code", "detail"], optional: ["path"] },

@@ -75,6 +75,8 @@ export type UploaderReport =
       readonly host: Address;
       readonly reason: string;
       readonly fatal: boolean;
+      /** The command with which another user can approve the upload. The adapter adds it. */
+      readonly command?: string;
     } & UploadSubject)
   | ({
       readonly type: "received";

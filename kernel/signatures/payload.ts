@@ -12,6 +12,8 @@ export function uploadPayload(path: VPath, image: ImageId, timestamp: number): U
   return encodeCbor([path, fromHex(image), timestamp]);
 }
 
+export { decodeStatement, encodeStatement as recordPayload } from "../core/wire/record-codec.ts";
+
 /** Returns the message that is signed for a change of voters. Its length and first item distinguish it from an upload. */
 export function votersPayload(
   path: VPath,

@@ -26,6 +26,7 @@ import type { VoteRecord, VoterState } from "../core/model/votes.ts";
 import type { PersistedHookState } from "../core/wire/files/hook-file.ts";
 import type { SignedState } from "../core/wire/signed-state.ts";
 import type { Release } from "../core/model/release.ts";
+import type { LogWrite } from "./database/record-files.ts";
 import type { RootName } from "./io/syscall-types.ts";
 import type {
   RecyclingInput,
@@ -333,6 +334,8 @@ type DiskRequestFields = {
     deleted?: readonly VPath[];
     state: VoterState | null;
   };
+  /** Durably replaces files of a directory's log. */
+  save_log: LogWrite;
   /**
    * Lists changed files for a hook, one per line: `added`, `changed` or `removed`, then the escaped path. `before` is
    * null if there is no previous image.

@@ -10,6 +10,7 @@ import type { VoteRecord, VoterState } from "../core/model/votes.ts";
 import type { PathHookState } from "../core/wire/files/hook-file.ts";
 import type { SignedState } from "../core/wire/signed-state.ts";
 import type { Release } from "../core/model/release.ts";
+import type { StoredLog } from "./database/record-files.ts";
 import type { FsCode } from "./io/syscall-types.ts";
 import type { FileGenerations, InheritedEntries } from "./reuse/file-generations.ts";
 import type { DigestCacheLookup } from "./source/digest-cache.ts";
@@ -201,6 +202,8 @@ export type LeftoverTree = { readonly path: VPath; readonly stage: string };
 export type DirectoryInventory = {
   readonly found: readonly FoundImage[];
   readonly kept: readonly RetainedTree[];
+  /** The directory's log, or null if it is unreadable. Absent if there is none. */
+  readonly log?: StoredLog | null;
   /** Large leftover trees that still have to be deleted. */
   readonly left?: readonly LeftoverTree[];
   readonly problems: readonly string[];

@@ -57,6 +57,7 @@ import { prepareStage } from "./staging/prepare-stage.ts";
 import { saveTime } from "./database/saved-clock.ts";
 import { saveProtectedPaths } from "./database/protected-paths.ts";
 import { loadVotes, saveVotes } from "./database/vote-files.ts";
+import { saveLog } from "./database/record-files.ts";
 import { saveTransfer } from "./database/transfer-counters.ts";
 import { verifySource } from "./source/verify-source.ts";
 import { findDeletedTrees } from "./recovery/find-deleted-trees.ts";
@@ -131,6 +132,7 @@ const PATH: Lock<{ readonly place: ImageLocation }> = {
 const SHARED_PATH = { ...PATH, isShared: true };
 const INDEX: Lock<{ readonly image: ImageId }> = { name: ({ image }) => `index ${image}`, isShared: false };
 const VOTES: Lock<{ readonly key: string }> = { name: ({ key }) => `votes ${key}`, isShared: false };
+const LOG: Lock<{ readonly key: string }> = { name: ({ key }) => `log ${key}`, isShared: false };
 const COPY: Lock<LocalCopyTarget> = { name: ({ root, name }) => `copy ${root} ${name}`, isShared: false };
 const SHARED_COPY = { ...COPY, isShared: true };
 /**
@@ -197,9 +199,10 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   revert_records: row(PATH, WRITES_RECORD, revertRecords, done),
   put_mark: row(PATH, WRITES_RECORD, (db, { place, mark }) => writeHookState(db, place.path, mark), done),
   read_marks: row(null, READS, readHookStates, (marks) => ({ kind: "marks", marks })),
-  // The voter state of a configured directory.
+  // The voter state and the log of a configured directory.
   load_votes: row(VOTES, WRITES_VOTES, loadVotes, tagged("votes")),
   save_votes: row(VOTES, WRITES_VOTES, saveVotes, done),
+  save_log: row(LOG, WRITES_RECORD, saveLog, done),
   // Storing, loading and transferring indexes.
   store_index: row(INDEX, WRITES, storeIndex, index, ({ like, image }) => [like, image]),
   check_index: row(null, READS, checkIndex, index, ({ like }) => [like]),

@@ -49,6 +49,7 @@ const SERVER_MODULES = [
   "cluster/membership/",
   "releases/canary/",
   "cluster/auth/",
+  "records/",
   "replication/receipts/",
   "monitoring/outdated-paths.ts",
   "maintenance/gc/",
@@ -74,6 +75,7 @@ const SERVER = "kernel/server/";
 const UPWARD: Readonly<Record<string, readonly string[]>> = {
   "dispatch/domain-events.ts": [
     "maintenance/directories/reload.ts",
+    "maintenance/retention/deletion.ts",
     "maintenance/retention/retention.ts",
     "releases/canary/canary.ts",
     "releases/hooks/check-hook.ts",
@@ -124,6 +126,7 @@ const KERNEL_INTERFACE = [
   "api.ts",
   "boundary/",
   "client/read/reader.ts",
+  "client/records/",
   "client/survey/audit.ts",
   "client/survey/canary-groups.ts",
   "client/survey/release-history.ts",

@@ -138,6 +138,12 @@ export function historyPagePath(path: VPath): string {
 }
 export const HISTORY_ROUTE = "/history/";
 
+/** Returns the URL path of the records at or below a path. Older releases respond to it with 404. */
+export function logPagePath(path: VPath): string {
+  return `${LOG_ROUTE}${encodeUrlPath(path).slice(1)}/`;
+}
+export const LOG_ROUTE = "/log/";
+
 /**
  * Returns URLs that query the newest versions of `paths`, in as few batches as fit. Older releases respond with 404 or
  * 403.

@@ -12,6 +12,8 @@ import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { VERSION_SIGNATURES_MAX } from "../../reconciliation/version.ts";
 import { uploadPayload } from "../../signatures/payload.ts";
 import { fromBase64 } from "../../core/base/text.ts";
+import type { Annotations } from "../../core/model/record.ts";
+import { parseAnnotations } from "../../boundary/status/record-pages.ts";
 import type { Release } from "../../core/model/release.ts";
 
 export type ListedVersion = ListedSigning & {
@@ -29,6 +31,8 @@ export type ListedVersion = ListedSigning & {
   readonly canarySteps?: readonly (readonly string[])[];
   /** Absent if the image has no manifest, or on older servers. */
   readonly release?: Release;
+  /** The message and the metadata according to the server. They have not been verified. */
+  readonly annotations?: Annotations;
   /** For the live image of a release, a lower limit on how long it has been live on this server. */
   readonly liveMs?: number;
   /** The original signature, if the version has been signed again since. */
@@ -86,6 +90,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
     };
     const { signatures, first, taken_back, after_failed, rejected, unverified, canary_steps } = row;
     const release = parseImageId(stringFieldOf(row, "release") ?? "");
+    const annotations = parseAnnotations(row["record"]);
     const canarySteps = parseCanarySteps(canary_steps);
     const [latest, author] = [signingOf(signatures, ""), signingOf(row["author"], "author_")];
     return [
@@ -100,6 +105,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         ...(typeof unverified === "boolean" && { isUnverified: unverified }),
         ...(release && { release: { id: release, isDerived: row["derived"] === true } }),
         ...(isPresent && typeof liveMs === "number" && liveMs >= 0 && { liveMs }),
+        ...(annotations && { annotations }),
         ...latest,
         ...(author.isRevoked && !latest.isRevoked && { isRevoked: true, revokedAuthor: author }),
       },

@@ -154,6 +154,7 @@ function buildRow(
     holdings: answered ? holdingsOf(state, server) : [],
     versions: answered ? server.versions : null,
     refused: answered ? server.refused : null,
+    ...(answered && server.rules !== null && { rules: server.rules }),
     problems: answered ? problemsRelevantTo(page?.problems ?? [], path) : [],
     aheadMs: answered ? server.aheadMs : null,
     reportsSilentPeers: answered && (page?.silent ?? null) !== null,

@@ -2,6 +2,7 @@
 import type { Address, ImageId, MachineId, MonoMs, OpId, UnixMs, VPath } from "../../core/model/ids.ts";
 import type { JsonPage } from "../../boundary/status/status-page-parser.ts";
 import type { PageResponse, RelayTarget } from "../../boundary/status/relay.ts";
+import type { PathRules } from "../../boundary/status/record-pages.ts";
 import type { DigestedPeer } from "../../boundary/status/peer-digest.ts";
 import type { CommitHold } from "./download-status.ts";
 import type { ListedVersion, RefusedVersion } from "./history-page.ts";
@@ -61,6 +62,8 @@ export type SurveyedServer = {
   readonly versions: readonly ListedVersion[] | null;
   /** The version of the path that the server's `check` hook has refused, if any. */
   readonly refused: RefusedVersion | null;
+  /** What the server reports about the path's records. Absent if there is nothing to report. */
+  readonly rules?: PathRules;
   /** The problems on the server's status page that could explain why it is missing the image. */
   readonly problems: readonly ReportedProblem[];
   /** How many milliseconds the server's clock is ahead of ours, or null if it did not report its time. */
@@ -176,6 +179,7 @@ export type SurveyTarget = {
   hasRecheckedDownloads: boolean;
   versions: readonly ListedVersion[] | null;
   refused: RefusedVersion | null;
+  rules: PathRules | null;
   readonly listings: Map<VPath, JsonPage>;
 };
 

@@ -10,6 +10,7 @@
  * `routing.ts` decides whether each page is fetched directly, retried or relayed, and `peer-lists.ts` which peer lists
  * are fetched at all. `docs/reference/server.md` documents the pages.
  */
+import { parsePathRules } from "../../boundary/status/record-pages.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { Event } from "../../boundary/event.ts";
 import {
@@ -297,6 +298,7 @@ function applyPage(
       if (page.startsWith(HISTORY_ROUTE)) {
         if (state.config.path !== null) server.versions = parseListedVersions(body, state.config.path);
         server.refused = parseRefusedVersion(body);
+        server.rules = parsePathRules(body);
         return;
       }
       for (const name of Object.keys(body)) {
@@ -434,6 +436,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     hasRecheckedDownloads: false,
     versions: null,
     refused: null,
+    rules: null,
     listings: new Map(),
   });
 }

@@ -5,6 +5,7 @@
  * prevent that, we re-sign the new version with a timestamp just after the rollback's. Any newer upload still takes
  * precedence.
  */
+import { annotationsOf } from "../../core/model/record.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
 import { RELEASE_END_OFFSET_MS } from "../survey/release-history.ts";
 import { isConflict } from "../upload/replace-outcome.ts";
@@ -23,7 +24,7 @@ const PROPAGATION_WAIT_MS = 1_000;
  * early-success rules.
  */
 export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
-  return transfers.flatMap(({ job: { path }, source, signed, receipts, finished }) => {
+  return transfers.flatMap(({ job: { path, record }, source, signed, receipts, finished }) => {
     const plan = signed?.canary;
     const image = source.index?.image;
     if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
@@ -39,6 +40,7 @@ export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"
         mode: "replace",
         oldImage: image,
         ...timestamps,
+        record: annotationsOf({ environment: record?.environment, expires: record?.expires }),
       } as const,
     ];
   });

@@ -48,13 +48,36 @@ export function planDeployment(
     usable === null
       ? now
       : liveSinceOf({ image: usable.index.image, timestamp: usable.origin.timestamp ?? now }, servers, now);
-  const plan = planRetention({ base: usable?.index ?? null, build, policy, liveSince, now, isDerived });
+  const times =
+    usable !== null && requiresApproval(servers)
+      ? reproducibleTimesOf(usable.index.image, usable.origin.timestamp ?? now, servers)
+      : { liveSince, now };
+  const plan = planRetention({ base: usable?.index ?? null, build, policy, ...times, isDerived });
   const notices: PlanNotice[] = [];
   if (base !== null && cause !== null)
     notices.push({ kind: "base_unusable", cause, image: base.index.image });
   if (plan.assetCount === 0 && !isDerived) notices.push({ kind: "no_assets" });
   if (plan.reusedNames.length > 0) notices.push({ kind: "names_reused", names: plan.reusedNames });
   return { plan, notices, cause };
+}
+
+export function requiresApproval(servers: readonly SurveyedServer[]): boolean {
+  return servers.some(({ rules }) => (rules?.requiredSignatures ?? 1) > 1);
+}
+
+/**
+ * An approval names an image ID, so the run that follows it must plan the same images. The plan then depends on the base's
+ * timestamp instead of the clock. Nothing expires on top of an interim image, because its plan has already decided that.
+ */
+function reproducibleTimesOf(
+  base: ImageId,
+  signedAt: number,
+  servers: readonly SurveyedServer[],
+): Pick<RetainInput, "liveSince" | "now"> {
+  const isInterim = servers.some(({ versions }) =>
+    versions?.some(({ image, release }) => image === base && release?.isDerived === true),
+  );
+  return { liveSince: signedAt, now: isInterim ? 0 : signedAt };
 }
 
 /**
@@ -144,6 +167,7 @@ export function planRetainedRollback(
   now: number,
   isTrusted = true,
 ): RetainedRollback | null {
+  if (requiresApproval(servers)) return null; // Only the kept image has been approved.
   const dropsRetained = !isTrusted || findUnusableCause(live.index, kept, servers) !== null;
   const manifest = (dropsRetained ? null : readManifest(live.index)) ?? readManifest(kept);
   if (manifest === null) return null;

@@ -7,10 +7,14 @@
  * An asset is a file that matches the patterns. Both images contain the assets of both builds, so a page from either one
  * finds its assets on a server that serves either one. The interim image is also the version that a rollback restores.
  */
+import { blake2b } from "@noble/hashes/blake2.js";
+import { sha512_256 } from "@noble/hashes/sha2.js";
 import ignore from "ignore";
-import { type ByteString, textOfByteString } from "../../core/base/text.ts";
+import { type ByteString, textOfByteString, toHex } from "../../core/base/text.ts";
 import { entryOf, findLeaf, firstBlockOf, pathOf, sameContent } from "../../core/index/accessors.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
+import { printIndexWithoutFooter } from "../../core/index/format/print.ts";
+import type { ImageId } from "../../core/model/ids.ts";
 import { KIND_DIRECTORY } from "../../core/index/packed.ts";
 import {
   isInManifest,
@@ -135,6 +139,12 @@ export function canStandIn(kept: IndexBody, plan: RetainPlan, base: IndexBody): 
     [...(readManifest(plan.next)?.files ?? [])].every(isCovered) &&
     [...retained.keys()].every((path) => findLeaf(base, path) >= 0)
   );
+}
+
+/** Computes the ID of a planned image before it is uploaded. */
+export function imageIdOf(tree: IndexBody): ImageId {
+  const { body } = printIndexWithoutFooter(tree);
+  return toHex(tree.hashName === "sha512/256" ? sha512_256(body) : blake2b(body, { dkLen: 32 })) as ImageId;
 }
 
 /** Returns the upload of a planned image whose source is the directory with the files of `source`. */

@@ -11,6 +11,7 @@
 import type { IndexBody } from "../../core/index/builder.ts";
 import { ownTreeOf, type RetainPolicy } from "../../core/index/retain-manifest.ts";
 import type { ImageId, MonoMs } from "../../core/model/ids.ts";
+import { ACTIONS, annotationsOf, type DeploymentFields } from "../../core/model/record.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
 import { servedImageOf } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/survey.ts";
@@ -26,8 +27,8 @@ import {
   replaceAnyVersion,
   replaceVersion,
 } from "./replace.ts";
-import { hasRejectedRelease, planDeployment, type PlanNotice } from "./retain-base.ts";
-import type { RetainPlan } from "./retain-plan.ts";
+import { hasRejectedRelease, planDeployment, type PlanNotice, requiresApproval } from "./retain-base.ts";
+import { imageIdOf, type RetainPlan } from "./retain-plan.ts";
 import { awaitTask, currentTime, runTask, sleep, startTask, type UpdateRoutine } from "./routine.ts";
 
 /** How many times a deployment starts again because other changes came first. */
@@ -60,6 +61,8 @@ export type RetainSettings = ReplaceSettings &
     readonly isExclusive?: boolean;
     /** The steps of a canary rollout, and its fallback if the current version is not used as the base. */
     readonly canary: UploadJob["canary"];
+    /** The record of the last step. */
+    readonly record?: DeploymentFields;
     /** True if the user accepts success on a minority of the servers. */
     readonly withoutMajority: boolean;
     /** The Unix time in milliseconds at which the routine starts. */
@@ -245,7 +248,8 @@ function* publishAssets<Exit>(
   serving: readonly SurveyedServer[],
 ): UpdateRoutine<Progress<Exit>> {
   const replaced = replacedVersionOf(base);
-  const result = yield* upload(run, "interim", plan.interim ?? base.index, replaced);
+  const nextImage = requiresApproval(serving) ? { nextImage: imageIdOf(plan.next) } : {};
+  const result = yield* upload(run, "interim", plan.interim ?? base.index, { ...replaced, ...nextImage });
   const { outcome, image, finished } = result;
   if (outcome.kind === "redo") return redo(run, base);
   const holders = new Set(finished?.holders?.map(({ machine }) => machine));
@@ -331,12 +335,13 @@ function* upload<Exit>(
   run: Deployment<Exit>,
   step: RetainStep,
   tree: IndexBody,
-  replaced: Omit<ReplacedVersion, "image"> & { readonly image: ImageId | null },
+  replaced: Omit<ReplacedVersion, "image"> &
+    Pick<UploadJob, "nextImage"> & { readonly image: ImageId | null },
   isFallback = true,
 ): UpdateRoutine<ReplaceResult> {
   const { settings, redosLeft } = run;
-  const { canary, withoutMajority } = settings;
-  const { image } = replaced;
+  const { canary, withoutMajority, record = {} } = settings;
+  const { image, nextImage } = replaced;
   const source = run.strategy.sourceOf(tree, step);
   // A plain `sync` deploys without a majority of the voters, so neither step may wait for one.
   const options =
@@ -344,10 +349,18 @@ function* upload<Exit>(
       ? ({
           withoutMajority: "conditional",
           keepsAuthor: true,
+          // The interim image has the build of its base, so it does not get the new build's message or expiry.
+          record: {
+            ...annotationsOf({ environment: record.environment }),
+            action: ACTIONS.assets,
+            ...(image && { base: image }),
+          },
+          ...(nextImage && { nextImage }),
           ...(settings.isDerived && { rules: ROLLBACK_INTERIM_RULES }),
         } as const)
       : ({
           withoutMajority: withoutMajority ? "conditional" : "conditional_on_most",
+          record: { ...record, ...(settings.isDerived && { action: ACTIONS.rollback }) },
           isExclusive: settings.oldImage !== null && settings.isExclusive === true,
           ...(canary && { canary: { ...canary, before: isFallback ? image : canary.before } }),
         } as const);

@@ -12,7 +12,8 @@ import type { JsonPage } from "../../boundary/status/status-page-parser.ts";
 import type { UploaderReport } from "../../boundary/upload-events.ts";
 import { assert } from "../../core/base/assert.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
-import type { Address, ImageId, MonoMs } from "../../core/model/ids.ts";
+import type { Address, ImageId, MonoMs, VPath } from "../../core/model/ids.ts";
+import type { SignedPayload } from "../../core/model/record.ts";
 import type { ReaderConfig, ReadResult } from "../read/reader.ts";
 import type { SurveyConfig, SurveyedServer } from "../survey/survey.ts";
 import type { UploaderConfig, UploadJob } from "../upload/uploader.ts";
@@ -34,9 +35,19 @@ export type UpdateTasks = {
   readonly probe: { readonly request: PageRequest; readonly result: ProbeResult };
   /** Waits for any prompt, such as for a passphrase. The result is true if one has delayed requests since that time. */
   readonly prompt: { readonly request: { readonly since: MonoMs }; readonly result: boolean };
+  /** Sends records to one server. The result is null if it does not respond, and has a null `reason` if it has stored them. */
+  readonly submit: {
+    readonly request: Submission;
+    readonly result: { readonly reason: string | null } | null;
+  };
   readonly upload: { readonly request: UploadRequest; readonly result: UploadResult };
 };
 
+export type Submission = {
+  readonly address: Address;
+  readonly path: VPath;
+  readonly records: readonly SignedPayload[];
+};
 type ClusterRequest = { readonly entryPoints: readonly string[]; readonly deadlineMs: number };
 type PageRequest = { readonly address: Address; readonly target: string };
 

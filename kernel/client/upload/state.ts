@@ -18,6 +18,7 @@ import type {
   Now,
 } from "../../core/model/ids.ts";
 import type { CanaryPlan } from "../../core/model/canary-plan.ts";
+import type { DeploymentFields } from "../../core/model/record.ts";
 import type { BlockTable } from "../../core/index/blocks/block-table.ts";
 import type { ReusableIndexText } from "../../core/index/format/print.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
@@ -86,6 +87,10 @@ export type UploadJob = {
    * `newest`.
    */
   readonly trusted?: TrustedSigners;
+  /** The fields of the deployment's record. Without any, no record is signed. */
+  readonly record?: DeploymentFields;
+  /** An image that the same deployment uploads next, and that therefore needs the same approvals. */
+  readonly nextImage?: ImageId;
   /** The canary servers for each step of the release, and the image to restore if one of them fails. */
   readonly canary?: { readonly steps: CanaryPlan["steps"]; readonly before: ImageId | null };
 };
@@ -259,7 +264,10 @@ export type UploadTransfer = {
     readonly timestamp: number;
     readonly signatures: readonly Uint8Array[];
     readonly canary?: CanaryPlan;
+    readonly record?: { readonly payload: Uint8Array; readonly signatures: readonly Uint8Array[] };
   } | null;
+  /** True once a server that supports records has accepted the upload. */
+  isLogged: boolean;
   /** The connections on which the upload has been offered and has not failed. */
   readonly conns: Map<ConnId, "asked" | "accepted">;
   readonly servers: Map<Address, ServerRecord>;

@@ -215,6 +215,7 @@ function newTransfer(
         : null,
     verifiedTimestamp: 0,
     signed: null,
+    isLogged: false,
     conns: new Map(),
     servers: new Map(),
     discovered: new Map(),

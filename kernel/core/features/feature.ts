@@ -20,6 +20,7 @@ export const FEATURES = [
   "disk-reports", // a client is notified of a server whose disk keeps refusing a version
   "membership", // epochs have a cluster ID, travel with versions, and can be changed by `ciruela voters`
   "delta-recipes", // a server reuses the block deltas that a peer with the same old version has found
+  "records", // signed records: annotations, a replicated log, deletion, expiry and approvals
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

@@ -80,3 +80,8 @@ export const DETAIL_LENGTH_MAX = 1_024;
 export const HOOK_OUTPUT_LENGTH_MAX = 1_000;
 /** Maximum timestamp: the largest exact JavaScript integer, which is about 285,000 years in milliseconds. */
 export const TIMESTAMP_MAX = Number.MAX_SAFE_INTEGER;
+
+/** Maximum number of records that a client submits at once, or that accompany a listing or an announced version. */
+export const RECORDS_PER_MESSAGE_MAX = 64;
+/** Maximum number of buckets of a log in one request. In a log of 10,000 entries, they hold about 300 kB. */
+export const BUCKETS_PER_REQUEST_MAX = 16;

@@ -54,6 +54,7 @@ import {
   handleVoteResponse,
   noteConnectionChange,
 } from "../replication/votes/votes.ts";
+import { handleRecordsResponse } from "../records/reconcile-logs.ts";
 import { hasFullAccess } from "../cluster/auth/read-authorisation.ts";
 import { decodeFrame, isResponse } from "../../core/wire/messages/frame-codec.ts";
 import type { Response, Notification } from "../../core/wire/messages/message-types.ts";
@@ -155,6 +156,7 @@ export function routeResponse(node: NodeState, outcome: ResponseOutcome): void {
   if (tag.kind === "listing") handleListingResponse(node, tag.key, outcome.response);
   else if (tag.kind === "legacy_push") handleLegacyPushResponse(node, conn, tag, outcome.response);
   else if (tag.kind === "vote") handleVoteResponse(node, tag, outcome.response);
+  else if (tag.kind === "records") handleRecordsResponse(node, tag.reconciliation, outcome.response);
   else handleSourceResponse(node, tag, outcome);
 }
 
@@ -194,5 +196,6 @@ function handleNotification(node: NodeState, conn: ConnId, notification: Notific
 export function handleRequestFailure(node: NodeState, tag: RequestTag, cause: "refused" | "lost"): void {
   if (tag.kind === "listing") retryListingRequest(node, tag.key);
   else if (tag.kind === "vote") handleVoteResponse(node, tag, null);
+  else if (tag.kind === "records") handleRecordsResponse(node, tag.reconciliation, null);
   else if (tag.kind !== "legacy_push") handleSourceFailure(node, tag, cause);
 }

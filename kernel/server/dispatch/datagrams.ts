@@ -73,6 +73,7 @@ import { authenticateDatagram } from "../cluster/auth/incoming-datagrams.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { forgetHolder } from "../maintenance/scrub/missing-paths.ts";
 import { isDamagedOrRechecking } from "../state/maintenance/scrub.ts";
+import { handlePeerLogDigest, logDigestFieldOf } from "../records/reconcile-logs.ts";
 import { sendGossip } from "../state/network-effects.ts";
 
 /** Maximum number of replies to one packet. This limits amplification, since the sender address may be spoofed. */
@@ -122,6 +123,7 @@ export function gossipPayloadOf(node: NodeState): LocalGossipState {
       return digest === null ? [] : [[base, digest] as const];
     }),
     complete,
+    ...logDigestFieldOf(node),
     configs: node.directories.paths,
     features: node.config.features,
     zone: node.config.settings.zone,
@@ -216,6 +218,7 @@ function handleGossipMessage(
   switch (message.type) {
     case "BaseDirs": {
       recordGossipedDigests(node, from, message.baseDirs);
+      handlePeerLogDigest(node, from, message.log);
       // Fast path for an idle cluster: the message is identical to the last one that matched our own state, so there is
       // nothing to do.
       if (peer !== null && message === node.gossip.lastMatchingMessage && hasNoGossipState(peer)) return;

@@ -78,6 +78,9 @@ import { countCommitted } from "../replication/votes/register.ts";
 import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { reportIfMissing, resolveMissing } from "../maintenance/scrub/missing-paths.ts";
+import { closeLog } from "../records/log-store.ts";
+import { respondToWaitingClients } from "../replication/serving/serve-records.ts";
+import { checkRemovalSoon } from "../state/replication/records.ts";
 import { resumeRepair } from "../maintenance/scrub/repairs.ts";
 import { broadcastGossip } from "../state/network-effects.ts";
 
@@ -151,6 +154,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateGc,
     updateGossip,
     updateAntiEntropy,
+    updateRecords,
     logDomainEvent,
   ],
   resigned: [updateCatalog, updateVotes, retryHooks, updateProblems],
@@ -163,6 +167,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateMissing,
     updateAntiEntropy,
     updateRetention,
+    updateRecords,
     updateProblems,
     updateGossip,
   ],
@@ -260,7 +265,7 @@ function updateHistory(
       return;
     case "removed":
       node.history.switchedAt.delete(event.removal.path);
-      return dropRetainedVersions(node, event.removal.path, () => true);
+      return dropRetainedVersions(node, event.removal.path, () => event.removal.cause !== "path_deleted");
     case "directory_gone":
       return forgetRetainedVersions(node, event.directory.key);
     default:
@@ -422,8 +427,13 @@ function logDomainEvent(
   event: EventOfKind<"committed" | "given_up" | "superseded" | "removed">,
 ): void {
   if (event.kind === "removed") {
-    const { path, version } = event.removal;
-    return logEvent(node, "image_removed", { path, image: version.image, timestamp: version.timestamp });
+    const { path, version, cause } = event.removal;
+    return logEvent(node, "image_removed", {
+      path,
+      image: version.image,
+      timestamp: version.timestamp,
+      ...(cause && { cause }),
+    });
   }
   const { path, pending, progress } = event.download;
   const { image, timestamp } = pending;
@@ -474,4 +484,10 @@ function updateAntiEntropy(node: NodeState, event: EventOfKind<"removed" | "dire
 
 function updateRetention(node: NodeState, { directory }: EventOfKind<"directory_gone">): void {
   resetRetentionDecisions(node.retention, directory.key);
+}
+
+function updateRecords(node: NodeState, event: EventOfKind<"removed" | "directory_gone">): void {
+  if (event.kind === "removed") return checkRemovalSoon(node.records, event.removal.path);
+  const directory = closeLog(node, event.directory.key);
+  if (directory !== undefined) respondToWaitingClients(node, directory, NO_CONFIG);
 }

@@ -88,6 +88,8 @@ import { setProblemAndRelog, logProblemChanges } from "../monitoring/problems/lo
 import { keyedPrng, nextUint32 } from "../../core/base/prng.ts";
 import {
   evaluateNextUpload,
+  evaluateQueuedUploads,
+  handleAttachedVerified,
   handleStoreResult,
   handleVerifyResult,
 } from "../replication/admission/admission.ts";
@@ -129,6 +131,11 @@ import {
   noteConnectionChange,
 } from "../replication/votes/votes.ts";
 import { createVotesState } from "../state/replication/votes.ts";
+import { removeDeletedPaths } from "../maintenance/retention/deletion.ts";
+import { handleLogSaved, saveLogs, updatePolicy } from "../records/log-store.ts";
+import { advanceReconciliation } from "../records/reconcile-logs.ts";
+import { finishVerification, respondToWaitingClients } from "../replication/serving/serve-records.ts";
+import { createRecordsState, forgetReconciledLogs } from "../state/replication/records.ts";
 import { handleWake } from "./timers.ts";
 import { handleConnectionClosed, handleFrame, routeResponse } from "./connections.ts";
 import { announceHookResults } from "../releases/hooks/report-results.ts";
@@ -154,6 +161,7 @@ export function createNode(config: Config, seed: string, now: Now): NodeState {
     membership: createMembershipState(now, nextUint32(keyedPrng(seed, "run", config.machine)).toString(16)),
     admission: createAdmissionState(),
     votes: createVotesState(),
+    records: createRecordsState(now),
     receipts: createReceiptsState(),
     downloads: createDownloadsState(),
     antiEntropy: createAntiEntropyState(),
@@ -183,12 +191,16 @@ export function step(node: NodeState, event: Event, now: Now): readonly Effect[]
     event.kind === "datagram" &&
     node.effects.length === 0 &&
     node.canary.running.size === 0 &&
+    node.records.reconciliation === null &&
     !node.votes.isDirty;
   if (node.runtime.phase === "running" && !isIdle) {
     advanceVotes(node);
     advanceCanaries(node);
     runHooks(node);
+    advanceReconciliation(node);
+    if (node.records.isRemovalDue) removeDeletedPaths(node);
     admitOffers(node);
+    saveLogs(node);
     refreshDigests(node);
     if (node.directories.wanted !== null) scanNextDirectory(node);
     serveQueuedRequests(node);
@@ -234,6 +246,8 @@ function handle(node: NodeState, event: Event): void {
     case "verified": {
       const waiting = takeOperation(node.runtime.operations, event.op);
       if (waiting?.kind === "verify") handleVerifyResult(node, waiting.ticket, event.holds);
+      if (waiting?.kind === "verify_attached") handleAttachedVerified(node, waiting, event.holds);
+      if (waiting?.kind === "verify_records") finishVerification(node, waiting, event.holds);
       if (waiting?.kind === "verify_vote") handleVoteVerified(node, waiting, event.holds[0] === true);
       if (waiting?.kind === "verify_command")
         handleCommandVerified(node, waiting, event.holds.includes(true));
@@ -295,11 +309,14 @@ function handle(node: NodeState, event: Event): void {
       return handleKeepListChange(node, event.place, event.file);
     case "keys_changed":
       reloadKeys(node, event.keys);
+      forgetReconciledLogs(node.records, node.now);
       return closeRevokedConnections(node);
     case "config_changed": // only sent when the server receives SIGHUP
       forgetAuthenticatedPeers(node);
       if (event.settings !== undefined) reloadSettings(node, event.settings);
       reloadDirectories(node, event.directories);
+      for (const key of node.records.directories.keys()) updatePolicy(node, key);
+      forgetReconciledLogs(node.records, node.now);
       handleVoterSettingsChange(node);
       return closeRevokedConnections(node);
     case "space":
@@ -364,6 +381,11 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
     case "load_votes":
     case "save_votes":
       return handleVotesDiskResult(node, waiting, result);
+    case "save_log":
+      handleLogSaved(node, waiting, result);
+      if (node.runtime.phase !== "running") return finishStopIfSaved(node);
+      respondToWaitingClients(node, waiting.directory);
+      return evaluateQueuedUploads(node);
     case "hook_marks":
       return handleHookStatesLoaded(node, waiting, result);
     case "hook_changes":
@@ -423,7 +445,7 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
 
 function finishStopIfSaved({ runtime, effects }: NodeState): void {
   const isSaving = [...runtime.operations.waiting.values()].some(
-    ({ kind }) => kind === "save" || kind === "keep_version",
+    ({ kind }) => kind === "save" || kind === "save_log" || kind === "keep_version",
   );
   if (runtime.phase === "stopping" && !isSaving) effects.push({ kind: "stopped" });
 }

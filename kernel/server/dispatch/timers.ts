@@ -13,6 +13,9 @@ import { pollPeerDigests } from "../replication/anti-entropy/anti-entropy.ts";
 import { updateCatchUp } from "../replication/anti-entropy/catch-up.ts";
 import { expireAntiEntropy } from "../state/replication/anti-entropy.ts";
 import { retryRemovals, runRetention } from "../maintenance/retention/retention.ts";
+import { removeDeletedPaths } from "../maintenance/retention/deletion.ts";
+import { compareLogs } from "../records/reconcile-logs.ts";
+import { trimLogs } from "../records/trim-log.ts";
 import { checkPresence } from "../maintenance/scrub/presence-check.ts";
 import { runScrub } from "../maintenance/scrub/repairs.ts";
 import { type NodeState, requestDisk } from "../state/node-state.ts";
@@ -96,6 +99,8 @@ function runRound(node: NodeState): void {
   if (node.auth.quiet !== null) return;
   expirePeerState(node.gossip.view, node.now.mono);
   expireAntiEntropy(node.antiEntropy, node.now.mono);
+  trimLogs(node);
+  compareLogs(node);
   updateCatchUp(node);
   checkDuplicateIds(node);
   checkPeerKeys(node);
@@ -128,6 +133,7 @@ function runRound(node: NodeState): void {
   closeIdleConnections(node);
   evictCompressed(node.downloads.compressed, node.now.mono);
   runRetention(node);
+  removeDeletedPaths(node);
   enforceVersionLimits(node);
   collectIndexes(node);
   runScrub(node);

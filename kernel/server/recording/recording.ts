@@ -89,8 +89,12 @@ export function createItemWriter(onIndex: (index: PackedIndex) => void): ItemWri
   /** Strips the comments from a key ring, and registers a pseudonym for each of its keys. */
   function withoutComments({ master, named, ending }: KeyRing): KeyRing {
     const all = [master, ...named.values(), ending.map(({ key }) => key)].flat();
-    for (const key of all) if (!pseudonyms.has(key)) pseudonyms.set(key, pseudonymOf(key));
+    all.forEach(addPseudonym);
     return { master, named, ending };
+  }
+
+  function addPseudonym(key: PublicKey): void {
+    if (!pseudonyms.has(key)) pseudonyms.set(key, pseudonymOf(key));
   }
 
   /**
@@ -110,6 +114,9 @@ export function createItemWriter(onIndex: (index: PackedIndex) => void): ItemWri
         ...node,
         auth: { ...node.auth, keys: withoutComments(node.auth.keys) },
       };
+      // A log also has the keys that have left the key ring.
+      for (const { log } of node.records.directories.values())
+        for (const { records } of log.entries) for (const { key } of records) addPseudonym(key as PublicKey);
       contents = payloadBuffersOf(node);
       try {
         writeAtomically(() => {
@@ -127,8 +134,8 @@ export function createItemWriter(onIndex: (index: PackedIndex) => void): ItemWri
       const redactedEvent =
         event.kind === "keys_changed"
           ? { ...event, keys: withoutComments(event.keys) }
-          : event.kind === "frame" && isVoteRequest(event.bytes)
-            ? { ...event, bytes: withKeyPseudonym(event.bytes, pseudonyms) }
+          : event.kind === "frame" && mayContainKeys(event.bytes)
+            ? { ...event, bytes: withKeyPseudonyms(event.bytes, pseudonyms) }
             : event;
       writeAtomically(() => {
         writer.byte(ITEM.event);
@@ -239,24 +246,26 @@ export function* readItems(bytes: Uint8Array, state: RecordingReadState): Genera
   }
 }
 
-/** The CBOR encodings of the start of a `Vote` request, and of the start of its field `key`. */
-const VOTE_REQUEST_HEAD = utf8Encode("\x01\x64Vote");
-const KEY_FIELD_HEAD = "\x63key\x58\x20";
+/** Matches the start of a message that can contain public keys: its kind, and its type as a CBOR string. */
+const KEYED_FRAME_PATTERN = /^...(?:Vote|PutRecords|GetRecords|GetBaseDir|Follow)/s;
+const FRAME_HEAD_BYTES = 16;
+/** The CBOR head of a byte string with the length of a key. */
+const KEY_HEAD = "\x58\x20";
 
-function isVoteRequest(frame: Uint8Array): boolean {
-  return VOTE_REQUEST_HEAD.every((byte, at) => frame[at + 1] === byte);
+function mayContainKeys(frame: Uint8Array): boolean {
+  return KEYED_FRAME_PATTERN.test(byteString(frame.subarray(0, FRAME_HEAD_BYTES)));
 }
 
-/** Replaces the public key in a reservation, so that a replay finds it in the key ring of the recording. */
-function withKeyPseudonym(frame: Uint8Array, pseudonyms: ReadonlyMap<string, string>): Uint8Array {
-  const field = byteString(frame).lastIndexOf(KEY_FIELD_HEAD);
-  const at = field + KEY_FIELD_HEAD.length;
-  const pseudonym =
-    field < 0 ? undefined : pseudonyms.get(toHex(frame.subarray(at, at + KEY_TEXT_LENGTH / 2)));
-  if (pseudonym === undefined) return frame;
-  const copy = Uint8Array.from(frame);
-  copy.set(fromHex(pseudonym), at);
-  return copy;
+/** Replaces the public keys in a reservation or in records, so that a replay finds them in the key ring of the recording. */
+function withKeyPseudonyms(frame: Uint8Array, pseudonyms: ReadonlyMap<string, string>): Uint8Array {
+  const text = byteString(frame);
+  let copy: Uint8Array | null = null;
+  for (let head = text.indexOf(KEY_HEAD); head >= 0; head = text.indexOf(KEY_HEAD, head + 1)) {
+    const at = head + KEY_HEAD.length;
+    const pseudonym = pseudonyms.get(toHex(frame.subarray(at, at + KEY_TEXT_LENGTH / 2)));
+    if (pseudonym !== undefined) (copy ??= Uint8Array.from(frame)).set(fromHex(pseudonym), at);
+  }
+  return copy ?? frame;
 }
 
 /** Returns a stable pseudonym for a public key, in the same format as a key. */

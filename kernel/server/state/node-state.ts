@@ -20,6 +20,8 @@ import type { Prng } from "../../core/base/prng.ts";
 import type { ProblemsState } from "./monitoring/problems.ts";
 import type { AdmissionState, UploadTicket } from "./replication/admission.ts";
 import type { VotesOperation, VotesState, VoteTag } from "./replication/votes.ts";
+import type { RecordsOperation, RecordsState, RecordsTag } from "./replication/records.ts";
+import type { SignedPayload } from "../../core/model/record.ts";
 import type { ReceiptsState } from "./replication/receipts.ts";
 import type { AntiEntropyState } from "./replication/anti-entropy.ts";
 import type { RetentionState } from "./maintenance/retention.ts";
@@ -48,6 +50,7 @@ export type NodeState = {
   readonly membership: MembershipState;
   readonly admission: AdmissionState;
   readonly votes: VotesState;
+  readonly records: RecordsState;
   readonly receipts: ReceiptsState;
   readonly downloads: DownloadsState;
   readonly antiEntropy: AntiEntropyState;
@@ -83,6 +86,7 @@ export type RequestTag =
   | DownloadTag
   | LegacyPushTag
   | VoteTag
+  | RecordsTag
   | { readonly kind: "listing"; readonly key: string };
 
 /** The context of an outstanding disk request, signature verification, hash computation or HTTP request. */
@@ -99,6 +103,12 @@ export type PendingOperation =
   | ProbeOperation
   | AuthOperation
   | VotesOperation
+  | RecordsOperation
+  | {
+      readonly kind: "verify_attached";
+      readonly ticket: UploadTicket;
+      readonly candidates: readonly SignedPayload[];
+    }
   | { readonly kind: "verify" | "store"; readonly ticket: UploadTicket }
   | { readonly kind: "own_digest"; readonly base: VPath; readonly revision: number }
   | { readonly kind: "listing_digest"; readonly key: string; readonly listing: Listing }

@@ -69,6 +69,11 @@ export function votesPathOf(key: string): readonly FileName[] {
   return [VOTES, component(key)];
 }
 
+/** Returns the path from the database root to the log of one configured directory (`key`). */
+export function logPathOf(key: string): readonly FileName[] {
+  return ["records", key].map(component);
+}
+
 export const INDEX_SUFFIX = ".ds1";
 
 /** The path from the database root to the directory that contains all index subdirectories. */

@@ -46,6 +46,7 @@ import {
   INDEXES_PATH,
   isIndexDirectoryName,
   isProbeName,
+  logPathOf,
   retainedRecordsPathOf,
   SIGNATURES,
   stateDirectory,
@@ -57,6 +58,7 @@ import { canExchange } from "./run-startup-check.ts";
 import type { StartCheck } from "./startup-checks.ts";
 import { listVotingDirectories } from "../database/vote-files.ts";
 import { loadProtectedPaths } from "../database/protected-paths.ts";
+import { loadLog } from "../database/record-files.ts";
 import { loadTime } from "../database/saved-clock.ts";
 import { loadTransfer, NO_TRANSFER } from "../database/transfer-counters.ts";
 import {
@@ -130,12 +132,19 @@ export function* recoverDirectory(db: RootName, request: AdoptRequest): StorageR
   );
   if ((yield* attempt(recovery, `directory ${request.root}`, probe(recovery, request.root))) === false)
     refuse("exchange_unsupported", `${request.root}: ${EXCHANGE_UNSUPPORTED_MESSAGE}`);
-  yield* recoverKey(recovery, yield* root(db), request);
+  const top = yield* root(db);
+  yield* recoverKey(recovery, top, request);
+  const { key, tag } = request;
+  const reportBackup = (what: string, backup: FileName): void =>
+    reportUnusable(recovery, what, logPathOf(key), backup);
+  const log =
+    recovery.key === null ? null : yield* attempt(recovery, `/${key}`, loadLog(top, key, tag, reportBackup));
   const { retained, leftovers, problems, unread, complete } = recovery;
   const found = recovery.found.toSorted((a, b) => compareVPath(a.path, b.path));
   return {
     found,
     kept: retained,
+    ...((log?.records.length !== 0 || log.policy !== null) && { log }),
     ...(leftovers.length === 0 ? {} : { left: leftovers }),
     problems,
     unread,

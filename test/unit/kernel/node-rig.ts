@@ -146,7 +146,12 @@ export type RigOptions = {
 };
 
 /** Requests that the node makes on its own schedule. The rig completes them immediately, so that tests need not. */
-export const BACKGROUND_REQUESTS: readonly string[] = ["save_time", "save_protected", "find_deleted"];
+export const BACKGROUND_REQUESTS: readonly string[] = [
+  "save_time",
+  "save_protected",
+  "save_log",
+  "find_deleted",
+];
 
 export function createRig(options: RigOptions = {}) {
   const directories = (options.keys ?? ["site"]).map((key) => directoryOf(key, options.settings));

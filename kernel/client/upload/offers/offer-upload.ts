@@ -48,6 +48,10 @@ const SUPERSEDED_REASONS = ["superseded_by_newer", "older_than_present", "taken_
 const SIGNATURE_REASONS = [
   "signature_mismatch",
   "already_removed",
+  "bad_record",
+  "delete_not_allowed",
+  "path_deleted",
+  "path_expired",
   "dir_is_append_only",
   TIMESTAMP_IN_FUTURE,
 ];
@@ -143,7 +147,13 @@ function sendOffer(
   // Do not retry a superseded upload: 0.6.12 does not compare timestamps, so it would replace the newer version.
   if (transfer.supersededAt !== null && busyUntil !== null) return;
   if (condition?.unguarded === null && condition.isReserved && condition.overtaken.has(address)) return;
-  const upload = { path: job.path, image, ...signed };
+  const { record, ...version } = signed;
+  const upload = {
+    path: job.path,
+    image,
+    ...version,
+    ...(record && connSupports(state.links, conn, "records") && { record }),
+  };
   const change =
     condition === null || oldImage === null || !connSupports(state.links, conn, "votes")
       ? {}
@@ -225,6 +235,7 @@ export function handleUploadResponse(
   const hasImage = isWeak && reason === ALREADY_EXISTS;
   if (message.accepted || hasImage) {
     transfer.conns.set(conn, "accepted");
+    transfer.isLogged ||= connSupports(state.links, conn, "records");
     recordResponse(transfer, address, "accepted");
     server.isDone ||= hasImage;
     transfer.foundExistingImage ||= hasImage;

@@ -14,7 +14,8 @@ import { overlayWithRanges } from "../../../core/index/trees/overlay.ts";
 import type { ReusableIndexText } from "../../../core/index/format/print.ts";
 import { composeRanges } from "../../../core/index/trees/common-ranges.ts";
 import { fileCount } from "../../../core/index/accessors.ts";
-import { uploadPayload } from "../../../signatures/payload.ts";
+import { RECORD_KINDS } from "../../../core/model/record.ts";
+import { recordPayload, uploadPayload } from "../../../signatures/payload.ts";
 import { ROLLBACK_OFFSET_MS } from "../../../reconciliation/version.ts";
 import {
   finishScanStep,
@@ -178,8 +179,19 @@ export function signTransfers(
       ...transfers.flatMap(({ job: { path, canary } }) =>
         canary?.before ? [uploadPayload(path, canary.before, timestamp + ROLLBACK_OFFSET_MS)] : [],
       ),
+      ...transfers.flatMap((transfer) => recordPayloadOf(transfer, timestamp) ?? []),
     ],
   });
+}
+
+/** Returns null if the upload needs no record. A rollout's record also covers its pre-signed rollback. */
+function recordPayloadOf(
+  { job: { path, record = {}, canary }, source: { index } }: UploadTransfer,
+  time: number,
+): Uint8Array<ArrayBuffer> | null {
+  if (index === null || Object.keys(record).length === 0) return null;
+  const fallback = canary?.before ? { fallback: canary.before } : {};
+  return recordPayload({ ...record, ...fallback, kind: RECORD_KINDS.deploy, path, time, image: index.image });
 }
 
 /** Attaches the signatures to their transfers. They arrive in the order of the payloads in `signTransfers`. */
@@ -189,6 +201,7 @@ export function attachSignatures(
   signatures: readonly (readonly Uint8Array[])[],
 ): void {
   const rollbacks = signatures.slice(transfers.length);
+  const records = rollbacks.splice(transfers.filter(({ job }) => job.canary?.before).length);
   for (const [at, transfer] of transfers.entries()) {
     const { canary } = transfer.job;
     const retreat = canary?.before
@@ -199,6 +212,8 @@ export function attachSignatures(
         }
       : null;
     const plan = canary === undefined ? {} : { canary: { steps: canary.steps, retreat } };
-    transfer.signed = { timestamp, signatures: signatures[at] ?? [], ...plan };
+    const payload = recordPayloadOf(transfer, timestamp);
+    const record = payload && { record: { payload, signatures: records.shift() ?? [] } };
+    transfer.signed = { timestamp, signatures: signatures[at] ?? [], ...plan, ...record };
   }
 }

@@ -54,14 +54,17 @@ import {
 } from "../cbor/value-codecs.ts";
 import { HOOK_REPORT } from "../hook-report.ts";
 import {
+  BUCKETS_PER_REQUEST_MAX,
   CHECKSUMS_PER_RESPONSE,
   DETAIL_LENGTH_MAX,
   ENTRIES_MAX,
   MTIMES_PER_RESPONSE,
   PARTS_MAX,
   PUSHED_INDEX_BYTES_MAX,
+  RECORDS_PER_MESSAGE_MAX,
   SIGNATURES_MAX,
 } from "../limits.ts";
+import { ATTACHED_RECORD, RECORD_DIGEST, SIGNED_PAYLOADS } from "../record-codec.ts";
 import { LISTING } from "../signed-state.ts";
 import { EPOCH_ANNOUNCEMENT, VOTERS_REQUEST, VOTERS_RESPONSE } from "./membership-types.ts";
 import {
@@ -112,7 +115,11 @@ const AUTHORISATION = {
   /** The plan of a canary release. Only sent to servers that support the `canary` feature. */
   canary: optional(CANARY_PLAN),
 };
-const UPLOAD = { path, image, ...AUTHORISATION };
+/** The record of the deployment. Only sent to servers that support `records`. */
+const record = optional(ATTACHED_RECORD);
+/** The records that support the versions in a message between servers. */
+const records = advisory(SIGNED_PAYLOADS);
+const UPLOAD = { path, image, ...AUTHORISATION, record };
 export type Upload = Struct<typeof UPLOAD>;
 
 /**
@@ -151,7 +158,15 @@ export const REQUESTS = messages({
     oldImage: reportedLast(nullable(image)),
     ...AUTHORISATION,
     change: optional(CHANGE_OPTIONS),
+    record,
   },
+  /** Submits a deletion or approvals. Requires the `records` feature. */
+  PutRecords: { path, records: where(SIGNED_PAYLOADS, ({ length }) => length <= RECORDS_PER_MESSAGE_MAX) },
+  /**
+   * Requests the digest of each directory's log, of each bucket of one `directory`, or the records in some `buckets` of it.
+   * Requires the `records` feature.
+   */
+  GetRecords: { directory: optional(text), buckets: optional(listOf(unsigned, BUCKETS_PER_REQUEST_MAX)) },
   /** The request of `ciruela voters`, which needs the `membership` feature. */
   Voters: VOTERS_REQUEST,
   /** The requests of the `votes` feature, from a server and from a client. */
@@ -238,6 +253,9 @@ const canaries: typeof plansByName = {
 export const RESPONSES = messages({
   AppendDir: UPLOAD_RESPONSE,
   ReplaceDir: UPLOAD_RESPONSE,
+  /** `reason` is null once the records are durable. */
+  PutRecords: { reason: keyed("reject_reason", nullable(shortText)) },
+  GetRecords: { digests: mapOf(text, RECORD_DIGEST, "refuse"), records: SIGNED_PAYLOADS },
   Vote: VOTE_RESPONSE,
   Voters: VOTERS_RESPONSE,
   Outcome: { outcome: inline(OUTCOME_RESPONSE) },
@@ -260,6 +278,9 @@ export const RESPONSES = messages({
      * `canary`.
      */
     canaries,
+    /** The digest of all logs of the server. It and `records` are only sent to servers that support `records`. */
+    log: advisory(RECORD_DIGEST),
+    records,
     listing: keyed("dirs", LISTING),
   },
   GetBlock: { data },
@@ -358,7 +379,7 @@ export const NOTIFICATIONS = messages({
    * feature. A server that does not know the image yet admits it based on these signatures, as it would a listing
    * entry.
    */
-  Follow: { number: unsigned, path, image: keyed("id", image), ...AUTHORISATION },
+  Follow: { number: unsigned, path, image: keyed("id", image), ...AUTHORISATION, records },
   Unfollow: { number: unsigned },
   /** Asks for later responses to be compressed at this level, or not at all if it is 0. Requires `compression`. */
   Compression: { level: unsigned },

@@ -5,12 +5,13 @@
  * memory, and any server can send one. A response in any other form falls back to the generic decoder, which either
  * returns the same listing or rejects it under its item limit.
  *
- *   84 02 6a "GetBaseDir" ID a3 "config_hash" 58 20 HASH "keep_list_hash" 58 20 HASH "dirs" | MAP
- *                                         head                                             | listing
+ *   84 02 6a "GetBaseDir" ID a3 "config_hash" 58 20 HASH "keep_list_hash" 58 20 HASH ... "dirs" | MAP
+ *                                         head                                                 | listing
  */
 import { parseVPath } from "../../model/ids.ts";
-import { compareText, copyOfBytes, toHex, utf8Decode, utf8Encode } from "../../base/text.ts";
-import { ENTRIES_MAX, LISTING_ENTRIES_MAX, TIMESTAMP_MAX } from "../limits.ts";
+import { compareText, concatChunks, copyOfBytes, toHex, utf8Decode, utf8Encode } from "../../base/text.ts";
+import { validateCbor } from "../cbor/validator.ts";
+import { CBOR_ITEMS_MAX, ENTRIES_MAX, LISTING_ENTRIES_MAX, TIMESTAMP_MAX } from "../limits.ts";
 import type { Listing, Signature, SignedState } from "../signed-state.ts";
 import {
   ARRAY,
@@ -35,6 +36,8 @@ type ByteCursor = { readonly bytes: Uint8Array; at: number };
 const START = Uint8Array.of(0x84, 0x02, 0x6a, ...utf8Encode("GetBaseDir"));
 const DIRS = Uint8Array.of(0x64, ...utf8Encode("dirs"));
 const HASHES_BYTES = 1 + "_config_hash".length + "_keep_list_hash".length + 2 * 34;
+/** The fields of negotiated features, which precede the listing. */
+const EXTRA_FIELDS_MAX = 4;
 const PAIR = 0x82;
 const SIGNATURE_BYTES = 64;
 
@@ -43,8 +46,9 @@ export function readStreamedListing(bytes: Uint8Array): StreamedListing | null {
   const cursor: ByteCursor = { bytes, at: 0 };
   if (!skip(cursor, START) || readHead(cursor, UNSIGNED) === null) return null;
   cursor.at += HASHES_BYTES;
-  if (!skip(cursor, DIRS)) return null;
-  const head = Uint8Array.of(...bytes.subarray(0, cursor.at), MAP);
+  for (let items = 0; !skip(cursor, DIRS); items += 2)
+    if (items >= 2 * EXTRA_FIELDS_MAX || !skipItem(cursor) || !skipItem(cursor)) return null;
+  const head = concatChunks([bytes.subarray(0, cursor.at), Uint8Array.of(MAP)]);
   const count = readHead(cursor, MAP);
   if (count === null || count > LISTING_ENTRIES_MAX) return null;
   const listing: (readonly [string, SignedState])[] = [];
@@ -67,6 +71,12 @@ export function readStreamedListing(bytes: Uint8Array): StreamedListing | null {
 export function listingRequestIdOf(bytes: Uint8Array): number | null {
   const cursor: ByteCursor = { bytes, at: 0 };
   return skip(cursor, START) ? readHead(cursor, UNSIGNED) : null;
+}
+
+function skipItem(cursor: ByteCursor): boolean {
+  const item = validateCbor(cursor.bytes.subarray(cursor.at), "ignore", CBOR_ITEMS_MAX);
+  if (item.ok) cursor.at += item.value.end;
+  return item.ok;
 }
 
 function readName(cursor: ByteCursor): string | null {

@@ -46,6 +46,7 @@ import {
   unsigned,
 } from "../cbor/value-codecs.ts";
 import { HOOK_REPORT } from "../hook-report.ts";
+import { RECORD_DIGEST } from "../record-codec.ts";
 import { PACKET_ITEMS_MAX, PACKET_RECEIVE_BYTES_MAX } from "../limits.ts";
 
 /**
@@ -89,6 +90,8 @@ const MESSAGES = messages({
     deleted: validItemsOf(deletion),
     baseDirs: byPath(digest),
     complete: byPath(image),
+    /** The digest of all logs of the sender. Absent if they are empty, or without the `records` feature. */
+    log: advisory(RECORD_DIGEST),
   },
   Downloading: { path, image, mask, source: flag, watches: omitWhen(({ length }) => length === 0, machines) },
   Reconcile: { path, digest: keyed("hash", digest), watches: omitWhen(({ size }) => size === 0, watches) },

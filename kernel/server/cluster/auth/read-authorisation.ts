@@ -8,7 +8,7 @@ import { directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import { type ConnId, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { restrictTarget } from "./page-filter.ts";
-import { HISTORY_ROUTE, percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { HISTORY_ROUTE, LOG_ROUTE, percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
 import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { proofOf } from "../../../rpc/connections.ts";
@@ -89,7 +89,7 @@ export function authorisePageRequest(
   const paths = [named, percentDecode(named)].flatMap((text) => parseVPath(text) ?? []);
   return paths.length > 0 && paths.every((path) => mayRead(node, proof, path)) ? target : null;
 }
-const PER_PATH_PAGES = ["/list-dir/", HISTORY_ROUTE, CONFIRMATION_ROUTE];
+const PER_PATH_PAGES = ["/list-dir/", HISTORY_ROUTE, LOG_ROUTE, CONFIRMATION_ROUTE];
 const PAGES_WITHOUT_PATHS = ["/", "/peers/", "/livez", "/readyz", "/caught-up"];
 /**
  * Status pages that mention only this server's own directories. A user who may read all of those gets these pages

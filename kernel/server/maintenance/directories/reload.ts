@@ -40,6 +40,7 @@ import { SCAN_FINISHED } from "../../state/maintenance/directories.ts";
 import { forgetDamage, clearDirectoryProblems } from "../../monitoring/problems/image-problems.ts";
 import { clearExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
 import { logProblemChanges } from "../../monitoring/problems/logging.ts";
+import { openLog } from "../../records/log-store.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { diskFailureOf, failStartup, loadFoundImages } from "./startup-recovery.ts";
 import {
@@ -186,7 +187,7 @@ function unservedDirectories({
 function isBusy(node: NodeState, key: string): boolean {
   const isInDirectory = ({ path }: { readonly path: VPath }): boolean => keyOf(path) === key;
   for (const each of node.runtime.operations.waiting.values())
-    if ("path" in each && isInDirectory(each)) return true;
+    if (each.kind === "save_log" ? each.key === key : "path" in each && isInDirectory(each)) return true;
   for (const upload of node.admission.uploads.values()) if (isInDirectory(upload)) return true;
   for (const removal of node.retention.running.values()) if (isInDirectory(removal)) return true;
   return node.gc.oldTrees.some(isInDirectory);
@@ -272,6 +273,7 @@ function startServing(node: NodeState, unserved: readonly DirectoryConfig[]): nu
     if (scan === undefined) continue;
     node.directories.scans.delete(key);
     reportScanProblems(node, scan.inventory);
+    openLog(node, key, scan.inventory.log);
     scheduleRescan(node, key, scan.inventory, node.now);
     // Use only the scan results for this directory. Other directories may have running downloads, which would make
     // their results stale.

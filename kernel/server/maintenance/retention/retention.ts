@@ -60,6 +60,7 @@ import {
   type RetentionState,
   applyRetentionPolicy,
 } from "../../state/maintenance/retention.ts";
+import { retainDeleted } from "../../releases/history/retained-versions.ts";
 import { isOnUnmountedVolume } from "../scrub/unmounted-volumes.ts";
 import { checkPresenceSoon } from "../../state/maintenance/presence.ts";
 import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
@@ -237,6 +238,16 @@ function startRemovals(node: NodeState): void {
   }
 }
 
+/** Starts the removal of a deleted or expired path, unless the path or the disk is busy. */
+export function startRemovalNow(node: NodeState, removal: ImageRemoval): void {
+  const { retention: state, catalog, admission } = node;
+  const { path } = removal;
+  const { pending, work } = getEntry(catalog, path);
+  const isBusy = work !== "none" || pending !== null || state.running.has(path) || admission.queues.has(path);
+  if (isBusy || state.running.size - state.stuck.size >= REMOVALS_RUNNING_MAX) return;
+  requestRemoval(node, beginRemoval(node, removal));
+}
+
 /**
  * Returns true if a removal is still valid: the version is unchanged, no upload is pending, and the keep list does not
  * protect it.
@@ -275,7 +286,12 @@ export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, 
     !result.ok && (result.code === "removal_begun" || (tries > 0 && result.code !== "state_changed"));
   // Schedule the tree's deletion even if the removal failed. The tree may already have its temporary name, and a later
   // removal would use a different one.
-  if (tries === 0) deferTreeDeletion(node, { path, directory, stage });
+  const isKept =
+    result.ok &&
+    tries === 0 &&
+    waiting.cause === "path_deleted" &&
+    retainDeleted(node, waiting, stage, result);
+  if (tries === 0 && !isKept) deferTreeDeletion(node, { path, directory, stage });
   if (!result.ok && tries === 0) logDiskFailure(node, "remove", result, path);
   const message = result.ok || result.code === "state_changed" ? null : describeDiskError(result);
   setProblem(node, `removal of ${path}`, message);

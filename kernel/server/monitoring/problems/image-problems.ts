@@ -125,6 +125,17 @@ export function reportInvalidListing(
   reportExpiringProblem(node, `listing of ${base}`, message);
 }
 
+/** Reports that a peer has a version that this server's policy forbids. */
+export function reportForbiddenOffer(
+  node: NodeState,
+  { path, version, origin }: Upload,
+  reason: string,
+): void {
+  const peer = origin.kind === "peer" ? (origin.address ?? "a canary rollout") : "a client";
+  const message = `${peer} offers version ${version.image.slice(0, 8)}, which the policy of this server rejects (${reason}): give all servers the same policy in server.yaml, and deploy a version that satisfies it`;
+  reportExpiringProblem(node, `download ${path}`, message);
+}
+
 /** Reports that a peer uses a different `num-levels` for this directory. */
 export function reportLevelMismatch(
   node: NodeState,

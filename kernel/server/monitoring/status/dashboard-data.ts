@@ -22,6 +22,8 @@ import type { NodeState } from "../../state/node-state.ts";
 import { isOwnPeerEntry } from "../../cluster/membership/failure-detector.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { commitDelayFieldsOf, type Json, problemRows, progressOf } from "./status.ts";
+import { recordFieldOf } from "../../../boundary/status/record-pages.ts";
+import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { compareText } from "../../../core/base/text.ts";
 
 const RUNNING_MAX = 20;
@@ -120,7 +122,13 @@ function versionAt(node: NodeState, text: string): Json {
   const path = parseVPath(text);
   if (path === null || sparseMetadataAt(node.catalog.sparse, path).isMissing) return null;
   const { committed } = getEntry(node.catalog, path);
-  return committed === null ? null : { image: committed.image, timestamp: rfc3339(committed.timestamp) };
+  return (
+    committed && {
+      image: committed.image,
+      timestamp: rfc3339(committed.timestamp),
+      ...recordFieldOf(versionAnnotationsOf(node, path, committed)),
+    }
+  );
 }
 
 /** Returns one page of committed images, ordered by base directory and name, starting after the path `after`. */

@@ -17,7 +17,7 @@ import { uploadersOf } from "../../cluster/auth/read-authorisation.ts";
 import { addressesOfServers } from "../../cluster/membership/failure-detector.ts";
 import { isBelowReserve } from "../../maintenance/gc/free-space-monitor.ts";
 import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
-import { authorisedKeysFor, everAcceptedKeysOf } from "../../replication/admission/authorised-keys.ts";
+import { authorisedKeysFor, everAcceptedKeysOf } from "../../cluster/auth/authorised-keys.ts";
 import { isActiveVoter } from "../../replication/votes/register.ts";
 import { isUnusedPair, voterListModeOf } from "../../replication/votes/voter-list.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -66,6 +66,9 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
       "keep-versions": `${own.keepVersions}`,
       voters: own.voters?.toSorted(compareText).join(" ") ?? NOT_SET,
       "voter-count": `${own.voterCount ?? NOT_SET}`,
+      "required-signatures": `${own.requiredSignatures ?? 1}`,
+      environment: own.environment ?? NOT_SET,
+      "allow-delete": `${own.allowDelete ?? !appendOnly}`,
       "enforce-download-keys": `${settings.enforceDownloadKeys.includes(key)}`,
       // A hook's arguments may contain secrets, so the page shows only whether there is one.
       ...byHookEvent((event) => (own[event] === null ? NOT_SET : "set")),

@@ -28,12 +28,15 @@ import { type VPath, compareVPath, keyOf, parseVPath } from "../../../core/model
 import { deletedImages } from "../../cluster/membership/legacy-downloads.ts";
 import { silentPeerEntries, formatWallTime } from "../../cluster/membership/failure-detector.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { logPage } from "../../records/log-endpoint.ts";
+import { logAt } from "../../state/replication/records.ts";
 import { isStalled } from "../stalls/stalled-downloads.ts";
 import { readablePage } from "../../cluster/auth/remote-authorisation.ts";
 import { renderFilteredPage } from "../../cluster/auth/page-filter.ts";
 import { securityPage } from "../../cluster/auth/security-status.ts";
 import {
   HISTORY_ROUTE,
+  LOG_ROUTE,
   NEWEST_ROUTE,
   parsePathParameters,
   percentDecode,
@@ -47,6 +50,7 @@ import type { Version } from "../../../reconciliation/version.ts";
 export { keysAcceptedFromPeers } from "./diagnostics.ts";
 export { type Health, formatHealth, formatHealthSummary } from "./health.ts";
 export { type HistoryPage, type HistoryRow, signedBytes } from "../../releases/history/history-endpoint.ts";
+export type { LogPage } from "../../records/log-endpoint.ts";
 export { counter, gauge, type Metric, metricsOf, printMetrics } from "./metrics.ts";
 export { planRelay, type RelayPlan } from "../../cluster/membership/relay-authorisation.ts";
 export { authorisationQueryFor } from "../../cluster/auth/remote-authorisation.ts";
@@ -61,6 +65,7 @@ export function statusPage(node: NodeState, target: string): Json | null {
 function unfilteredPage(node: NodeState, path: string): Json | null {
   if (path.startsWith("/list-dir/")) return listDirPage(node, path.slice("/list-dir".length));
   if (path.startsWith(HISTORY_ROUTE)) return historyPage(node, path.slice(HISTORY_ROUTE.length - 1));
+  if (path.startsWith(LOG_ROUTE)) return logPage(node, path.slice(LOG_ROUTE.length - 1));
   if (path.startsWith(CONFIRMATION_ROUTE))
     return confirmationPage(node, path.slice(CONFIRMATION_ROUTE.length - 1));
   if (path.split("?", 1)[0] === NEWEST_ROUTE) return newestPage(node, parsePathParameters(path));
@@ -107,7 +112,7 @@ const MONITORING: ReadonlyMap<string, (node: NodeState) => Json> = new Map<strin
 
 function indexPage(): Json {
   return {
-    pages: [...PAGES.keys(), "/list-dir/BASE", "/history/PATH", NEWEST_ROUTE].slice(1),
+    pages: [...PAGES.keys(), "/list-dir/BASE", "/history/PATH", "/log/PATH", NEWEST_ROUTE].slice(1),
     monitoring: [...MONITORING.keys()],
   };
 }
@@ -347,12 +352,20 @@ function listDirPage(node: NodeState, text: string): Json | null {
 }
 
 /** Returns the same data as `/list-dir/`, but only for the given paths, and with any later reserved timestamp. */
-function newestPage({ catalog, votes }: NodeState, paths: readonly VPath[]): Json {
+function newestPage(node: NodeState, paths: readonly VPath[]): Json {
+  const { catalog, votes } = node;
   return Object.fromEntries(
-    paths.flatMap((path) => {
+    paths.flatMap((path): [VPath, Json][] => {
       const head = headOf(getEntry(catalog, path));
-      if (head === null) return [];
-      const reserved = votes.directories.get(keyOf(path))?.records.get(path)?.reserved ?? 0;
+      // A deployment must be later than a deletion or an expired version too, whatever its client's clock shows.
+      const removedAt = logAt(node.records, path)
+        .removals.get(path)
+        ?.reduce((latest, { statement }) => Math.max(latest, statement.time), 0);
+      if (head === null) return removedAt === undefined ? [] : [[path, { reserved: rfc3339(removedAt) }]];
+      const reserved = Math.max(
+        votes.directories.get(keyOf(path))?.records.get(path)?.reserved ?? 0,
+        removedAt ?? 0,
+      );
       const reservation = reserved > head.timestamp ? { reserved: rfc3339(reserved) } : {};
       return [[path, { ...headToJson(catalog, path, head), ...reservation }]];
     }),

@@ -16,6 +16,10 @@ import { parseRfc3339, rfc3339 } from "../../../core/base/rfc3339.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
 import { toBase64 } from "../../../core/base/text.ts";
 import type { Signing } from "../../../core/wire/signed-state.ts";
+import { type AnnotationsJson, recordFieldOf } from "../../../boundary/status/record-pages.ts";
+import type { VersionRank } from "../../../reconciliation/version.ts";
+import { pathRulesFieldOf, type PathRulesJson } from "../../records/log-endpoint.ts";
+import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { retainedAt, type RetainedVersion } from "../../state/releases/history.ts";
 
 export type HistoryPage = {
@@ -25,6 +29,7 @@ export type HistoryPage = {
   readonly versions: readonly HistoryRow[];
   /** A lower limit on how long the live image has been live here, in milliseconds. Absent unless it has a manifest. */
   readonly live_ms?: number;
+  readonly records?: PathRulesJson;
   /** The newer version that this server's `check` hook rejected, if any. */
   readonly refused: { readonly image: string; readonly timestamp: string } | null;
 };
@@ -49,6 +54,8 @@ export type HistoryRow = {
   /** The ID of the image's release, and whether the image is derived. Both are absent unless it has a manifest. */
   readonly release?: string;
   readonly derived?: boolean;
+  /** The version's message and metadata. Absent if it has none. */
+  readonly record?: AnnotationsJson;
 };
 type SignatureRow = { readonly timestamp: string; readonly signature: string };
 
@@ -65,22 +72,31 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const refused = newerRejectedVersionAt(node, path);
   const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
   const switchedAt = node.history.switchedAt.get(path) ?? node.runtime.startedAt;
+  const recordOf = (version: VersionRank): Pick<HistoryRow, "record"> =>
+    recordFieldOf(versionAnnotationsOf(node, path, version));
   return {
     path,
     keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,
     versions: [
       ...(isOnDisk
         ? [
-            rowOf(
-              { version: committed, isTakenBack: false },
-              "present",
-              hasAfterHookFailed(node, path, committed),
-              isUnverified(node, path, committed),
-            ),
+            {
+              ...rowOf(
+                { version: committed, isTakenBack: false },
+                "present",
+                hasAfterHookFailed(node, path, committed),
+                isUnverified(node, path, committed),
+              ),
+              ...recordOf(committed),
+            },
           ]
         : []),
-      ...retainedAt(node.history, path).map((each) => rowOf(each, "kept", each.hasFailed === true)),
+      ...retainedAt(node.history, path).map((each) => ({
+        ...rowOf(each, "kept", each.hasFailed === true),
+        ...recordOf(each.version),
+      })),
     ],
+    ...pathRulesFieldOf(node, path),
     ...(committed?.release && { live_ms: Math.max(0, Math.floor(node.now.mono - switchedAt)) }),
     refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
   };

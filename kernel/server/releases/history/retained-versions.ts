@@ -31,11 +31,13 @@ import { directoryAt, type DirectoryConfig, settingsOf } from "../../../boundary
 import { type Download, incomingVersionOf } from "../../../block-scheduling/download-state.ts";
 import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { type NodeState, requestDisk, logEvent, logDiskFailure } from "../../state/node-state.ts";
+import type { ImageRemoval } from "../../state/maintenance/retention.ts";
 import { scrubFirst } from "../../state/maintenance/scrub.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import type { RetainedTree } from "../../../storage/disk-requests.ts";
 import {
   type HistoryOperation,
+  isRetainedStage,
   type RetainedVersion,
   retainedAt,
   setRetainedVersions,
@@ -102,6 +104,20 @@ export function retainAfterFailedCheck(node: NodeState, download: Download): voi
       releaseIdOf(version) === releaseIdOf(incomingVersionOf(download)) && !isTakenBack,
   );
   if (!isRollback) retainUnreleased(node, download, { isRejected: true });
+}
+
+/** Retains the tree that a deletion has hidden under the name of `stage`. Returns false if it is not wanted. */
+export function retainDeleted(
+  node: NodeState,
+  { path, directory, version }: ImageRemoval,
+  stage: string,
+  result: DiskResult,
+): boolean {
+  const isForeign = result.ok && result.value.kind === "done" && result.value.foreign !== undefined;
+  const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
+  if (isForeign || !isTreeKnown || heldVersionAt(node.catalog, path) === null) return false;
+  retain(node, path, { version, directory, stage, isTakenBack: false });
+  return isRetainedStage(node.history, path, stage);
 }
 
 function retain(node: NodeState, path: VPath, replaced: RetainedVersion): void {

@@ -19,6 +19,7 @@ import {
   logDiskFailure,
 } from "../../state/node-state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { AFTER_HOOK_HANDLER, reportHooksIfLive } from "./after-hook.ts";
 import { CHECK_HOOK_HANDLER, downloadAwaitingCheck, abortCheckedDownload } from "./check-hook.ts";
@@ -151,7 +152,22 @@ export function handleChangesListed(
   running.op = op;
   const changes = result.ok && result.value.kind === "bytes" ? result.value.bytes : new Uint8Array();
   const { place, stage, image, old } = target;
-  node.effects.push({ kind: "run_hook", op, event, hook, place, stage, image, old, changes });
+  const download = node.downloads.running.get(path);
+  const version =
+    stage === null || download === undefined ? getEntry(node.catalog, path).committed : download.pending;
+  const annotations = version && versionAnnotationsOf(node, path, version);
+  node.effects.push({
+    kind: "run_hook",
+    op,
+    event,
+    hook,
+    place,
+    stage,
+    image,
+    old,
+    changes,
+    ...(annotations && { annotations }),
+  });
 }
 
 export function handleHookExit(

@@ -33,12 +33,17 @@ import { startEarlyDownload } from "../downloads/downloads.ts";
 import { trackFailedRecord } from "../downloads/storage-failures.ts";
 import { localVersionOf } from "../../releases/history/restore.ts";
 import type { VPath } from "../../../core/model/ids.ts";
-import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-state.ts";
+import {
+  requestDisk,
+  type NodeState,
+  type PendingOperation,
+  logDiskFailure,
+} from "../../state/node-state.ts";
 import { recordUploader } from "../../state/replication/receipts.ts";
 import { FOLLOW_LISTING_KEY } from "../../state/replication/anti-entropy.ts";
 import { connSupports, isConnOpen } from "../../../rpc/connections.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
-import { authorisedKeysFor } from "./authorised-keys.ts";
+import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
 import { refusalFor, requestReservation, reservationBaseOf, reservationStatusOf } from "./reservation.ts";
 import { retryReverts, scheduleRevert } from "./revert-failed-writes.ts";
 import type {
@@ -61,6 +66,8 @@ import {
   temporaryRejection,
 } from "./upload-outcome.ts";
 import { orderKeys, recordSignatureChecks, tryKeys, withValidSignatures } from "./verify-signatures.ts";
+import { describesUpload, judgeUpload, logUpload, verifyAttachedRecord } from "./upload-records.ts";
+import { decodeRecord } from "../../../core/wire/record-codec.ts";
 import { randomHex } from "../../../gossip/address-aliases.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
@@ -83,6 +90,7 @@ export function receiveUpload(node: NodeState, upload: Upload): void {
     tried: 0,
     currentKeys: [],
     verified: [],
+    attached: [],
   };
   node.admission.uploads.set(pending.ticket, pending);
   tryKeys(node, pending);
@@ -113,9 +121,28 @@ export function validateUpload(
 export function handleVerifyResult(node: NodeState, ticket: UploadTicket, results: readonly boolean[]): void {
   const upload = node.admission.uploads.get(ticket);
   if (upload === undefined || !recordSignatureChecks(node, upload, results)) return;
-  if (upload.verified.length > 0) return enqueue(node, upload);
+  if (upload.verified.length > 0)
+    return verifyAttachedRecord(node, upload) ? undefined : enqueue(node, upload);
   const detail = "the version is not signed by a key that is allowed to deploy to this path";
   rejectUnqueued(node, upload, permanentRejection("signature_mismatch", detail));
+}
+
+/** Handles the signature checks of an upload's record, and queues the upload if the record is its own. */
+export function handleAttachedVerified(
+  node: NodeState,
+  { ticket, candidates }: Extract<PendingOperation, { kind: "verify_attached" }>,
+  results: readonly boolean[],
+): void {
+  const upload = node.admission.uploads.get(ticket);
+  if (upload === undefined) return;
+  const records = candidates.flatMap((each, at) => (results[at] === true ? (decodeRecord(each) ?? []) : []));
+  upload.attached = records.filter((each) => describesUpload(upload, each));
+  if (upload.attached.length > 0) return enqueue(node, upload);
+  rejectUnqueued(
+    node,
+    upload,
+    permanentRejection("bad_record", "the record is malformed, or was not signed for this version"),
+  );
 }
 
 function rejectUnqueued(node: NodeState, upload: IncomingUpload, rejection: UploadRejection): void {
@@ -170,6 +197,10 @@ export function evaluateNextUpload(node: NodeState, path: VPath): void {
  */
 export function retryBlockedUploads(node: NodeState): void {
   retryReverts(node);
+  evaluateQueuedUploads(node);
+}
+
+export function evaluateQueuedUploads(node: NodeState): void {
   for (const path of Array.from(node.admission.queues.keys())) evaluateNextUpload(node, path);
 }
 
@@ -180,6 +211,8 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   if (typeof directory === "string") return finish(node, upload, permanentRejection(directory));
   const version = withValidSignatures(node, upload, directory);
   if (version === null) return finish(node, upload, permanentRejection("signature_mismatch"));
+  const forbidden = judgeUpload(node, upload, version, directory);
+  if (forbidden !== null) return finish(node, upload, permanentRejection(forbidden));
   yieldLostVersion(node, path, version.image);
   const verdict = decideUpload(node, { ...upload, version }, directory);
   if (verdict === "later") return;
@@ -199,9 +232,12 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   if (verdict.kind === "already_here") {
     const { at, version: merged } = verdict;
     const storing: AcceptedChange = { kind: "signatures", version: merged, at };
-    if (!verdict.changed && supersedes === null) return finish(node, upload, storing);
-    const full = checkCapacityFor(node, path, merged, pendingUploadsMax);
+    const isUnchanged = !verdict.changed && supersedes === null;
+    const full = isUnchanged ? null : checkCapacityFor(node, path, merged, pendingUploadsMax);
     if (full !== null) return finish(node, upload, full);
+    // An older signature of the same image changes nothing, so it is no deployment.
+    if (version.timestamp === merged.timestamp && waitForLog(node, upload, version)) return;
+    if (isUnchanged) return finish(node, upload, storing);
     node.admission.storing.set(upload.ticket, storing);
     // The same image is already being downloaded, so let that download continue and only store the merged signatures.
     if (at === "pending" && entry.pending !== null)
@@ -218,6 +254,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
     );
   const full = checkCapacityFor(node, path, version, pendingUploadsMax);
   if (full !== null) return finish(node, upload, full);
+  if (waitForLog(node, upload, version)) return;
   // An append would fail on an existing tree that has no state file. If we published this same image here before and
   // only lost its state file, commit it as a replace.
   const isPublished = sparseMetadataAt(node.catalog.sparse, path).published?.image === version.image;
@@ -227,6 +264,13 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   node.admission.storing.set(upload.ticket, { kind: "promised", promised, superseded: supersedes });
   storeRecord(node, upload, promised);
   maybeStartEarly(node, upload, promised);
+}
+
+/** Logs the upload. Returns true if it must wait for the log to be durable, or has been rejected because that failed. */
+function waitForLog(node: NodeState, upload: IncomingUpload, version: Version): boolean {
+  const result = logUpload(node, upload, version);
+  if (typeof result !== "string") finish(node, upload, temporaryRejection(result.code));
+  return result !== "logged";
 }
 
 /**

@@ -15,7 +15,11 @@ import type { Version } from "../../../reconciliation/version.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { recheckUploaded } from "../../maintenance/scrub/repairs.ts";
 import { clearExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
-import { reportUnsignedOffer, reportUnstorableOffer } from "../../monitoring/problems/image-problems.ts";
+import {
+  reportForbiddenOffer,
+  reportUnsignedOffer,
+  reportUnstorableOffer,
+} from "../../monitoring/problems/image-problems.ts";
 import { reservationStatusOf } from "./reservation.ts";
 import {
   cancelDownload,
@@ -30,6 +34,8 @@ import type { IncomingUpload, Upload } from "../../state/replication/admission.t
 import { markListingIncomplete, recordOfferDecided } from "../../state/replication/anti-entropy.ts";
 import { recordUnsignedVersion } from "../../state/replication/catch-up.ts";
 import { discardPushedIndex } from "../../state/replication/downloads.ts";
+import { isPolicyReason } from "../../../core/model/record-reasons.ts";
+import { checkRemovalSoon } from "../../state/replication/records.ts";
 import { recordUploader } from "../../state/replication/receipts.ts";
 
 /** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
@@ -59,6 +65,7 @@ export function acceptImage(
   if (superseded !== null) cancelDownload(node, path, superseded.stage, promised);
   const put = putPendingUpload(node.catalog, path, promised);
   assert(put.ok, "the catalog has capacity for an accepted upload");
+  checkRemovalSoon(node.records, path);
   respondToUpload(node, upload, null);
   if (upload.origin.kind === "peer") {
     const { image, timestamp } = upload.version;
@@ -106,6 +113,7 @@ export function rejectUpload(
     reportUnsignedOffer(node, upload);
     recordUnsignedVersion(node.antiEntropy.catchUp, { path, version });
   }
+  if (origin.kind === "peer" && isPolicyReason(code)) reportForbiddenOffer(node, upload, code);
   // Retry a peer's offer and report a problem only if the rejection is temporary. A permanently rejected offer may be
   // forged, since its signatures may be unverified.
   if (origin.kind === "peer" && isTemporary) {

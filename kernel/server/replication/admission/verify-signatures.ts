@@ -7,7 +7,7 @@ import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { assert } from "../../../core/base/assert.ts";
 import { fromHex } from "../../../core/base/text.ts";
 import { type Version, mergeVersions } from "../../../reconciliation/version.ts";
-import { authorisedKeysFor } from "./authorised-keys.ts";
+import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { AdmissionState, IncomingUpload } from "../../state/replication/admission.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";

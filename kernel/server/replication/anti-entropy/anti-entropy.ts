@@ -47,6 +47,8 @@ import {
   listingKeyOf,
   LAG_NOTICE_INTERVAL_MS,
 } from "../../state/replication/anti-entropy.ts";
+import { receivePeerRecords } from "../../records/receive-records.ts";
+import { handlePeerLogDigest } from "../../records/reconcile-logs.ts";
 import { forgetHolder, recordHolder } from "../../maintenance/scrub/missing-paths.ts";
 import { requestPage, sendGossip, sendPeerRequest } from "../../state/network-effects.ts";
 
@@ -206,6 +208,10 @@ export function handleListingResponse(node: NodeState, key: ListingKey, response
   if (response.type !== "GetBaseDir") return retryListingRequest(node, key);
   const { listing, canaries } = response;
   if (canaries !== undefined) recordListedPlans(node, baseOfKey(key), listing, canaries);
+  for (const address of node.antiEntropy.inFlight.get(key)?.sources.slice(0, 1) ?? []) {
+    receivePeerRecords(node, address, response.records);
+    handlePeerLogDigest(node, address, response.log);
+  }
   const bytes = encodeListing(listing);
   if (bytes.length <= DIGEST_INLINE_BYTES)
     return processListing(node, key, listing, digestOfListing(listing));

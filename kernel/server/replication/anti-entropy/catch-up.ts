@@ -31,6 +31,7 @@ import {
   type MissingVersion,
   type PeerReport,
 } from "../../state/replication/catch-up.ts";
+import { removalCauseOf } from "../../records/removal-rules.ts";
 import { ownDigest } from "./digests.ts";
 import { isBaseOf } from "./download-queue.ts";
 import { isRevoked, requestPeerKeys } from "./revoked-versions.ts";
@@ -242,8 +243,9 @@ function causeOf(node: NodeState, report: PeerReport, missing: MissingVersion): 
   return node.problems.list.has(`download ${path}`) ? "its download is failing: see `ciruela status`" : null;
 }
 
-function hasCommitted({ catalog }: NodeState, { path, version }: MissingVersion): boolean {
-  const committed = heldVersionAt(catalog, path);
+function hasCommitted(node: NodeState, { path, version }: MissingVersion): boolean {
+  if (removalCauseOf(node, path, version.timestamp) !== null) return true; // There is nothing to wait for.
+  const committed = heldVersionAt(node.catalog, path);
   return committed !== null && (committed.image === version.image || compareVersions(committed, version) > 0);
 }
 
@@ -254,6 +256,12 @@ export function catchUpObstacleOf(node: NodeState, needsAllPaths = true): string
     return "a base directory cannot be read yet";
   if (needsAllPaths && [...reports.values()].some(({ unmatched }) => unmatched.size > 0))
     return "other servers have versions that this server does not have yet";
+  const isDeleted = (path: VPath): boolean => {
+    const held = heldVersionAt(node.catalog, path);
+    return held !== null && removalCauseOf(node, path, held.timestamp) === "path_deleted";
+  };
+  if (needsAllPaths && (node.records.reconciliation !== null || [...node.records.removable].some(isDeleted)))
+    return "other servers have records that this server has not applied yet";
   const identityOf = (entry: PeerListEntry | undefined) => entry?.lastMachine ?? entry?.address;
   const reporters = new Set(
     [...reports].flatMap(([address, { isComplete }]) =>

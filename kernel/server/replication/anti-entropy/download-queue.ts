@@ -44,6 +44,8 @@ import {
   type PeerOffer,
   type AntiEntropyState,
 } from "../../state/replication/anti-entropy.ts";
+import { receivePeerRecords } from "../../records/receive-records.ts";
+import { removalCauseOf } from "../../records/removal-rules.ts";
 import { peerAddressOf } from "../../state/network-effects.ts";
 
 export const BACKLOG_MAX = 10_000;
@@ -83,11 +85,12 @@ export function isBaseOf({ numLevels }: DirectoryConfig, base: VPath): boolean {
 export function queueAnnouncedVersion(
   node: NodeState,
   conn: ConnId,
-  { path, image, timestamp, signatures, canary }: Extract<Notification, { type: "Follow" }>,
+  { path, image, timestamp, signatures, canary, records }: Extract<Notification, { type: "Follow" }>,
 ): void {
   const address = peerAddressOf(node, conn);
   if (address === null || !connSupports(node.connections, conn, "follow")) return;
   if (proofOf(node.connections, conn)?.by === "cluster" && !mayAcceptPeerUpdates(node, address)) return;
+  receivePeerRecords(node, address, records);
   const version = { timestamp, image, signatures };
   const isSame = (each: Upload | PeerOffer): boolean =>
     each.path === path && compareVersions(each.version, version) === 0;
@@ -128,7 +131,8 @@ export function offersOf(
   const isWanted = wantedFilter(node, peerEntries, decisions);
   const offers = decisions.flatMap((decision) => {
     const offer = offerOf(node, peerEntries, decision);
-    return offer !== null && (offer.isSignatureOnly || isWanted(decision)) ? [offer] : [];
+    if (offer === null || removalCauseOf(node, offer.path, offer.version.timestamp) !== null) return [];
+    return offer.isSignatureOnly || isWanted(decision) ? [offer] : [];
   });
   return { decisions, offers };
 }
@@ -212,6 +216,12 @@ export function retryAfterBackoff(node: NodeState): void {
  */
 export function admitOffers(node: NodeState): void {
   if (node.antiEntropy.backlog.length === 0) return;
+  // An offer may depend on records that are about to arrive: the policy and the hooks need them, or its path was deleted.
+  if (
+    (node.records.verifying > 0 && node.now.mono < node.records.offersHeldUntil) ||
+    (node.records.reconciliation !== null && !node.antiEntropy.catchUp.isDone)
+  )
+    return;
   // The backlog may hold 10,000 offers, so scan it only if something has changed since the last scan.
   const { lastAdmission } = node.antiEntropy;
   const catalog = node.catalog.revision;

@@ -11,7 +11,7 @@ import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { type Address, keyOf } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { isUnsigned, type MissingVersion, type PeerReport } from "../../state/replication/catch-up.ts";
-import { everAcceptedKeysOf } from "../admission/authorised-keys.ts";
+import { everAcceptedKeysOf } from "../../cluster/auth/authorised-keys.ts";
 import { requestPage } from "../../state/network-effects.ts";
 
 /** A key is revoked one server at a time, so a peer's keys are requested repeatedly. */

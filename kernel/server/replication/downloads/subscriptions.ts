@@ -22,6 +22,7 @@ import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import type { BlockAvailability, Notification } from "../../../core/wire/messages/message-types.ts";
 import { findDownloadByStage } from "../../state/replication/downloads.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { recordsFieldOf } from "../../records/version-records.ts";
 import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
 import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { peerAddressOf, sendNotification } from "../../state/network-effects.ts";
@@ -84,8 +85,20 @@ function sendFollow(node: NodeState, conn: ConnId, number: number, { path, pendi
     ? canaryOf(node, path, pending)?.plan
     : undefined;
   const canary = plan === undefined ? {} : { canary: plan };
+  const records = connSupports(node.connections, conn, "records")
+    ? recordsFieldOf(node, [[path, pending]])
+    : {};
   announceEpoch(node, conn, path);
-  sendNotification(node, conn, { type: "Follow", number, path, image, timestamp, signatures, ...canary });
+  sendNotification(node, conn, {
+    type: "Follow",
+    number,
+    path,
+    image,
+    timestamp,
+    signatures,
+    ...canary,
+    ...records,
+  });
 }
 
 /** Subscribes to neighbours that have become reachable since the download started. */

@@ -45,6 +45,9 @@ import { serveBlocks } from "./serve-blocks.ts";
 import { trimQueuedRequest, serveIndex } from "./serve-indexes.ts";
 import { handleChecksumRequest } from "./serve-checksums.ts";
 import { serveRecipes } from "./serve-deltas.ts";
+import { handlePutRecords } from "./serve-records.ts";
+import { logDigestFieldOf, respondWithRecords } from "../../records/reconcile-logs.ts";
+import { listingRecordsOf } from "../../records/version-records.ts";
 import { serveTimes } from "./serve-mtimes.ts";
 import type { Requester, BulkRequest, QueuedRequest } from "../../state/replication/serving.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
@@ -67,7 +70,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
     case "ReplaceDir": {
       if (!watchPath(node.receipts, conn, message, node.config.limits))
         return sendErrorResponse(node, requester, "too_many_watches");
-      const { path, image, timestamp, signatures, canary } = message;
+      const { path, image, timestamp, signatures, canary, record } = message;
       const upload: Upload = {
         origin: {
           kind: "client",
@@ -82,6 +85,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
         mode: message.type === "AppendDir" ? "append" : "replace",
         version: { timestamp, image, signatures },
         ...(canary === undefined ? {} : { canary }),
+        ...(record && { record }),
       };
       return receiveUpload(node, upload);
     }
@@ -90,6 +94,10 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
     case "Outcome":
       return queueVoteRequest(node, requester, message);
 
+    case "PutRecords":
+      return connSupports(node.connections, conn, "records")
+        ? handlePutRecords(node, requester, message)
+        : sendErrorResponse(node, requester, "unknown_message");
     case "GetSums":
       return handleChecksumRequest(node, requester, message);
     case "GetIndex":
@@ -101,6 +109,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
     case "GetPieceSums":
     case "GetPieces":
     case "GetRecipes":
+    case "GetRecords":
     case "GetBaseDir": {
       const requesterKind = classifyRequester(node, conn);
       // Only servers may request deltas, because a short request and response can require reading megabytes.
@@ -117,7 +126,8 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
         request: trimQueuedRequest(node, conn, requesterKind, message),
         at: node.now.mono,
       };
-      const isHeld = message.type !== "GetBaseDir" && !hasUploadAllowance(node);
+      const isHeld =
+        message.type !== "GetBaseDir" && message.type !== "GetRecords" && !hasUploadAllowance(node);
       const demand = { bytes: credit, imageBytes: prioritySizeOf(node, message), isHeld };
       const decision = acquireCredit(node.serving.credit, conn, requesterKind, queued, demand);
       if (decision === "now") serve(node, queued);
@@ -176,6 +186,7 @@ function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
   switch (message.type) {
     case "AppendDir":
     case "ReplaceDir":
+    case "PutRecords":
       return mayUploadTo(node, proof, message.path);
     case "GetIndexAt":
     case "GetBaseDir":
@@ -190,6 +201,7 @@ function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
     case "Voters":
       return mayUploadTo(node, proof, message.path) || mayRead(node, proof, message.path);
     case "Vote":
+    case "GetRecords":
     case "GetSums":
     case "GetAnchors":
     case "GetPieceSums":
@@ -217,6 +229,8 @@ function isReadable(
 
 /** Rejects an unauthorised request without revealing anything about the directory or its servers. */
 function rejectUnauthorised(node: NodeState, requester: Requester, message: Request): void {
+  if (message.type === "PutRecords")
+    return sendResponse(node, requester, { type: message.type, reason: "signature_mismatch" });
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir")
     return sendErrorResponse(node, requester, MAY_NOT_READ);
   const { type, path, image } = message;
@@ -327,6 +341,8 @@ function serve(node: NodeState, queued: QueuedRequest): void {
       return serveBlocks(node, requester, message);
     case "GetRecipes":
       return serveRecipes(node, requester, message);
+    case "GetRecords":
+      return sendResponse(node, requester, respondWithRecords(node.records, message));
     case "GetTimes":
       return serveTimes(node, requester, message);
     case "GetBaseDir": {
@@ -342,6 +358,9 @@ function serve(node: NodeState, queued: QueuedRequest): void {
         ? canariesIn(node, message.path)
         : null;
       const plans = canaries === null ? {} : { canaries }; // an empty map means that all releases have finished
+      const isForPeer =
+        connSupports(node.connections, requester.conn, "records") &&
+        hasFullAccess(node, proofOf(node.connections, requester.conn));
       announceEpoch(node, requester.conn, message.path);
       return sendResponse(node, requester, {
         type: "GetBaseDir",
@@ -349,6 +368,7 @@ function serve(node: NodeState, queued: QueuedRequest): void {
         keepListHash,
         listing,
         ...plans,
+        ...(isForPeer && { ...logDigestFieldOf(node), ...listingRecordsOf(node, message.path) }),
       });
     }
     default:

@@ -21,7 +21,7 @@ import {
   type Round,
   schedulePollForClient,
 } from "../../state/replication/votes.ts";
-import { authorisedKeysFor } from "../admission/authorised-keys.ts";
+import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
 import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
 import { type EpochChange, mayTakeSeat, seatOf, seatsFor } from "./epoch-plan.ts";
 import { isAmong } from "./lineage.ts";

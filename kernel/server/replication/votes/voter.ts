@@ -20,7 +20,7 @@ import {
 import { uploadPayload } from "../../../signatures/payload.ts";
 import { logEvent, type NodeState } from "../../state/node-state.ts";
 import { schedulePollOfVoters, type VoterRequest } from "../../state/replication/votes.ts";
-import { authorisedKeysFor } from "../admission/authorised-keys.ts";
+import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
 import { type LoadedVotes, respondWhenDurable, respondWithError, updateVoterState } from "./persistence.ts";
 import { currentRecordOf, isActiveVoter, readPath, release, reserve } from "./register.ts";
 import { clusterOf, compareEpochs, type EpochOrder, holdsSeat, isAmong, isFirstEpoch } from "./lineage.ts";

@@ -19,6 +19,8 @@ export type ImageRemoval = {
   readonly path: VPath;
   readonly directory: DirectoryConfig;
   readonly version: Version;
+  /** Absent for `auto-clean`. */
+  readonly cause?: "path_deleted" | "path_expired";
 };
 
 export type RetentionState = {

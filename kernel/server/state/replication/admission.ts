@@ -1,5 +1,6 @@
 /** State of admission: the uploads that a server has received but not yet accepted or rejected. */
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
+import type { SignedRecord } from "../../../core/model/record.ts";
 import type { PendingUpload } from "../../../reconciliation/catalog.ts";
 import type { Version, UploadMode } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
@@ -28,6 +29,8 @@ export type Upload = {
   readonly version: Version;
   /** The canary plan, if the version is to be released to some servers first. */
   readonly canary?: CanaryPlan;
+  /** The unverified record of the deployment. Peers send theirs to the log instead. */
+  readonly record?: { readonly payload: Uint8Array; readonly signatures: readonly Uint8Array[] };
   /** For a conditional upload, the result of consulting the voters. Absent until then. */
   reservation?: ReservationResult;
 };
@@ -55,6 +58,8 @@ export type IncomingUpload = Upload & {
   currentKeys: readonly PublicKey[];
   /** The upload's valid signatures, each with the keys that verify it. */
   readonly verified: { readonly signature: Uint8Array; readonly by: readonly PublicKey[] }[];
+  /** The upload's record, once for each key that has signed both it and the version. */
+  attached: readonly SignedRecord[];
 };
 
 /** The change that is persisted when an upload is accepted. */

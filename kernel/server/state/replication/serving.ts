@@ -37,7 +37,15 @@ export type BulkRequest =
   | Extract<
       Request,
       {
-        type: "GetIndex" | "GetIndexAt" | "GetBlock" | "GetBlocks" | "GetRecipes" | "GetTimes" | "GetBaseDir";
+        type:
+          | "GetIndex"
+          | "GetIndexAt"
+          | "GetBlock"
+          | "GetBlocks"
+          | "GetRecipes"
+          | "GetTimes"
+          | "GetRecords"
+          | "GetBaseDir";
       }
     >;
 export type QueuedRequest = {

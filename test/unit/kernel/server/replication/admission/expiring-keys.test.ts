@@ -5,7 +5,7 @@
 import { expect, test } from "vitest";
 import { directoryConfig, type ExpiringKey } from "../../../../../../kernel/boundary/config.ts";
 import type { Address, ConnId, MonoMs, UnixMs } from "../../../../../../kernel/core/model/ids.ts";
-import { authorisedKeysFor } from "../../../../../../kernel/server/replication/admission/authorised-keys.ts";
+import { authorisedKeysFor } from "../../../../../../kernel/server/cluster/auth/authorised-keys.ts";
 import type { UploadOrigin } from "../../../../../../kernel/server/state/replication/admission.ts";
 import type { PublicKey } from "../../../../../../kernel/signatures/public-key.ts";
 import type { RootName } from "../../../../../../kernel/storage/io/syscall-types.ts";

@@ -1,0 +1,196 @@
+/**
+ * The log of one configured directory: a set of verified records, which servers merge by union.
+ *
+ * Records with the same path and time form an entry, such as a version's signatures and the record of its deployment. Entries
+ * are divided into buckets by their time. A bucket is one file on disk, and the unit that servers compare and transfer. Its
+ * digest is the XOR of its record IDs, so adding or dropping a record costs the same in a log of any length.
+ */
+import { compareText } from "../core/base/text.ts";
+import type { ImageId, VPath } from "../core/model/ids.ts";
+import {
+  ACTIONS,
+  type Annotations,
+  annotationsOf,
+  mergeAnnotations,
+  RECORD_KINDS,
+  type SignedRecord,
+  type Statement,
+} from "../core/model/record.ts";
+import { recordIdOf } from "../core/wire/record-codec.ts";
+import type { VersionRank } from "./version.ts";
+
+export type LogEntry = { readonly path: VPath; readonly time: number; readonly records: SignedRecord[] };
+type Bucket = { digest: string; readonly records: Map<string, SignedRecord> };
+
+export type RecordLog = {
+  /** All entries, oldest first. */
+  entries: LogEntry[];
+  /** The entries of each path, oldest first. */
+  readonly paths: Map<VPath, LogEntry[]>;
+  /** For each path, the records that remove it: deletions, and deployments that expire. */
+  readonly removals: Map<VPath, readonly SignedRecord[]>;
+  readonly buckets: Map<number, Bucket>;
+  digest: string;
+  /** The number of records that are not a version's signature. */
+  statements: number;
+};
+
+/** A prime, so that timestamps in whole seconds still use every bucket. */
+const BUCKETS = 251;
+const ENTRY_RECORDS_MAX = 64;
+export const EMPTY_LOG_DIGEST = "0".repeat(16);
+
+export function createRecordLog(): RecordLog {
+  return {
+    entries: [],
+    paths: new Map(),
+    removals: new Map(),
+    buckets: new Map(),
+    digest: EMPTY_LOG_DIGEST,
+    statements: 0,
+  };
+}
+
+export function bucketOf(time: number): number {
+  return time % BUCKETS;
+}
+
+export function combineDigests(a: string, b: string): string {
+  const half = (from: number): string =>
+    ((Number.parseInt(a.slice(from, from + 8), 16) ^ Number.parseInt(b.slice(from, from + 8), 16)) >>> 0)
+      .toString(16)
+      .padStart(8, "0");
+  return half(0) + half(8);
+}
+
+export function hasRecord(log: RecordLog, record: SignedRecord): boolean {
+  return log.buckets.get(bucketOf(record.statement.time))?.records.has(recordIdOf(record)) === true;
+}
+
+export function isRemoval({ kind, expires }: Statement): boolean {
+  return kind === RECORD_KINDS.delete || (kind === RECORD_KINDS.deploy && expires !== undefined);
+}
+
+/** Returns false if the log already has the record, or its entry is full. */
+export function addRecord(log: RecordLog, record: SignedRecord): boolean {
+  if (hasRecord(log, record)) return false;
+  const { path, time } = record.statement;
+  let entry = entryAt(log, path, time);
+  if (entry === null) {
+    entry = { path, time, records: [] };
+    const ofPath = log.paths.get(path) ?? [];
+    log.paths.set(path, ofPath);
+    for (const entries of [log.entries, ofPath]) entries.splice(positionOf(entries, entry), 0, entry);
+  }
+  if (entry.records.length >= ENTRY_RECORDS_MAX) return false;
+  entry.records.push(record);
+  if (isRemoval(record.statement)) log.removals.set(path, [...(log.removals.get(path) ?? []), record]);
+  toggle(log, record);
+  return true;
+}
+
+export function dropEntries(log: RecordLog, dropped: ReadonlySet<LogEntry>): void {
+  log.entries = log.entries.filter((entry) => !dropped.has(entry));
+  for (const { records } of dropped) for (const record of records) toggle(log, record);
+  for (const path of new Set(Array.from(dropped, (entry) => entry.path))) {
+    const entries = entriesAt(log, path).filter((entry) => !dropped.has(entry));
+    const removals = (log.removals.get(path) ?? []).filter((record) => hasRecord(log, record));
+    if (entries.length === 0) log.paths.delete(path);
+    else log.paths.set(path, entries);
+    if (removals.length === 0) log.removals.delete(path);
+    else log.removals.set(path, removals);
+  }
+}
+
+/** Adds a record to its bucket, or takes it out if it is there. */
+function toggle(log: RecordLog, record: SignedRecord): void {
+  const [id, number] = [recordIdOf(record), bucketOf(record.statement.time)];
+  const bucket = log.buckets.get(number) ?? { digest: EMPTY_LOG_DIGEST, records: new Map() };
+  const isDropped = bucket.records.delete(id);
+  if (!isDropped) bucket.records.set(id, record);
+  if (record.statement.kind !== RECORD_KINDS.version) log.statements += isDropped ? -1 : 1;
+  bucket.digest = combineDigests(bucket.digest, id);
+  log.digest = combineDigests(log.digest, id);
+  if (bucket.records.size === 0) log.buckets.delete(number);
+  else log.buckets.set(number, bucket);
+}
+
+/** Returns the position of the first entry that is not older than the given one. */
+function positionOf(entries: readonly LogEntry[], { path, time }: Pick<LogEntry, "path" | "time">): number {
+  let [low, high] = [0, entries.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    const other = entries[middle] as LogEntry;
+    if ((other.time - time || compareText(other.path, path)) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+export function entriesAt(log: RecordLog, path: VPath): readonly LogEntry[] {
+  return log.paths.get(path) ?? [];
+}
+
+export function entryAt(log: RecordLog, path: VPath, time: number): LogEntry | null {
+  const entries = entriesAt(log, path);
+  const entry = entries[positionOf(entries, { path, time })];
+  return entry?.time === time ? entry : null;
+}
+
+/** Returns the records of one kind in an entry that concern an image. */
+export function recordsOf(
+  entry: LogEntry | null,
+  kind: string,
+  image: ImageId | undefined,
+): readonly SignedRecord[] {
+  return entry?.records.filter(({ statement }) => statement.kind === kind && statement.image === image) ?? [];
+}
+
+/** Returns the record of a version's deployment. One by a key that did not sign the version does not count. */
+export function deploymentRecordOf(entry: LogEntry | null, image: ImageId): SignedRecord | null {
+  const signers = recordsOf(entry, RECORD_KINDS.version, image).map(({ key }) => key);
+  return recordsOf(entry, RECORD_KINDS.deploy, image).find(({ key }) => signers.includes(key)) ?? null;
+}
+
+/** Returns true if the signer took the version from the servers, as a rollback does (see `withProvenance`). */
+export function isRestored(timestamp: number, statement: Statement | undefined): boolean {
+  return timestamp % 2 === 1 || statement?.action === ACTIONS.rollback;
+}
+
+/**
+ * Follows a restored version back to the deployment of its files. Returns the records on the way, newest first. The last
+ * item belongs to that deployment, and is null if it has no record or has left the log.
+ */
+export function traceDeployment(
+  log: RecordLog,
+  path: VPath,
+  version: VersionRank,
+): readonly (SignedRecord | null)[] {
+  const entries = entriesAt(log, path);
+  const links: SignedRecord[] = [];
+  let { image } = version;
+  for (let at = positionOf(entries, { path, time: version.timestamp + 1 }) - 1; at >= 0; at--) {
+    const entry = entries[at] as LogEntry;
+    if (
+      !entry.records.some(
+        ({ statement }) => statement.kind === RECORD_KINDS.version && statement.image === image,
+      )
+    )
+      continue;
+    const record = deploymentRecordOf(entry, image);
+    if (!isRestored(entry.time, record?.statement)) return [...links, record];
+    if (record?.statement.base === undefined) continue;
+    links.push(record);
+    image = record.statement.base;
+  }
+  return [...links, null];
+}
+
+/** Returns a version's annotations. A restored version inherits the message and the metadata of its deployment. */
+export function annotationsAt(log: RecordLog, path: VPath, version: VersionRank): Annotations {
+  if (log.statements === 0) return {};
+  const own = deploymentRecordOf(entryAt(log, path, version.timestamp), version.image)?.statement;
+  const origin = isRestored(version.timestamp, own) ? traceDeployment(log, path, version).at(-1) : null;
+  const { message, meta } = origin?.statement ?? {};
+  return mergeAnnotations(annotationsOf({ message, meta }), annotationsOf(own ?? {}));
+}

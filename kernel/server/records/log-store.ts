@@ -1,0 +1,163 @@
+/**
+ * Keeps each directory's log in memory and on disk.
+ *
+ * A record takes effect as soon as it is stored in memory. Its bucket is written afterwards, with one write in flight per
+ * directory, so a burst of records shares a write. Callers that promise durability wait for `isDurable`. Dropped entries need no
+ * write: they leave a file when its bucket next changes, and are dropped again if a restart finds them.
+ */
+import { settingsOf } from "../../boundary/config.ts";
+import { setNewest } from "../../core/base/bounded-map.ts";
+import { keyOf, type MonoMs } from "../../core/model/ids.ts";
+import type { SignedRecord } from "../../core/model/record.ts";
+import { decodeRecord } from "../../core/wire/record-codec.ts";
+import {
+  addRecord,
+  bucketOf,
+  combineDigests,
+  createRecordLog,
+  EMPTY_LOG_DIGEST,
+} from "../../reconciliation/record-log.ts";
+import type { StoredLog } from "../../storage/database/record-files.ts";
+import type { DiskResult } from "../../storage/disk-results.ts";
+import { logDiskFailure, type NodeState, requestDisk } from "../state/node-state.ts";
+import { invalidateReconciledDirectory } from "../state/replication/anti-entropy.ts";
+import {
+  checkRemovalSoon,
+  type DirectoryLog,
+  forgetReconciledLogs,
+  type RecordsOperation,
+  type RecordsState,
+} from "../state/replication/records.ts";
+
+const SAVE_RETRY_MS = 5_000;
+const RECONCILED_MAX = 20_000;
+
+/** Starts to serve a directory's log. `stored` is null if it is unreadable. */
+export function openLog(
+  node: NodeState,
+  key: string,
+  stored: StoredLog | null = { records: [], policy: null },
+): void {
+  const log = createRecordLog();
+  const records = (stored?.records ?? []).flatMap((each) => decodeRecord(each) ?? []);
+  for (const record of records.toSorted((a, b) => a.statement.time - b.statement.time))
+    addRecord(log, record);
+  node.records.directories.set(key, {
+    log,
+    isReadable: stored !== null,
+    policy: stored?.policy ?? null,
+    unsaved: new Set(),
+    isPolicyUnsaved: false,
+    saving: null,
+    hasSaved: false,
+    failure: null,
+    waiting: [],
+    pinned: { count: 0, until: node.now.mono },
+  });
+  for (const path of log.removals.keys()) checkRemovalSoon(node.records, path);
+  updateDigest(node.records);
+  forgetReconciledLogs(node.records, node.now);
+  updatePolicy(node, key);
+}
+
+/** Forgets the log of a directory that is no longer served, and returns it. Its files stay. */
+export function closeLog(node: NodeState, key: string): DirectoryLog | undefined {
+  const directory = node.records.directories.get(key);
+  node.records.directories.delete(key);
+  updateDigest(node.records);
+  return directory;
+}
+
+/** Records when a directory's policy has changed, which exempts the versions that were signed before. */
+export function updatePolicy(node: NodeState, key: string): void {
+  const directory = node.records.directories.get(key);
+  if (directory === undefined) return;
+  const { requiredSignatures = 1, environment = null } = settingsOf(node.config.settings, key);
+  const before = directory.policy ?? { requiredSignatures: 1, environment: null, since: 0 };
+  const isSame = before.requiredSignatures === requiredSignatures && before.environment === environment;
+  // A time in the future comes from a clock that has been corrected since.
+  if (isSame && before.since <= Math.max(0, node.now.wall) + node.config.limits.futureSkewMs) return;
+  directory.policy = { requiredSignatures, environment, since: Math.max(0, Math.floor(node.now.wall)) };
+  directory.isPolicyUnsaved = true;
+  invalidateReconciledDirectory(node.antiEntropy, key);
+  forgetReconciledLogs(node.records, node.now);
+}
+
+/** Adds a verified and permitted record to its log. Returns false if it is not new. */
+export function storeRecord({ records: state }: NodeState, record: SignedRecord): boolean {
+  const { path, time } = record.statement;
+  const directory = state.directories.get(keyOf(path));
+  if (directory === undefined) return false;
+  const { log } = directory;
+  const before = [state.digest, log.digest, log.buckets.get(bucketOf(time))?.digest ?? EMPTY_LOG_DIGEST];
+  if (!addRecord(log, record)) return false;
+  markReconciled(state, before); // A peer that still has one of these digests is behind.
+  updateDigest(state);
+  directory.unsaved.add(bucketOf(time));
+  checkRemovalSoon(state, path);
+  return true;
+}
+
+export function markReconciled({ reconciled }: RecordsState, digests: readonly string[]): void {
+  for (const digest of digests) setNewest(reconciled, digest, true, RECONCILED_MAX);
+}
+
+export function updateDigest(state: RecordsState): void {
+  state.digest = Array.from(state.directories.values(), ({ log }) => log.digest).reduce(
+    combineDigests,
+    EMPTY_LOG_DIGEST,
+  );
+}
+
+export function isDurable({ unsaved, saving }: DirectoryLog, buckets: readonly number[]): boolean {
+  return buckets.every((bucket) => !unsaved.has(bucket) && saving?.has(bucket) !== true);
+}
+
+/** Returns the error code that keeps a log from being written, or null. */
+export function saveErrorOf({ isReadable, failure }: DirectoryLog): string | null {
+  return isReadable ? (failure?.code ?? null) : "io";
+}
+
+/** Starts writing the logs that have changed. */
+export function saveLogs(node: NodeState): void {
+  for (const [key, directory] of node.records.directories) {
+    const { log, unsaved, isPolicyUnsaved, failure } = directory;
+    if ((unsaved.size === 0 && !isPolicyUnsaved) || directory.saving !== null || !directory.isReadable)
+      continue;
+    if (failure !== null && node.now.mono < failure.retryAt) continue;
+    const buckets = Array.from(unsaved, (number) => ({
+      number,
+      records: Array.from(log.buckets.get(number)?.records.values() ?? [], ({ payload, key, signature }) => ({
+        payload,
+        key,
+        signature,
+      })),
+    }));
+    directory.saving = new Set(unsaved);
+    directory.isPolicyUnsaved = false;
+    unsaved.clear();
+    const policy = isPolicyUnsaved ? directory.policy : null;
+    requestDisk(
+      node,
+      { kind: "save_log", key, directory },
+      { kind: "save_log", key, buckets, policy, isFirst: !directory.hasSaved },
+    );
+  }
+}
+
+export function handleLogSaved(
+  node: NodeState,
+  { directory }: Extract<RecordsOperation, { kind: "save_log" }>,
+  result: DiskResult,
+): void {
+  if (!result.ok) {
+    if (directory.failure === null) logDiskFailure(node, "save_log", result);
+    for (const bucket of directory.saving ?? []) directory.unsaved.add(bucket);
+    directory.isPolicyUnsaved = directory.policy !== null;
+  }
+  directory.saving = null;
+  directory.hasSaved = result.ok;
+  directory.failure = result.ok
+    ? null
+    : { code: result.code, retryAt: (node.now.mono + SAVE_RETRY_MS) as MonoMs };
+}

@@ -1,0 +1,91 @@
+/**
+ * Stores the log of a configured directory under `records/KEY/` in the database: one file for each bucket, named after its
+ * number, and the file `policy`. Older releases ignore them. Each file ends with the hash of its content.
+ */
+import { concatChunks, equalBytes } from "../../core/base/text.ts";
+import type { SignedPayload } from "../../core/model/record.ts";
+import { encodeCbor } from "../../core/wire/cbor/codec.ts";
+import { type Codec, type Decoded, decodeFile, nullable, struct } from "../../core/wire/cbor/schema.ts";
+import { text, unsigned } from "../../core/wire/cbor/value-codecs.ts";
+import { SIGNED_PAYLOADS } from "../../core/wire/record-codec.ts";
+import { type BackupReporter, moveToBackup, putFile, readBoundedFile } from "../io/atomic-file.ts";
+import { logPathOf, TEMPORARY_PREFIX } from "../io/on-disk-names.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import {
+  checkpoint,
+  digest,
+  list,
+  orElse,
+  root,
+  sync,
+  unless,
+  unlink,
+  usingMadePath,
+  usingPath,
+} from "../io/syscalls.ts";
+
+const POLICY_FILE = "policy" as FileName;
+const FILE_BYTES_MAX = 64 * 1024 * 1024;
+const HASH_BYTES = 32;
+const TAG = "log";
+
+const POLICY = struct({ requiredSignatures: unsigned, environment: nullable(text), since: unsigned });
+/** A directory's policy, and when this server began to enforce it, in Unix milliseconds. */
+export type EnforcedPolicy = Decoded<typeof POLICY>;
+export type StoredLog = {
+  readonly records: readonly SignedPayload[];
+  readonly policy: EnforcedPolicy | null;
+};
+
+/** The files to replace. `isFirst` is true if the log's directory may not exist yet, or may not be durable. */
+export type LogWrite = {
+  readonly key: string;
+  readonly buckets: readonly { readonly number: number; readonly records: readonly SignedPayload[] }[];
+  readonly policy: EnforcedPolicy | null;
+  readonly isFirst: boolean;
+};
+
+/** Reads a directory's log. A corrupt file is moved aside, and peers then supply its records. */
+export function* loadLog(
+  db: Handle,
+  key: string,
+  tag: string,
+  report: BackupReporter,
+): StorageRoutine<StoredLog> {
+  function* load<T>(dir: Handle, name: FileName, codec: Codec<T>): StorageRoutine<T | null> {
+    yield* checkpoint();
+    const contents = yield* readBoundedFile(dir, name, FILE_BYTES_MAX);
+    const bytes = contents.kind === "bytes" ? contents.bytes : new Uint8Array();
+    const body = bytes.subarray(0, -HASH_BYTES);
+    const isIntact = equalBytes(bytes.subarray(-HASH_BYTES), yield* digest("blake2b/256", body));
+    const value = isIntact ? decodeFile(codec, body, Infinity) : null;
+    if (value === null) {
+      const backup = yield* moveToBackup(dir, name, tag);
+      report(`/${key}: the log file ${name} is damaged; kept as ${backup}`, backup);
+    }
+    return value;
+  }
+  function* loadAll(dir: Handle): StorageRoutine<StoredLog> {
+    const buckets: (readonly SignedPayload[])[] = [];
+    let policy: EnforcedPolicy | null = null;
+    for (const name of yield* list(dir)) {
+      if (name.startsWith(TEMPORARY_PREFIX)) yield* orElse(undefined, unlink(dir, name));
+      else if (name === POLICY_FILE) policy = yield* load(dir, name, POLICY);
+      else if (/^\d{1,3}$/.test(name)) buckets.push((yield* load(dir, name, SIGNED_PAYLOADS)) ?? []);
+    }
+    return { records: buckets.flat(), policy };
+  }
+  return (yield* unless("missing", usingPath(db, logPathOf(key), loadAll))) ?? { records: [], policy: null };
+}
+
+export function* saveLog(db: RootName, { key, buckets, policy, isFirst }: LogWrite): StorageRoutine<void> {
+  function* save<T>(dir: Handle, name: string, codec: Codec<T>, value: T): StorageRoutine<void> {
+    const body = encodeCbor(codec.encode(value));
+    yield* putFile(dir, name as FileName, concatChunks([body, yield* digest("blake2b/256", body)]), TAG);
+  }
+  yield* (isFirst ? usingMadePath : usingPath)(yield* root(db), logPathOf(key), function* (dir) {
+    for (const { number, records } of buckets) yield* save(dir, String(number), SIGNED_PAYLOADS, records);
+    if (policy !== null) yield* save(dir, POLICY_FILE, POLICY, policy);
+    yield* sync(dir);
+  });
+}
