@@ -11,8 +11,11 @@ export const COMMAND_GROUPS: Readonly<Record<string, Readonly<Record<string, Com
   Deploying: {
     init: ["Write ciruela.yaml, so that commands need no host or path.", () => import("./commands/init.ts")],
     sync: ["Deploy local directories to a cluster.", () => import("./commands/sync.ts")],
+    promote: ["Deploy a version of one path or cluster to another.", () => import("./commands/promote.ts")],
+    approve: ["Approve a version as a second key holder.", () => import("./commands/approve.ts")],
     rollback: ["Roll a path back to an earlier version.", () => import("./commands/rollback.ts")],
     release: ["Cancel a rollout, or retry a failed one.", () => import("./commands/release.ts")],
+    delete: ["Delete a path from every server.", () => import("./commands/delete.ts")],
   },
   Inspecting: {
     status: ["Show which version each server has.", () => import("./commands/status.ts")],

@@ -1,6 +1,7 @@
 /** The settings of the client's operations. The command line derives them from its options, and the library from its arguments. */
 import type { ClusterJob, UploaderConfig } from "../../kernel/client/upload/uploader.ts";
 import type { Features } from "../../kernel/core/features/feature.ts";
+import type { DeploymentFields } from "../../kernel/core/model/record.ts";
 import type { ClusterAccess } from "./connection/cluster-access.ts";
 import type { SelectedTarget } from "./project/target.ts";
 
@@ -28,6 +29,8 @@ export type UploadSettings = CommonSettings &
     readonly cache?: boolean;
     /** If true, a conditional change proceeds without the guarantee when no majority of the voters is available. */
     readonly withoutMajority?: boolean;
+    /** The record of each upload that has none of its own. */
+    readonly record?: DeploymentFields | undefined;
   };
 
 /** Asks the user a yes-or-no question. It is absent if there is no user to answer. */

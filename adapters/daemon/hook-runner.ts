@@ -9,6 +9,7 @@ import { nameOf, type OpId, suffixOf } from "../../kernel/core/model/ids.ts";
 import { stageName } from "../../kernel/storage/io/on-disk-names.ts";
 import { bytesOf } from "../../kernel/core/base/text.ts";
 import { HOOK_OUTPUT_LENGTH_MAX } from "../../kernel/core/wire/limits.ts";
+import { variablesOf } from "../../kernel/core/model/record.ts";
 import type { HookRunner } from "../runtime/ports.ts";
 import { type RunningProcess, sendSignal, startProgramWithRetry } from "../process/spawn.ts";
 
@@ -145,7 +146,7 @@ function imageDirectoryOf({ place: { root, path }, stage }: HookRun): string {
 }
 
 function environmentOf(
-  { event, place: location, image, old }: HookRun,
+  { event, place: location, image, old, annotations = {} }: HookRun,
   imageDirectory: string,
 ): NodeJS.ProcessEnv {
   return {
@@ -154,6 +155,7 @@ function environmentOf(
     CIRUELA_DIR: imageDirectory,
     CIRUELA_IMAGE: image,
     CIRUELA_OLD_IMAGE: old ?? "",
+    ...variablesOf(annotations),
     PYTHONDONTWRITEBYTECODE: "1", // Stray `.pyc` files would make the tree differ from its index.
   };
 }

@@ -2,6 +2,7 @@
 import { Argument, Command, CommanderError } from "commander";
 import { type Features, featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import type { Annotations } from "../../../kernel/core/model/record.ts";
 import { disableFeatureOption } from "../../process/feature-option.ts";
 import { watchRepeatedOptions } from "../../process/repeated-options.ts";
 import { COMMAND_GROUPS, COMMANDS, findCommandName, loadCommand } from "../command-list.ts";
@@ -25,8 +26,11 @@ import {
   type OptionSpecs,
   readOptionValues,
   optional,
+  type OptionValues,
+  type RECORD_OPTIONS,
 } from "./options.ts";
 import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
+import { parseAnnotationInput } from "../../client/input/annotations.ts";
 
 type Write = (text: string) => void;
 
@@ -70,7 +74,8 @@ export async function parseCommandLine(
   const hint = `Ciruela ${version}: no command given; run \`ciruela --help\` to list the commands\n`;
   let result: Result<CommandLine, ErrorClass> = okResult({ kind: "hint", text: hint });
   let helpText = "";
-  const program = describeProgram(version, (text) => (helpText += text));
+  const ownVersion = (await hasOwnVersionOption(args)) ? null : version;
+  const program = describeProgram(ownVersion, (text) => (helpText += text));
   const repeatedOptions: string[] = [];
   watchRepeatedOptions(program, (message) => repeatedOptions.push(message));
   program.hook("preSubcommand", async (_, subcommand) => {
@@ -93,6 +98,14 @@ export async function parseCommandLine(
       return errorResult("usage", await formatParseError(error, program, args));
   }
   return result;
+}
+
+/** Returns true if `--version` is given to a command that defines it. The program's own option would consume it first. */
+async function hasOwnVersionOption(args: readonly string[]): Promise<boolean> {
+  const name = findCommandName(args);
+  if (name === undefined || !args.some((arg) => /^--version(?:=|$)/.test(arg))) return false;
+  const specs = Object.values((await loadCommand(name)).options);
+  return specs.some(({ options }) => options.some(({ long }) => long === "--version"));
 }
 
 /**
@@ -122,10 +135,12 @@ export async function loadAllCommands(): Promise<(version: string, write: Write)
  * Builds the top-level commander program. Subcommands get only their name and description, so no command module is
  * loaded.
  */
-function describeProgram(version: string, write: Write): Command {
-  const program = new Command("ciruela")
-    .description("Deploy a signed directory to every server of a cluster.")
-    .version(version, "--version", "print the version")
+function describeProgram(version: string | null, write: Write): Command {
+  const program = new Command("ciruela").description(
+    "Deploy a signed directory to every server of a cluster.",
+  );
+  if (version !== null) program.version(version, "--version", "print the version");
+  program
     .helpOption("-h, --help", "print this help")
     .helpCommand(false)
     .configureOutput({ writeOut: write, writeErr: () => {} })
@@ -165,11 +180,13 @@ async function parseSubcommand(
   const checked = checkProxy(proxy, environment.variables["CIRUELA_PROXY"]);
   if (!checked.ok) return checked;
   const own = proxy === null ? given : { ...given, proxy };
-  const located =
+  const located: HostArguments | null =
     command.locateHosts === undefined
       ? { hosts: words.filter((word) => word !== "--") }
       : command.locateHosts(given, words);
-  const chosen = await chooseTarget(located, name, environment);
+  if (located?.target !== undefined && name !== null)
+    return errorResult("see_help", `${quoted(located.target)} already selects a target: remove --target`);
+  const chosen = await chooseTarget(located, located?.target ?? name, environment);
   if (!chosen.ok) return chosen;
   if (chosen.value === null || chosen.value === "not_found") {
     const parsed = parseValues(command, own, words, null);
@@ -214,10 +231,24 @@ function parseValues(
     return target === null
       ? errorResult("see_help", 'required option "-d, --dir <PATH>" not specified')
       : missingSettingError(target, "destination", "-d PATH");
+  const record = parseRecordOptions(values);
+  if (!record.ok) return record;
   const parsed = command.parse(values, words, target);
+  const annotated = Object.keys(record.value).length > 0 && { record: record.value };
   return parsed.ok
-    ? okResult({ ...values, ...parsed.value, ...(target === null ? {} : { project: target }) })
+    ? okResult({ ...values, ...parsed.value, ...annotated, ...(target === null ? {} : { project: target }) })
     : parsed;
+}
+
+function parseRecordOptions({
+  message = null,
+  meta = [],
+  environment = null,
+}: Partial<OptionValues<typeof RECORD_OPTIONS>>): Result<Annotations, "usage"> {
+  const entries = meta.map(
+    (text) => [text.slice(0, text.indexOf("=")), text.slice(text.indexOf("=") + 1)] as const,
+  );
+  return parseAnnotationInput(message, entries, environment);
 }
 
 function completeInvocation(

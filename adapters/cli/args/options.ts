@@ -4,6 +4,7 @@
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { assert } from "../../../kernel/core/base/assert.ts";
+import type { Annotations } from "../../../kernel/core/model/record.ts";
 import { parseDuration } from "../../config/duration.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import { findPatternMistake } from "../../client/input/exclude-pattern.ts";
@@ -18,6 +19,7 @@ import {
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import type { ReadSettings, UploadSettings } from "../../client/settings.ts";
 import { findRetainPatternMistake } from "../../client/input/retain.ts";
+import { EXPIRY_MS_MAX } from "../../client/input/annotations.ts";
 
 /**
  * Declares one command-line setting and the flags that set it. `absent` is its value when the user gives none of the
@@ -117,6 +119,15 @@ export function parseDurationOption(text: string): number {
   throw new InvalidArgumentError(parsed.detail);
 }
 
+/** Returns the parser of a duration from one second up to a limit. */
+export function periodParser(maxMs: number, maxText: string): Parser<number> {
+  return (text) => {
+    const ms = parseDurationOption(text);
+    if (ms >= 1_000 && ms <= maxMs) return ms;
+    throw new InvalidArgumentError(`Expected a duration from 1 second to ${maxText}.`);
+  };
+}
+
 /** Adapts a parser that returns null for invalid text. */
 export function optionParser<Value>(parse: Parser<Value | null>, expected: string): Parser<Value> {
   return (text) => {
@@ -192,6 +203,8 @@ export type ConnectionOptions = {
   readonly project?: SelectedTarget | undefined;
   /** The URL from `--proxy` or from the target. */
   readonly proxy?: string | undefined;
+  /** The values of `RECORD_OPTIONS`, if the command has those and any is set. */
+  readonly record?: Annotations | undefined;
 };
 export type AccessOptions = OptionValues<ReturnType<typeof accessOptions>> & ConnectionOptions;
 
@@ -291,12 +304,43 @@ const SUCCESS_CRITERIA_OPTIONS = {
     parseDurationOption,
   ),
 };
+/** The options from which the parser builds a command's `record`. */
+export const RECORD_OPTIONS = {
+  message: optional("--message <TEXT>", "record why you make this change, for `history`, `status` and hooks"),
+  meta: repeated(
+    "--meta <KEY=VALUE>",
+    "record a value with the change, such as ticket=OPS-12",
+    optionParser((text) => (text.includes("=") ? text : null), "KEY=VALUE, such as ticket=OPS-12"),
+  ),
+  environment: optional(
+    "--environment <NAME>",
+    "sign for this environment, which a directory with `environment` in server.yaml requires (default: the target's environment)",
+  ),
+};
+export const ALLOW_OLDER_SERVERS_OPTION = flag(
+  "--allow-older-servers",
+  "proceed even if servers without support for records would go on serving the path",
+);
+export const EXPIRY_OPTIONS = {
+  expiresMs: optional(
+    "--expires <DURATION>",
+    "delete the path after this time, such as 7d, unless it is deployed again",
+    periodParser(EXPIRY_MS_MAX, "10 years"),
+  ),
+  allowOlderServers: ALLOW_OLDER_SERVERS_OPTION,
+};
+export const CANARY_OPTION = optional(
+  "--canary <STEPS>",
+  "roll out in steps, such as 1,10%,all or web1,all; if a hook fails on a canary, all servers return to the previous version",
+  parseCanarySteps,
+);
 export const UPLOAD_OPTIONS = {
   ...accessOptions("sign with"),
   multiple: flag(
     "-m, --multiple",
     "treat the hosts as servers of one cluster instead of uploading to each separately; `--` starts another cluster",
   ),
+  ...RECORD_OPTIONS,
   ...SUCCESS_CRITERIA_OPTIONS,
 };
 export const ONE_CLUSTER_OPTIONS = {
@@ -335,6 +379,15 @@ export const RETAIN_OPTION = repeated(
   "serve the new files that match PATTERN (gitignore syntax) on every server before any server switches, and keep the old ones, so that no page loses its assets",
   (pattern) => parsePattern(pattern, findRetainPatternMistake),
 );
+export const RETAIN_OPTIONS = {
+  retain: RETAIN_OPTION,
+  retainForMs: optional(
+    "--retain-for <DURATION>",
+    "how long a retained file stays after it has left the live version (default: 24h)",
+    parseDurationOption,
+  ),
+  dropRetained: flag("--drop-retained", "remove all retained files, and deploy in one step"),
+};
 export const ALLOW_EMPTY_OPTION = flag(
   "--allow-empty",
   "allow a source with no files to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",

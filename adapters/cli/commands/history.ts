@@ -1,34 +1,69 @@
-/** `ciruela history`: lists the current and retained versions of a path. */
+/** `ciruela history`: lists the current and retained versions of a path, or its whole log. */
 import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { okResult } from "../../../kernel/core/base/result.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
-import { defineCommand } from "../command.ts";
+import { defineCommand, type ParsedCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { formatServerNames } from "../../client/report/notices/server-descriptions.ts";
 import { renderHistory } from "../output/terminal/history-table.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
-import { parseReadArguments } from "../args/path-arguments.ts";
-import { DIR_OPTION, PLAIN_OPTION, readOptions, type ReadOptions } from "../args/options.ts";
+import { parseReadArguments, surveyArgumentParser } from "../args/path-arguments.ts";
+import {
+  DIR_OPTION,
+  flag,
+  PLAIN_OPTION,
+  readOptions,
+  type ReadOptions,
+  type OptionValues,
+} from "../args/options.ts";
 import { groupByFailureCause } from "../../client/connection/access-denials.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { formatSignedBy, formatSignature } from "../../client/read/version-history.ts";
 import { formatChangeTotals } from "../output/entry-changes.ts";
 import { failVersionLookup, VERSION_STATUSES } from "../output/failures.ts";
 import { type VersionEntry, listVersions } from "../../client/read/list-versions.ts";
+import { formatAnnotations, recordJsonOf } from "../../client/report/notices/record-messages.ts";
+
+const OPTIONS = {
+  ...readOptions("60s"),
+  dir: DIR_OPTION,
+  log: flag(
+    "--all",
+    "list every deployment, rollback, deletion and approval in the log, even if its files have gone; PATH may then be a base directory, such as /site",
+  ),
+  verify: flag("--verify", "list the log as --all does, and check each signature on this machine"),
+  plain: PLAIN_OPTION,
+};
+type HistoryCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
 export default defineCommand({
-  options: { ...readOptions("60s"), dir: DIR_OPTION, plain: PLAIN_OPTION },
-  common: ["--dir", "--json"],
-  examples: ["ciruela history -d /site/current web1", "ciruela history -d /site/current --json web1"],
+  options: OPTIONS,
+  common: ["--dir", "--all", "--json"],
+  examples: [
+    "ciruela history -d /site/current web1",
+    "ciruela history -d /site --all --verify web1",
+    "ciruela history -d /site/current --json web1",
+  ],
   remarks: [
     "Versions are listed newest first. Each line of the output describes one version: when it was signed and by which key, what changed since the previous version, and how many servers have it.",
-    "The `keep-versions` setting in server.yaml controls how many earlier versions a server keeps.",
+    "The `keep-versions` setting in server.yaml controls how many earlier versions a server keeps, and `keep-log` how many entries its log has. docs/reference/records.md explains what the log proves.",
   ],
   statuses: VERSION_STATUSES,
-  parse: parseReadArguments,
-  run: withTrustedKeys(history),
+  parse,
+  run: withTrustedKeys<HistoryCommand>(async (command, reporter, trust) =>
+    command.log || command.verify
+      ? (await import("../output/log-listing.ts")).printLog(command, reporter, trust)
+      : history(command, reporter, trust),
+  ),
 });
+
+function parse(values: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
+  if (!values.log && !values.verify) return parseReadArguments(values, hosts);
+  const parsed = surveyArgumentParser("/site")(values, hosts);
+  return parsed.ok ? okResult({ ...parsed.value, path: parsed.value.path as VPath }) : parsed;
+}
 
 async function history(
   command: ReadOptions & { readonly path: VPath },
@@ -61,9 +96,10 @@ function printVersion(path: VPath, version: VersionEntry, reporter: Reporter): v
   const stateSuffix = isTakenBack ? "  taken back" : afterFailed ? "  `after` failed" : "";
   // Scripts match the first fields, and the last ones from the number of servers onwards, so the cause goes between.
   const cause = version.wasRejected ? "  (rejected by a `check` hook)" : "";
+  const annotations = version.annotations === undefined ? "" : `  ${formatAnnotations(version.annotations)}`;
   const published = original === null ? "" : `  published ${formatSignature(first)}`;
   reporter.data(
-    `${image}  ${isPresent ? "present" : "kept"}  ${formatSignedBy(version)}${changesText}${cause}  ${serversText}${stateSuffix}${published}`,
+    `${image}  ${isPresent ? "present" : "kept"}  ${formatSignedBy(version)}${changesText}${cause}${annotations}  ${serversText}${stateSuffix}${published}`,
     jsonObject("version of history", {
       path,
       image,
@@ -81,6 +117,7 @@ function printVersion(path: VPath, version: VersionEntry, reporter: Reporter): v
       published_key: first.key === null ? null : printPublicKey(first.key),
       published_key_comment: first.comment,
       ...totals,
+      ...recordJsonOf(version.annotations),
     }),
   );
 }

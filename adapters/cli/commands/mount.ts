@@ -25,6 +25,7 @@ import {
   type OptionValues,
   parseDurationOption,
   WITHOUT_MAJORITY_OPTION,
+  RECORD_OPTIONS,
 } from "../args/options.ts";
 
 /** Success criteria for uploading a mount's changes. They match the option defaults of the other upload commands. */
@@ -55,6 +56,7 @@ const OPTIONS = {
     parseCacheSize,
   ),
   redo: flag("--redo", "if another change was deployed first, reapply yours on top of it"),
+  ...RECORD_OPTIONS,
   oldImage: OLD_IMAGE_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
   withoutMajority: WITHOUT_MAJORITY_OPTION,
@@ -139,6 +141,8 @@ function parse(values: OptionValues<typeof OPTIONS>, args: readonly string[]) {
     okResult({ ...UPLOAD_DEFAULTS, wanted, clusters, redo: values.redo ? REDO_MAX : 0 });
   if (values.oldImage !== null && (dir !== null || first !== "commit"))
     return errorResult("see_help", "--old-image applies only to `mount commit`");
+  if ((values.message !== null || values.meta.length > 0) && (dir !== null || first !== "commit"))
+    return errorResult("see_help", "--message and --meta apply only to `mount commit`");
   if (dir === null) {
     const verb = MOUNT_SUBCOMMANDS.find((name) => name === first);
     const [directory, ...more] = others;

@@ -24,7 +24,7 @@ import {
   noteIncompleteServerList,
 } from "../../client/report/notices/server-descriptions.ts";
 import { findStalledDownloads } from "../output/notices/stalled-downloads.ts";
-import { renderStatus } from "../output/terminal/status-table.ts";
+import { renderStatus, signerKey } from "../output/terminal/status-table.ts";
 import { formatUntrustedSigner } from "../../client/report/notices/version-origin.ts";
 import { printable, shortId } from "../../client/report/text-formatting.ts";
 import { type Reporter, printWarning } from "../../client/report/reporter.ts";
@@ -42,7 +42,9 @@ import { formatHostHint } from "../project/choose-target.ts";
 import { describeDenial, reasonOfDenial } from "../../client/connection/diagnostics.ts";
 import { failRead } from "../output/failures.ts";
 import { ClusterAccess } from "../../client/connection/cluster-access.ts";
+import type { LiveVersionFacts } from "../workflows/cluster/fetch-status-details.ts";
 import { surveyArgumentParser } from "../args/path-arguments.ts";
+import { formatAnnotations, recordJsonOf } from "../../client/report/notices/record-messages.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
@@ -84,9 +86,14 @@ export default defineCommand({
     const servers = surveyed.value;
     if (reporter.terminal === undefined) {
       const newest = latestSignatureTimes(servers);
-      for (const server of servers) printServer(server, newest, reporter);
+      const { fetchLiveVersionFacts } = await import("../workflows/cluster/fetch-status-details.ts");
+      const { annotations, revoked } = await fetchLiveVersionFacts(servers, command.access);
+      for (const server of servers) printServer(server, newest, annotations, reporter);
+      // The lines on stdout have a fixed format, so the annotations go to stderr.
+      for (const [version, each] of annotations)
+        reporter.note(`note: ${printable(version)}: ${formatAnnotations(each)}`);
       warnAboutStalledDownloads(servers, reporter);
-      await warnAboutRevokedVersions(servers, command.access, reporter);
+      warnAboutRevokedVersions(revoked, reporter);
     } else {
       const { fetchClusterDetails } = await import("../workflows/cluster/fetch-status-details.ts");
       const details = await fetchClusterDetails(servers, command.access);
@@ -110,13 +117,8 @@ function warnAboutStalledDownloads(servers: readonly SurveyedServer[], reporter:
 }
 
 /** The lines on stdout do not name the signer, so a revoked one gets a warning. */
-async function warnAboutRevokedVersions(
-  servers: readonly SurveyedServer[],
-  access: ClusterAccess,
-  reporter: Reporter,
-): Promise<void> {
-  const { fetchRevokedVersions } = await import("../workflows/cluster/fetch-status-details.ts");
-  for (const { path, image, signer } of await fetchRevokedVersions(servers, access)) {
+function warnAboutRevokedVersions(revoked: LiveVersionFacts["revoked"], reporter: Reporter): void {
+  for (const { path, image, signer } of revoked) {
     const message = `${printable(path)}: the live version ${shortId(image)} was signed by ${formatUntrustedSigner(signer)} and may be forged: deploy a trusted copy with \`ciruela sync\`, or use \`ciruela rollback\``;
     const key = signer.key === null ? null : printPublicKey(signer.key);
     printWarning(reporter, {
@@ -167,6 +169,7 @@ function noteHiddenPaths(servers: readonly SurveyedServer[], destination: VPath,
 function printServer(
   server: SurveyedServerAccess,
   newest: ReadonlyMap<string, string>,
+  annotations: LiveVersionFacts["annotations"],
   reporter: Reporter,
 ): void {
   const { answered, holdings, problems, denial, relayedBy } = server;
@@ -218,6 +221,7 @@ function printServer(
           waits: { check: hold.isChecked, servers: hold.waitsFor, step: hold.step, steps: hold.steps },
         }),
         ...reasonsOf(relevantProblems),
+        ...recordJsonOf(annotations.get(signerKey({ path, image }))),
       },
     );
   }

@@ -25,10 +25,10 @@ import {
   UPLOAD_OPTIONS,
   type OptionValues,
   WITHOUT_MAJORITY_OPTION,
-  parseCanarySteps,
-  parseDurationOption,
+  CANARY_OPTION,
+  EXPIRY_OPTIONS,
   SOURCE_OPTIONS,
-  RETAIN_OPTION,
+  RETAIN_OPTIONS,
 } from "../args/options.ts";
 import { parseDirOption } from "../args/path-arguments.ts";
 import { checkMisplacedUpload, parseUploadArgument } from "../args/upload-argument.ts";
@@ -58,19 +58,11 @@ const OPTIONS = {
   ),
   dir: optional("-d, --dir <PATH>", "deploy the source of the target to PATH instead of its destination"),
   ...SOURCE_OPTIONS,
-  retain: RETAIN_OPTION,
-  retainForMs: optional(
-    "--retain-for <DURATION>",
-    "how long a retained file stays after it has left the live version (default: 24h)",
-    parseDurationOption,
-  ),
-  dropRetained: flag("--drop-retained", "remove all retained files, and deploy in one step"),
+  ...RETAIN_OPTIONS,
+  ...EXPIRY_OPTIONS,
+  git: flag("--no-git", "do not record the Git commit of the project"),
   withoutMajority: WITHOUT_MAJORITY_OPTION,
-  canary: optional(
-    "--canary <STEPS>",
-    "roll out in steps, such as 1,10%,all or web1,all; if a hook fails on a canary, all servers return to the previous version",
-    parseCanarySteps,
-  ),
+  canary: CANARY_OPTION,
   trustedKeys: trustedKeysOption(
     "with --canary or --retain, require the current version to be signed by a key in FILE",
   ),
@@ -89,6 +81,7 @@ export default defineCommand({
     "--append",
     "--exclude",
     "--retain",
+    "--message",
     "--identity",
     "--confirm",
     "--canary",
@@ -96,7 +89,8 @@ export default defineCommand({
   ],
   examples: [
     "ciruela sync --target production",
-    "ciruela sync -d /preview/pr-42",
+    "ciruela sync --message 'Fix the menu'",
+    "ciruela sync -d /preview/pr-42 --expires 7d",
     "ciruela sync --replace ./build:/site/current web1",
     "ciruela sync --replace ./build:/site/current --canary 1,all web1",
     "ciruela sync --replace ./dist:/site/current --retain 'assets/**' web1",

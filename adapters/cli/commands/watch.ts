@@ -8,6 +8,7 @@ import { dirname, resolve } from "node:path";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
+import { variablesOf } from "../../../kernel/core/model/record.ts";
 import { type Version, watchVersions } from "../../../readers/ciruela-reader.js";
 import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
@@ -26,6 +27,7 @@ import {
   noteNoVersionYet,
   watchPath,
 } from "../../client/read/watch-path.ts";
+import { formatAnnotations, recordJsonOf } from "../../client/report/notices/record-messages.ts";
 
 /** Placeholder in the user's command that is replaced by the watched path. */
 const PLACEHOLDER = "{}";
@@ -64,7 +66,7 @@ export default defineCommand({
   remarks: [
     "Without HOST or --target, the client watches a local directory that a server on this machine manages, and makes no network connection. With HOST, the client polls one server of the cluster for a new version every second.",
     "COMMAND runs once at start-up if a version is deployed, and then once for each new version. If several versions arrive while COMMAND is running, COMMAND runs once more afterwards, for the newest version only. If COMMAND fails, the client reports the failure and waits for the next version. Without COMMAND, the client prints a line for each version.",
-    "COMMAND runs without a shell. The client replaces {} in the arguments of COMMAND with the value of -d. When you watch a local directory, COMMAND receives that directory in the environment variable CIRUELA_DIR. When you watch a HOST, COMMAND receives the environment variables CIRUELA_PATH, CIRUELA_IMAGE and CIRUELA_OLD_IMAGE (empty for the first version).",
+    "COMMAND runs without a shell. The client replaces {} in the arguments of COMMAND with the value of -d. When you watch a local directory, COMMAND receives that directory in the environment variable CIRUELA_DIR. When you watch a HOST, COMMAND receives the environment variables CIRUELA_PATH, CIRUELA_IMAGE, CIRUELA_OLD_IMAGE (empty for the first version) and CIRUELA_MESSAGE, and one for each metadata key, such as CIRUELA_META_COMMIT.",
   ],
   statuses: {
     ...DEFAULT_STATUSES,
@@ -237,17 +239,25 @@ async function watchCluster(
 
 function createVersionEvent(
   path: VPath,
-  { image, signed: signedMs, old, directory }: WatchedVersion,
+  { image, signed: signedMs, old, directory, annotations }: WatchedVersion,
 ): VersionEvent {
   const signed = signedMs === 0 ? null : new Date(signedMs).toISOString();
   return {
     location: path,
-    line: `${path}  ${image}  ${signed === null ? "not signed" : `signed ${signed}`}`,
-    fields: { path, image, old_image: old, signed, ...(directory === null ? {} : { directory }) },
+    line: `${path}  ${image}  ${signed === null ? "not signed" : `signed ${signed}`}  ${formatAnnotations(annotations)}`.trimEnd(),
+    fields: {
+      path,
+      image,
+      old_image: old,
+      signed,
+      ...recordJsonOf(annotations),
+      ...(directory === null ? {} : { directory }),
+    },
     environment: {
       CIRUELA_PATH: path,
       CIRUELA_IMAGE: image,
       CIRUELA_OLD_IMAGE: old ?? "",
+      ...variablesOf(annotations),
       ...(directory === null ? {} : { CIRUELA_DIR: directory }),
     },
   };

@@ -132,7 +132,17 @@ export function withAbsolutePaths(command: MountCommand): MountCommand {
 
 /** Builds the mount record, which stores the options that a later command needs to upload the mount's changes. */
 export function createMountRecord(
-  { clusters, port, redo, cluster, identityFiles, identityVariables, trustedKeys, proxy }: MountCommand,
+  {
+    clusters,
+    port,
+    redo,
+    cluster,
+    identityFiles,
+    identityVariables,
+    trustedKeys,
+    proxy,
+    record,
+  }: MountCommand,
   { isCommitOnly, cacheBytes }: Pick<MountRecord, "isCommitOnly" | "cacheBytes">,
   others: readonly string[],
   own: Pick<MountRecord, "directory" | "path" | "isWritable" | "image" | "signedMs" | "unproved">,
@@ -140,7 +150,16 @@ export function createMountRecord(
   const entryPoints = clusters[0]?.entryPoints ?? [];
   const connection = { entryPoints, others, port, redo, proxy: proxyWithoutCredentials(proxy) };
   const keys = { cluster, identityFiles, identityVariables, trustedKeys };
-  return { format: 1, ...own, isCommitOnly, cacheBytes, ...connection, ...keys, pid: process.pid };
+  return {
+    format: 1,
+    ...own,
+    isCommitOnly,
+    cacheBytes,
+    ...connection,
+    ...keys,
+    environment: record?.environment,
+    pid: process.pid,
+  };
 }
 
 /** Adds fallback servers to the command's hosts, for use when the hosts that the user specified do not respond. */
@@ -158,7 +177,7 @@ export function withFallbackServers(command: MountCommand, others: readonly stri
 export function withSavedOptions(command: MountCommand, record: MountRecord): MountCommand {
   const { identityFiles, identityVariables } = command;
   const hasKeyOptions = identityFiles.length + identityVariables.length > 0;
-  const { entryPoints, others = [], redo = 0 } = record;
+  const { entryPoints, others = [], redo = 0, environment } = record;
   const clusters = [{ name: entryPoints.join(), entryPoints }];
   return {
     ...withFallbackServers({ ...command, clusters }, others),
@@ -167,6 +186,7 @@ export function withSavedOptions(command: MountCommand, record: MountRecord): Mo
     proxy: command.proxy ?? (process.env["CIRUELA_PROXY"] || record.proxy),
     cluster: command.cluster ?? record.cluster,
     trustedKeys: command.trustedKeys ?? record.trustedKeys,
+    ...(environment !== undefined && { record: { environment, ...command.record } }),
     ...(hasKeyOptions
       ? {}
       : { identityFiles: record.identityFiles, identityVariables: record.identityVariables }),

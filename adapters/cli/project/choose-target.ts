@@ -18,6 +18,8 @@ export type HostArguments = {
   readonly before?: readonly string[];
   readonly hosts: readonly string[];
   readonly after?: readonly string[];
+  /** The target that one of the command's own options names. */
+  readonly target?: string;
   /** True if the command uses the project file only with `--target`, even though it has no hosts. */
   readonly needsTargetOption?: boolean;
 };

@@ -33,7 +33,7 @@ import { addTarget, formatNewProject } from "./write-project-file.ts";
 import { type Framework, detectFramework } from "./detect-assets.ts";
 
 /** The command line of `ciruela init`. Local paths are as the user typed them, and `path` is the destination. */
-type InitCommand = Omit<Target, "source" | "destination" | "retain-for"> & {
+type InitCommand = Omit<Target, "source" | "destination" | "retain-for" | "environment" | "git"> & {
   readonly source: string;
   readonly path: VPath;
   readonly port: number;
@@ -117,6 +117,8 @@ function buildTarget(command: InitCommand, directory: string, file: string): Res
     executable: command.executable,
     retain: command.retain,
     "retain-for": null,
+    environment: null,
+    git: null,
     confirm: command.confirm,
     proxy: command.proxy,
   });
@@ -162,7 +164,7 @@ function extend(
   if (before === undefined) return okResult(addTarget(bytes.toString("utf8"), parsed.project, target));
   const different = TARGET_KEYS.filter(
     (key) =>
-      key !== "retain-for" &&
+      !["retain-for", "environment", "git"].includes(key) &&
       (key !== "retain" || isRetainGiven) &&
       !isDeepStrictEqual(before[key], target[key]),
   );

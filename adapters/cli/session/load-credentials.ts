@@ -15,6 +15,7 @@ import type { AccessOptions, ClusterOptions, GlobalOptions, ReadOptions } from "
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import { printable } from "../../client/report/text-formatting.ts";
+import { NO_KEY_CAUSE } from "../../client/report/notices/upload-messages.ts";
 
 type SigningKeys = readonly SigningKey[];
 type CommandRunner<Command> = (command: Command, context: CommandContext) => Promise<number>;
@@ -27,6 +28,19 @@ export function withSigningKeys<Command extends ClusterOptions>(
     const keys = await requireSigningKeys(command, context.reporter);
     if (keys === null) return context.exits.keys;
     return (await setUpUploadAccess(command, context, keys)) ?? perform(command, context.reporter, keys);
+  };
+}
+
+/** Wraps a command that signs a record, and uploads nothing. */
+export function withRecordKeys<Command extends AccessOptions & GlobalOptions>(
+  perform: (command: Command, reporter: Reporter, keys: SigningKeys) => Promise<number>,
+): CommandRunner<Command> {
+  return async (command, context) => {
+    const { reporter, exits } = context;
+    const keys = await requireSigningKeys(command, withoutKeyBanner(reporter));
+    if (keys === null) return exits.keys;
+    if (keys.length === 0) return reporter.fail("keys", NO_KEY_CAUSE, exits.keys);
+    return withClusterAccess(command, context, true, () => perform(command, reporter, keys), keys);
   };
 }
 

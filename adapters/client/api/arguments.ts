@@ -3,7 +3,9 @@ import { isUtf8 } from "node:buffer";
 import { isUint8Array } from "node:util/types";
 import { resolve } from "node:path";
 import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
-import { type VPath, parseImageId } from "../../../kernel/core/model/ids.ts";
+import { type VPath, parseImageId, parseVPath } from "../../../kernel/core/model/ids.ts";
+import { APPROVAL_MS_MAX } from "../../../kernel/core/model/record.ts";
+import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { CANARY_SYNTAX, canaryStepsOf } from "../input/canary-steps.ts";
 import {
   CONFIRM_SYNTAX,
@@ -16,6 +18,7 @@ import { findPatternMistake } from "../input/exclude-pattern.ts";
 import { isUsablePort } from "../../net/address.ts";
 import { parseImageFilePath, parseImagePath } from "../input/paths.ts";
 import { quoted, textOfPath } from "../report/text-formatting.ts";
+import { EXPIRY_MS_MAX } from "../input/annotations.ts";
 import { CiruelaError } from "./error.ts";
 import type * as api from "./declarations.d.ts";
 
@@ -48,14 +51,40 @@ const CALL = {
     "a positive number of milliseconds",
   ],
 } satisfies Record<keyof api.CallOptions, Rule>;
+const RECORD = {
+  message: TEXT,
+  meta: [(value) => isPlainObject(value) && Object.values(value).every(isText), "an object of strings"],
+  environment: NAME,
+} satisfies Record<keyof api.RecordOptions, Rule>;
+const periodUpTo = (maxMs: number): Rule => [
+  (value) => Number.isSafeInteger(value) && (value as number) >= 1_000 && (value as number) <= maxMs,
+  `a whole number of milliseconds from 1000 to ${maxMs}`,
+];
 const WRITE = {
   ...CALL,
+  ...RECORD,
   confirm: [
     (value) => (isText(value) || typeof value === "number") && confirmRequirementOf(String(value)) === value,
     CONFIRM_SYNTAX,
   ],
   onProgress: CALLBACK,
 } satisfies Record<keyof api.WriteOptions, Rule>;
+
+/** The options that `deploy` and `promote` share. */
+const DEPLOYMENT = {
+  ...WRITE,
+  mode: [(value) => UPLOAD_MODES.some((mode) => mode === value), UPLOAD_MODES.map(quoted).join(" or ")],
+  canary: parsedBy(canaryStepsOf, `a string of ${CANARY_SYNTAX}`),
+  retain: TEXTS,
+  retainForMs: [
+    (value) => Number.isSafeInteger(value) && (value as number) >= 0,
+    "a whole number of milliseconds",
+  ],
+  dropRetained: BOOLEAN,
+  withoutMajority: BOOLEAN,
+  expiresMs: periodUpTo(EXPIRY_MS_MAX),
+  allowOlderServers: BOOLEAN,
+} satisfies Record<string, Rule>;
 
 const RULES = {
   connect: {
@@ -75,28 +104,28 @@ const RULES = {
     onWarning: CALLBACK,
   } satisfies Record<keyof api.ConnectOptions, Rule>,
   deploy: {
-    ...WRITE,
-    mode: [(value) => UPLOAD_MODES.some((mode) => mode === value), UPLOAD_MODES.map(quoted).join(" or ")],
+    ...DEPLOYMENT,
     oldImage: parsedBy((text) => parseImageId(text.toLowerCase()), "an image ID with all 64 digits"),
-    canary: parsedBy(canaryStepsOf, `a string of ${CANARY_SYNTAX}`),
     exclude: TEXTS,
     executable: TEXTS,
-    retain: TEXTS,
-    retainForMs: [
-      (value) => Number.isSafeInteger(value) && (value as number) >= 0,
-      "a whole number of milliseconds",
-    ],
-    dropRetained: BOOLEAN,
     allowEmpty: BOOLEAN,
     cache: BOOLEAN,
-    withoutMajority: BOOLEAN,
+    git: BOOLEAN,
   } satisfies Record<keyof api.DeployOptions, Rule>,
+  promote: {
+    ...DEPLOYMENT,
+    source: [isPlainObject, "a cluster that connect has returned"],
+    version: VERSION,
+  } satisfies Record<keyof api.PromoteOptions, Rule>,
+  delete: { ...CALL, ...RECORD, ifExists: BOOLEAN, allowOlderServers: BOOLEAN },
+  approve: { ...CALL, ...RECORD, validForMs: periodUpTo(APPROVAL_MS_MAX) },
   update: { ...WRITE, oldImage: VERSION, withoutMajority: BOOLEAN, binary: BOOLEAN },
   rollback: { ...WRITE, to: VERSION },
   read: { ...CALL, version: VERSION, binary: BOOLEAN },
   list: { ...CALL, version: VERSION },
   watch: { signal: SIGNAL, onlyNew: BOOLEAN },
   status: CALL,
+  log: { ...CALL, verify: BOOLEAN },
   history: CALL,
   diff: { ...CALL, from: VERSION, to: VERSION },
 } satisfies Record<string, Record<string, Rule>>;
@@ -122,6 +151,14 @@ export function pathArgument(text: unknown, parse = parseImagePath): VPath {
   const path = parse(text);
   if (path.ok) return path.value;
   throw new CiruelaError("destination", `${path.detail}; for example: ${path.code}`);
+}
+
+/** Parses a path or a base directory. */
+export function directoryArgument(text: unknown): VPath {
+  return pathArgument(text, (each) => {
+    const path = parseVPath(each);
+    return path === null ? errorResult("/site", `${quoted(each)} is not a path`) : okResult(path);
+  });
 }
 
 /** Parses the path of a file within a deployed directory. The leading slash is optional. */

@@ -42,6 +42,7 @@ import { surveyFailedUploads } from "../upload/post-upload-queries.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
 import { quoted } from "../report/text-formatting.ts";
 import { formatWaitingLines } from "../report/notices/waiting-messages.ts";
+import { parseAnnotationInput } from "../input/annotations.ts";
 import { CiruelaError, unwrap } from "./error.ts";
 import type { Configuration } from "./configuration.ts";
 import { usageError } from "./arguments.ts";
@@ -95,6 +96,13 @@ export class Call {
       confirm,
       clusters: [{ name: entryPoints.join(","), entryPoints }],
       diskThreads: 1,
+      record: unwrap(
+        parseAnnotationInput(
+          options.message ?? null,
+          Object.entries(options.meta ?? {}),
+          options.environment ?? project?.environment ?? null,
+        ),
+      ),
     };
     this.reporter = this.#createReporter();
     for (const signal of options.signal === undefined ? [closed] : [closed, options.signal]) {

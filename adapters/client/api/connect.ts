@@ -3,11 +3,15 @@ import { setImmediate } from "node:timers/promises";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { parseDestination } from "../input/paths.ts";
 import { Call } from "./call.ts";
-import { checkOptions, fileArgument, pathArgument, usageError } from "./arguments.ts";
-import { deploySource, rollBack, updateFile } from "./writes.ts";
+import { checkOptions, directoryArgument, fileArgument, pathArgument, usageError } from "./arguments.ts";
+import { deploySource, promoteVersion, rollBack, updateFile } from "./writes.ts";
 import { listEntries, readDiff, readFile, readHistory, readStatus, watchVersions } from "./reads.ts";
+import { approve, deletePath, readLogEntries } from "./records.ts";
 import { loadConfiguration } from "./configuration.ts";
 import type * as api from "./declarations.d.ts";
+
+/** Starts a call on a cluster, for `promote` on another one. */
+const callStarters = new WeakMap<api.Cluster, (options: api.CallOptions) => Call>();
 
 export const connect: typeof api.connect = async (connectOptions) => {
   const configuration = await loadConfiguration(connectOptions);
@@ -56,12 +60,34 @@ export const connect: typeof api.connect = async (connectOptions) => {
     await setImmediate().then(setImmediate);
   }
 
-  return {
+  async function promote(
+    from: string,
+    to: string,
+    options: api.PromoteOptions = {},
+  ): Promise<api.Deployment> {
+    return begin("promote", options).run(async (call) => {
+      const paths = { from: pathArgument(from), to: pathArgument(to, parseDestination) };
+      const beginAtSource = callStarters.get(options.source ?? cluster);
+      if (beginAtSource === undefined)
+        throw usageError("the option source of promote must be a cluster that connect has returned");
+      const source = beginAtSource({ signal: call.settings.access.signal, timeoutMs: options.timeoutMs });
+      return promoteVersion(call, source, paths, options).finally(source.end);
+    });
+  }
+
+  const cluster: api.Cluster = {
     deploy: async (path, source, options = {}) =>
       begin("deploy", options).run((call) => deploySource(call, path, source, options)),
     update,
     rollback: async (path, options = {}) =>
       begin("rollback", options).run((call) => rollBack(call, pathArgument(path), options)),
+    promote,
+    delete: async (path, options = {}) =>
+      begin("delete", options).run((call) => deletePath(call, pathArgument(path), options)),
+    approve: async (path, images, options = {}) =>
+      begin("approve", options).run((call) => approve(call, pathArgument(path), images, options)),
+    log: async (path, options = {}) =>
+      begin("log", options).run((call) => readLogEntries(call, directoryArgument(path), options)),
     read: read as api.Cluster["read"],
     list: async (path, options = {}) =>
       begin("list", options).run((call) => listEntries(call, pathArgument(path), options)),
@@ -84,4 +110,6 @@ export const connect: typeof api.connect = async (connectOptions) => {
     close,
     [Symbol.asyncDispose]: close,
   };
+  callStarters.set(cluster, (options) => begin("history", options));
+  return cluster;
 };

@@ -65,6 +65,12 @@ export interface Cluster extends AsyncDisposable {
   ): Promise<Update>;
   /** Makes an earlier version current again. By default, that is the previous version. */
   rollback(path: string, options?: RollbackOptions): Promise<Deployment>;
+  /** Deploys a version of the path `from` to the path `to`, with its message and metadata, and without its source. */
+  promote(from: string, to: string, options?: PromoteOptions): Promise<Deployment>;
+  /** Deletes a path from every server, including those that are down now. */
+  delete(path: string, options?: DeleteOptions): Promise<Deletion>;
+  /** Approves images for a path, in a directory with `required-signatures`. `"delete"` approves its deletion. */
+  approve(path: string, images: string | readonly string[], options?: ApproveOptions): Promise<Approval>;
   /**
    * Downloads and verifies one file of the newest version, as UTF-8 text or, with `binary`, as bytes. If most servers are unreachable, the
    * version can be outdated.
@@ -82,6 +88,8 @@ export interface Cluster extends AsyncDisposable {
   status(path?: string, options?: CallOptions): Promise<ServerStatus[]>;
   /** Lists the current and kept versions, newest first. */
   history(path: string, options?: CallOptions): Promise<HistoryEntry[]>;
+  /** Lists the deployments, rollbacks, deletions and approvals of a path or a base directory, newest first. */
+  log(path: string, options?: LogOptions): Promise<LogEntry[]>;
   /** Compares two versions. By default, it compares the previous version with the current one. */
   diff(path: string, options?: DiffOptions): Promise<Diff>;
   /** Interrupts the running calls and closes their connections. */
@@ -100,7 +108,22 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-export interface WriteOptions extends CallOptions {
+/** What a change records about itself. The message and the metadata may have 4,096 bytes together. */
+export interface RecordOptions {
+  readonly message?: string | undefined;
+  readonly meta?: Readonly<Record<string, string>> | undefined;
+  /** The environment to sign for. The default is that of the target. */
+  readonly environment?: string | undefined;
+}
+
+export interface ExpiryOptions {
+  /** Deletes the path after this time, unless it is deployed again. */
+  readonly expiresMs?: number | undefined;
+  /** Proceeds even if servers without support for records would go on serving the path. */
+  readonly allowOlderServers?: boolean | undefined;
+}
+
+export interface WriteOptions extends CallOptions, RecordOptions {
   /**
    * How many servers must confirm the version. By default, `deploy` needs all or, after 30 seconds, three quarters and at least three. A
    * compare-and-swap needs a majority, and every server that is up.
@@ -110,7 +133,9 @@ export interface WriteOptions extends CallOptions {
   readonly onProgress?: ((progress: Progress) => void) | undefined;
 }
 
-export interface DeployOptions extends WriteOptions {
+export interface DeployOptions extends WriteOptions, ExpiryOptions {
+  /** Set it to false to record no Git commit. With a project file, a deployment of a directory records one by default. */
+  readonly git?: boolean | undefined;
   /**
    * What happens if the path has another version: `replace` (the default) replaces it, `append` fails, and `append_weak` keeps it.
    * Each server checks this alone, so it is no compare-and-swap.
@@ -149,6 +174,31 @@ export interface UpdateOptions extends WriteOptions, Pick<DeployOptions, "withou
 export interface RollbackOptions extends WriteOptions {
   /** The image ID or ID prefix of the version to restore. */
   readonly to?: string | undefined;
+}
+
+export interface PromoteOptions
+  extends WriteOptions,
+    ExpiryOptions,
+    Pick<DeployOptions, "mode" | "canary" | "retain" | "retainForMs" | "dropRetained" | "withoutMajority"> {
+  /** The cluster that has the path `from`, as returned by `connect`. The default is this one. */
+  readonly source?: Cluster | undefined;
+  /** The image ID or ID prefix of a kept version. The default is the current version. */
+  readonly version?: string | undefined;
+}
+
+export interface DeleteOptions extends CallOptions, RecordOptions, Pick<ExpiryOptions, "allowOlderServers"> {
+  /** Succeeds if no server has the path. */
+  readonly ifExists?: boolean | undefined;
+}
+
+export interface ApproveOptions extends CallOptions, RecordOptions {
+  /** How long the approval can be used. The default is 24 hours, and the limit is 30 days. */
+  readonly validForMs?: number | undefined;
+}
+
+export interface LogOptions extends CallOptions {
+  /** Checks each signature. The option `trustedKeys` of `connect` implies it. */
+  readonly verify?: boolean | undefined;
 }
 
 export interface ReadOptions extends CallOptions {
@@ -205,7 +255,52 @@ export interface Update extends Deployment {
   readonly attempts: number;
 }
 
+export interface Deletion {
+  readonly path: string;
+  /** The version that was live, or null if there was nothing to delete. */
+  readonly image: string | null;
+  /** The servers that have removed the path, and those that will when they return. */
+  readonly servers: readonly Server[];
+  readonly missing: readonly Server[];
+}
+
+export interface Approval {
+  readonly path: string;
+  readonly expires: Date;
+  /** The servers that have stored the approval. They pass it on to the others. */
+  readonly servers: readonly Server[];
+}
+
+/** What a change has recorded about itself. */
+export interface Annotations {
+  readonly message: string | null;
+  /** A deployment from a Git project has `commit` and `dirty`, and a promotion has `promoted_from`. */
+  readonly meta: Readonly<Record<string, string>>;
+  readonly environment: string | null;
+  /** When the path expires, or the approval. */
+  readonly expires: Date | null;
+}
+
+export interface LogEntry {
+  /** `deploy`, `rollback`, `delete` or `approve`. A later release can add others. */
+  readonly action: string;
+  readonly path: string;
+  readonly time: Date;
+  readonly image: string | null;
+  readonly signers: readonly {
+    readonly key: string;
+    readonly keyComment: string | null;
+    readonly revoked: boolean;
+  }[];
+  /** Null unless the signatures were checked. `untrusted` means valid, but by no key in `trustedKeys`. */
+  readonly signature: "valid" | "invalid" | "untrusted" | null;
+  /** Absent if the change has recorded nothing. */
+  readonly record?: Annotations;
+}
+
 export interface Version {
+  /** Absent if the deployment has recorded nothing. */
+  readonly record?: Annotations;
   readonly path: string;
   readonly image: string;
   /** The image that the loop yielded last, or null. It equals `image` if that was deployed again, as by a quick rollback. */
@@ -238,6 +333,8 @@ export interface ServerStatus extends Server {
 }
 
 export interface HistoryEntry {
+  /** Absent if the deployment has recorded nothing. */
+  readonly record?: Annotations;
   readonly image: string;
   readonly current: boolean;
   /** The time of the latest signature, which a rollback renews. */

@@ -6,6 +6,7 @@ import type * as api from "./declarations.d.ts";
 const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["-i", "key"],
   ["--allow-empty", "allowEmpty"],
+  ["--allow-older-servers", "allowOlderServers"],
   ["--append", 'mode: "append"'],
   ["--canary", "canary"],
   ["--cluster", "cluster"],
@@ -13,9 +14,12 @@ const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["--deadline", "timeoutMs"],
   ["--dir", "path"],
   ["--drop-retained", "dropRetained"],
+  ["--environment", "environment"],
   ["--exclude", "exclude"],
   ["--executable", "executable"],
+  ["--expires", "expiresMs"],
   ["--file", "file"],
+  ["--if-exists", "ifExists"],
   ["--old-image", "oldImage"],
   ["--proxy", "proxy"],
   ["--replace", 'mode: "replace"'],
@@ -24,6 +28,7 @@ const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["--target", "target"],
   ["--to", "to"],
   ["--trusted-keys", "trustedKeys"],
+  ["--version", "version"],
   ["--without-majority", "withoutMajority"],
 ]);
 /** Matches a flag, or else a quoted name or a command, whose flags must stay. */

@@ -1,8 +1,7 @@
 /** The library's calls that only read. */
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { ReadResult, ReadTarget } from "../../../kernel/client/read/reader.ts";
-import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
-import { type VPath, parseVPath } from "../../../kernel/core/model/ids.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { entryOf } from "../../../kernel/core/index/accessors.ts";
 import { readBaseVersion } from "../../../kernel/client/update/read-base.ts";
 import { CHANGE_LABELS, diffVersions } from "../read/version-diff.ts";
@@ -24,7 +23,8 @@ import { queryPerformers } from "../update/cluster-tasks.ts";
 import { runUpdateRoutine } from "../update/run-routine.ts";
 import { Call, serverOf } from "./call.ts";
 import { CiruelaError } from "./error.ts";
-import { decodeContent, pathArgument } from "./arguments.ts";
+import { decodeContent, directoryArgument } from "./arguments.ts";
+import { recordOf } from "./records.ts";
 import { unwrap } from "./error.ts";
 import type * as api from "./declarations.d.ts";
 
@@ -86,10 +86,16 @@ export async function* watchVersions(
       reporter,
       settings.access.signal,
     )) {
-      const { image, old, signed, fallback } = unwrap(found);
+      const { image, old, signed, fallback, annotations } = unwrap(found);
       onFallback(fallback);
       if (!settings.access.signal.aborted)
-        yield { path, image, oldImage: old, signed: signed === 0 ? null : new Date(signed) };
+        yield {
+          path,
+          image,
+          oldImage: old,
+          signed: signed === 0 ? null : new Date(signed),
+          ...recordOf(annotations),
+        };
     }
     call.throwIfFailed();
   } catch (error) {
@@ -100,11 +106,7 @@ export async function* watchVersions(
 }
 
 export async function readStatus({ settings }: Call, pathText: unknown): Promise<api.ServerStatus[]> {
-  const parseBase = (text: string): Result<VPath, string> => {
-    const path = parseVPath(text);
-    return path === null ? errorResult("/site", `${quoted(text)} is not a path`) : okResult(path);
-  };
-  const path = pathText === undefined ? null : pathArgument(pathText, parseBase);
+  const path = pathText === undefined ? null : directoryArgument(pathText);
   const servers = await surveyStatus(path, settings);
   if (!servers.ok)
     throw new CiruelaError(
@@ -140,6 +142,7 @@ export async function readHistory(call: Call, path: VPath): Promise<api.HistoryE
     afterFailed: entry.afterFailed,
     servers: entry.servers[0],
     changes: entry.changes,
+    ...recordOf(entry.annotations),
   }));
 }
 

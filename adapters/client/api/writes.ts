@@ -15,6 +15,9 @@ import { removeQuietly } from "../../disk/remove-directory.ts";
 import { textOfPath } from "../report/text-formatting.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
 import { findRetainPatternMistake, retainPolicyOf } from "../input/retain.ts";
+import type { ExpiryOptions } from "../upload/deployment-record.ts";
+import { promote } from "../upload/promote.ts";
+import type { RetainOptions } from "../upload/retain.ts";
 import { restoreVersion } from "../upload/restore-version.ts";
 import { Call } from "./call.ts";
 import { CiruelaError } from "./error.ts";
@@ -51,15 +54,13 @@ export async function deploySource(
   const isStaged = typeof content !== "string";
   if (isStaged && options.exclude !== undefined)
     throw usageError("exclude applies only to a directory: leave those entries out of files");
-  const retain = patternsArgument(options.retain, findRetainPatternMistake);
-  if (retain.length > 0 && mode !== "replace") throw usageError('retain applies only to the mode "replace"');
-  const inherited = project?.retain ?? [];
-  const periodMs = options.retainForMs ?? (inherited.length > 0 ? project?.["retain-for"] : null) ?? null;
-  const policy = unwrap(retainPolicyOf([...inherited, ...retain], periodMs));
+  const retention = retentionOf(call, options);
   const keys = call.signingKeys();
   const settings = {
     ...call.uploadSettings,
-    retention: policy && { policy, dropsRetained: options.dropRetained === true },
+    ...expiryOf(options),
+    retention,
+    git: options.git !== false && !isStaged,
     allowEmpty,
     withoutMajority,
     isStaged,
@@ -85,6 +86,45 @@ export async function deploySource(
     return call.deployment(path);
   };
   return isStaged ? withStagedFiles(content, upload) : upload(content);
+}
+
+function retentionOf({ settings: { project } }: Call, options: api.DeployOptions): RetainOptions | null {
+  const retain = patternsArgument(options.retain, findRetainPatternMistake);
+  if (retain.length > 0 && (options.mode ?? "replace") !== "replace")
+    throw usageError('retain applies only to the mode "replace"');
+  const inherited = project?.retain ?? [];
+  const periodMs = options.retainForMs ?? (inherited.length > 0 ? project?.["retain-for"] : null) ?? null;
+  const policy = unwrap(retainPolicyOf([...inherited, ...retain], periodMs));
+  return policy && { policy, dropsRetained: options.dropRetained === true };
+}
+
+function expiryOf({ expiresMs, allowOlderServers }: api.ExpiryOptions): ExpiryOptions {
+  return { expiresMs: expiresMs ?? null, allowOlderServers: allowOlderServers === true };
+}
+
+/** @param source the call on the cluster that has the path `from` */
+export async function promoteVersion(
+  call: Call,
+  source: Call,
+  { from, to }: { readonly from: VPath; readonly to: VPath },
+  options: api.PromoteOptions,
+): Promise<api.Deployment> {
+  const { mode = "replace", canary, withoutMajority = false, version } = options;
+  const command = {
+    ...call.uploadSettings,
+    ...expiryOf(options),
+    path: to,
+    mode,
+    withoutMajority,
+    canary: canary === undefined ? null : canaryStepsOf(canary),
+    retention: retentionOf(call, options),
+  };
+  const origin = { ...source.settings, path: from, label: from, version: version?.toLowerCase() ?? null };
+  const { succeeded, isUnswitched } = unwrap(
+    await promote(origin, command, call.signingKeys(), call.reporter),
+  );
+  if (!succeeded) throw await call.uploadError(isUnswitched === true ? "not_applied" : undefined);
+  return call.deployment(to);
 }
 
 /** Writes files to a private temporary directory, which exists while `use` runs. */

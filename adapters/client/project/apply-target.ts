@@ -34,6 +34,7 @@ export function applyTarget(
     identityFiles: identity === null ? null : [identity],
     identityVariables: isKeyMissing ? ["CIRUELA_KEY"] : null,
     confirm,
+    environment: isGiven("environment") ? null : target.environment,
     // The last matching pattern wins, so the options follow the target's patterns.
     executable: [...target.executable, ...((values["executable"] ?? []) as readonly string[])],
     retain: [...target.retain, ...((values["retain"] ?? []) as readonly string[])],

@@ -11,6 +11,7 @@ import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { linesOf } from "../../../kernel/core/base/text.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { ENVIRONMENT_PATTERN } from "../../../kernel/core/model/record.ts";
 import { parseFingerprints } from "../../net/tls/known-clusters.ts";
 import { type ConfigProblem, fileProblem, quoteForMessage } from "../../config/config-problem.ts";
 import {
@@ -30,6 +31,7 @@ import { parseDestination } from "../input/paths.ts";
 import { confirmRequirementOf } from "../input/values.ts";
 import { findRetainPatternMistake } from "../input/retain.ts";
 import { parseDuration } from "../../config/duration.ts";
+import { ENVIRONMENT_SYNTAX } from "../input/annotations.ts";
 import { type Target, TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "./target.ts";
 
 export const TARGET_KEYS = [
@@ -44,6 +46,8 @@ export const TARGET_KEYS = [
   "retain-for",
   "confirm",
   "proxy",
+  "environment",
+  "git",
 ] as const satisfies readonly (keyof Target)[];
 type TargetKey = (typeof TARGET_KEYS)[number];
 const PATTERN_KEYS: readonly TargetKey[] = ["exclude", "executable", "retain"];
@@ -150,7 +154,7 @@ function readTargets(values: OptionValues<string>, report: ProblemReporter): rea
 type SettingParser<Value> = (text: string) => Result<Value, string>;
 
 function readTarget(name: string, values: OptionValues<TargetKey>, report: ProblemReporter): Target {
-  const { textAt, names } = optionReaders(values, report);
+  const { textAt, names, bool } = optionReaders(values, report);
   const check = <Value>({ text, offset }: ListedName, parse: SettingParser<Value>): readonly Value[] => {
     const parsed = parse(text);
     if (!parsed.ok) report(offset, parsed.code, parsed.detail);
@@ -210,6 +214,8 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
     "retain-for": single("retain-for", parseRetainPeriod),
     confirm: single("confirm", parseConfirm),
     proxy: single("proxy", parseProxy),
+    environment: single("environment", parseEnvironment),
+    git: bool("git"),
   };
 }
 
@@ -277,6 +283,12 @@ function parsePattern(text: string, findMistake = findPatternMistake): Result<st
 function parseRetainPeriod(text: string): Result<number, string> {
   const period = parseDuration(text);
   return period.ok ? period : errorResult(`retain-for is ${quoteForMessage(text)}`, period.detail);
+}
+
+function parseEnvironment(text: string): Result<string, string> {
+  return ENVIRONMENT_PATTERN.test(text)
+    ? okResult(text)
+    : errorResult(`environment is ${quoteForMessage(text)}`, `use ${ENVIRONMENT_SYNTAX}`);
 }
 
 function parseConfirm(text: string): Result<ConfirmRequirement, string> {

@@ -28,6 +28,10 @@ export type Target = {
   readonly "retain-for": number | null;
   readonly confirm: ConfirmRequirement | null;
   readonly proxy: string | null;
+  /** The environment that records name. */
+  readonly environment: string | null;
+  /** False if a deployment does not record the Git commit. */
+  readonly git: boolean | null;
 };
 
 /** The target that a command uses. Its paths are relative to the working directory, or absolute. */

@@ -3,14 +3,16 @@ import { existsSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
-import { stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
+import { historyPagePath, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { type Address, type ImageId, keyOf, suffixOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
+import { parseListedVersions } from "../../../kernel/client/survey/survey.ts";
 import { runTask, type UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import type { ServedVersion } from "../../../kernel/client/watch/served-version.ts";
 import { createPoller, type VersionPollResult } from "../../../kernel/client/watch/version-poller.ts";
 import { continueWatch, startWatch } from "../../../kernel/client/watch/watcher.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import type { Annotations } from "../../../kernel/core/model/record.ts";
 import { normaliseHost, splitAddress } from "../../net/address.ts";
 import { tryOr } from "../../process/io/os-error.ts";
 import type { Reporter } from "../report/reporter.ts";
@@ -27,6 +29,7 @@ export type WatchSettings = VersionPollOptions & {
 
 export type WatchedVersion = ServedVersion & {
   readonly old: ImageId | null;
+  readonly annotations: Annotations;
   /** The local directory of the path, if the server runs on this machine. */
   readonly directory: string | null;
   /** The server that has the version, if none of the given hosts responded. */
@@ -63,6 +66,7 @@ export async function* watchPath(
       yield okResult({
         ...result.version,
         ...change,
+        annotations: await run(findAnnotations(path, result.version.image, result.address)),
         directory,
         fallback: poller.current?.isFallback === true ? result.address : null,
       });
@@ -70,6 +74,11 @@ export async function* watchPath(
   } catch (error) {
     if (!stop.aborted) throw error;
   }
+}
+
+function* findAnnotations(path: VPath, image: ImageId, address: Address): UpdateRoutine<Annotations> {
+  const { page } = yield* runTask("probe", { address, target: historyPagePath(path) });
+  return parseListedVersions(page ?? {}, path).find((each) => each.image === image)?.annotations ?? {};
 }
 
 /** Returns the local directory of the path, if the server runs on this machine and reports its directory. */

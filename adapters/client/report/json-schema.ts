@@ -25,6 +25,7 @@ const SERVER_NAME_FIELDS = {
 const ADVICE_FIELDS = { "message?": "string", "keys?": "string[]" } as const;
 const FAILURE_FIELDS = { "reason?": "string", "message?": "string" } as const;
 const ORIGIN_FIELDS = { signed: "string or null", signers: "string[]", "arriving?": "string" } as const;
+const RECORD_FIELDS = { "record?": "record" } as const;
 const RELAY_FIELDS = { "relayed_by?": "string" } as const;
 const ADDRESS_FIELDS = { "address?": "string or null", "hostname?": "string or null" } as const;
 const FILE_CHANGE_FIELDS = {
@@ -88,6 +89,14 @@ export const NESTED_JSON_SCHEMAS = {
     state: "string or null",
   },
   file_change: FILE_CHANGE_FIELDS,
+  record: {
+    message: "string or null",
+    meta: "map of strings",
+    environment: "string or null",
+    expires: "string or null",
+  },
+  signer: { key: "string", key_comment: "string or null", revoked: "boolean" },
+  server: SERVER_FIELDS,
   voter: { name: "string", ...SERVER_FIELDS, address: "string or null", state: "string" },
 } as const;
 
@@ -112,7 +121,14 @@ export const JSON_SCHEMAS = {
     "privileged?": "string[]",
   },
   accepted: { ...UPLOAD_FIELDS, host: "string" },
-  rejected: { ...UPLOAD_FIELDS, host: "string", reason: "string", fatal: "boolean", ...ADVICE_FIELDS },
+  rejected: {
+    ...UPLOAD_FIELDS,
+    host: "string",
+    reason: "string",
+    fatal: "boolean",
+    ...ADVICE_FIELDS,
+    "command?": "string",
+  },
   progress: {
     ...UPLOAD_FIELDS,
     bytes: "number",
@@ -237,6 +253,7 @@ export const JSON_SCHEMAS = {
     "configured?": "boolean",
     "reason?": "string",
     "waits?": "waits",
+    ...RECORD_FIELDS,
     "problems?": "problem[]",
   },
   version: {
@@ -247,6 +264,7 @@ export const JSON_SCHEMAS = {
     "old_image?": "string or null",
     "signed?": "string or null",
     "status?": "number or null",
+    ...RECORD_FIELDS,
   },
   expected: { by: "string", image: "string" },
   "server of audit": {
@@ -284,6 +302,24 @@ export const JSON_SCHEMAS = {
     "removed?": "number",
     "retained?": "number",
     "bytes?": "number",
+    ...RECORD_FIELDS,
+  },
+  event: {
+    action: "string",
+    path: "string",
+    time: "string",
+    image: "string or null",
+    signers: "signer[]",
+    ...RECORD_FIELDS,
+    "signature?": "string",
+  },
+  deleted: { path: "string", image: "string or null", servers: "server[]", missing: "server[]" },
+  approved: {
+    path: "string",
+    images: "string[]",
+    expires: "string",
+    servers: "server[]",
+    missing: "server[]",
   },
   "difference of diff": FILE_CHANGE_FIELDS,
   remembered: { file: "string", image: "string" },

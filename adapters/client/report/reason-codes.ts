@@ -60,9 +60,46 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
     "the server deleted this version after it was signed",
     "deploy it again to give it a new signature",
   ],
+  path_deleted: [
+    "the path was deleted after this version was signed",
+    "deploy it again, and check this machine's clock if that fails too",
+  ],
+  path_expired: [
+    "this version has expired, or a later one has",
+    "deploy it again, and check this machine's clock if that fails too",
+  ],
+  delete_not_allowed: [
+    "your key alone may not delete this path or let it expire, because the directory is append-only, needs more signatures, or forbids deletion",
+    "ask the operator to set `allow-delete: true` for the directory in server.yaml",
+  ],
+  approval_required: [
+    "the directory needs more keys than have signed or approved this change",
+    "ask the holder of another deploy key to run `ciruela approve`",
+  ],
+  approval_same_key: [
+    "one key has signed or approved this change twice, and counts only once",
+    "ask the holder of another deploy key to run `ciruela approve`",
+  ],
+  approval_mismatch: [
+    "the approval is for another path or another image",
+    "ask the approver to run `ciruela approve` for this path and image",
+  ],
+  approval_expired: ["the approval has expired", "ask the approver to run `ciruela approve` again"],
+  record_missing: [
+    "the directory accepts only changes whose record names its environment, and this one names none",
+    "add --environment NAME, or `environment` to the target in ciruela.yaml",
+  ],
+  wrong_environment: [
+    "the change was signed for another environment than the directory's",
+    "check the hosts, and --environment or the target's `environment`",
+  ],
+  bad_record: [
+    "a record is malformed or too large, or its signature is not for this change",
+    "check that the client and the server run the same Ciruela release",
+  ],
   catalog_full: [
     "the server has reached its limit on the number of paths or directories",
-    "delete unused paths on the server, or use another base directory",
+    "remove unused paths with `ciruela delete`, or use another base directory",
   ],
   other_device: [
     "the destination is a mount point on the server",
@@ -343,7 +380,7 @@ export const COMMAND_REASONS = {
   ],
   no_history: [
     "no server has a version of this path, or the servers are too old to report their history",
-    "check the path with `ciruela status -d PATH`",
+    "check the path with `ciruela status -d PATH`, or list its past with `ciruela history --all`",
   ],
   servers_silent: [
     "servers that may have the version did not respond",
@@ -369,6 +406,19 @@ export const COMMAND_REASONS = {
   nothing_open: [
     "`release`: the newest version is live on all servers, and no version was rejected or cancelled",
     "see `ciruela history`, or use `ciruela rollback` to return to the previous version",
+  ],
+  older_servers: [
+    "some servers do not support records, so they would miss a deletion, an expiry or a message",
+    "upgrade the servers that the message names, or add `--allow-older-servers`",
+  ],
+  declined: ["`delete`: you did not confirm the deletion", "answer yes, or add `--yes`"],
+  clock_behind: [
+    "`delete`: the live version was signed far ahead of this machine's clock",
+    "synchronise the clocks",
+  ],
+  log_invalid: [
+    "`history --all --verify`: an entry has an invalid signature, or none by a key in `--trusted-keys`",
+    "treat the marked entries as forged, or add the missing key to the file",
   ],
   ambiguous: ["the prefix matches more than one image ID", "use a longer prefix"],
   other_cluster: [

@@ -33,6 +33,8 @@ export type UploadStatus = {
   readonly accepted: Address[];
   /** The reason code from each server that rejected the upload, keyed by address. */
   readonly rejected: Map<string, string>;
+  /** The command with which another user can approve a rejected upload. */
+  approveCommand?: string;
   /** The reason code from each server that aborted its download, keyed by server name. */
   readonly aborted: Map<string, string>;
   /** The full report from each server that aborted its download, keyed by machine ID. */
@@ -130,6 +132,7 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
       break;
     case "rejected":
       upload.rejected.set(report.host, report.reason);
+      if (report.command !== undefined) upload.approveCommand = report.command;
       break;
     case "received":
       upload.received = [...upload.received, report.host];

@@ -4,6 +4,10 @@ import type { ReasonText } from "./reason-codes.ts";
 /** Reason codes of the JSON objects of type `warning`. */
 export const WARNING_REASONS = {
   slow_clock: ["the newest signature is ahead of this machine's clock", "synchronise the clocks"],
+  partly_approved: [
+    "some servers have rejected an approval",
+    "give all servers the same deploy keys and policy",
+  ],
   clocks_differ: [
     "a server's clock differs from this machine's",
     "correct the clock identified by the `wrong` field",

@@ -128,7 +128,7 @@ export async function restoreVersion(
         scanned: null,
         isDerived: true,
       },
-      { ...command, policy, dropsRetained },
+      { ...command, policy, dropsRetained, record: { ...command.record, base: target.image } },
       keys,
       {
         ...reporter,

@@ -7,6 +7,7 @@ import { assert } from "../../../kernel/core/base/assert.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import type { RetainPolicy } from "../../../kernel/core/index/retain-manifest.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import type { Storage } from "../../runtime/ports.ts";
 import { formatUploadName } from "../report/notices/upload-messages.ts";
 import { describeRetainFailure, printRetainNotice } from "../report/notices/retain-messages.ts";
 import type { ReportOf } from "../report/report-types.ts";
@@ -32,6 +33,8 @@ export type RetainedBuild = Pick<RetainSettings, "isDerived"> & {
   readonly prepare: (image: IndexBody) => PreparedTree;
   /** The result of scanning the source, or null if the build comes from the servers. */
   readonly scanned: ReportOf<"scanned"> | null;
+  /** Wraps the storage port, if the build's files are not on the local disk. */
+  readonly storage?: (disk: Storage) => Storage;
 };
 
 /** Scans every source, and then deploys each one to each cluster separately, because each has its own current version. */
@@ -101,6 +104,7 @@ export async function deployBuild(
     keys,
     reporter: steps.reporter,
     trust: () => trust.value,
+    ...(build.storage && { storage: build.storage }),
     connections: 1, // The index lists every retained file, so it is sent once, and the servers pass it on.
     onReport: (report) => steps.count(report),
     onEnded: (run) => void (transfers = run.transfers),
@@ -117,6 +121,7 @@ export async function deployBuild(
       oldImage,
       isExclusive,
       canary,
+      record: settings.record ?? {},
       startedAt: Date.now(),
     },
     build.tree,

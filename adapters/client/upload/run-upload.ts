@@ -12,6 +12,7 @@ import {
   type UploadJob,
   wakeAt,
 } from "../../../kernel/client/upload/uploader.ts";
+import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import { now } from "../../runtime/clock.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
@@ -19,6 +20,7 @@ import { omitTemporaryRoot } from "../local/permission-exposure.ts";
 import { NON_UTF8_NAME_CODE, withNonUtf8NameGuard } from "./legacy-servers.ts";
 import { loadTimestampSigners } from "../trust/trusted-keys.ts";
 import type { UploadSettings } from "../settings.ts";
+import { formatApproveCommand } from "../report/notices/record-messages.ts";
 
 const STATUS_TIMEOUT_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
 
@@ -31,6 +33,23 @@ export type UploadRunResult = {
   /** The final state of each upload. Absent if no upload was started. */
   readonly transfers?: Readonly<UploaderState["transfers"]>;
 };
+
+function withApproveCommand(
+  report: UploaderReport,
+  jobs: readonly UploadJob[],
+  options: UploadSettings,
+): UploaderReport {
+  if (report.type !== "rejected" || !needsApproval(report.reason)) return report;
+  const { path, image, cluster } = report;
+  const { nextImage = image, record } = jobs.find((job) => job.path === path) ?? {};
+  const entryPoints = options.clusters.find(({ name }) => name === cluster)?.entryPoints ?? [];
+  return {
+    ...report,
+    command: formatApproveCommand({ ...options, entryPoints, record }, path, [
+      ...new Set([image, nextImage]),
+    ]),
+  };
+}
 
 export async function runUpload(
   uploads: readonly UploadJob[],
@@ -50,7 +69,12 @@ export async function runUpload(
   const jobs: UploadJob[] = [];
   const fallback = options.withoutMajority === true ? ({ withoutMajority: "conditional" } as const) : {};
   for (const job of uploads)
-    jobs.push({ ...fallback, ...job, trusted: await loadTimestampSigners(options, job.path, keys) });
+    jobs.push({
+      ...fallback,
+      ...(options.record && { record: options.record }),
+      ...job,
+      trusted: await loadTimestampSigners(options, job.path, keys),
+    });
   const config: UploaderConfig = {
     ...UPLOADER_DEFAULTS,
     uploads: jobs,
@@ -85,7 +109,9 @@ export async function runUpload(
         // A file name that is not UTF-8 is rejected because servers cannot handle it, so do not count it as a failure
         // to read the source.
         if (event.type === "error" && event.code !== NON_UTF8_NAME_CODE) sourceFailed = true;
-        report(event.type === "scanned" ? omitTemporaryRoot(event) : event);
+        report(
+          event.type === "scanned" ? omitTemporaryRoot(event) : withApproveCommand(event, jobs, options),
+        );
       },
     },
   ).finally(() => disk.close());

@@ -142,10 +142,11 @@ function describeVoterCount(count: number, isPinned: boolean): string {
 }
 
 function describeHooksAndHistory(key: string, settings: ServerSettings): readonly string[] {
-  const { keepVersions, voters, voterCount, forceVoters, ...hooks } = settingsOf(settings, key);
+  const own = settingsOf(settings, key);
+  const { keepVersions, voters, voterCount, forceVoters, requiredSignatures = 1, environment } = own;
   const describeHook = (event: HookEvent): readonly string[] => {
-    if (hooks[event] === null) return [];
-    const { command, timeoutMs, directory } = hooks[event];
+    if (own[event] === null) return [];
+    const { command, timeoutMs, directory } = own[event];
     const { when } = hookEventLabels(event);
     const where = directory === undefined ? "" : ` in ${directory}`;
     return [
@@ -154,7 +155,7 @@ function describeHooksAndHistory(key: string, settings: ServerSettings): readonl
   };
   return [
     ...HOOK_EVENTS.flatMap(describeHook),
-    ...(Object.values(hooks).some((hook) => hook !== null && hook.directory === undefined)
+    ...(HOOK_EVENTS.some((event) => own[event] !== null && own[event].directory === undefined)
       ? [
           `/${key}: hooks run inside the deployed files: if a hook loads code from there, anyone who can deploy gains the server's privileges (see hook-directory)`,
         ]
@@ -167,6 +168,12 @@ function describeHooksAndHistory(key: string, settings: ServerSettings): readonl
           `/${key}: the voters of epoch ${forceVoters} may be replaced without a majority, which can lose recent conditional changes`,
         ]),
     ...(keepVersions === 0 ? [] : [`/${key}: previous versions kept for each path: ${keepVersions}`]),
+    ...(requiredSignatures === 1
+      ? []
+      : [`/${key}: a change needs the signatures of ${requiredSignatures} different keys`]),
+    ...(environment === undefined
+      ? []
+      : [`/${key}: a change must be signed for the environment ${environment}`]),
   ];
 }
 

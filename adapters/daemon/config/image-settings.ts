@@ -1,4 +1,4 @@
-/** Parses the per-image settings of `server.yaml`: hooks, the number of replaced versions to retain, and voters. */
+/** Parses the per-image settings of `server.yaml`: hooks, the number of replaced versions to retain, voters and policies. */
 import { resolve } from "node:path";
 import { isMap, isScalar, type Node } from "yaml";
 import type { DirectorySettings, Hook, ServerSettings } from "../../../kernel/boundary/config.ts";
@@ -19,6 +19,7 @@ import {
   type OptionValues,
 } from "../../config/yaml-options.ts";
 import { quoteForMessage } from "../../config/config-problem.ts";
+import { readRecordSettings, RECORD_OPTIONS, type RecordSettings } from "./record-settings.ts";
 import { readVoterSettings, VOTER_OPTIONS, type VoterSettings } from "./voter-settings.ts";
 
 export const IMAGE_OPTIONS = [
@@ -27,6 +28,7 @@ export const IMAGE_OPTIONS = [
   "hook-directory",
   "keep-versions",
   ...VOTER_OPTIONS,
+  ...RECORD_OPTIONS,
 ] as const;
 type ImageOption = (typeof IMAGE_OPTIONS)[number];
 const OPTION_SPELLINGS = optionSpellings(IMAGE_OPTIONS);
@@ -50,6 +52,7 @@ type RawImageSettings = {
   readonly directory: string | null;
   readonly keepVersions: number;
   readonly voting: VoterSettings;
+  readonly records: RecordSettings;
 };
 const DEFAULT_RAW_SETTINGS: RawImageSettings = {
   commands: byHookEvent(() => null),
@@ -57,6 +60,7 @@ const DEFAULT_RAW_SETTINGS: RawImageSettings = {
   directory: null,
   keepVersions: 0,
   voting: {},
+  records: {},
 };
 
 /** Parses the settings. Relative paths are resolved against `folder`. */
@@ -85,10 +89,10 @@ export function readImageSettings<Other extends string>(
 }
 
 function resolveSettings(raw: RawImageSettings): DirectorySettings {
-  const { commands, timeoutMs, directory, keepVersions, voting } = raw;
+  const { commands, timeoutMs, directory, keepVersions, voting, records } = raw;
   const hookOf = (command: readonly string[] | null): Hook | null =>
     command === null ? null : { command, timeoutMs, ...(directory === null ? {} : { directory }) };
-  return { ...byHookEvent((event) => hookOf(commands[event])), keepVersions, ...voting };
+  return { ...byHookEvent((event) => hookOf(commands[event])), keepVersions, ...voting, ...records };
 }
 
 /**
@@ -138,6 +142,7 @@ function readRawSettings<Other extends string>(
           : resolve(baseDirectory, directory),
     keepVersions: number("keep-versions", parseCount) ?? inherited.keepVersions,
     voting: readVoterSettings(values, report, inherited.voting),
+    records: readRecordSettings(values, report, inherited.records),
   };
 }
 

@@ -1,15 +1,16 @@
 /**
  * Adds to each signature on the `/history/PATH/` status page its key, that key's comment, and whether this server still
- * accepts the key.
+ * accepts the key. The `/log/PATH/` page gets the same facts for each key of its records.
  */
 import { createPublicKey, verify } from "node:crypto";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
-import { HISTORY_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
+import { HISTORY_ROUTE, LOG_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import {
   type HistoryPage,
   type HistoryRow,
   type Json,
+  type LogPage,
   signedBytes,
 } from "../../../kernel/server/monitoring/status/status.ts";
 import { BoundedMap } from "../../process/bounded-map.ts";
@@ -69,8 +70,19 @@ export function withVersionSigners(
     });
   }
 
+  function withKeyNames({ path, records }: LogPage): Json {
+    const [comments, accepted] = [knownKeys(), authorisedKeys(path, new Date(0).toISOString())];
+    const signers = new Set(records.map(({ key }) => key as PublicKey));
+    const rows = Array.from(
+      signers,
+      (key) => [key, { comment: comments.get(key) ?? null, is_authorised: accepted.includes(key) }] as const,
+    );
+    return { path, keys: Object.fromEntries(rows), records };
+  }
+
   return (target) => {
     const rendered = page(target);
+    if (rendered !== null && target.startsWith(LOG_ROUTE)) return withKeyNames(rendered as LogPage);
     if (rendered === null || !target.startsWith(HISTORY_ROUTE)) return rendered;
     const { path, versions, ...more } = rendered as HistoryPage;
     const latestKeys = knownKeys();

@@ -59,6 +59,8 @@ export type MountRecord = {
   readonly identityFiles: readonly string[];
   readonly identityVariables: readonly string[];
   readonly trustedKeys: string | null;
+  /** The value of `--environment`. */
+  readonly environment?: string | undefined;
   readonly isWritable: boolean;
   /** If true, only an explicit `ciruela mount commit` uploads changes. */
   readonly isCommitOnly?: boolean | undefined;

@@ -29,7 +29,7 @@ import {
   takePeerListUpdate,
   setPeerNames,
 } from "../../../kernel/gossip/peer-list.ts";
-import { authorisedKeysFor } from "../../../kernel/server/replication/admission/authorised-keys.ts";
+import { authorisedKeysFor } from "../../../kernel/server/cluster/auth/authorised-keys.ts";
 import { stageName } from "../../../kernel/storage/io/on-disk-names.ts";
 import type { Address, ImageId, MonoMs, UnixMs } from "../../../kernel/core/model/ids.ts";
 import { DEPTH_MAX } from "../../../kernel/core/index/limits.ts";

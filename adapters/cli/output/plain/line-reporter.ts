@@ -43,6 +43,7 @@ import {
   isWarningReport,
 } from "../../../client/report/notices/upload-warnings.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";
+import { describeApproval } from "../../../client/report/notices/record-messages.ts";
 
 export type LineReporterOptions = {
   readonly version: string;
@@ -115,8 +116,9 @@ export function createLineReporter(options: LineReporterOptions): Reporter {
         case "membership":
           return print(`note: ${formatMembershipChange(report)}`);
         case "rejected":
-          if (isNewCause(report, report.reason, report.fatal))
-            print(formatRejection(report, publicKeys ?? []));
+          if (!isNewCause(report, report.reason, report.fatal)) return;
+          print(formatRejection(report, publicKeys ?? []));
+          if (report.command !== undefined) print(describeApproval(report.command).join("\n"));
           return;
         case "aborted":
           if (isNewCause(report, report.reason, report.detail ?? true))

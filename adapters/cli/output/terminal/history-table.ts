@@ -9,14 +9,15 @@ import { createServerNames } from "../../../client/report/server-names.ts";
 import { describeUnresponsiveServers, type SurveyedServer } from "../../../client/report/server-state.ts";
 import type { VersionEntry } from "../../../client/read/list-versions.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
+import { annotationCellsOf } from "../../../client/report/notices/record-messages.ts";
 
-const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES"];
+const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES", "COMMIT", "MESSAGE"];
 
 /** The parts of a listed version that the table shows. */
 export type HistoryEntry = SignedVersion &
   VersionSigners &
   Pick<VersionEntry, "isPresent" | "isTakenBack" | "wasRejected" | "isUnverified" | "afterFailed"> &
-  Pick<VersionEntry, "servers" | "changes"> & {
+  Pick<VersionEntry, "servers" | "changes" | "annotations"> & {
     readonly source?: { readonly image: ImageId };
     /** The signature of the version's first deployment if it was re-signed later, and otherwise null. */
     readonly original: (Omit<SignedVersion, "image"> & VersionSigners) | null;
@@ -42,6 +43,7 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
     formatSignerNames(entry),
     entry.servers.join(" of "),
     describeChanges(entry),
+    ...annotationCellsOf(entry.annotations),
   ]);
   const redeployed = entries.flatMap(({ image, original, isPresent, key, source }) =>
     original === null || (!isPresent && original.key === key)

@@ -3,6 +3,7 @@ import type { ServerHolding } from "../../../../kernel/client/survey/survey.ts";
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
+import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { pluralise } from "../../../plural.ts";
 import { findStalledDownloads } from "../notices/stalled-downloads.ts";
 import { printable, shortId } from "../../../client/report/text-formatting.ts";
@@ -22,8 +23,9 @@ import {
   describeUnusualOutage,
   withSubject,
 } from "../../../client/report/server-state.ts";
+import { annotationCellsOf } from "../../../client/report/notices/record-messages.ts";
 
-const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "STATE"];
+const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "COMMIT", "STATE", "MESSAGE"];
 const PROBLEMS_MAX = 10;
 const ENCRYPTION: Readonly<Record<SecurityMode, string>> = {
   open: "traffic not encrypted",
@@ -40,6 +42,8 @@ export type ClusterDetails = {
   readonly mode: SecurityMode | null;
   /** The name of the key that signed each version, keyed by image ID and path. */
   readonly signers: ReadonlyMap<string, string>;
+  /** The message and the metadata of each version that has any, with the same keys. */
+  readonly annotations?: ReadonlyMap<string, Annotations>;
   /** The base directories that each server is configured for, keyed by machine ID. */
   readonly configured: ReadonlyMap<string, ReadonlySet<string>>;
 };
@@ -113,6 +117,8 @@ function describeEmpty(path: VPath | null, configured: readonly SurveyedServer[]
   const problems = configured.flatMap((server) => problemsRelevantTo(server.problems, path));
   if (problems.some(({ about }) => /^(?:damage|images) of /.test(about)))
     return `No reachable server has the files that were deployed${where}. Use \`ciruela sync\` to deploy them again, or \`ciruela rollback\` to restore an earlier version.`;
+  if (path !== null && configured.some(({ rules }) => (rules?.deletedAt ?? null) !== null))
+    return `${printable(path)} has been deleted. See \`ciruela history --all\`.`;
   return `Nothing has been deployed${where} yet. Use \`ciruela sync\` to deploy a directory.`;
 }
 
@@ -120,7 +126,13 @@ function statusOfPath(
   path: VPath,
   copies: readonly ImageReplica[],
   servers: readonly SurveyedServer[],
-  { signers, configured, nowMs, reverted }: StatusView & { readonly reverted: RevertedRollout | null },
+  {
+    signers,
+    annotations,
+    configured,
+    nowMs,
+    reverted,
+  }: StatusView & { readonly reverted: RevertedRollout | null },
   names: ServerNames,
 ): PathStatus {
   const holders = new Set(copies.map(({ server }) => server));
@@ -149,13 +161,16 @@ function statusOfPath(
     // A revert re-signs the previous version, which is not a deployment of it.
     const deployedMs =
       reverted?.restored.image === image ? (reverted.restored.first?.timestamp ?? signedMs) : signedMs;
+    const [commit, message] = annotationCellsOf(annotations?.get(signerKey({ path, image })));
     return [
       printable(path),
       shortId(image, images),
       signedMs === 0 ? "not signed" : relativeTime(deployedMs, nowMs),
       signers.get(signerKey({ path, image })) ?? "",
       `${live.length} of ${expected.length}`,
+      commit,
       states.join("; "),
+      message,
     ];
   });
   const current = new Set(

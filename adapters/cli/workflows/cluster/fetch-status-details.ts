@@ -21,6 +21,7 @@ import {
 } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import { parseServerSetup } from "../../../../kernel/boundary/status/server-status.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
+import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
 import { groupBy } from "../../../client/report/format.ts";
 import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
@@ -47,12 +48,17 @@ export async function fetchClusterDetails(
 ): Promise<ClusterDetails> {
   const pages = createStatusClient(access);
   const direct = servers.filter(({ answered, relayedBy }) => answered && relayedBy === undefined);
-  const [mode, signers, configured] = await Promise.all([
+  const [mode, versions, configured] = await Promise.all([
     fetchMode(direct, pages),
-    fetchSigners(servers, pages),
+    fetchLiveVersions(servers, pages, SIGNERS_MAX),
     fetchConfigured(direct[0], pages),
   ]);
-  return { mode, signers, configured };
+  return {
+    mode,
+    signers: await nameSigners(versions),
+    annotations: annotationsByVersion(versions),
+    configured,
+  };
 }
 
 /** Fetches the voter lists from a few servers, and then the state of each voter from that voter. */
@@ -97,29 +103,36 @@ async function fetchMode(
   return MODES_BY_EXPOSURE.find((mode) => modes.includes(mode)) ?? null;
 }
 
-async function fetchSigners(
-  servers: readonly SurveyedServer[],
-  pages: StatusClient,
-): Promise<ReadonlyMap<string, string>> {
-  const versions = await fetchLiveVersions(servers, pages, SIGNERS_MAX);
+function annotationsByVersion(versions: readonly LiveVersion[]): ReadonlyMap<string, Annotations> {
+  return new Map(
+    versions.flatMap((version) =>
+      version.annotations === undefined ? [] : [[signerKey(version), version.annotations] as const],
+    ),
+  );
+}
+
+async function nameSigners(versions: readonly LiveVersion[]): Promise<ReadonlyMap<string, string>> {
   const nameOf = async (version: LiveVersion) =>
     [signerKey(version), formatSignerNames(await identifySigner(version, NO_TRUST))] as const;
   return new Map(await Promise.all(versions.map(nameOf)));
 }
 
-/** Returns the versions that are live on a server although the servers no longer accept their signatures. */
-export async function fetchRevokedVersions(
+export type LiveVersionFacts = {
+  readonly annotations: ReadonlyMap<string, Annotations>;
+  /** The versions that are live on a server although the servers no longer accept their signatures. */
+  readonly revoked: readonly (LiveVersion & { readonly signer: VersionSigner })[];
+};
+
+/** Fetches what the plain and JSON formats report about the live versions. */
+export async function fetchLiveVersionFacts(
   servers: readonly SurveyedServer[],
   access: ClusterAccess,
-): Promise<readonly (LiveVersion & { readonly signer: VersionSigner })[]> {
+): Promise<LiveVersionFacts> {
   const versions = await fetchLiveVersions(servers, createStatusClient(access), REVOCATION_QUERIES_MAX);
-  const revoked = versions.filter(({ isRevoked }) => isRevoked);
-  return Promise.all(
-    revoked.map(async (each) => ({
-      ...each,
-      signer: await identifySigner(each.revokedAuthor ?? each, NO_TRUST),
-    })),
-  );
+  const revoked = versions
+    .filter(({ isRevoked }) => isRevoked)
+    .map(async (each) => ({ ...each, signer: await identifySigner(each.revokedAuthor ?? each, NO_TRUST) }));
+  return { annotations: annotationsByVersion(versions), revoked: await Promise.all(revoked) };
 }
 
 type LiveVersion = ListedVersion & { readonly path: VPath };

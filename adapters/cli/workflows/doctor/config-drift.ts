@@ -20,7 +20,13 @@ import {
 import { findBrokenLinks } from "./peer-links.ts";
 
 /** Settings whose difference stops replication or exposes files. Any other difference may be deliberate. */
-const CRITICAL_SETTINGS = ["num-levels", "append-only", "enforce-download-keys"];
+const CRITICAL_SETTINGS = [
+  "num-levels",
+  "append-only",
+  "enforce-download-keys",
+  "required-signatures",
+  "environment",
+];
 const DIRECTORY_FILE_SETTING = /^(?:num-levels|append-only|auto-clean|keep-(?:min-|max-|recent))/;
 
 export function checkConfiguration({ up, path }: ClusterFacts, keys: readonly UserKey[]): CheckResult {

@@ -13,6 +13,7 @@ import { explainUploadReason } from "../reason-codes.ts";
 import { printable } from "../text-formatting.ts";
 import { compareNames, groupBy } from "../format.ts";
 import { type NamedServer, type ServerNames, serverAt } from "../server-names.ts";
+import { describeApproval } from "../notices/record-messages.ts";
 
 export const CANARY_FAILED = "canary_failed";
 export const TAKEN_BACK = "taken_back";
@@ -108,6 +109,9 @@ export function describeFailureCauses(
   return [
     ...describeHookFailures(upload, names),
     ...byReason.map(([reason, group]) => describeRejections(reason, group, names, publicKeys)),
+    ...(upload.approveCommand === undefined || upload.finished?.ok === true
+      ? []
+      : [describeApproval(upload.approveCommand)]),
   ];
 }
 

@@ -163,11 +163,18 @@ function renderPath(cluster: ClusterState, path: string): readonly HTMLElement[]
           : `Serving ${shortImage(other)}`;
     groups.set(words, [...(groups.get(words) ?? []), server.name]);
   }
+  const record = rollout.holders
+    .map(({ overview }) => overview?.paths.get(path)?.record)
+    .find((each) => each !== undefined);
   const changes = cluster.changes.filter((each) => each.path === path).slice(0, CHANGES_MAX);
   return [
     definitionList([
       ["Image ID", rollout.image],
       ["Signed", formatFullTime(rollout.signed)],
+      ["Message", record?.message ?? ""],
+      ...(record?.meta ?? []).map(([key, value]) => [`Metadata: ${key}`, value] as const),
+      ["Environment", record?.environment ?? ""],
+      ["Expires", formatFullTime(record?.expires ?? null)],
       ["Servers", formatRolloutCount(rollout)],
       ["Live on", joinNames(rollout.holders.map(({ name }) => name))],
       [

@@ -16,6 +16,7 @@ import {
   number,
   object,
   oneOf,
+  optional,
   orElse,
   orNull,
   text,
@@ -30,7 +31,13 @@ const numberOrZero = orElse(finite, 0);
 const texts = listOf(textOrEmpty);
 const time = (value: unknown) => numberOrNull(typeof value === "string" ? Date.parse(value) : value);
 
-const version = object({ image: text, signed: at("timestamp", time) });
+const record = object({
+  message: textOrEmpty,
+  meta: entriesOf(text),
+  environment: textOrEmpty,
+  expires: time,
+});
+const version = object({ image: text, signed: at("timestamp", time), record: optional(record) });
 export type VersionInfo = Decoded<typeof version>;
 const problem = object({ about: textOrEmpty, what: textOrEmpty, since: time });
 export type ServerProblem = Decoded<typeof problem>;

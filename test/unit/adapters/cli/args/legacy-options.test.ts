@@ -176,6 +176,12 @@ describe("client options", () => {
       const ADDED_OPTIONS = [
         "--target",
         "--proxy",
+        "--message",
+        "--meta",
+        "--environment",
+        "--expires",
+        "--allow-older-servers",
+        "--no-git",
         "--exclude",
         "--executable",
         "--json",
@@ -222,6 +228,7 @@ describe("client options", () => {
   const HIDDEN: Readonly<Record<string, readonly string[]>> = {
     ciruela: ["--disk-threads", "--disable-feature"],
     sync: [...EARLY, "--append-weak"],
+    promote: ["--multiple", ...EARLY],
     rollback: ["--multiple", ...EARLY],
     release: ["--multiple", ...EARLY],
     patch: ["--multiple", ...EARLY],

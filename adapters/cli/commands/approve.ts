@@ -1,0 +1,99 @@
+/** `ciruela approve`: signs a path and an image ID with another key, for a directory with `required-signatures`. */
+import { errorResult } from "../../../kernel/core/base/result.ts";
+import { type ImageId, parseImageId } from "../../../kernel/core/model/ids.ts";
+import { APPROVAL_MS_MAX } from "../../../kernel/core/model/record.ts";
+import { approveOnCluster } from "../../client/records/change-records.ts";
+import { joinWithAnd } from "../../client/report/format.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import { formatUtcTime } from "../../client/report/notices/record-messages.ts";
+import { printable, shortId } from "../../client/report/text-formatting.ts";
+import {
+  accessOptions,
+  DIR_OPTION,
+  flag,
+  optionParser,
+  periodParser,
+  RECORD_OPTIONS,
+  repeated,
+  withDefault,
+  type OptionValues,
+} from "../args/options.ts";
+import { parseReadArguments } from "../args/path-arguments.ts";
+import { defineCommand, type ParsedCommand } from "../command.ts";
+import { failRecordCommand, serverFieldsOf } from "../output/record-results.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
+import { withRecordKeys } from "../session/load-credentials.ts";
+
+/** With the 16 keys that a client may sign with, this many images fill one request. */
+const IMAGES_MAX = 4;
+
+const OPTIONS = {
+  ...accessOptions("sign with"),
+  dir: DIR_OPTION,
+  images: repeated(
+    "--version <ID>",
+    "the image ID to approve, with all 64 digits",
+    optionParser(
+      (text) => parseImageId(text.toLowerCase()),
+      "an image ID with all 64 digits, as the rejected command or `ciruela history --plain` prints it",
+    ),
+  ),
+  deletion: flag("--delete", "approve the deletion of the path instead"),
+  validMs: withDefault(
+    "24h",
+    "--valid-for <DURATION>",
+    "how long the approval can be used",
+    periodParser(APPROVAL_MS_MAX, "30 days"),
+  ),
+  ...RECORD_OPTIONS,
+};
+type ApproveCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
+
+export default defineCommand({
+  options: OPTIONS,
+  common: ["--dir", "--version", "--valid-for", "--identity"],
+  examples: [
+    `ciruela approve --target production --version ${"3f9c".repeat(16)}`,
+    "ciruela approve -d /site/old --delete web1",
+  ],
+  remarks: [
+    "A directory with `required-signatures: 2` in server.yaml rejects a deployment that only one key has signed, and the client prints the `approve` command for it. Run that command with another deploy key of the directory. It deploys nothing: the first user then repeats the deployment.",
+    "An approval is valid for one path and one image. Once that version has been deployed, a rollback to it needs no new approval. See docs/reference/records.md.",
+  ],
+  statuses: {
+    ...DEFAULT_STATUSES,
+    [SYSEXIT.ok]: "at least one server has stored the approval, and passes it on to the others",
+    [SYSEXIT.noInput]: "no server is configured for the path",
+    [SYSEXIT.refused]:
+      "the servers rejected the approval or do not support it, or none of your keys has access",
+  },
+  parse,
+  run: withRecordKeys<ApproveCommand>(async (command, reporter, keys) => {
+    const { path } = command;
+    const images = [...new Set(command.images)] as ImageId[];
+    const result = await approveOnCluster(command, images, keys, reporter);
+    if (!result.ok) return failRecordCommand(reporter, path, result);
+    const { expires } = result.value;
+    const subject =
+      images.length === 0 ? "the deletion of" : `${joinWithAnd(images.map((image) => shortId(image)))} for`;
+    reporter.data(
+      `Approved ${subject} ${printable(path)} until ${formatUtcTime(expires)}.`,
+      jsonObject("approved", {
+        path,
+        images,
+        expires: new Date(expires).toISOString(),
+        ...serverFieldsOf(result.value),
+      }),
+    );
+    return SYSEXIT.ok;
+  }),
+});
+
+function parse(values: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
+  const { images, deletion } = values;
+  if (images.length > 0 === deletion)
+    return errorResult("see_help", "required option: give either --version ID or --delete");
+  return images.length > IMAGES_MAX
+    ? errorResult("see_help", `give at most ${IMAGES_MAX} image IDs`)
+    : parseReadArguments(values, hosts);
+}

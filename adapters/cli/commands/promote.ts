@@ -1,0 +1,217 @@
+/** `ciruela promote`: deploys a version of one path or cluster to another, without its source. */
+import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { ClusterAccess } from "../../client/connection/cluster-access.ts";
+import { validateHost } from "../../client/input/hosts.ts";
+import { parseDestination, parseImagePath } from "../../client/input/paths.ts";
+import { retainPolicyOf } from "../../client/input/retain.ts";
+import { applyTarget } from "../../client/project/apply-target.ts";
+import { PROJECT_FILE_NAME, type SelectedTarget } from "../../client/project/target.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
+import { promote, type PromotionSource } from "../../client/upload/promote.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { parseSingleCluster } from "../args/hosts.ts";
+import {
+  CANARY_OPTION,
+  EXPIRY_OPTIONS,
+  flag,
+  ONE_CLUSTER_OPTIONS,
+  optional,
+  type OptionValues,
+  parseImageIdPrefix,
+  PLAIN_OPTION,
+  required,
+  RETAIN_OPTIONS,
+  trustedKeysOption,
+  WITHOUT_MAJORITY_OPTION,
+} from "../args/options.ts";
+import { type CommandContext, defineCommand, type ParsedCommand } from "../command.ts";
+import { failRelease } from "../output/failures.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { setUpReadAccess, withSigningKeys } from "../session/load-credentials.ts";
+
+const READ_TIMEOUT_MS = 60_000;
+
+const { dir: _, ...CLUSTER_OPTIONS } = ONE_CLUSTER_OPTIONS;
+const OPTIONS = {
+  ...CLUSTER_OPTIONS,
+  from: required(
+    "--from <SOURCE>",
+    "where the version is: a target of ciruela.yaml, a PATH on the destination's cluster, TARGET:PATH or HOST:PATH",
+  ),
+  to: required("--to <DESTINATION>", "where to deploy it: a target of ciruela.yaml, a PATH, or TARGET:PATH"),
+  image: optional(
+    "--version <ID>",
+    "image ID or ID prefix from the source's `ciruela history` (default: its live version)",
+    parseImageIdPrefix,
+  ),
+  append: flag(
+    "--append",
+    "create the destination, and fail if it already has a different version; an append-only directory requires this",
+  ),
+  canary: CANARY_OPTION,
+  ...RETAIN_OPTIONS,
+  ...EXPIRY_OPTIONS,
+  withoutMajority: WITHOUT_MAJORITY_OPTION,
+  trustedKeys: trustedKeysOption(
+    "require the promoted version, and any version whose files are signed again, to be signed by a key in FILE",
+  ),
+  plain: PLAIN_OPTION,
+};
+type PromoteCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
+
+/** The value of `--from` or `--to`. `name` is a target or a host. */
+type Location = { readonly name: string | null; readonly path: string | null };
+
+export default defineCommand({
+  options: OPTIONS,
+  common: ["--from", "--to", "--version", "--canary", "--message", "--identity"],
+  examples: [
+    "ciruela promote --from staging --to production",
+    "ciruela promote --from staging --to production --version 3f9c --canary 1,all",
+    "ciruela promote --from /staging/site --to /site/current web1",
+    "ciruela promote --from stage1:/site/current --to /site/current web1",
+  ],
+  remarks: [
+    "The client verifies the signature of the source's version, and signs the same image for the destination with your key. The new version keeps the message and the metadata, and gets the metadata key `promoted_from`. The client downloads only the blocks that the destination is missing.",
+    "HOST, --cluster and --proxy apply to the destination. A source that is a target uses that target's settings. If the destination has `retain`, the new image also has the retained files, and therefore another ID.",
+  ],
+  statuses: {
+    ...LEGACY_STATUSES,
+    [EXIT.ok]: "enough servers have the version, as for `sync`",
+    [EXIT.destination]: "a path is invalid",
+    [EXIT.upload]:
+      "the source has no such version, its signature is invalid, revoked or untrusted, a server rejected the version, no server responded, or the deadline passed",
+  },
+  uploads: true,
+  exits: EXIT_BY_ERROR,
+  locateHosts({ to }, words) {
+    const { name } = splitLocation(to);
+    return { hosts: words.filter((word) => word !== "--"), ...(name !== null && { target: name }) };
+  },
+  parse,
+  run: (command, context) =>
+    withSigningKeys<PromoteCommand>((_, __, keys) => run(command, context, keys))(command, context),
+});
+
+function splitLocation(text: string): Location {
+  if (text.startsWith("/")) return { name: null, path: text };
+  const at = text.indexOf(":/");
+  return at < 0 ? { name: text, path: null } : { name: text.slice(0, at), path: text.slice(at + 1) };
+}
+
+function pathOf(
+  option: string,
+  text: string,
+  target: SelectedTarget | null,
+  parsePath: typeof parseImagePath,
+): Result<VPath, "destination" | "project"> {
+  const given = splitLocation(text).path ?? target?.destination ?? null;
+  if (given === null)
+    return errorResult(
+      "project",
+      `${option} ${quoted(text)}: the target has no destination: add one, or write ${text}:PATH`,
+    );
+  const path = parsePath(given);
+  return path.ok
+    ? path
+    : errorResult(
+        "destination",
+        `${option} ${quoted(text)}: ${path.detail}; for example: ${option} ${path.code}`,
+      );
+}
+
+function parse(
+  values: OptionValues<typeof OPTIONS>,
+  hosts: readonly string[],
+  target: SelectedTarget | null,
+) {
+  const [clusters, path] = [parseSingleCluster(hosts), pathOf("--to", values.to, target, parseDestination)];
+  const policy = retainPolicyOf(values.retain, values.retainForMs);
+  if (!clusters.ok) return clusters;
+  if (!path.ok) return path;
+  if (!policy.ok) return policy;
+  if (values.from === values.to && values.image === null)
+    return errorResult("see_help", "--from and --to are the same");
+  const retention = policy.value && { policy: policy.value, dropsRetained: values.dropRetained };
+  return okResult({
+    clusters: clusters.value,
+    path: path.value,
+    retention,
+    mode: values.append ? "append" : "replace",
+  } as const);
+}
+
+async function run(
+  command: PromoteCommand,
+  context: CommandContext,
+  keys: readonly SigningKey[],
+): Promise<number> {
+  const source = await openSource(command, context, keys);
+  if (typeof source === "number") return source;
+  const result = await promote(source, command, keys, context.reporter);
+  if (!result.ok) return failRelease(context.reporter, command.path, result);
+  return result.value.succeeded ? EXIT.ok : EXIT.upload;
+}
+
+/** Resolves `--from`, and sets up the connections to its cluster. Returns an exit status on failure. */
+async function openSource(
+  command: PromoteCommand,
+  context: CommandContext,
+  keys: readonly SigningKey[],
+): Promise<PromotionSource | number> {
+  const { from, image: version } = command;
+  const fail = ({
+    code,
+    detail,
+  }: {
+    readonly code: "destination" | "project";
+    readonly detail: string;
+  }): number => context.reporter.fail(code, detail, context.exits[code]);
+  const { name, path: named } = splitLocation(from);
+  const { findTargetFromWorkingDirectory } = await import("../../client/project/find-target.ts");
+  const found = name === null ? okResult(null) : findTargetFromWorkingDirectory(name);
+  const target = found.ok ? found.value : null;
+  const isHost = name !== null && named !== null && validateHost(name) === null;
+  if (name !== null && target === null && !isHost)
+    return fail(
+      found.ok
+        ? {
+            code: "project",
+            detail: `--from ${quoted(from)} is not a path, and there is no ${PROJECT_FILE_NAME} with such a target: write PATH or HOST:PATH`,
+          }
+        : found,
+    );
+  const path = pathOf("--from", from, target, parseImagePath);
+  if (!path.ok) return fail(path);
+  const common = {
+    ...command,
+    path: path.value,
+    label: from,
+    version,
+    deadlineMs: Math.min(command.deadlineMs, READ_TIMEOUT_MS),
+  };
+  if (name === null) return { ...common, entryPoints: command.clusters[0]?.entryPoints ?? [] };
+  // The destination's key file and fingerprint say nothing about another cluster, but the keys that the user gave may open it.
+  const hasOwnKeys =
+    command.project?.identity === null || command.project === undefined
+      ? command.identityFiles.length + command.identityVariables.length > 0
+      : false;
+  const applied =
+    target &&
+    applyTarget(target, {}, (option) => option === "identityFiles" && hasOwnKeys, {
+      ...process.env,
+      CIRUELA_CLUSTER: "",
+    }).target;
+  const identity = applied?.identity ?? null;
+  const source = {
+    ...common,
+    access: new ClusterAccess(command.port),
+    entryPoints: applied?.hosts ?? [name],
+    project: applied ?? undefined,
+    cluster: applied?.cluster ?? null,
+    proxy: applied?.proxy ?? undefined,
+    ...(identity !== null && { identityFiles: [identity], identityVariables: [] }),
+  };
+  return (await setUpReadAccess(source, context, identity === null ? keys : null)) ?? source;
+}

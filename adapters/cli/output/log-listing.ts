@@ -1,0 +1,119 @@
+/** The output of `ciruela history --all`: the events of a log, newest first. */
+import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
+import { listServers } from "../../client/records/change-records.ts";
+import { type ListedEvent, listLog } from "../../client/records/read-log.ts";
+import type { RecordCommand } from "../../client/records/record-tasks.ts";
+import { joinWithAnd, keyName, renderTable } from "../../client/report/format.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import {
+  annotationCellsOf,
+  formatAnnotations,
+  formatUtcTime,
+  recordJsonOf,
+} from "../../client/report/notices/record-messages.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { printable, shortId } from "../../client/report/text-formatting.ts";
+import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
+import { pluralise } from "../../plural.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { failRecordCommand } from "./record-results.ts";
+
+const HEADERS = ["TIME", "ACTION", "PATH", "VERSION", "BY", "SIGNATURE", "COMMIT", "MESSAGE"];
+
+export async function printLog(
+  command: RecordCommand & { readonly verify: boolean },
+  reporter: Reporter,
+  trust: TrustPolicy,
+): Promise<number> {
+  const { path } = command;
+  const listed = await listLog(command, trust);
+  if (!listed.ok) return failRecordCommand(reporter, path, listed);
+  const { events, silent } = listed.value;
+  if (silent.length > 0)
+    reporter.note(`note: ${listServers(silent)} did not respond, and may have other entries`);
+  if (events.length === 0)
+    return reporter.fail(
+      "no_history",
+      `${printable(path)}: the log has no entry for this path: check it with \`ciruela status --all\``,
+      SYSEXIT.noInput,
+    );
+  const { terminal } = reporter;
+  if (terminal === undefined) for (const event of events) printEvent(event, reporter);
+  else
+    terminal.conclude(
+      renderTable(
+        HEADERS,
+        events.map((event) => rowOf(event, path)),
+        terminal.columns(),
+      ),
+    );
+  const failed = events.filter(({ verdict }) => verdict === "invalid" || verdict === "untrusted");
+  const total = events.length === 1 ? "1 entry" : `${events.length} entries`;
+  if (failed.length > 0)
+    return reporter.fail(
+      "log_invalid",
+      `${printable(path)}: the signature is invalid or untrusted in ${failed.length} of ${total}`,
+      SYSEXIT.data,
+    );
+  if (events[0]?.verdict === null) return SYSEXIT.ok;
+  // A valid signature proves nothing about a person until the reader knows whose key it is.
+  const signers = new Map(events.flatMap((event) => event.signers).map((signer) => [signer.key, signer]));
+  const summary = [
+    `Verified ${total}, signed by ${pluralise(signers.size, "key")}${trust.mustBeSigned ? "" : "; the names come from the servers"}:`,
+    ...Array.from(signers.values(), ({ key, comment }) =>
+      `  ${printFingerprint(key)}  ${printable(comment ?? "")}`.trimEnd(),
+    ),
+  ];
+  if (terminal === undefined) for (const line of summary) reporter.note(line);
+  else terminal.conclude(["", ...summary]);
+  return SYSEXIT.ok;
+}
+
+function namesOf({ signers }: ListedEvent): string {
+  return joinWithAnd(
+    signers.map(({ key, comment, isRevoked }) => keyName(key, comment) + (isRevoked ? " (revoked)" : "")),
+  );
+}
+
+function rowOf(event: ListedEvent, listedPath: string): readonly string[] {
+  const { time, action, path, image, verdict, annotations } = event;
+  return [
+    formatUtcTime(time),
+    printable(action),
+    path === listedPath ? "" : printable(path),
+    shortId(image ?? ""),
+    namesOf(event),
+    verdict ?? "",
+    ...annotationCellsOf(annotations),
+  ];
+}
+
+function printEvent(event: ListedEvent, reporter: Reporter): void {
+  const { action, path, image, signers, verdict, annotations } = event;
+  const time = new Date(event.time).toISOString();
+  const cells = [
+    time,
+    printable(action),
+    printable(path),
+    image ?? "-",
+    `by ${namesOf(event)}`,
+    verdict === null ? "" : `signature ${verdict}`,
+    formatAnnotations(annotations),
+  ];
+  reporter.data(
+    cells.filter((cell) => cell !== "").join("  "),
+    jsonObject("event", {
+      action,
+      path,
+      time,
+      image,
+      signers: signers.map(({ key, comment, isRevoked }) => ({
+        key: printPublicKey(key),
+        key_comment: comment,
+        revoked: isRevoked,
+      })),
+      ...recordJsonOf(annotations),
+      ...(verdict !== null && { signature: verdict }),
+    }),
+  );
+}

@@ -1,0 +1,50 @@
+/** Checks the message, the metadata and the environment that a user attaches to a record. */
+import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
+import {
+  type Annotations,
+  annotationsOf,
+  ENVIRONMENT_PATTERN,
+  findExceededLimit,
+  META_KEY_PATTERN,
+} from "../../../kernel/core/model/record.ts";
+import { quoted } from "../report/text-formatting.ts";
+
+export const ENVIRONMENT_SYNTAX = "up to 64 letters, digits, dots, hyphens and underscores";
+/** Ten years. A longer period is more likely a mistake in its unit. */
+export const EXPIRY_MS_MAX = 3_653 * 86_400_000;
+
+export function parseAnnotationInput(
+  message: string | null,
+  entries: readonly (readonly [key: string, value: string])[],
+  environment: string | null,
+): Result<Annotations, "usage"> {
+  const keys = entries.map(([key]) => key);
+  const invalid = keys.find((key) => !META_KEY_PATTERN.test(key));
+  if (invalid !== undefined)
+    return errorResult(
+      "usage",
+      `the metadata key ${quoted(invalid)} is invalid: start with a letter, and use ${ENVIRONMENT_SYNTAX}`,
+    );
+  const repeated = keys.find((key, at) => keys.indexOf(key) < at);
+  if (repeated !== undefined)
+    return errorResult("usage", `the metadata key ${quoted(repeated)} is given twice: give each key once`);
+  if (environment !== null && !ENVIRONMENT_PATTERN.test(environment))
+    return errorResult(
+      "usage",
+      `the environment ${quoted(environment)} is invalid: use ${ENVIRONMENT_SYNTAX}`,
+    );
+  if (/\p{Surrogate}/u.test([message, ...entries.flat()].join(" ")))
+    return errorResult("usage", "the message or the metadata is not valid Unicode text");
+  return checkLimits(
+    annotationsOf({
+      message: message || undefined,
+      meta: Object.fromEntries(entries),
+      environment: environment ?? undefined,
+    }),
+  );
+}
+
+export function checkLimits(annotations: Annotations): Result<Annotations, "usage"> {
+  const exceeded = findExceededLimit(annotations);
+  return exceeded === null ? okResult(annotations) : errorResult("usage", `${exceeded}: shorten them`);
+}

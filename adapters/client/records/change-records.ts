@@ -1,0 +1,174 @@
+/** Deletes a path, approves images, and checks that a cluster can let a deployment expire. */
+import {
+  approveImages,
+  deletePath,
+  type PathServers,
+  planExpiry,
+  type RecordOutcome,
+  type RecordFailure,
+} from "../../../kernel/client/records/commands.ts";
+import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
+import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import type { ImageId } from "../../../kernel/core/model/ids.ts";
+import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
+import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../../../kernel/client/survey/release-plan.ts";
+import { type UpdateRoutine, runTask } from "../../../kernel/client/update/routine.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { pluralise } from "../../plural.ts";
+import { formatApproveCommand } from "../report/notices/record-messages.ts";
+import type { ClientErrorCode } from "../report/reason-codes.ts";
+import { printWarning, type Reporter } from "../report/reporter.ts";
+import { createServerNames } from "../report/server-names.ts";
+import { printable, shortId } from "../report/text-formatting.ts";
+import type { Prompt } from "../settings.ts";
+import { locally } from "../update/run-routine.ts";
+import {
+  describeRecordFailure,
+  describeRefusals,
+  type RecordCommand,
+  type RecordError,
+  recordSettingsOf,
+  runRecordRoutine,
+} from "./record-tasks.ts";
+
+const OLDER_SERVERS_EFFECT =
+  ", and would go on serving the path, so nothing was changed: upgrade first, or add --allow-older-servers";
+
+type RecordResult<Value> =
+  | { readonly ok: true; readonly value: Value }
+  | (RecordError & { readonly isApplied?: true });
+
+export type DeleteCommand = RecordCommand & {
+  readonly deadlineMs: number;
+  readonly allowOlderServers: boolean;
+  /** If true, a path without a version is no error. */
+  readonly ifExists: boolean;
+  readonly prompt?: Prompt | undefined;
+};
+
+/** `image` is null if there was nothing to delete. */
+export type Deletion = Pick<RecordOutcome, "confirmed" | "unconfirmed"> & { readonly image: ImageId | null };
+
+export async function deleteFromCluster(
+  command: DeleteCommand,
+  keys: readonly SigningKey[],
+  reporter: Reporter,
+): Promise<RecordResult<Deletion>> {
+  const { path, deadlineMs, prompt } = command;
+  const where = printable(path);
+  const ask = async (image: ImageId, { responding, silent }: PathServers): Promise<boolean> =>
+    prompt?.(
+      `Delete ${where} (version ${shortId(image)}) from ${pluralise(responding.length + silent.length, "server")}?`,
+    ) ?? true;
+  const result = await runRecordRoutine(
+    command,
+    deletePath({
+      ...recordSettingsOf(command, keys),
+      deadlineMs,
+      allowsOlderServers: command.allowOlderServers,
+      confirm: (image, servers) => locally(() => ask(image, servers)),
+    }),
+  );
+  if (result.kind === "declined") return errorResult("declined", `${where}: nothing was deleted`);
+  if (result.kind === "slow_clock")
+    return errorResult(
+      "clock_behind",
+      `${where}: its version was signed ${Math.round(result.behindMs / 1_000)} s ahead of this machine's clock, so nothing was deleted: synchronise the clocks`,
+    );
+  if (result.kind === "nothing_there") {
+    const { deletedAt, silent } = result;
+    if (deletedAt !== null) return okResult({ image: null, confirmed: [], unconfirmed: silent });
+    if (silent.length > 0)
+      return errorResult(
+        "servers_silent",
+        `${where}: no server that responded has this path, but ${listServers(silent)} did not respond: try again later`,
+      );
+    return command.ifExists
+      ? okResult({ image: null, confirmed: [], unconfirmed: [] })
+      : errorResult(
+          "nothing_there",
+          `${where}: no server has this path: check it with \`ciruela status --all\`, or add --if-exists`,
+        );
+  }
+  if (result.kind !== "stored") {
+    const error = describeRecordFailure(command, result, OLDER_SERVERS_EFFECT);
+    return needsApproval(error.code)
+      ? { ...error, detail: `${error.detail}: ${formatApproveCommand(command, path, [])}` }
+      : error;
+  }
+  const { refusals, lagging, replacedBy } = result;
+  const partly = (code: ClientErrorCode, detail: string): RecordResult<Deletion> => ({
+    ...errorResult(code, `${where}: ${detail}`),
+    isApplied: true,
+  });
+  if (refusals.length > 0)
+    return {
+      ...partly(
+        refusals[0]?.reason as ClientErrorCode,
+        `deleted on only some servers, and ${describeRefusals(refusals)}`,
+      ),
+      isRejection: true,
+    } as RecordResult<Deletion>;
+  if (replacedBy !== null)
+    return partly(
+      "superseded",
+      `version ${shortId(replacedBy)} was deployed after the deletion, and is live`,
+    );
+  if (lagging.length > 0)
+    return partly(
+      "deadline",
+      `the deletion is recorded, but ${listServers(lagging)} had not applied it by the deadline: see \`ciruela status\``,
+    );
+  const older = result.unconfirmed.filter(({ answered }) => answered);
+  if (older.length > 0)
+    printWarning(reporter, {
+      reason: "older_servers",
+      path,
+      message: `${where}: remove the path by hand on ${listServers(older)}, which cannot apply a deletion before an upgrade`,
+    });
+  return okResult(result);
+}
+
+/** @param images empty for the approval of a deletion */
+export async function approveOnCluster(
+  command: RecordCommand & { readonly validMs: number },
+  images: readonly ImageId[],
+  keys: readonly SigningKey[],
+  reporter: Reporter,
+): Promise<RecordResult<RecordOutcome & { readonly expires: number }>> {
+  const { path, validMs } = command;
+  const result = await runRecordRoutine(
+    command,
+    approveImages(recordSettingsOf(command, keys), images.length === 0 ? [undefined] : images, validMs),
+  );
+  if (result.kind !== "stored")
+    return describeRecordFailure(command, result, ", so nothing was approved: upgrade first");
+  if (result.refusals.length > 0)
+    printWarning(reporter, {
+      reason: "partly_approved",
+      path,
+      message: `${printable(path)}: the approval was ${describeRefusals(result.refusals)}`,
+    });
+  return okResult({ ...result, expires: result.time + validMs });
+}
+
+/** Returns the time at which a deployment to this cluster expires, in Unix milliseconds. */
+export async function findExpiryTime(
+  command: RecordCommand,
+  periodMs: number,
+  allowsOlderServers: boolean,
+): Promise<RecordResult<number>> {
+  function* plan(): UpdateRoutine<number | RecordFailure> {
+    const [{ entryPoints }, startedAt] = [command, Date.now()];
+    const servers = yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_TIMEOUT_MS });
+    return planExpiry(servers, startedAt, periodMs, allowsOlderServers);
+  }
+  const result = await runRecordRoutine(command, plan());
+  return typeof result === "number"
+    ? okResult(result)
+    : describeRecordFailure(command, result, OLDER_SERVERS_EFFECT);
+}
+
+export function listServers(servers: readonly SurveyedServer[]): string {
+  return createServerNames(servers).list(servers);
+}

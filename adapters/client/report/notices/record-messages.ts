@@ -1,0 +1,88 @@
+/** Messages about records: annotations as text and as JSON, and the command that approves a change. */
+import { annotationsToJson } from "../../../../kernel/boundary/status/record-pages.ts";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import type { Annotations } from "../../../../kernel/core/model/record.ts";
+import { DEFAULT_PORT } from "../../input/hosts.ts";
+import type { ReadSettings } from "../../settings.ts";
+import type { NestedJsonFields } from "../json-schema.ts";
+import { printable, quoted, shellQuote } from "../text-formatting.ts";
+
+const SHORT_COMMIT_LENGTH = 10;
+const SHORT_MESSAGE_LENGTH_MAX = 72;
+
+/** Returns the field `record` of a JSON object. It is absent if there are no annotations. */
+export function recordJsonOf(annotations: Annotations | null | undefined): {
+  readonly record?: NestedJsonFields<"record">;
+} {
+  return Object.keys(annotations ?? {}).length === 0 ? {} : { record: annotationsToJson(annotations ?? {}) };
+}
+
+/** Formats all annotations for one line of plain output, such as `commit=3f9c dirty=false message="Fix the menu"`. */
+export function formatAnnotations(annotations: Annotations | null | undefined): string {
+  const { meta, ...named } = annotationsToJson(annotations ?? {});
+  return [...Object.entries(meta), ...Object.entries(named)]
+    .flatMap(([key, value]) => (value === null ? [] : formatPair(key, value)))
+    .join(" ");
+}
+
+/** Returns the cells `COMMIT` and `MESSAGE` of a table. The second has the first line of the message, and the other annotations. */
+export function annotationCellsOf(
+  annotations: Annotations | null | undefined,
+): readonly [commit: string, message: string] {
+  const { message = "", meta: { commit = "", dirty, ...meta } = {}, expires } = annotations ?? {};
+  const [subject = ""] = message.trim().split(/\r?\n/, 1);
+  const shown =
+    subject.length > SHORT_MESSAGE_LENGTH_MAX ? `${subject.slice(0, SHORT_MESSAGE_LENGTH_MAX)}...` : subject;
+  const others = Object.entries(meta).map(([key, value]) => formatPair(key, value));
+  if (expires !== undefined) others.push(`expires ${formatUtcTime(expires)}`);
+  const short = /^[0-9a-f]{40,}$/.test(commit) ? commit.slice(0, SHORT_COMMIT_LENGTH) : printable(commit);
+  return [
+    short + (commit !== "" && dirty === "true" ? " (dirty)" : ""),
+    [printable(shown), others.length === 0 ? "" : `[${others.join(", ")}]`]
+      .filter((text) => text !== "")
+      .join(" "),
+  ];
+}
+
+/** Formats a time such as `2026-12-21 18:00:00 UTC`. */
+export function formatUtcTime(ms: number): string {
+  return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
+}
+
+function formatPair(key: string, value: string): string {
+  return `${key}=${/^[\w.:/@+-]+$/.test(value) ? printable(value) : quoted(value)}`;
+}
+
+/** @param images empty for the approval of a deletion */
+export function formatApproveCommand(
+  {
+    project,
+    entryPoints,
+    access,
+    record,
+  }: Pick<ReadSettings, "project" | "entryPoints" | "access"> & { readonly record?: Annotations | undefined },
+  path: VPath,
+  images: readonly string[],
+): string {
+  const environment = record?.environment;
+  const words = [
+    ...(access.port === DEFAULT_PORT ? [] : ["--port", String(access.port)]),
+    "approve",
+    ...(project === undefined ? [] : ["--target", project.name]),
+    "-d",
+    path,
+    ...(images.length === 0 ? ["--delete"] : images.flatMap((image) => ["--version", image])),
+    ...(environment === undefined || environment === project?.environment
+      ? []
+      : ["--environment", environment]),
+    ...(project === undefined ? entryPoints : []),
+  ];
+  return `ciruela ${words.map(shellQuote).join(" ")}`;
+}
+
+export function describeApproval(command: string): readonly string[] {
+  return [
+    "Ask the holder of another deploy key to run this command, and then repeat yours:",
+    `    ${command}`,
+  ];
+}

@@ -1,0 +1,206 @@
+/** Tests messages, the log, deletion, expiry, promotion and policies on three real servers. Each test has its own path. */
+import { execFileSync, spawn } from "node:child_process";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import type * as api from "../../../../adapters/client/api/declarations.d.ts";
+import { build } from "../../../support/ensure-built.ts";
+import { collectOutput, until } from "../../../support/rig/child-processes.ts";
+import {
+  ClusterRig,
+  parseJsonResult,
+  parseJsonRows,
+  writeFileTree,
+} from "../../../support/rig/cluster-rig.ts";
+
+const SERVERS = [1, 2, 3];
+let rig: ClusterRig;
+let bob: ReturnType<ClusterRig["newKey"]>;
+
+beforeAll(async () => {
+  await build();
+  rig = await ClusterRig.create("127.0.242");
+  bob = rig.newKey("bob");
+  const after = rig.script(
+    `printf '%s|%s' "$CIRUELA_MESSAGE" "$CIRUELA_META_TICKET" > "$1.\${CIRUELA_PATH##*/}"`,
+  );
+  for (const server of SERVERS) {
+    const directories = { site: {}, prod: {}, packages: { appendOnly: true } };
+    rig.writeFiles(server, SERVERS, directories, { masterKeys: [rig.publicKey, bob.publicLine] });
+    const settings = [
+      "keep-versions: 2",
+      `after: [${after}, ${rig.path(`hook${server}`)}]`,
+      "directories:",
+      "  prod: { required-signatures: 2, environment: production }",
+    ];
+    writeFileSync(join(rig.configOf(server), "server.yaml"), `${settings.join("\n")}\n`);
+  }
+  await rig.startAll(3);
+}, 60_000);
+afterAll(() => rig.close());
+
+const sourceOf = (text: string): string => writeFileTree(rig.path(`source-${text}`), { page: text });
+const run = (command: string, ...more: string[]) =>
+  rig.client(rig.signed(command, ...more, rig.addressOf(1)));
+const sync = (path: string, text: string, ...more: string[]) =>
+  run("sync", "--replace", `${sourceOf(text)}:${path}`, "--confirm", "all", ...more);
+async function succeed<Result extends { status: number | null; stdout: string; stderr: string }>(
+  running: Promise<Result>,
+): Promise<Result> {
+  const result = await running;
+  expect(result.status, result.stdout + result.stderr).toBe(0);
+  return result;
+}
+const pageOn = (server: number, path: string): string | null => {
+  const file = rig.rootOf(server, `${path.slice(1)}/page`);
+  return existsSync(file) ? readFileSync(file, "utf8") : null;
+};
+const pagesOf = (path: string) => SERVERS.map((server) => pageOn(server, path));
+const logOf = async (path: string) =>
+  parseJsonRows(await succeed(run("history", "-d", path, "--verify", "--json"))).filter(
+    ({ type }) => type === "event",
+  );
+
+test.concurrent("a message reaches history, status and hooks as text", async () => {
+  const message = "Fix <b>$(id)</b>";
+  await succeed(sync("/site/noted", "noted", "--message", message, "--meta", "ticket=OPS-12"));
+  const [history, status] = await Promise.all([
+    succeed(run("history", "-d", "/site/noted", "--json")),
+    succeed(run("status", "-d", "/site/noted")),
+  ]);
+  expect(parseJsonRows(history)[0]).toMatchObject({ record: { message, meta: { ticket: "OPS-12" } } });
+  expect(status.stderr).toContain(message);
+  for (const server of SERVERS)
+    expect(readFileSync(rig.path(`hook${server}.noted`), "utf8")).toBe(`${message}|OPS-12`);
+});
+
+test.concurrent("a project records its Git commit, and -d overrides its destination", async () => {
+  const project = writeFileTree(rig.path("project"), {
+    "build/page": "git",
+    "ciruela.yaml": `targets:\n  web:\n    hosts: [${rig.addressOf(1)}]\n    source: build\n    destination: /site/unused\n`,
+  });
+  const git = (...words: string[]): string =>
+    execFileSync("git", ["-c", "user.name=t", "-c", "user.email=t@example.org", ...words], {
+      cwd: project,
+      encoding: "utf8",
+      env: rig.environment(),
+    });
+  for (const words of [
+    ["init", "-q"],
+    ["add", "."],
+    ["commit", "-qm", "first"],
+  ])
+    git(...words);
+  const line = rig.commandLine(rig.signed("sync", "-d", "/site/git"));
+  await succeed(collectOutput(spawn("sh", ["-c", line], { cwd: project, env: rig.environment() })));
+  const meta = { commit: git("rev-parse", "HEAD").trim(), dirty: "false" };
+  expect(await logOf("/site/git")).toMatchObject([{ action: "deploy", record: { meta } }]);
+  expect(pageOn(1, "/site/unused")).toBeNull();
+});
+
+test.concurrent("a preview expires on every server", async () => {
+  await succeed(sync("/site/preview", "preview", "--expires", "3s"));
+  await until("the preview has expired", () => pagesOf("/site/preview").every((page) => page === null));
+  expect(await logOf("/site/preview")).toMatchObject([{ record: { expires: expect.any(String) } }]);
+}, 30_000);
+
+test.concurrent("a key that cannot replace a path cannot delete it or let it expire", async () => {
+  const append = (path: string, ...more: string[]) =>
+    run("sync", "--append", `${sourceOf("package")}:${path}`, ...more);
+  await succeed(append("/packages/v1"));
+  const results = await Promise.all([
+    run("delete", "-d", "/packages/v1"),
+    append("/packages/v2", "--expires", "1d"),
+  ]);
+  for (const { status, stderr } of results) {
+    expect(status).not.toBe(0);
+    expect(stderr).toContain("delete_not_allowed");
+  }
+  expect(pagesOf("/packages/v1")).toEqual(["package", "package", "package"]);
+});
+
+test.concurrent("a promotion needs the environment and a second key, and a rollback needs no new approval", async () => {
+  const promote = (...more: string[]) =>
+    run("promote", "--from", "/site/staging", "--to", "/prod/current", "--confirm", "all", "--json", ...more);
+  const reasonOf = async (...more: string[]) =>
+    parseJsonRows(await promote(...more)).find(({ type }) => type === "rejected")?.["reason"];
+  const production = ["--environment", "production"];
+  const approve = (key: string, image: string) =>
+    succeed(
+      rig.client([
+        "approve",
+        "-i",
+        key,
+        "-d",
+        "/prod/current",
+        "--version",
+        image,
+        ...production,
+        rig.addressOf(2),
+      ]),
+    );
+  const stage = async (text: string) =>
+    String(parseJsonResult(await succeed(sync("/site/staging", text, "--message", text, "--json")))["image"]);
+
+  const first = await stage("first");
+  expect(await Promise.all([reasonOf(), reasonOf("--environment", "staging")])).toEqual([
+    "record_missing",
+    "wrong_environment",
+  ]);
+  expect(parseJsonRows(await promote(...production)).find(({ type }) => type === "rejected")).toMatchObject({
+    reason: "approval_required",
+    command: expect.stringContaining(`-d /prod/current --version ${first}`),
+  });
+  await approve(rig.keyFile, first);
+  expect(await reasonOf(...production)).toBe("approval_same_key");
+  const second = await stage("second");
+  await Promise.all([approve(bob.file, first), approve(bob.file, second)]);
+  await succeed(promote(...production, "--version", first.slice(0, 8)));
+  expect(pagesOf("/prod/current")).toEqual(["first", "first", "first"]);
+  await succeed(promote(...production));
+  await succeed(run("rollback", "-d", "/prod/current", ...production));
+  expect(pagesOf("/prod/current")).toEqual(["first", "first", "first"]);
+  expect((await logOf("/prod/current"))[0]).toMatchObject({
+    action: "rollback",
+    signature: "valid",
+    record: { message: "first", meta: { promoted_from: "/site/staging" } },
+  });
+}, 60_000);
+
+test("the library has every command", async () => {
+  for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
+  const library = createRequire(import.meta.url)("ciruela") as typeof api;
+  const connect = (key: string) => library.connect({ hosts: [rig.addressOf(1)], port: rig.port, key });
+  const [own, other] = await Promise.all([connect(rig.keyFile), connect(bob.file)]);
+  const environment = "production";
+  const { image } = await own.deploy("/site/library", { files: { page: "library" } }, { message: "Why" });
+  const promote = () => own.promote("/site/library", "/prod/library", { environment });
+  await expect(promote()).rejects.toMatchObject({ code: "approval_required" });
+  await other.approve("/prod/library", image, { environment });
+  expect(await promote()).toMatchObject({ image });
+  await expect(own.delete("/prod/library", { environment })).rejects.toMatchObject({
+    code: "approval_required",
+  });
+  await other.approve("/prod/library", "delete", { environment });
+  expect(await own.delete("/prod/library", { environment })).toMatchObject({ image, missing: [] });
+  expect(pagesOf("/prod/library")).toEqual([null, null, null]);
+  const log = await own.log("/prod/library", { verify: true });
+  expect(log.map(({ action }) => action)).toEqual(["delete", "approve", "deploy", "approve"]);
+  expect(log[2]).toMatchObject({ signature: "valid", record: { message: "Why" } });
+  await Promise.all([own.close(), other.close()]);
+  vi.unstubAllEnvs();
+}, 30_000);
+
+test("a deletion reaches a server that was down, and a rollback restores the path", async () => {
+  await succeed(sync("/site/old", "old"));
+  await rig.stop(3);
+  const deleted = await succeed(run("delete", "-d", "/site/old", "--message", "Moved"));
+  expect(deleted.stdout).toContain("on 2 of 3 servers");
+  expect(pagesOf("/site/old")).toEqual([null, null, "old"]);
+  await rig.start(3);
+  await until("the server has applied the deletion", () => pageOn(3, "/site/old") === null);
+  await succeed(run("rollback", "-d", "/site/old", "--confirm", "all"));
+  expect(pagesOf("/site/old")).toEqual(["old", "old", "old"]);
+  expect((await logOf("/site/old")).map(({ action }) => action)).toEqual(["rollback", "delete", "deploy"]);
+}, 60_000);
