@@ -17,6 +17,8 @@ export const INVARIANTS = {
   promise_lost: "an accepted upload is recorded on disk and resumes after a restart",
   floor_lost: "a commit raises the floor (high-water mark) of its path, and the floor never decreases",
   unauthorised: "only a key with write access to a path can publish there",
+  unapproved:
+    "a directory with a policy takes only versions with enough keys, and with a record that names its environment",
   future_taken: "a signature dated more than five minutes ahead is rejected",
   older_taken: "a server never accepts a version older than the one it has or is downloading",
   condition_ignored: "a conditional replace is accepted only if its condition holds",
@@ -79,6 +81,8 @@ export const INVARIANTS = {
     "no image is removed while a rule or keep list retains it, the keep list is unreadable, or the clock was just stepped",
   came_back:
     "a tombstone is written before an image is removed, and the old signature cannot restore the image",
+  resurrected: "a server that has stored a deletion takes no version that was signed before it",
+  not_deleted: "a deletion or an expiry eventually removes the path from every healthy server",
   kept_too_long: "an image or index that no rule retains is eventually removed",
   index_lost: "an index is kept while an image or a pending upload needs it",
   problem_untold: "damage and failed writes are reported, and each problem is logged once",

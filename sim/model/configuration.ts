@@ -36,7 +36,7 @@ export function serves(config: NodeSpec, path: string): boolean {
  */
 export function trusts(
   config: NodeSpec,
-  { path, key, timestamp }: Signature,
+  { path, key, timestamp }: Pick<Signature, "path" | "key" | "timestamp">,
   from: "peer" | "client" = "peer",
 ): boolean {
   const rule = config.keys.find((each) => each.key === key);

@@ -35,6 +35,17 @@ export type Signature = Version & {
   readonly hasFiles: boolean;
 };
 
+/** What a record says. An approval without an image is that of the path's deletion. */
+export type Statement = {
+  readonly kind: "deploy" | "delete" | "approve";
+  readonly path: string;
+  readonly time: number;
+  readonly image: string | null;
+  readonly environment: string | null;
+  readonly expires: number | null;
+};
+export type SignedStatement = Statement & Pick<Signature, "key" | "signedAt">;
+
 /** A conditional change, such as `put-file` makes. Changes with the same `number` make the same edit. */
 export type Change = {
   readonly client: string;
@@ -125,6 +136,9 @@ type AtPath = AtHost & { readonly path: string };
 type FactFields = {
   // What clients do.
   signed: { signature: Signature };
+  record_signed: { record: SignedStatement };
+  /** `delete` has told its user that this server no longer serves the path. */
+  deletion_confirmed: AtPath & { time: number };
   change_updated: { change: Change };
   deployment_updated: { deployment: Deployment };
   /** The holder of a master key has started a `voters` command. */
@@ -146,6 +160,8 @@ type FactFields = {
   /** The server has read the voters of its main directory from its database, or starts to write them. */
   votes_loaded: AtHost & { state: VoterState };
   votes_stored: AtHost & { state: VoterState };
+  /** A record is durable in the server's log. */
+  record_saved: AtPath & { statement: Statement };
   verifying: AtPath & { version: Version };
   /** The server has admitted a version, and starts to write it to its database. */
   recording: AtPath & { version: Version };
@@ -207,4 +223,14 @@ export function imageOf(tree: Tree): string | null {
 
 export function isSameTree(a: Tree, b: Tree): boolean {
   return JSON.stringify(a) === JSON.stringify(b);
+}
+
+export function isSameStatement(a: Statement, b: Statement): boolean {
+  return (
+    a.kind === b.kind &&
+    a.time === b.time &&
+    a.image === b.image &&
+    a.expires === b.expires &&
+    a.environment === b.environment
+  );
 }

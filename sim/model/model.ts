@@ -10,7 +10,7 @@ import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
 import { getOrCreate } from "../invariants/tables.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
-import { imageOf, isOlder, isSame, isSameTree, newestOf } from "./facts.ts";
+import { imageOf, isOlder, isSame, isSameStatement, isSameTree, newestOf } from "./facts.ts";
 import type {
   Change,
   Deployment,
@@ -19,6 +19,8 @@ import type {
   Impairment,
   Records,
   Signature,
+  SignedStatement,
+  Statement,
   Tree,
   Version,
   VoterState,
@@ -48,6 +50,8 @@ export class Replica {
   /** The version that auto-clean has started to remove, and the newest that it has removed. */
   removing: Version | null = null;
   removed: Version | null = null;
+  /** The records that the server has written to its present disk, each with the time of its first write. */
+  saved: (Statement & { readonly at: number })[] = [];
   /** By image, the latest result of each hook, and the images that have ever passed it. */
   readonly results: Record<HookEvent, Map<string, Fact<"hook_ended">["result"]>> = {
     check: new Map(),
@@ -98,6 +102,8 @@ export type Environment = {
 export class Model {
   /** By path, every signature in the order of signing. */
   readonly signatures: Map<string, Signature[]> = new Map();
+  /** By path, every record in the order of signing. */
+  readonly statements: Map<string, SignedStatement[]> = new Map();
   /** By client, the state of its conditional change. */
   readonly changes: Map<string, Change> = new Map();
   /** By client, the state of its deployment with `retain`. */
@@ -172,6 +178,8 @@ export class Model {
   apply(fact: Fact): void {
     if (fact.kind === "signed")
       getOrCreate(this.signatures, fact.signature.path, () => []).push(fact.signature);
+    else if (fact.kind === "record_signed")
+      getOrCreate(this.statements, fact.record.path, () => []).push(fact.record);
     else if (fact.kind === "change_updated") this.changes.set(fact.change.client, fact.change);
     else if (fact.kind === "deployment_updated")
       this.deployments.set(fact.deployment.client, fact.deployment);
@@ -240,6 +248,11 @@ export class Model {
       case "removed":
         replica.removed = newestOf(replica.removed, fact.version);
         return;
+      case "record_saved":
+        if (!replica.saved.some((each) => isSameStatement(each, fact.statement)))
+          replica.saved.push({ ...fact.statement, at });
+        return;
+      case "deletion_confirmed":
       case "rejected":
       case "hook_started":
       case "rollback_planned":
@@ -317,6 +330,7 @@ export class Model {
       const [replica, source] = [this.replica(host, path), this.replica(origin, path)];
       const { committed, removed } = this.env.records(host, path);
       replica.accepted = replica.confirmed = null;
+      replica.saved = [];
       replica.floor = committed;
       replica.removing = removed;
       replica.removed = isOlder(removed, replica.removed) ? null : replica.removed;

@@ -1,10 +1,12 @@
 /** The invariants that state the guarantees of `docs/guarantees.md`, in the order in which they see each fact. */
 import type { InvariantFactory } from "../invariant.ts";
+import { approved } from "./approved.ts";
 import { atomic } from "./atomic.ts";
 import { available } from "./available.ts";
 import { compareAndSwap } from "./compare-and-swap.ts";
 import { confined } from "./confined.ts";
 import { convergent, convergentTrees } from "./convergent.ts";
+import { deleted } from "./deleted.ts";
 import { durable } from "./durable.ts";
 import { gated } from "./gated.ts";
 import { isolated } from "./isolated.ts";
@@ -18,12 +20,14 @@ import { signed } from "./signed.ts";
 
 export const GUARANTEES: readonly InvariantFactory[] = [
   signed,
+  approved,
   atomic,
   monotonic,
   durable,
   gated,
   reversible,
   retained,
+  deleted,
   seamless,
   compareAndSwap,
   isolated,

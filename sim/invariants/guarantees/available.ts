@@ -4,6 +4,7 @@
  */
 import { type Fact, isOlder, newestOf, type Signature } from "../../model/facts.ts";
 import { FUTURE_SIGNATURE_MAX_MS, layoutOf, serves, trusts } from "../../model/configuration.ts";
+import * as records from "../../model/records.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 import { FAST_CLOCK_SHARE } from "../../model/retention.ts";
@@ -58,6 +59,40 @@ export function available({ model, limits }: CheckedRun): Invariant {
           newestOf(replica.removed, replica.removing, model.env.records(host, path).removed),
           signature,
         );
+      case "path_deleted":
+      case "path_expired":
+        return records.mayBeRemoved(model, host, path, signature);
+      case "delete_not_allowed":
+        return configs.some(
+          (config) =>
+            records.hasPolicy(config) || !(config.settings?.everywhere.allowDelete ?? !config.append),
+        );
+      case "record_missing":
+      case "wrong_environment": {
+        const own = records.statementsOf(model, path, "deploy").find(({ time }) => time === timestamp);
+        const isCarried = own !== undefined && configs.every(({ features }) => features.includes("records"));
+        return configs.some((config) => {
+          const { environment } = records.policyOf(config);
+          return (
+            environment !== null &&
+            (!isCarried || own.environment !== environment || reason === "record_missing")
+          );
+        });
+      }
+      case "approval_required":
+      case "approval_same_key":
+      case "approval_mismatch":
+      case "approval_expired":
+        return configs.some((config) => {
+          const approvals = records
+            .approvalsOf(model, config, path, image, Math.max(timestamp, model.env.wall(host) + 1))
+            .filter((each) => config.keys.some(({ key, until }) => key === each.key && until === null))
+            .filter(
+              (each) =>
+                records.hasSaved(model, host, each) && config.settings?.everywhere.keepLog === undefined,
+            );
+          return !records.hasEnoughKeys(config, [signature, ...(hasMoved(host) ? [] : approvals)]);
+        });
       case "already_uploading_different_version":
         return rivals.length > 0;
       case "already_exists":

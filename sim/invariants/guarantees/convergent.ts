@@ -5,9 +5,18 @@
  * The condition names no winner, because faults may have destroyed the newest version. Together with `durable.ts` and
  * `monotonic.ts`, it implies that the newest surviving version is on every server whose configuration admits it.
  */
-import { imageOf, isOlder, isSame, newestOf, type Signature, type Version } from "../../model/facts.ts";
+import {
+  imageOf,
+  isOlder,
+  isSame,
+  newestOf,
+  type Signature,
+  type SignedStatement,
+  type Version,
+} from "../../model/facts.ts";
 import { hasListed, listEachOther } from "../../model/membership.ts";
-import { ageOf, isListed, mustKeep, siblingsOf } from "../../model/retention.ts";
+import * as records from "../../model/records.ts";
+import { ageOf, CLOCK_TOLERANCE_MS, isListed, mustKeep, siblingsOf } from "../../model/retention.ts";
 import * as rollouts from "../../model/rollouts.ts";
 import { hasHeldDownload, runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
@@ -64,7 +73,43 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       (download ?? model.env.records(name, path).committed)?.image !== offer.image
     )
       return null;
+    if (records.mayBeRemoved(model, name, path, offer)) return null;
     return serves(model.config(name), path) && retains(name, path, offer) ? offer : null;
+  }
+
+  /** Returns true if the server's policy permits a version with the records that the peer has. */
+  function permits(host: string, peer: string, signature: Signature): boolean {
+    const [config, { path, image, timestamp }] = [model.config(host), signature];
+    if (records.mayBeRemoved(model, host, path, signature)) return false;
+    if (!records.hasPolicy(config)) return true;
+    const { configs, clockSteps } = model.host(host);
+    const openUntil = configs.findLast((each) => !records.hasPolicy(each.config))?.until ?? 0;
+    if (clockSteps.length === 0 && timestamp < model.wallRangeSince(host, openUntil)[0] - CLOCK_TOLERANCE_MS)
+      return true;
+    const isOffered = (each: SignedStatement): boolean =>
+      records.hasSaved(model, peer, each) &&
+      model
+        .configsSince(peer, 0)
+        .every(
+          (other) =>
+            other.settings?.everywhere.keepLog === undefined ||
+            records.policyOf(other).signatures === records.policyOf(config).signatures,
+        );
+    const policy = records.policyOf(config);
+    const own = records.statementsOf(model, path, "deploy").filter(({ time }) => time === timestamp);
+    return (
+      [host, peer].every(
+        (each) =>
+          model.config(each).features.includes("records") &&
+          !model.isImpaired(each, "disk_error", "index_damaged"),
+      ) &&
+      (policy.environment === null ||
+        own.some((each) => isOffered(each) && records.namesEnvironment(policy, each))) &&
+      records.hasEnoughKeys(config, [
+        signature,
+        ...records.approvalsOf(model, config, path, image, timestamp).filter(isOffered),
+      ])
+    );
   }
 
   function admits(host: string, signature: Signature): boolean {
@@ -155,7 +200,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       if (offer === null || !isOlder(own, offer) || (download !== null && model.config(name).append))
         continue;
       if (isPolledRarely(name, peer)) continue;
-      if (model.signaturesOf(path, offer).every((each) => admits(name, each)))
+      if (model.signaturesOf(path, offer).every((each) => admits(name, each) && permits(name, peer, each)))
         return [
           "not_converged",
           `${name} has ${model.describe(path, own)} at ${path}, but ${peer} has ${model.describe(path, offer)}`,

@@ -1,5 +1,9 @@
-/** Retained: `auto-clean` removes exactly the paths that its rules select, and only after evaluating them twice. */
-import { type Fact, isSame } from "../../model/facts.ts";
+/**
+ * Retained: `auto-clean` removes exactly the paths that its rules select, and only after evaluating them twice. Any other
+ * removal needs a permitted deletion, or an expiry that more than one clock confirms.
+ */
+import { type Fact, isSame, type SignedStatement } from "../../model/facts.ts";
+import * as records from "../../model/records.ts";
 import * as retention from "../../model/retention.ts";
 import { serves } from "../../model/configuration.ts";
 import type { AutoCleanRules } from "../../scenarios/script/retention-rules.ts";
@@ -61,6 +65,39 @@ export function retained({ model }: CheckedRun): Invariant {
     );
   }
 
+  function isOrdered({ host, path, version }: Fact<"removing">, record: SignedStatement): boolean {
+    const { expires, time } = record;
+    // A restored or cloned disk has the records that its origin has accepted.
+    const judges = model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host];
+    const isPermitted = judges
+      .flatMap((each) => model.configsSince(each, record.signedAt))
+      .some((config) => {
+        const { allowDelete } = config.settings?.everywhere ?? {};
+        if (!records.trustsRecord(config, record) || !(allowDelete ?? !config.append)) return false;
+        const signers = [
+          ...records.removalsOf(model, path, version).filter((each) => each.time === time),
+          ...records.approvalsOf(model, config, path, null, time),
+        ];
+        return (
+          records.mayPredatePolicy(model, host, time) ||
+          (records.namesEnvironment(records.policyOf(config), record) &&
+            (allowDelete === true || records.hasEnoughKeys(config, signers)))
+        );
+      });
+    if (!isPermitted || expires === null) return isPermitted;
+    const state = model.host(host);
+    if (
+      model.config(host).clean?.list === true &&
+      retention.isListed(state, path) &&
+      state.keepLists.at(-1)?.at !== model.env.now() &&
+      !state.keepLists.at(-1)?.text?.includes("=")
+    )
+      return false;
+    const isAlone = model.configsSince(host, state.startedAt).some(({ peers }) => peers.length === 0);
+    const witnesses = [...model.servers.keys()].filter((each) => records.hasSeenTime(model, each, expires));
+    return witnesses.includes(host) && (isAlone || witnesses.length > 1);
+  }
+
   function isOverdue(host: string, path: string): boolean {
     const [config, state, { version }] = [model.config(host), model.host(host), model.replica(host, path)];
     if (config.clean === null || version === null || !serves(config, path)) return false;
@@ -91,6 +128,7 @@ export function retained({ model }: CheckedRun): Invariant {
       }
       // The tombstone makes a removal final, so a retry is not a new decision.
       if (hasTombstone && isSame(removing, fact.version)) return;
+      if (records.removalsOf(model, path, fact.version).some((each) => isOrdered(fact, each))) return;
       if (!fact.isQueued) decidedAt.set(host, model.env.now());
       const objections = model
         .configsSince(host, model.env.now())

@@ -37,7 +37,7 @@ const CAUSES: readonly (readonly [RegExp, Cause])[] = [
   [/^(disk_failed|looks_again|image_missing|image_damaged|start_failed|version_evicted) /, ownDisk],
   [/^problem (damage of|images of|mount in|cleanup of|removal of|space in) /, ownDisk],
   [
-    /^download_(resting|aborted) (?!clock_behind|index_conflict|index_not_text|cluster_abort|cant_fetch_index|canary_|check_)/,
+    /^download_(resting|aborted) (?!clock_behind|index_conflict|index_not_text|cluster_abort|cant_fetch_index|canary_|check_|path_)/,
     ownDisk,
   ],
   // `delta_refused` needs no fault, because the 32-bit checksums of pieces can collide.

@@ -30,6 +30,7 @@ const TYPES_BY_FEATURE: Readonly<Record<string, readonly string[]>> = {
   times: ["GetTimes"],
   votes: ["Vote", "Outcome"],
   membership: ["Epoch", "Voters"],
+  records: ["PutRecords", "GetRecords"],
   compression: ["Compression"],
 };
 /** An index ends with its image ID and a newline. */
@@ -115,6 +116,7 @@ function isOffered({ kind, type, body }: DecodedFrame, features: readonly string
     features.includes(feature) || fields.every((field) => cborFieldOf(body, field) === null);
   if (type.startsWith("GetIndex") && !allows("index-differences", "sums", "id_only", "difference"))
     return false;
+  if (!allows("records", "record")) return false;
   if (kind === "response") return allows("compression", "length", "held");
   return LEGACY_TYPES.test(type) || features.some((feature) => TYPES_BY_FEATURE[feature]?.includes(type));
 }

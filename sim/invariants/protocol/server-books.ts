@@ -29,8 +29,19 @@ const LAWS: Laws<Books> = {
       credit.waiting.size === sum(accounts, (each) => Math.sign(each.parked.length))
     );
   },
-  "pending responses": ({ connections, serving: { credit, pace }, admission, waiting, fetches, votes }) =>
-    waiting.some(({ kind }) => kind.includes("vote") || kind === "verify_command") ||
+  "pending responses": ({
+    connections,
+    serving: { credit, pace },
+    admission,
+    waiting,
+    fetches,
+    votes,
+    records,
+  }) =>
+    waiting.some(
+      ({ kind }) => kind.includes("vote") || kind === "verify_command" || kind === "verify_records",
+    ) ||
+    !all(records.directories.values(), (each) => each.waiting.length === 0) ||
     !all(
       votes.directories.values(),
       ({ consultations, inquiries }) => consultations.length + inquiries.length === 0,
@@ -62,7 +73,11 @@ const LAWS: Laws<Books> = {
     );
     return (
       storing.size === books.count("store") &&
-      uploads.size === books.count("verify") + reserving + sum(queues.values(), ({ length }) => length) &&
+      uploads.size ===
+        books.count("verify") +
+          books.count("verify_attached") +
+          reserving +
+          sum(queues.values(), ({ length }) => length) &&
       books.downloads.early.size <= storing.size &&
       all(books.downloads.pushedIndexes.keys(), (conn) => books.connections.conns.has(conn))
     );
@@ -93,10 +108,19 @@ const LAWS: Laws<Books> = {
       if (work === "none") return !running.has(path);
       return (work === "removing" ? retention.running : running).has(path);
     }),
-  "download slots": ({ antiEntropy, downloads, admission, config: { limits } }) =>
+  "download slots": ({ antiEntropy, downloads, admission, records, config: { limits } }) =>
     antiEntropy.backlog.length === 0 ||
+    records.verifying > 0 ||
+    (records.reconciliation !== null && !antiEntropy.catchUp.isDone) ||
     downloads.running.size + admission.uploads.size >=
       Math.min(limits.downloadsPerBaseMax, limits.downloadsInflightMax, limits.pendingUploadsMax / 2),
+  records: ({ records, waiting, calls, count }) =>
+    records.verifying ===
+      sum(waiting, (each) => each.kind === "verify_records" && each.source.kind === "peer") &&
+    sum(records.directories.values(), ({ saving }) => saving !== null) <= count("save_log") &&
+    (records.reconciliation?.isBusy !== true ||
+      records.verifying > 0 ||
+      calls.some(({ kind }) => kind === "records")),
   "reserved bandwidth": ({ calls, downloads }) =>
     downloads.pacing.pace.reserved ===
     sum(calls, (each) => each.kind === "fetch" && "bytes" in each.purpose && each.purpose.bytes),

@@ -16,8 +16,9 @@ export function checkStatusPages({ model }: Pick<CheckedRun, "model">, host: Hos
   };
   const read = (path: string): unknown => readStatusPage(host, path) ?? fail(`does not serve ${path}`);
   const index = Object.values(read("/") as Table<readonly string[]>).flat();
-  const pages = index.filter((path) => !/^\/(list-dir|history)\//.test(path));
+  const pages = index.filter((path) => !/^\/(list-dir|history|log)\//.test(path));
   for (const path of pages) read(path);
+  for (const path of model.statements.keys()) readStatusPage(host, `/log${path}/`);
   const downloads = Object.entries(read("/downloading/") as Table<{ image_id: string }>);
   const counts = [
     (read("/overview/") as Table<number>)["downloads"],

@@ -4,7 +4,7 @@ import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { Violation } from "../../invariants/violation.ts";
 import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
-import type { ChangeVerb, DeployVerb, UploadVerb } from "../../scenarios/script/script.ts";
+import type { ChangeVerb, UploadVerb } from "../../scenarios/script/script.ts";
 import { type Content, contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
@@ -96,7 +96,7 @@ export function createChangingClients(): ChangingClients {
 /** Starts a client that runs an update routine on its own host. `prepare` receives the name of that host. */
 export function startUpdateClient(
   cluster: SimulatedCluster,
-  verb: ChangeVerb | DeployVerb,
+  verb: Pick<ChangeVerb, "client" | "path" | "content" | "skew" | "deadline" | "to">,
   secret: Uint8Array,
   prepare: (name: string) => (client: UpdateClient) => Process,
 ): void {

@@ -23,7 +23,9 @@ type MachineFactory<Kind extends TaskKind> = (
   now: Now,
 ) => TaskMachine<Kind>;
 
-export type TaskMachineFactories = { readonly [Kind in "read" | "survey" | "upload"]: MachineFactory<Kind> };
+export type TaskMachineFactories = {
+  readonly [Kind in "read" | "survey" | "upload" | "submit"]: MachineFactory<Kind>;
+};
 
 type RunningTask = {
   readonly machine: Machine & { readonly state: object };

@@ -1,9 +1,10 @@
-/** Reads the version from a client's signing request. */
+/** Reads versions and statements from the payloads that clients sign. */
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import { toHex } from "../../../kernel/core/base/text.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { uploadPayload } from "../../../kernel/signatures/payload.ts";
-import type { Version } from "../../model/facts.ts";
+import { cborFieldOf, hexFieldOf, readCborItem } from "../../invariants/frame-decoder.ts";
+import type { Statement, Version } from "../../model/facts.ts";
 
 const PLACEHOLDER_IMAGE = "f".repeat(64) as ImageId;
 
@@ -16,4 +17,20 @@ export function versionToSign(
   const payload = payloads.map(toHex).find((each) => each.startsWith(prefix));
   const image = payload?.slice(prefix.length, prefix.length + PLACEHOLDER_IMAGE.length);
   return image === undefined ? null : { image, timestamp };
+}
+
+/** Returns the statement of a record, or null for the payload of a version. */
+export function statementIn(payload: Uint8Array): Statement | null {
+  const item = readCborItem(payload);
+  const [domain, fields] = Array.isArray(item) ? item : [];
+  if (domain !== "ciruela record" || fields === undefined) return null;
+  const [environment, expires] = [cborFieldOf(fields, "environment"), cborFieldOf(fields, "expires")];
+  return {
+    kind: cborFieldOf(fields, "kind") as Statement["kind"],
+    path: cborFieldOf(fields, "path") as string,
+    time: Number(cborFieldOf(fields, "time")),
+    image: hexFieldOf(fields, "image"),
+    environment: typeof environment === "string" ? environment : null,
+    expires: expires === null ? null : Number(expires),
+  };
 }

@@ -2,6 +2,7 @@
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import * as reader from "../../../kernel/client/read/reader.ts";
+import { createSubmitter } from "../../../kernel/client/records/submitter.ts";
 import * as survey from "../../../kernel/client/survey/survey.ts";
 import type { ReplaceSettings } from "../../../kernel/client/update/replace.ts";
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
@@ -38,12 +39,12 @@ const VERSION_QUERY_MS = 2_000; // the same as in the real commands
 export function updateProcess(
   run: UpdateClient,
   routine: UpdateRoutine<Change["ending"]>,
-  observer: UpdateObserver,
-  overrides: Partial<uploader.UploaderConfig>,
+  observer: Partial<UpdateObserver> = {},
+  overrides: Partial<uploader.UploaderConfig> = {},
 ): Process {
   const { client, crypto } = run;
   const machine = createRoutineMachine(routine, taskMachinesOf(run, observer, overrides), (ending) => {
-    observer.ended(ending);
+    observer.ended?.(ending);
     return [{ kind: "trace", mark: "upload_ended", fields: { ok: ending === "made", ending } }];
   });
   return {
@@ -68,7 +69,7 @@ export function writeSource({ disk, client }: UpdateClient, files: Content): Roo
 
 function taskMachinesOf(
   run: UpdateClient,
-  observer: UpdateObserver,
+  observer: Partial<UpdateObserver>,
   overrides: Partial<uploader.UploaderConfig>,
 ): TaskMachineFactories {
   const { client, settings, seed } = run;
@@ -101,6 +102,7 @@ function taskMachinesOf(
         },
       };
     },
+    submit: (request) => createSubmitter(request, features),
     upload({ job, entryPoints, rules, onReport }, now) {
       const config = {
         ...uploader.UPLOADER_DEFAULTS,
@@ -114,15 +116,15 @@ function taskMachinesOf(
       };
       const state = uploader.createUploader(config, nextSeed(), now);
       const indexOf = () => state.transfers[0]?.source.index ?? null;
-      observer.uploading(state);
+      observer.uploading?.(state);
       const observe = (effect: Effect): readonly Effect[] => {
         if (effect.kind === "report") {
-          observer.reported(effect.report);
+          observer.reported?.(effect.report);
           onReport(effect.report);
         }
         const version = effect.kind === "sign" ? versionToSign(path, effect) : null;
         if (version === null) return [effect];
-        observer.signed(version, job);
+        observer.signed?.(version, job);
         return [effect, { kind: "trace", mark: "signing", fields: version }];
       };
       return {

@@ -2,6 +2,7 @@
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { historyPagePath, type JsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
+import { planExpiry } from "../../../kernel/client/records/commands.ts";
 import { mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
 import {
   chooseRollbackTarget,
@@ -53,6 +54,14 @@ function originalUploaderOf(
   return [...clients.values()].find(
     ({ name, known }) => known === null && signed.get(name)?.image === (image ?? ""),
   );
+}
+
+/** Returns null if the real command would fail. */
+function withExpiry(spec: ClientSpec, servers: readonly SurveyedServer[], startedAt: Now): ClientSpec | null {
+  const { expires } = spec.upload;
+  if (expires === undefined) return spec;
+  const expiresAt = planExpiry(servers, startedAt.wall, Math.ceil(expires / MILLISECOND), true);
+  return typeof expiresAt === "number" ? { ...spec, expiresAt } : null;
 }
 
 /** Plans a rollback or a canary rollout from the servers' reports. Returns null if the real command would fail. */
@@ -192,9 +201,11 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
       return wrap?.(process, start.crypto) ?? process;
     };
     const process = processOf(spec, start.now);
-    if (!protocol.speaks || (verb.canary === undefined && !choosesTarget)) return process;
+    const isRelease = verb.canary !== undefined || choosesTarget;
+    if (!protocol.speaks || (!isRelease && verb.expires === undefined)) return process;
     const survey = surveyFirst(verb, start.now, (servers, now) => {
-      const planned = planRelease(cluster, spec, servers, now);
+      const expiring = withExpiry(spec, servers, start.now);
+      const planned = expiring && isRelease ? planRelease(cluster, expiring, servers, now) : expiring;
       if (planned === null) return null;
       clients.set(name, planned);
       return processOf(planned, verb.frozen ? { ...now, wall: start.now.wall } : now);

@@ -1,5 +1,10 @@
 /** Creates the servers of a script, each with its initial configuration, peer file and disks. */
-import { DEFAULT_SETTINGS, type Hook, type ServerSettings } from "../../../kernel/boundary/config.ts";
+import {
+  DEFAULT_SETTINGS,
+  type DirectorySettings,
+  type Hook,
+  type ServerSettings,
+} from "../../../kernel/boundary/config.ts";
 import { byHookEvent, type HookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
@@ -104,20 +109,35 @@ function otherDirectoriesOf({ cluster: { beside = 0 } }: Script, name: string): 
 }
 
 export function settingsOf(
-  { zones, versions = 0, uploadRate, downloadRate }: Script["cluster"],
+  cluster: Script["cluster"],
   name: string,
   hooks: HookRules | null,
 ): ServerSettings {
+  const { zones, versions = 0, uploadRate, downloadRate } = cluster;
   const timeoutMs = (hooks?.timeout ?? HOOK_TIMEOUT_MICROS) / MILLISECOND;
   const hookOf = (event: HookEvent): Hook | null =>
     hooks === null || hooks[event] === null ? null : { command: [event], timeoutMs };
   return {
     ...DEFAULT_SETTINGS,
-    everywhere: { ...byHookEvent(hookOf), keepVersions: versions },
+    everywhere: { ...byHookEvent(hookOf), keepVersions: versions, ...policySettingsOf(cluster) },
     zone: zoneOf(zones, name),
     uploadRate: uploadRate ?? null,
     downloadRate: downloadRate ?? null,
   };
+}
+
+type PolicySettings = Pick<
+  DirectorySettings,
+  "requiredSignatures" | "environment" | "allowDelete" | "keepLog"
+>;
+
+/** Returns the settings that a line's `POLICY_OPTIONS` give. */
+export function policySettingsOf(
+  line: { readonly [Name in keyof PolicySettings]: PolicySettings[Name] | undefined },
+): PolicySettings {
+  const { requiredSignatures, environment, allowDelete, keepLog } = line;
+  const given = Object.entries({ requiredSignatures, environment, allowDelete, keepLog });
+  return Object.fromEntries(given.filter(([, value]) => value !== undefined));
 }
 
 export function zoneOf(zones: number | undefined, name: string): string | null {

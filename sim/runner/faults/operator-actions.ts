@@ -8,7 +8,7 @@ import type { Event } from "../../../kernel/boundary/event.ts";
 import { WALL_ZERO_MS } from "../../world/hosts/clock.ts";
 import { IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import { withKeyRule } from "../cluster/config-changes.ts";
-import { settingsOf } from "../cluster/create-server.ts";
+import { policySettingsOf, settingsOf } from "../cluster/create-server.ts";
 import { installDiskErrorHook } from "./disk-errors.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { movedRootName } from "../../world/disk/calls/file-system-calls.ts";
@@ -130,7 +130,11 @@ function withSettings(settings: ServerSettings, verb: VerbOf<"reload">): ServerS
     ...(forceVoters === undefined ? {} : { forceVoters }),
     ...(voterCount === undefined ? {} : { voterCount }),
   };
-  return { ...settings, enforceDownloadKeys, everywhere: { ...everywhere, keepVersions, ...voting } };
+  return {
+    ...settings,
+    enforceDownloadKeys,
+    everywhere: { ...everywhere, keepVersions, ...voting, ...policySettingsOf(verb) },
+  };
 }
 
 /** Returns an alternative address for a host, which no peer file lists. */

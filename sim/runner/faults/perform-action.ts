@@ -10,6 +10,7 @@ import { makeByzantine } from "./byzantine-server.ts";
 import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
+import { startRecordCommand } from "../clients/record-commands.ts";
 import { startDeployment } from "../clients/deploying-clients.ts";
 import { startUpload } from "../clients/uploading-clients.ts";
 import { startWatcher } from "../clients/watching-client.ts";
@@ -43,6 +44,9 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
     case "deploy":
       if (protocol.speaks) startDeployment(cluster, verb, secretOf(cluster.script, "known"));
       return protocol.speaks;
+    case "delete":
+    case "approve":
+      return protocol.speaks && startRecordCommand(cluster, verb);
     case "voters": {
       const retire = (): void => {
         for (const host of verb.retires === true && !cluster.healed ? (verb.remove ?? []) : [])

@@ -6,6 +6,7 @@ import { ownReceiptIn, readCborItem } from "../../invariants/frame-decoder.ts";
 import type { Fact } from "../../model/facts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SITE_KEY } from "../../world/network/addresses.ts";
+import { statementIn } from "../clients/signatures.ts";
 import { readPreviousRun, versionIn } from "./inspect-server.ts";
 
 const CLIENT_ADDRESS = /^10\.9\d\./;
@@ -32,6 +33,11 @@ export function recordServerStep(
       version: versionIn(done.state),
       isDownload: false,
     });
+  if (done?.kind === "save_log")
+    for (const { payload } of done.buckets.flatMap(({ records }) => records)) {
+      const statement = statementIn(payload);
+      if (statement !== null) record({ kind: "record_saved", host, path: statement.path, statement });
+    }
   for (const effect of effects) recordEffect(host, effect, finished?.request.kind === "remove", record);
   for (const frame of sent) {
     const receipt = ownReceiptIn(frame);

@@ -53,6 +53,24 @@ function recordSignature(cluster: SimulatedCluster, client: ClientSpec, { image,
     : { condition: image, steps: [], isAutomatic: true, hasFiles: false };
   const signature = { ...common, ...own, image, timestamp, content, mode };
   monitor.record({ kind: "signed", signature });
+  const {
+    expiresAt: expires = null,
+    upload: { environment = null },
+  } = client;
+  if (expires !== null || environment !== null) {
+    const { signedAt } = common;
+    const record = {
+      kind: "deploy",
+      path,
+      time: timestamp,
+      image,
+      environment,
+      expires,
+      key,
+      signedAt,
+    } as const;
+    monitor.record({ kind: "record_signed", record });
+  }
   if (!isOwn) return;
   signed.set(name, { image, timestamp });
   deliveries.signed(client.id, common.signedAt);

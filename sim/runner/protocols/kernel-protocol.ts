@@ -17,6 +17,7 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { formatFeaturesHeader } from "../../../kernel/core/features/handshake-header.ts";
 import type { ImageId, MachineId, Now, VPath } from "../../../kernel/core/model/ids.ts";
+import { annotationsOf } from "../../../kernel/core/model/record.ts";
 import * as node from "../../../kernel/server/dispatch/step.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
@@ -199,6 +200,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
         ...(spec.known === null ? {} : { known: spec.known as ImageId }),
         ...(spec.takesBack === undefined ? {} : { signedAt: spec.takesBack + ROLLBACK_OFFSET_MS }),
         ...spec.rollback,
+        record: annotationsOf({ environment: spec.upload.environment, expires: spec.expiresAt }),
         ...(spec.part === null ? {} : { prepared: preparedTreeOf(spec.part, crypto) }),
       },
     ],

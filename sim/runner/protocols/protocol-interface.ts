@@ -108,6 +108,8 @@ export type ClientSpec = {
    * whole image.
    */
   readonly part: PartialUpload | null;
+  /** The time at which the deployment expires, in Unix milliseconds. */
+  readonly expiresAt?: number;
   /** True for the client of a `change` line, which has only the files that it adds. */
   readonly isChange?: boolean;
   /**

@@ -80,6 +80,8 @@ export class ClientHistory {
         return `deploy ${newClient()} ${stepPath} #${content} period=${this.#period} ${options} to ${to}`;
       },
       voters: (command, to = server) => `voters ${newClient()} ${command} to ${to}`,
+      sign: (verb, options = "", { path = stepPath, to = server } = {}) =>
+        `${verb} ${newClient()} ${path} ${options} to ${to}`,
       client: () => `c${this.#clients}`,
       uploader: () => versionsOf().at(-1)?.client ?? "c1",
     };

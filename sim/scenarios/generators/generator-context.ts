@@ -45,6 +45,8 @@ export type ClientLines = {
     target?: { readonly to?: string; readonly isBroken?: boolean; readonly isRepeated?: boolean },
   ) => string;
   readonly voters: (command: string, to?: string) => string;
+  /** Returns a `delete` or an `approve` line. */
+  readonly sign: (verb: "delete" | "approve", options?: string, target?: UploadTarget) => string;
   /** Returns the client of the latest line. */
   readonly client: () => string;
   /** Returns the client that uploaded the latest version of the path. */

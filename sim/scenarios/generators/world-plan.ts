@@ -14,6 +14,7 @@ import { CLIENT_FEATURES } from "./features/clients.ts";
 import { CLUSTER_FEATURES } from "./features/cluster.ts";
 import { DEPLOYMENT_FEATURES } from "./features/deployments.ts";
 import { OVERRIDE_VALUES } from "./features/limit-overrides.ts";
+import { RECORD_FEATURES } from "./features/records.ts";
 import { RELEASE_FEATURES } from "./features/releases.ts";
 import { STORAGE_FEATURES } from "./features/storage.ts";
 import { TRANSFER_FEATURES } from "./features/transfers.ts";
@@ -57,6 +58,7 @@ export const WORLD_FEATURES: FeatureTable = {
   ...CLUSTER_FEATURES,
   ...VOTER_FEATURES,
   ...DEPLOYMENT_FEATURES,
+  ...RECORD_FEATURES,
 };
 
 /** One in this many seeds is a large world. The number is prime, so that every shard of a range gets its share. */
@@ -74,6 +76,8 @@ const BATCHED_NODES_MIN = 200;
 const CHANGE_SEEDS = { from: 63_000_000, count: 1_000_000 };
 /** Every seed in this range focuses on deployments with `retain`. */
 const DEPLOYMENT_SEEDS = { from: 91_000_000, count: 100_000 };
+/** Every seed in this range focuses on deletions, expiry or policies. */
+const RECORD_SEEDS = { from: 92_000_000, count: 100_000 };
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
 const GOLDEN_RATIO = 0x9e3779b9;
 /** These settings make small trees take the code paths of large ones. */
@@ -174,6 +178,8 @@ function focusOf(seed: number): string {
     return seed % 2 === 0 ? "changes" : "voters";
   if (seed >= DEPLOYMENT_SEEDS.from && seed < DEPLOYMENT_SEEDS.from + DEPLOYMENT_SEEDS.count)
     return "deployments";
+  if (seed >= RECORD_SEEDS.from && seed < RECORD_SEEDS.from + RECORD_SEEDS.count)
+    return Object.keys(RECORD_FEATURES)[seed % Object.keys(RECORD_FEATURES).length] as string;
   const spread = (Math.imul(seed - 1, GOLDEN_RATIO) >>> 0) / 2 ** 32;
   return FEATURES_BY_WEIGHT[Math.floor(spread * FEATURES_BY_WEIGHT.length)] as string;
 }

@@ -21,6 +21,7 @@ import {
   hostArg,
   hostOrAllArg,
   durationOption,
+  ENVIRONMENT,
   OPERATOR_VERBS,
   type DiskLocation,
   locationArg,
@@ -142,6 +143,7 @@ const from = positional("from", HOST_PATTERN, "a host");
 const to = positional("to", HOST_PATTERN, "a second host");
 const peers = requiredOption("peers", HOSTS);
 const machine = defaultedOption("machine", HOST, null, "start with the machine ID of this host name");
+const environment = optionalOption("environment", ENVIRONMENT, "like `--environment`");
 const nthFile = printedOption("nth", integerWord(0, 1e6), 0);
 
 const directedPair: GrammarElement<{ from: string; to: string }> = {
@@ -313,6 +315,8 @@ export const ACTIONS = {
       "with `back`: cancel this client's upload by signing just after its timestamp",
     ),
     flagOption("part as isPart", "the client has only the blocks that are missing from the image of `old`"),
+    optionalOption("expires", TIME, "like `--expires`, with `--allow-older-servers`"),
+    environment,
     serversAfter("to", "upload"),
   ),
   change: defineGrammar(
@@ -349,6 +353,31 @@ export const ACTIONS = {
     defaultedOption("skew", SIGNED_TIME, 0, "how far the client's clock is ahead"),
     defaultedOption("deadline", TIME, CHANGE_DEFAULTS.deadline),
     serversAfter("to", "upload"),
+  ),
+  delete: defineGrammar(
+    "a client runs `ciruela delete --allow-older-servers`",
+    client,
+    path,
+    defaultedOption("key", oneOf(SIGNING_KEYS), "known"),
+    environment,
+    defaultedOption("skew", SIGNED_TIME, 0, "how far the client's clock is ahead"),
+    defaultedOption("deadline", TIME, DEFAULT_DEADLINE_MICROS),
+    serversAfter("to", "send"),
+  ),
+  approve: defineGrammar(
+    "a client runs `ciruela approve`",
+    client,
+    path,
+    optionalOption(
+      "of",
+      HOST,
+      "approve the image that this client has signed; the default is the path's deletion",
+    ),
+    defaultedOption("valid", TIME, 3_600 * SECOND, "like `--valid-for`"),
+    defaultedOption("key", oneOf(SIGNING_KEYS), "second"),
+    environment,
+    defaultedOption("skew", SIGNED_TIME, 0, "how far the client's clock is ahead"),
+    serversAfter("to", "send"),
   ),
   voters: defineGrammar(
     "a client runs `ciruela voters` for /site; `change` stands for add, remove and replace",

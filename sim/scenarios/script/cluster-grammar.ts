@@ -15,6 +15,7 @@ import { HOOK_OPTIONS } from "./hook-rules.ts";
 import { CONSTANT_BOUNDS, type ConstantOverrides } from "./kernel-constants.ts";
 import { HOSTS, restrictedWord, oneOf, TIME, integerWord, YES_NO } from "./word-parsers.ts";
 import { AUTO_CLEAN_RULES } from "./retention-rules.ts";
+import { POLICY_OPTIONS } from "./operator-verbs.ts";
 import { NODES_MAX } from "./action-verbs.ts";
 
 export type ClusterSettings = FieldsOf<typeof CLUSTER_GRAMMAR>;
@@ -90,6 +91,7 @@ export const CLUSTER_GRAMMAR = defineGrammar(
     "dns as hasDnsName",
     "each peer file is one DNS name; `peers`, `join` and `leave` change its addresses",
   ),
+  ...POLICY_OPTIONS,
   HOOK_OPTIONS,
   limits,
   constants,

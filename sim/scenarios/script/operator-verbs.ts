@@ -41,6 +41,15 @@ export type DiskLocation = (typeof DISK_LOCATIONS)[number];
 export const SIGNING_KEYS = ["known", "second", "stranger"] as const;
 export type SigningKey = (typeof SIGNING_KEYS)[number];
 
+export const ENVIRONMENT = oneOf(["production", "staging"]);
+/** The options of `server.yaml` that concern records. */
+export const POLICY_OPTIONS = [
+  optionalOption("signatures as requiredSignatures", integerWord(1, 3), "like `required-signatures`"),
+  optionalOption("environment", ENVIRONMENT),
+  optionalOption("delete as allowDelete", YES_NO, "like `allow-delete`"),
+  optionalOption("log as keepLog", integerWord(1, 50_000), "like `keep-log`"),
+] as const;
+
 /**
  * Whether servers accept a signing key. A number is the key's expiry time, in microseconds since the start of the run.
  */
@@ -105,6 +114,7 @@ export const OPERATOR_VERBS = {
       "the epoch to replace without a majority",
     ),
     optionalOption("voter-count as voterCount", integerWord(0, 9), "the size up to which the list grows"),
+    ...POLICY_OPTIONS,
     flagOption("moved as isMoved", "the base directory moves to another location, with its images"),
     flagOption("broken as isBroken", "the configuration is unreadable, so the server keeps the previous one"),
   ),

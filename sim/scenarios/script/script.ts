@@ -45,6 +45,7 @@ export type VerbOf<Kind extends Verb["kind"]> = Extract<Verb, { kind: Kind }>;
 export type UploadVerb = VerbOf<"upload">;
 export type ChangeVerb = VerbOf<"change">;
 export type DeployVerb = VerbOf<"deploy">;
+export type RecordVerb = VerbOf<"delete" | "approve">;
 export type ReadVerb = VerbOf<"read">;
 export type WhenVerb = VerbOf<"when">;
 

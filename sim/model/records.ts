@@ -1,0 +1,98 @@
+/** The documented rules on records: which versions they remove, and which changes a directory's policy permits. */
+import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
+import { MILLISECOND } from "../world/hosts/timeline.ts";
+import { layoutOf, trusts } from "./configuration.ts";
+import { isSameStatement, type SignedStatement, type Statement, type Version } from "./facts.ts";
+import type { Model } from "./model.ts";
+import { CLOCK_TOLERANCE_MS, FAST_CLOCK_SHARE } from "./retention.ts";
+
+export type Policy = { readonly signatures: number; readonly environment: string | null };
+
+export function policyOf({ settings }: NodeSpec): Policy {
+  const { requiredSignatures = 1, environment = null } = settings?.everywhere ?? {};
+  return { signatures: requiredSignatures, environment };
+}
+
+export function hasPolicy(config: NodeSpec): boolean {
+  const { signatures, environment } = policyOf(config);
+  return signatures > 1 || environment !== null;
+}
+
+export function statementsOf(
+  model: Model,
+  path: string,
+  kind: Statement["kind"],
+): readonly SignedStatement[] {
+  return model.statements.get(path)?.filter((each) => each.kind === kind) ?? [];
+}
+
+export function trustsRecord(config: NodeSpec, record: SignedStatement): boolean {
+  return trusts(config, { ...record, timestamp: record.time });
+}
+
+export function hasSaved(model: Model, host: string, record: Statement): boolean {
+  return model.replica(host, record.path).saved.some((each) => isSameStatement(each, record));
+}
+
+/** Returns the deletions and the expiring deployments that cover a version, whether or not they are valid or due. */
+export function removalsOf(
+  model: Model,
+  path: string,
+  { timestamp }: Pick<Version, "timestamp">,
+): readonly SignedStatement[] {
+  return (model.statements.get(path) ?? []).filter(
+    ({ kind, time, expires }) =>
+      time >= timestamp && (kind === "delete" || (kind === "deploy" && expires !== null)),
+  );
+}
+
+/** Returns true if a server's clock has ever shown this time. */
+export function hasSeenTime(model: Model, host: string, time: number): boolean {
+  return model.wallRangeSince(host, 0)[1] + CLOCK_TOLERANCE_MS >= time;
+}
+
+/** Returns true if a server that knows all records may take a version for deleted or expired. */
+export function mayBeRemoved(
+  model: Model,
+  host: string,
+  path: string,
+  version: Pick<Version, "timestamp">,
+): boolean {
+  return removalsOf(model, path, version).some(({ expires }) => hasSeenTime(model, host, expires ?? 0));
+}
+
+export function namesEnvironment({ environment }: Policy, record: Statement): boolean {
+  return environment === null || record.environment === environment;
+}
+
+/** Returns the approvals of an image, or of the path's deletion if that is null, that are valid at a time. */
+export function approvalsOf(
+  model: Model,
+  config: NodeSpec,
+  path: string,
+  image: string | null,
+  time: number,
+): readonly SignedStatement[] {
+  return statementsOf(model, path, "approve").filter(
+    (each) =>
+      each.image === image &&
+      time <= (each.expires ?? 0) &&
+      trustsRecord(config, each) &&
+      namesEnvironment(policyOf(config), each),
+  );
+}
+
+export function hasEnoughKeys(config: NodeSpec, signers: readonly { readonly key: string }[]): boolean {
+  return new Set(signers.map(({ key }) => key)).size >= policyOf(config).signatures;
+}
+
+/** Returns true if the server may have begun to enforce its policy only after this timestamp. */
+export function mayPredatePolicy(model: Model, host: string, timestamp: number): boolean {
+  const { configs, recovery, clockSteps } = model.host(host);
+  const keys = configs.map(({ config }) => JSON.stringify([policyOf(config), layoutOf(config)]));
+  const changedAt = configs.findLast((_, at) => keys[at] !== keys.at(-1))?.until ?? 0;
+  if (recovery === null || clockSteps.length > 0 || model.isImpaired(host, "disk_error")) return true;
+  const elapsedMs = (model.env.now() - Math.max(changedAt, recovery.at)) / MILLISECOND;
+  const hasMoved = new Set(configs.map(({ config }) => layoutOf(config))).size > 1; // The directory is scanned first.
+  return hasMoved || timestamp <= model.env.wall(host) - FAST_CLOCK_SHARE * elapsedMs + 1;
+}
