@@ -93,7 +93,7 @@ export async function deleteFromCluster(
   if (result.kind !== "stored") {
     const error = describeRecordFailure(command, result, OLDER_SERVERS_EFFECT);
     return needsApproval(error.code)
-      ? { ...error, detail: `${error.detail}: ${formatApproveCommand(command, path, [])}` }
+      ? { ...error, detail: `${error.detail}, as in: ${formatApproveCommand(command, path, [])}` }
       : error;
   }
   const { refusals, lagging, replacedBy } = result;

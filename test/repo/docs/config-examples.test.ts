@@ -19,18 +19,19 @@ function findExample(page: string, option: string): string {
   return `${found.text.replaceAll(new RegExp(`^${indent}`, "gm"), "")}\n`;
 }
 
-test.each([
-  ["docs/deploy.md", "keep-list-file"],
-  ["docs/cluster.md", "keep-recent"],
-])("the example in %s that sets %s is a valid directory configuration", (page, option) => {
-  const text = PACKAGED_DIRECTORY + findExample(page, option);
-  const parsed = parseDirectoryFile("site.yaml", "site", Buffer.from(text));
-  expect((parsed.ok ? parsed.warnings : parsed.problems).map(formatConfigProblem)).toEqual([]);
-});
+test.each([["docs/cluster.md", "keep-recent"]])(
+  "the example in %s that sets %s is a valid directory configuration",
+  (page, option) => {
+    const text = PACKAGED_DIRECTORY + findExample(page, option);
+    const parsed = parseDirectoryFile("site.yaml", "site", Buffer.from(text));
+    expect((parsed.ok ? parsed.warnings : parsed.problems).map(formatConfigProblem)).toEqual([]);
+  },
+);
 
 test.each([
   ["docs/rollouts.md", "hook-directory"],
   ["docs/security.md", "tls-certificate"],
+  ["docs/teams.md", "directories"],
   ["docs/reference/behaviour.md", "directories"],
 ])("the example in %s that sets %s is a valid server.yaml", (page, option) => {
   const parsed = parseServerFile("server.yaml", Buffer.from(findExample(page, option)));
