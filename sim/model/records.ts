@@ -46,9 +46,12 @@ export function removalsOf(
   );
 }
 
-/** Returns true if a server's clock has ever shown this time. */
+/** Returns true if a server's clock has shown this time, or would have if it had run on from an earlier reading, as its peers assume. */
 export function hasSeenTime(model: Model, host: string, time: number): boolean {
-  return model.wallRangeSince(host, 0)[1] + CLOCK_TOLERANCE_MS >= time;
+  const continued = model
+    .host(host)
+    .clockSteps.map(({ at, wallBefore }) => wallBefore + (model.env.now() - at) / MILLISECOND);
+  return Math.max(model.wallRangeSince(host, 0)[1], ...continued) + CLOCK_TOLERANCE_MS >= time;
 }
 
 /** Returns true if a server that knows all records may take a version for deleted or expired. */

@@ -3,7 +3,7 @@
  * brings the path back. `retained.ts` checks that nothing else is removed.
  */
 import { serves } from "../../model/configuration.ts";
-import { type Fact, isSame, type SignedStatement } from "../../model/facts.ts";
+import { type Fact, isSame, newestOf, type SignedStatement } from "../../model/facts.ts";
 import { listEachOther } from "../../model/membership.ts";
 import { hasPolicy, hasSaved, removalsOf, trustsRecord } from "../../model/records.ts";
 import { isCleanupActive, wasEverListed } from "../../model/retention.ts";
@@ -93,7 +93,7 @@ export function deleted({ model }: CheckedRun): Invariant {
       const healthy = servers.map(({ name }) => name);
       for (const path of model.statements.keys())
         for (const host of healthy) {
-          const { version } = model.replica(host, path);
+          const { version, download } = model.replica(host, path);
           if (
             version === null ||
             !serves(model.config(host), path) ||
@@ -101,7 +101,7 @@ export function deleted({ model }: CheckedRun): Invariant {
           )
             continue;
           if (
-            removalsOf(model, path, version).some(
+            removalsOf(model, path, newestOf(version, download) ?? version).some(
               (each) => mustKnow(host, each, healthy) && isDue(host, each, healthy),
             )
           )

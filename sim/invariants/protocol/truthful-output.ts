@@ -7,6 +7,7 @@ import { cborFieldOf } from "../frame-decoder.ts";
 import { type InvariantFactory, perProcess } from "../invariant.ts";
 import { all, findBrokenLaw, type Laws, sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
+import { isOlder } from "../../model/facts.ts";
 import { hasFixedLayout, hasFullMesh, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 import { BLOCK_BYTES } from "./response-data.ts";
 
@@ -45,6 +46,7 @@ const LAWS: Laws<Server> = {
   "number of images": ({ name, model, metric }) =>
     model.config(name).clean !== null ||
     metric("downloads") > 0 ||
+    !all(model.host(name).replicas.values(), ({ removing, removed }) => !isOlder(removed, removing)) ||
     metric("images") === sum(model.host(name).replicas.values(), ({ version }) => version !== null),
   listing: ({ name, model, rows, metric }) =>
     model.config(name).clean !== null ||
