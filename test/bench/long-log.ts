@@ -12,10 +12,9 @@ import { blake2b } from "@noble/hashes/blake2.js";
 import { findPrivateKeys } from "../../adapters/crypto/ssh-keys/private-keys.ts";
 import type { ImageId, VPath } from "../../kernel/core/model/ids.ts";
 import type { SignedPayload } from "../../kernel/core/model/record.ts";
-import { encodeCbor } from "../../kernel/core/wire/cbor/codec.ts";
-import { SIGNED_PAYLOADS } from "../../kernel/core/wire/record-codec.ts";
 import { bucketOf } from "../../kernel/reconciliation/record-log.ts";
 import { recordPayload, uploadPayload } from "../../kernel/signatures/payload.ts";
+import { encodeBucket } from "../../kernel/storage/database/record-files.ts";
 import { build } from "../support/ensure-built.ts";
 import { pause, until } from "../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../support/rig/cluster-rig.ts";
@@ -50,7 +49,7 @@ async function writeLog(rig: ClusterRig): Promise<void> {
   }
   mkdirSync(`${rig.dbOf(1)}/records/site`, { recursive: true });
   for (const [number, records] of buckets) {
-    const body = encodeCbor(SIGNED_PAYLOADS.encode(records));
+    const body = encodeBucket(records);
     writeFileSync(
       `${rig.dbOf(1)}/records/site/${number}`,
       Buffer.concat([body, blake2b(body, { dkLen: 32 })]),

@@ -17,7 +17,7 @@ import {
   createRecordLog,
   EMPTY_LOG_DIGEST,
 } from "../../reconciliation/record-log.ts";
-import type { StoredLog } from "../../storage/database/record-files.ts";
+import { encodeBucket, type StoredLog } from "../../storage/database/record-files.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
 import { logDiskFailure, type NodeState, requestDisk } from "../state/node-state.ts";
 import { invalidateReconciledDirectory } from "../state/replication/anti-entropy.ts";
@@ -127,11 +127,7 @@ export function saveLogs(node: NodeState): void {
     if (failure !== null && node.now.mono < failure.retryAt) continue;
     const buckets = Array.from(unsaved, (number) => ({
       number,
-      records: Array.from(log.buckets.get(number)?.records.values() ?? [], ({ payload, key, signature }) => ({
-        payload,
-        key,
-        signature,
-      })),
+      body: encodeBucket([...(log.buckets.get(number)?.records.values() ?? [])]),
     }));
     directory.saving = new Set(unsaved);
     directory.isPolicyUnsaved = false;

@@ -40,7 +40,7 @@ export type StoredLog = {
 /** The files to replace. `isFirst` is true if the log's directory may not exist yet, or may not be durable. */
 export type LogWrite = {
   readonly key: string;
-  readonly buckets: readonly { readonly number: number; readonly records: readonly SignedPayload[] }[];
+  readonly buckets: readonly { readonly number: number; readonly body: Uint8Array }[];
   readonly policy: EnforcedPolicy | null;
   readonly isFirst: boolean;
 };
@@ -78,14 +78,18 @@ export function* loadLog(
   return (yield* unless("missing", usingPath(db, logPathOf(key), loadAll))) ?? { records: [], policy: null };
 }
 
+/** Encodes a bucket before its write is requested, because one buffer passes to a storage thread much faster than hundreds. */
+export function encodeBucket(records: readonly SignedPayload[]): Uint8Array {
+  return encodeCbor(SIGNED_PAYLOADS.encode(records));
+}
+
 export function* saveLog(db: RootName, { key, buckets, policy, isFirst }: LogWrite): StorageRoutine<void> {
-  function* save<T>(dir: Handle, name: string, codec: Codec<T>, value: T): StorageRoutine<void> {
-    const body = encodeCbor(codec.encode(value));
+  function* save(dir: Handle, name: string, body: Uint8Array): StorageRoutine<void> {
     yield* putFile(dir, name as FileName, concatChunks([body, yield* digest("blake2b/256", body)]), TAG);
   }
   yield* (isFirst ? usingMadePath : usingPath)(yield* root(db), logPathOf(key), function* (dir) {
-    for (const { number, records } of buckets) yield* save(dir, String(number), SIGNED_PAYLOADS, records);
-    if (policy !== null) yield* save(dir, POLICY_FILE, POLICY, policy);
+    for (const { number, body } of buckets) yield* save(dir, String(number), body);
+    if (policy !== null) yield* save(dir, POLICY_FILE, encodeCbor(POLICY.encode(policy)));
     yield* sync(dir);
   });
 }

@@ -34,7 +34,7 @@ export function recordServerStep(
       isDownload: false,
     });
   if (done?.kind === "save_log")
-    for (const { payload } of done.buckets.flatMap(({ records }) => records)) {
+    for (const [payload] of done.buckets.flatMap(({ body }) => readCborItem(body) as [Uint8Array][])) {
       const statement = statementIn(payload);
       if (statement !== null) record({ kind: "record_saved", host, path: statement.path, statement });
     }
