@@ -24,7 +24,7 @@ type Bucket = { digest: string; readonly records: Map<string, SignedRecord> };
 
 export type RecordLog = {
   /** All entries, oldest first. */
-  entries: LogEntry[];
+  readonly entries: LogEntry[];
   /** The entries of each path, oldest first. */
   readonly paths: Map<VPath, LogEntry[]>;
   /** For each path, the records that remove it: deletions, and deployments that expire. */
@@ -90,13 +90,21 @@ export function addRecord(log: RecordLog, record: SignedRecord): boolean {
 }
 
 export function dropEntries(log: RecordLog, dropped: ReadonlySet<LogEntry>): void {
-  log.entries = log.entries.filter((entry) => !dropped.has(entry));
-  for (const { records } of dropped) for (const record of records) toggle(log, record);
+  const ends = new Map<LogEntry[], number>();
+  for (const entry of dropped) {
+    for (const record of entry.records) toggle(log, record);
+    for (const entries of [log.entries, log.paths.get(entry.path) ?? []])
+      ends.set(entries, Math.max(ends.get(entries) ?? 0, positionOf(entries, entry) + 1));
+  }
+  // The dropped entries are among the oldest, so the rest of each list is only moved.
+  for (const [entries, end] of ends) {
+    let kept = 0;
+    for (const entry of entries.slice(0, end)) if (!dropped.has(entry)) entries[kept++] = entry;
+    entries.splice(kept, end - kept);
+  }
   for (const path of new Set(Array.from(dropped, (entry) => entry.path))) {
-    const entries = entriesAt(log, path).filter((entry) => !dropped.has(entry));
     const removals = (log.removals.get(path) ?? []).filter((record) => hasRecord(log, record));
-    if (entries.length === 0) log.paths.delete(path);
-    else log.paths.set(path, entries);
+    if (entriesAt(log, path).length === 0) log.paths.delete(path);
     if (removals.length === 0) log.removals.delete(path);
     else log.removals.set(path, removals);
   }

@@ -12,7 +12,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
 import { build, COMPILED_ADAPTERS } from "../support/ensure-built.ts";
-import { buildRelease } from "../integration/interop/harness/build-old-release.ts";
+import { buildRelease, RELEASES } from "../integration/interop/harness/build-old-release.ts";
 import { configureClosedMode } from "../support/rig/closed-mode.ts";
 import { FakeLegacyServer } from "../support/rig/legacy/fake-server.ts";
 import { type ProcessResult, collectOutput } from "../support/rig/child-processes.ts";
@@ -21,18 +21,11 @@ import { SERVER_PROGRAM } from "../support/rig/server-config.ts";
 import { findIncompatibleFields } from "./rig/json-compatibility.ts";
 
 /** This release has no closed mode, hooks or history, so it runs only the other parts of the script. */
-const FIRST_RELEASE = "635d971e40bca6bb590c5f83e07fe732714106cd";
+const [FIRST_RELEASE] = RELEASES;
 const NEEDS_HOOKS_OR_HISTORY = /^(?:rollback|history|diff)|refused|failing/;
 /** The clients of all later releases print `removed`, so no client can agree with both. */
 const CHANGED_AFTER_FIRST = [
   String.raw`patch --remove /page --dry-run: .output was "missing  /page\n", and is "removed  /page\n"`,
-];
-const RELEASES = [
-  FIRST_RELEASE,
-  "f5469f161d7c914e53be383f436fee202844970f",
-  "4c84d8d2a2362cf01d0ee35d7aa6e7b73efa3860",
-  "7ecd7d24fc5d04f7c8ad055b7e6ba5e21d655bd9",
-  "e0cc90e8948f960756960e71c7a5aceeab70100c",
 ];
 const PATH = "/site/current";
 /**

@@ -11,6 +11,14 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 const FIRST_RELEASE_COMMIT = "635d971e40bca6bb590c5f83e07fe732714106cd";
+/** The commits that count as released, oldest first. */
+export const RELEASES = [
+  FIRST_RELEASE_COMMIT,
+  "f5469f161d7c914e53be383f436fee202844970f",
+  "4c84d8d2a2362cf01d0ee35d7aa6e7b73efa3860",
+  "7ecd7d24fc5d04f7c8ad055b7e6ba5e21d655bd9",
+  "e0cc90e8948f960756960e71c7a5aceeab70100c",
+];
 const CHECKOUT = fileURLToPath(new URL("../../../../", import.meta.url));
 const run = promisify(execFile);
 
