@@ -319,7 +319,7 @@ export const RECORD_OPTIONS = {
 };
 export const ALLOW_OLDER_SERVERS_OPTION = flag(
   "--allow-older-servers",
-  "proceed even if servers without support for records would go on serving the path",
+  "proceed even if servers without support for records would keep serving the path",
 );
 export const EXPIRY_OPTIONS = {
   expiresMs: optional(

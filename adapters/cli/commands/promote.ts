@@ -8,7 +8,7 @@ import { retainPolicyOf } from "../../client/input/retain.ts";
 import { applyTarget } from "../../client/project/apply-target.ts";
 import { PROJECT_FILE_NAME, type SelectedTarget } from "../../client/project/target.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
-import { promote, type PromotionSource } from "../../client/upload/promote.ts";
+import type { PromotionSource } from "../../client/upload/promote.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
@@ -149,6 +149,7 @@ async function run(
 ): Promise<number> {
   const source = await openSource(command, context, keys);
   if (typeof source === "number") return source;
+  const { promote } = await import("../../client/upload/promote.ts");
   const result = await promote(source, command, keys, context.reporter);
   if (!result.ok) return failRelease(context.reporter, command.path, result);
   return result.value.succeeded ? EXIT.ok : EXIT.upload;

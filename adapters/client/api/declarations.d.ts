@@ -119,7 +119,7 @@ export interface RecordOptions {
 export interface ExpiryOptions {
   /** Deletes the path after this time, unless it is deployed again. */
   readonly expiresMs?: number | undefined;
-  /** Proceeds even if servers without support for records would go on serving the path. */
+  /** Proceeds even if servers without support for records would keep serving the path. */
   readonly allowOlderServers?: boolean | undefined;
 }
 

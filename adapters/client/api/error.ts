@@ -31,8 +31,9 @@ const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["--version", "version"],
   ["--without-majority", "withoutMajority"],
 ]);
-/** Matches a flag, or else a quoted name or a command, whose flags must stay. */
-const FLAG_PATTERN = /`(-[a-z-]+)`|`[^`]*`|"(?:[^"\\]|\\.)*"|(?<=^|[ (])(-[a-z-]+)\b/g;
+/** Matches a flag, or else a quoted name or a command, whose flags must stay. An `approve` command ends its line. */
+const FLAG_PATTERN =
+  /`(-[a-z-]+)`|`[^`]*`|ciruela (?:--port \d+ )?approve .*|"(?:[^"\\]|\\.)*"|(?<=^|[ (])(-[a-z-]+)\b/g;
 
 export class CiruelaError extends Error implements api.CiruelaError {
   override readonly name = "CiruelaError";

@@ -32,7 +32,7 @@ import {
 } from "./record-tasks.ts";
 
 const OLDER_SERVERS_EFFECT =
-  ", and would go on serving the path, so nothing was changed: upgrade first, or add --allow-older-servers";
+  ", and would keep serving the path, so nothing was changed: upgrade first, or add --allow-older-servers";
 
 type RecordResult<Value> =
   | { readonly ok: true; readonly value: Value }

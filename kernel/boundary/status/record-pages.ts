@@ -62,7 +62,7 @@ const annotationFields = orNull(
 );
 
 export function parseAnnotations(value: unknown): Annotations | null {
-  const fields = annotationFields(value);
+  const fields = value === undefined ? null : annotationFields(value);
   return (
     fields &&
     annotationsOf({

@@ -3,7 +3,7 @@
  *
  * A record goes to every server that the client can reach, so that it takes effect at once. One server is enough, because
  * anti-entropy carries it to the others. A server without the `records` feature would never apply a deletion or an expiry,
- * and would go on serving the path, so those two are refused unless the user accepts that.
+ * and would keep serving the path, so those two are refused unless the user accepts that.
  */
 import type { ImageId, VPath } from "../../core/model/ids.ts";
 import {

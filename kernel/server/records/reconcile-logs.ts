@@ -4,7 +4,7 @@
  *   gossiped digest differs -> digest of each directory -> digest of each bucket -> records of the buckets that differ
  *
  * A record normally arrives with its version, so a digest is compared only at the next gossip round, when it usually matches.
- * Logs can differ for good, because servers have different directories, keys or limits. Every digest is therefore remembered once
+ * Logs can differ permanently, because servers have different directories, keys or limits. Every digest is therefore remembered once
  * its records have been processed. It is computed from what the peer sent, so a peer cannot claim a set that it withholds.
  */
 import type { Address } from "../../core/model/ids.ts";

@@ -118,7 +118,7 @@ function describeEmpty(path: VPath | null, configured: readonly SurveyedServer[]
   if (problems.some(({ about }) => /^(?:damage|images) of /.test(about)))
     return `No reachable server has the files that were deployed${where}. Use \`ciruela sync\` to deploy them again, or \`ciruela rollback\` to restore an earlier version.`;
   if (path !== null && configured.some(({ rules }) => (rules?.deletedAt ?? null) !== null))
-    return `${printable(path)} has been deleted. See \`ciruela history --all\`.`;
+    return `${printable(path)} has been deleted. See \`ciruela history --all -d ${printable(path)}\`.`;
   return `Nothing has been deployed${where} yet. Use \`ciruela sync\` to deploy a directory.`;
 }
 

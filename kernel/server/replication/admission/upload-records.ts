@@ -3,7 +3,7 @@ import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { fromHex } from "../../../core/base/text.ts";
 import { RECORD_KINDS, type SignedRecord } from "../../../core/model/record.ts";
-import type { RecordReason } from "../../../core/model/record-reasons.ts";
+import { needsApproval, type RecordReason } from "../../../core/model/record-reasons.ts";
 import { decodeRecord } from "../../../core/wire/record-codec.ts";
 import { bucketOf, isRemoval } from "../../../reconciliation/record-log.ts";
 import type { Version } from "../../../reconciliation/version.ts";
@@ -67,8 +67,9 @@ export function judgeUpload(
         attached,
       ));
   const expires = attached[0]?.statement.expires;
-  if (reason !== null || expires === undefined) return reason;
-  return judgeRemoval(node, scope, attached) ?? (hasPassed(node, expires) ? "path_expired" : null);
+  // No approval of the image permits a forbidden expiry, so the client must not be sent to get one.
+  if (expires === undefined || (reason !== null && !needsApproval(reason))) return reason;
+  return judgeRemoval(node, scope, attached) ?? reason ?? (hasPassed(node, expires) ? "path_expired" : null);
 }
 
 function signaturesOf(

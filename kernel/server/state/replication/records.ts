@@ -80,7 +80,7 @@ export type RecordsOperation =
 
 export type RecordsTag = { readonly kind: "records"; readonly reconciliation: LogReconciliation };
 
-/** Reconciled digests are forgotten this often, so that a peer that withheld records cannot hide them for good. */
+/** Reconciled digests are forgotten this often, so that a peer that withheld records cannot hide them permanently. */
 const RECONCILED_MS = 3_600_000;
 
 export function createRecordsState(now: Now): RecordsState {

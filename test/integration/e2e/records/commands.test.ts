@@ -176,7 +176,10 @@ test("the library has every command", async () => {
   const environment = "production";
   const { image } = await own.deploy("/site/library", { files: { page: "library" } }, { message: "Why" });
   const promote = () => own.promote("/site/library", "/prod/library", { environment });
-  await expect(promote()).rejects.toMatchObject({ code: "approval_required" });
+  await expect(promote()).rejects.toMatchObject({
+    code: "approval_required",
+    message: expect.stringContaining(`--version ${image} --environment production`),
+  });
   await other.approve("/prod/library", image, { environment });
   expect(await promote()).toMatchObject({ image });
   await expect(own.delete("/prod/library", { environment })).rejects.toMatchObject({
