@@ -77,9 +77,10 @@ test.each([
 ])(
   "startup completes an image removal that a power cut interrupted after the call %s (counted as %s)",
   (call, situation) => {
-    const result = runOf("1,100,4s", `when n2 removing call=${call} crash n2 disk=weak`, "at 26s start n2");
+    // Only one image is removed, because the calls of two removals would interleave.
+    const result = runOf("2,100,4s", `when n2 removing call=${call} crash n2 disk=weak`, "at 26s start n2");
     expect(Object.keys(result.outcome.sights)).toContain(situation);
-    expect(imageNames(result, "n2")).toBe("v3");
+    expect(imageNames(result, "n2")).toBe("v2 v3");
   },
 );
 

@@ -170,7 +170,9 @@ describe("Byzantine servers", () => {
     const upload = UPLOAD.replace("to n1", "to n1 n2");
     const rejections: string[] = [];
     for (let seed = 1; seed <= 6; seed++) {
-      const result = runSeed(seed, `at 100ms betray n1 how=${how}`, upload);
+      // The Byzantine server is the first source of n3.
+      const faults = [`at 100ms betray n1 how=${how}`, "at 100ms cut n2 n3", "at 100ms cut c1 n3"];
+      const result = runSeed(seed, ...faults, upload, "at 8s heal");
       rejections.push(...result.traceEvents.filter((each) => each.endsWith(mark) && !each.startsWith("n1")));
       expect(hasImage(result, "n3")).toBe(true);
     }

@@ -62,6 +62,12 @@ export const RECORD_FEATURES: FeatureTable = {
         step.sign("delete", "", anywhere(step)),
       ],
       (step) => [step.sign("delete"), pause(step), step.back(), pause(step)],
+      // One server judges the deletion differently from the others.
+      (step) => [
+        `reload ${step.other} delete=${step.pick("yes", "no")} log=${step.pick(1, 100)}`,
+        step.sign("delete", `deadline=${step.pick(2, 8)}s`),
+        pause(step),
+      ],
       // A signature from before the deletion arrives late.
       (step) => [step.sign("delete"), pause(step), step.next("skew=-6s", anywhere(step))],
       (step) => [step.sign("delete", `key=${step.pick("stranger", "second")}`), pause(step)],

@@ -91,6 +91,14 @@ test("upload, history, diff, rollback, release and audit work", async () => {
   expect(release.stdout).toMatch(/no rollout|nothing/);
 });
 
+test("approve, promote and delete work", async () => {
+  await Promise.all([
+    run("approve", "-d", "/site/promoted", "--delete", host()),
+    run("promote", "--from", DEST, "--to", "/site/promoted", host()),
+  ]);
+  expect((await run("delete", "-d", "/site/promoted", host())).stdout).toContain("Deleted /site/promoted");
+});
+
 test("voters signs a command", async () => {
   expect((await run("voters", "reset", "-d", DEST, host())).stdout).toContain("manual");
 });

@@ -147,8 +147,24 @@ test("a failed canary and a rejected version leave the old pages live, with the 
   expect(await history()).toHaveLength(3);
   expect(await rig.client(words(sourceOf("page", { "about.html": "invalid" })))).toMatchObject({ status: 3 });
   expect(state()).toBe("good: first good page unhealthy");
-  const ended = await rig.client(words(sourceOf("invalid")));
-  expect(ended).toMatchObject({ status: 3, stderr: expect.stringContaining("no server has switched") });
+  // If the only holder rejects the image before its peers have fetched it, they wait two minutes for a source.
+  const holds = SERVERS.map((server) => rig.path(`hook${server}.hold.failures`));
+  const startsOn = (server: number): number => rig.logOf(server).split("download_started").length;
+  const before = SERVERS.map(startsOn);
+  for (const file of holds) writeFileSync(file, "");
+  const rejected = rig.client(words(sourceOf("invalid")));
+  await until("every server has the image", async () => {
+    const pages = await Promise.all(SERVERS.map((server) => rig.page(server, "/downloading/")));
+    const downloads = pages.map(
+      (page) => (page as Record<string, { missing_blocks?: number }>)["/site/failures"],
+    );
+    return downloads.every((each, at) => startsOn(at + 1) > before[at]! && each?.missing_blocks === 0);
+  });
+  for (const file of holds) rmSync(file);
+  expect(await rejected).toMatchObject({
+    status: 3,
+    stderr: expect.stringContaining("no server has switched"),
+  });
   expect(state()).toBe("good: first good page unhealthy");
   // While a server is still checking the rejected image, a rollback would only cancel that upload.
   await until("no server is downloading", async () => {

@@ -63,7 +63,9 @@ test("every documented endpoint besides /status/ exists and returns only documen
       const entries =
         name === "/diagnostics/"
           ? [page, ...Object.values((page as { directories: object }).directories)]
-          : Object.values(page);
+          : name === "/log/PATH" // Its field `keys` is a map.
+            ? [page]
+            : Object.values(page);
       for (const entry of entries)
         if (
           typeof entry === "object" &&
