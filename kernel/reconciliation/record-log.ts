@@ -166,7 +166,7 @@ export function isRestored(timestamp: number, statement: Statement | undefined):
 }
 
 /**
- * Follows a restored version back to the deployment of its files. Returns the records on the way, newest first. The last
+ * Follows a restored version back to the deployment of its files. Returns the records of that chain, newest first. The last
  * item belongs to that deployment, and is null if it has no record or has left the log.
  */
 export function traceDeployment(

@@ -35,7 +35,7 @@ export type Signature = Version & {
   readonly hasFiles: boolean;
 };
 
-/** What a record says. An approval without an image is that of the path's deletion. */
+/** The content of a record. An approval without an image is that of the path's deletion. */
 export type Statement = {
   readonly kind: "deploy" | "delete" | "approve";
   readonly path: string;

@@ -108,7 +108,7 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** What a change records about itself. The message and the metadata may have 4,096 bytes together. */
+/** The annotations to record with a change. The message and the metadata may have 4,096 bytes together. */
 export interface RecordOptions {
   readonly message?: string | undefined;
   readonly meta?: Readonly<Record<string, string>> | undefined;
@@ -271,7 +271,7 @@ export interface Approval {
   readonly servers: readonly Server[];
 }
 
-/** What a change has recorded about itself. */
+/** The annotations that were recorded with a change. */
 export interface Annotations {
   readonly message: string | null;
   /** A deployment from a Git project has `commit` and `dirty`, and a promotion has `promoted_from`. */

@@ -80,7 +80,7 @@ const pathRules = object({
   /** The peers that serve the path, and that would miss its records. */
   peersWithoutRecords: listOf(text, PEER_NAMES_MAX),
 });
-/** What a `/history/PATH/` page reports about the path's records. */
+/** The deletion time, signature threshold and older peers that a `/history/PATH/` page reports. */
 export type PathRules = Decoded<typeof pathRules>;
 
 export function parsePathRules(page: JsonPage): PathRules | null {

@@ -62,7 +62,7 @@ export type SurveyedServer = {
   readonly versions: readonly ListedVersion[] | null;
   /** The version of the path that the server's `check` hook has refused, if any. */
   readonly refused: RefusedVersion | null;
-  /** What the server reports about the path's records. Absent if there is nothing to report. */
+  /** The path's deletion time, signature threshold and older peers. Absent if all have their defaults. */
   readonly rules?: PathRules;
   /** The problems on the server's status page that could explain why it is missing the image. */
   readonly problems: readonly ReportedProblem[];

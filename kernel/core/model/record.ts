@@ -7,7 +7,7 @@
 import { utf8Length } from "../base/text.ts";
 import type { ImageId, VPath } from "./ids.ts";
 
-/** What a user attaches to a deployment, a deletion or an approval. */
+/** The fields that a user attaches to a deployment, a deletion or an approval. */
 export type Annotations = {
   readonly message?: string;
   readonly meta?: Readonly<Record<string, string>>;

@@ -24,7 +24,7 @@ import type { NodeState } from "../state/node-state.ts";
 import { retainedAt } from "../state/releases/history.ts";
 import { logAt } from "../state/replication/records.ts";
 
-/** What is being judged: a path, and who has sent the version or the deletion. */
+/** The path to which a policy is applied, and the sender of the version or the deletion. */
 export type PolicyScope = {
   readonly directory: DirectoryConfig;
   readonly path: VPath;
@@ -171,7 +171,7 @@ function approvalsOf(
     .filter((each) => isAuthorised(node, scope, each) && judgeEnvironment(policy, [each]) === null);
 }
 
-/** Returns true if somebody has approved another image at this path, or this image at another path, which nobody has deployed. */
+/** Returns true if there is an unused approval of another image at this path, or of this image at another path. */
 function hasUnusedApprovalNear(
   node: NodeState,
   path: VPath,
