@@ -2,6 +2,7 @@
 import { errorResult } from "../../../kernel/core/base/result.ts";
 import { type ImageId, parseImageId } from "../../../kernel/core/model/ids.ts";
 import { APPROVAL_MS_MAX } from "../../../kernel/core/model/record.ts";
+import { APPROVED_IMAGES_MAX } from "../../../kernel/client/records/commands.ts";
 import { approveOnCluster } from "../../client/records/change-records.ts";
 import { joinWithAnd } from "../../client/report/format.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
@@ -23,9 +24,6 @@ import { defineCommand, type ParsedCommand } from "../command.ts";
 import { failRecordCommand, serverFieldsOf } from "../output/record-results.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withRecordKeys } from "../session/load-credentials.ts";
-
-/** With the 16 keys that a client may sign with, this many images fill one request. */
-const IMAGES_MAX = 4;
 
 const OPTIONS = {
   ...accessOptions("sign with"),
@@ -93,7 +91,7 @@ function parse(values: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
   const { images, deletion } = values;
   if (images.length > 0 === deletion)
     return errorResult("see_help", "required option: give either --version ID or --delete");
-  return images.length > IMAGES_MAX
-    ? errorResult("see_help", `give at most ${IMAGES_MAX} image IDs`)
+  return images.length > APPROVED_IMAGES_MAX
+    ? errorResult("see_help", `give at most ${APPROVED_IMAGES_MAX} image IDs`)
     : parseReadArguments(values, hosts);
 }

@@ -1,6 +1,7 @@
 /** The library's calls that write or read records, and deploy nothing. */
 import { parseImageId, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { Annotations } from "../../../kernel/core/model/record.ts";
+import { APPROVED_IMAGES_MAX } from "../../../kernel/client/records/commands.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { approveOnCluster, deleteFromCluster } from "../records/change-records.ts";
 import { listLog } from "../records/read-log.ts";
@@ -10,7 +11,6 @@ import type * as api from "./declarations.d.ts";
 import { CiruelaError, unwrap } from "./error.ts";
 
 const DEFAULT_APPROVAL_MS = 24 * 3_600_000;
-const IMAGES_MAX = 4;
 
 export async function deletePath(
   call: Call,
@@ -43,9 +43,9 @@ export async function approve(
   );
   if (
     given !== "delete" &&
-    (images.length === 0 || images.length < texts.length || images.length > IMAGES_MAX)
+    (images.length === 0 || images.length < texts.length || images.length > APPROVED_IMAGES_MAX)
   )
-    throw usageError(`approve needs up to ${IMAGES_MAX} image IDs with all 64 digits, or "delete"`);
+    throw usageError(`approve needs up to ${APPROVED_IMAGES_MAX} image IDs with all 64 digits, or "delete"`);
   const command = { ...call.settings, record: call.uploadSettings.record, path, validMs: validForMs };
   const { expires, confirmed } = unwrap(
     await approveOnCluster(command, images, call.signingKeys(), call.reporter),

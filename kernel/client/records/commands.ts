@@ -33,6 +33,8 @@ import {
 } from "../update/routine.ts";
 import { FUTURE_TOLERANCE_MS } from "../upload/source/query-latest-signature.ts";
 
+/** With the 16 keys that a client may sign with, the approvals of this many images fill one request. */
+export const APPROVED_IMAGES_MAX = 4;
 const SUBMISSIONS_MAX = 32;
 const POLL_MS = 50;
 const POLL_MS_MAX = 1_000;
