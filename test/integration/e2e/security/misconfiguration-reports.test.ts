@@ -111,11 +111,15 @@ test.each([
         throw new Error(JSON.stringify(await problemsOf(server), null, 1), { cause: error });
       },
     );
-    const lines = rig
-      .logOf(server)
-      .split("\n")
-      .filter((line) => line.includes('"event":"problem"'));
-    expect(lines.some((line) => (JSON.parse(line) as Problem).about === about)).toBe(true);
+    // The log arrives through a pipe, and can lag behind the status page.
+    const loggedSubjects = (): readonly string[] =>
+      rig
+        .logOf(server)
+        .split("\n")
+        .slice(0, -1)
+        .filter((line) => line.includes('"event":"problem"'))
+        .map((line) => (JSON.parse(line) as Problem).about);
+    await expect.poll(loggedSubjects, { timeout: 10_000 }).toContain(about);
   },
   60_000,
 );
