@@ -66,11 +66,15 @@ export const GOSSIP_ROWS: readonly InteropRow[] = [
             : received.slice(-2).join();
         });
       const [packet] = peer.receivedFrom(1, "BaseDirs");
-      expectSameJson(
-        "the order of the fields",
-        [...(packet?.body.keys() ?? [])],
-        ["in_progress", "watching", "deleted", "base_dirs", "complete"],
-      );
+      const fields = [...(packet?.body.keys() ?? [])];
+      // The `records` extension appends one field, which 0.6.12 ignores.
+      expectSameJson("the order of the fields", fields.at(-1) === "log" ? fields.slice(0, -1) : fields, [
+        "in_progress",
+        "watching",
+        "deleted",
+        "base_dirs",
+        "complete",
+      ]);
       expectSameJson("its sender", packet?.machine, harness.setup(1).machine);
     },
     {
