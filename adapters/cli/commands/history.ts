@@ -1,6 +1,6 @@
 /** `ciruela history`: lists the current and retained versions of a path, or its whole log. */
 import type { VPath } from "../../../kernel/core/model/ids.ts";
-import { okResult } from "../../../kernel/core/base/result.ts";
+import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
@@ -18,13 +18,18 @@ import {
   type ReadOptions,
   type OptionValues,
 } from "../args/options.ts";
+import { printable } from "../../client/report/text-formatting.ts";
 import { groupByFailureCause } from "../../client/connection/access-denials.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { formatSignedBy, formatSignature } from "../../client/read/version-history.ts";
 import { formatChangeTotals } from "../output/entry-changes.ts";
 import { failVersionLookup, VERSION_STATUSES } from "../output/failures.ts";
 import { type VersionEntry, listVersions } from "../../client/read/list-versions.ts";
-import { formatAnnotations, recordJsonOf } from "../../client/report/notices/record-messages.ts";
+import {
+  describeRemoval,
+  formatAnnotations,
+  recordJsonOf,
+} from "../../client/report/notices/record-messages.ts";
 
 const OPTIONS = {
   ...readOptions("60s"),
@@ -60,7 +65,12 @@ export default defineCommand({
 });
 
 function parse(values: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
-  if (!values.log && !values.verify) return parseReadArguments(values, hosts);
+  if (!values.log && !values.verify) {
+    const parsed = parseReadArguments(values, hosts);
+    return !parsed.ok && parsed.code === "destination" && /^\/[^/]+\/?$/.test(values.dir)
+      ? errorResult(parsed.code, `${parsed.detail}; or add --all to list the log of a base directory`)
+      : parsed;
+  }
   const parsed = surveyArgumentParser("/site")(values, hosts);
   return parsed.ok ? okResult({ ...parsed.value, path: parsed.value.path as VPath }) : parsed;
 }
@@ -75,12 +85,14 @@ async function history(
     if (reporter.terminal === undefined) printVersion(path, entry, reporter);
   });
   if (!found.ok) return failVersionLookup(reporter, found);
-  const { entries, silent, arriving } = found.value;
+  const { entries, silent, arriving, responding } = found.value;
+  const removal = entries.some(({ isPresent }) => isPresent) ? null : describeRemoval(responding);
   if (reporter.terminal === undefined) {
     for (const [cause, affected] of groupByFailureCause(silent))
       reporter.note(`note: ${formatServerNames(affected)} ${cause}, and may have other versions`);
+    if (removal !== null) reporter.note(`note: ${printable(path)} ${removal}`);
   } else {
-    const facts = { path, entries, arriving: arriving?.image ?? null, silent, nowMs: Date.now() };
+    const facts = { path, entries, arriving: arriving?.image ?? null, silent, removal, nowMs: Date.now() };
     reporter.terminal.conclude(renderHistory(facts, reporter.terminal.columns()));
   }
   return SYSEXIT.ok;

@@ -29,7 +29,7 @@ export type VersionEntry = HistoryVersion & {
   readonly changes: ChangeTotals | null;
 };
 
-export type VersionList = Pick<VersionHistory, "silent" | "arriving"> & {
+export type VersionList = Pick<VersionHistory, "responding" | "silent" | "arriving"> & {
   readonly entries: readonly VersionEntry[];
 };
 
@@ -80,7 +80,8 @@ export async function listVersions(
       jsonObject("warning", { reason: "not_signed", message, path, image: untrusted.image }),
     );
   }
-  return okResult({ entries, silent: found.value.silent, arriving: found.value.arriving });
+  const { responding, silent, arriving } = found.value;
+  return okResult({ entries, responding, silent, arriving });
 }
 
 /** The final signature of a canary rollout does not count as a redeployment. */

@@ -12,6 +12,7 @@ import { classifyFailedRead } from "../../../kernel/client/survey/retry-rules.ts
 import type { ReadTarget } from "../../../kernel/client/read/reader.ts";
 import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { COMMAND_REASONS, formatReasonText } from "../report/reason-codes.ts";
+import { describeRemoval } from "../report/notices/record-messages.ts";
 import { noteRelayedResponses } from "../report/notices/relayed-responses.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
 import { printable, quoted } from "../report/text-formatting.ts";
@@ -59,7 +60,11 @@ export type HistoryErrorCode =
   | "ambiguous";
 /** The `detail` is a complete message. */
 export type HistoryError = ErrorResult<HistoryErrorCode>;
-type HistorySource = Pick<ReadSettings, "access"> & { readonly path: VPath };
+type HistorySource = Pick<ReadSettings, "access"> & {
+  readonly path: VPath;
+  /** The arguments that select this path in a suggested command, with a leading space, unless the user's own do. */
+  readonly selector?: string;
+};
 
 /**
  * Fetches a path's history from all servers. Versions with untrusted signers are included, because trust does not
@@ -83,9 +88,7 @@ export async function fetchVersionHistory(
   const configured = servers.filter(({ isConfigured }) => isConfigured !== false);
   const historyServerCount = configured.filter((each) => each.versions !== null).length;
   if (found.versions.length === 0 && found.arriving === null)
-    return (
-      incompleteHistoryError(source, { historyServerCount, silent }) ?? historyError(source, "no_history")
-    );
+    return incompleteHistoryError(source, { historyServerCount, silent }) ?? noHistoryError(source, servers);
   const resolve = async (version: ClusterVersion): Promise<HistoryVersion> => {
     const { first, source, revokedAuthor: _, ...facts } = version;
     return {
@@ -109,6 +112,16 @@ export async function fetchVersionHistory(
     responding: configured,
     silent,
   });
+}
+
+function noHistoryError(source: HistorySource, servers: readonly SurveyedServerAccess[]): HistoryError {
+  const [removal, path] = [describeRemoval(servers), printable(source.path)];
+  return removal === null
+    ? historyError(source, "no_history")
+    : errorResult(
+        "no_history",
+        `${path}: no_history: the path ${removal}, and no server has kept a version: deploy it again, or list its past with \`ciruela history --all -d ${path}\``,
+      );
 }
 
 /**
@@ -181,9 +194,14 @@ export async function findReleaseByPrefix(
   if (elsewhere === undefined)
     return (
       incompleteHistoryError(source, all) ??
-      noSuchVersionError(source, reporter, detail, "list the versions with `ciruela history`")
+      noSuchVersionError(
+        source,
+        reporter,
+        detail,
+        `list the versions with \`ciruela history${source.selector ?? ""}\``,
+      )
     );
-  const remedy = "check --dir, or copy the version with `ciruela get` and `ciruela sync`";
+  const remedy = "check the path, or copy the version with `ciruela promote`";
   return noSuchVersionError(source, reporter, `${detail}, but is deployed at ${elsewhere.path}`, remedy);
 }
 

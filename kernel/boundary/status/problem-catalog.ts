@@ -116,6 +116,10 @@ export const PROBLEMS = {
     "A disk error prevents the server from deleting an old path.",
     "Look up the disk code in the message. The server retries automatically.",
   ],
+  "deletion of PATH": [
+    "Another server has deleted the path or let it expire. This server still serves it, because it does not accept the key of that record, or has another policy.",
+    "If the path should be gone, run `ciruela delete` with a current key. Otherwise deploy it again. Give all servers the same keys and policy.",
+  ],
   "cleanup of PATH": [
     "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted. If PATH ends in `.tmp.foreign.*`, the server has kept files that it did not write.",
     "Unmount or delete the listed files, or look up the disk code. The server retries automatically, but never deletes a foreign tree.",

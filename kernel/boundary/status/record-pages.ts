@@ -76,11 +76,13 @@ const PEER_NAMES_MAX = 1_000;
 const pathRules = object({
   /** The time of the path's latest deletion. */
   deletedAt: orNull(time),
+  /** The time at which the path's latest version expired. */
+  expiredAt: orNull(time),
   requiredSignatures: orElse(number, 1),
   /** The peers that serve the path, and that would miss its records. */
   peersWithoutRecords: listOf(text, PEER_NAMES_MAX),
 });
-/** The deletion time, signature threshold and older peers that a `/history/PATH/` page reports. */
+/** The removal times, signature threshold and older peers that a `/history/PATH/` page reports. */
 export type PathRules = Decoded<typeof pathRules>;
 
 export function parsePathRules(page: JsonPage): PathRules | null {

@@ -138,7 +138,7 @@ export function asHostname(text: string | null): string | null {
  * Patterns for problem identifiers: those that name a path, those that name a directory key, and those that block no
  * image.
  */
-const PATH_PROBLEM = /^(?:download|damage of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
+const PATH_PROBLEM = /^(?:download|damage of|deletion of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
 const DIRECTORY_PROBLEM = /^(?:upload-keys of|num-levels of|directory|images of) (.*)$/;
 const HARMLESS_PROBLEM = /^(?:keep list of|removal of|cleanup of|peer) |^(?:certificate|modes|page tokens)$/;
 
@@ -170,11 +170,17 @@ export function isIsolationProblem({ about }: ReportedProblem): boolean {
   return about === "network";
 }
 
+/** Returns true if the server still serves a path that others have removed. Those servers are then not behind. */
+export function isRefusedDeletion({ about }: ReportedProblem, path: VPath): boolean {
+  return about === `deletion of ${path}`;
+}
+
 /** Returns true if a problem affects the image at `path` even when the server has the newest version. */
 export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): boolean {
   return (
     problem.about === `hooks of ${path}` ||
     problem.about === `mount in ${path}` ||
+    isRefusedDeletion(problem, path) ||
     isIsolationProblem(problem)
   );
 }

@@ -15,6 +15,7 @@ import { expireAntiEntropy } from "../state/replication/anti-entropy.ts";
 import { retryRemovals, runRetention } from "../maintenance/retention/retention.ts";
 import { removeDeletedPaths } from "../maintenance/retention/deletion.ts";
 import { compareLogs } from "../records/reconcile-logs.ts";
+import { reportRefusedRemovals } from "../records/refused-removals.ts";
 import { trimLogs } from "../records/trim-log.ts";
 import { checkPresence } from "../maintenance/scrub/presence-check.ts";
 import { runScrub } from "../maintenance/scrub/repairs.ts";
@@ -134,6 +135,7 @@ function runRound(node: NodeState): void {
   evictCompressed(node.downloads.compressed, node.now.mono);
   runRetention(node);
   removeDeletedPaths(node);
+  reportRefusedRemovals(node);
   enforceVersionLimits(node);
   collectIndexes(node);
   runScrub(node);

@@ -9,7 +9,7 @@ import { peersOf, servesPath } from "../../gossip/peer-table.ts";
 import type { NodeState } from "../state/node-state.ts";
 import { logAt } from "../state/replication/records.ts";
 import { policyOf } from "./policy.ts";
-import { deletionTimeOf } from "./removal-rules.ts";
+import { deletionTimeOf, expiryTimeOf } from "./removal-rules.ts";
 
 export type LogPage = { readonly path: VPath; readonly records: readonly LogRow[] };
 
@@ -27,21 +27,23 @@ export function logPage(node: NodeState, text: string): LogPage | null {
 
 export type PathRulesJson = {
   readonly deleted_at: string | null;
+  readonly expired_at: string | null;
   readonly required_signatures: number;
   readonly peers_without_records: readonly string[];
 };
 
 /** Returns the field `records` of a history page. It is absent if all of its own fields have their defaults. */
 export function pathRulesFieldOf(node: NodeState, path: VPath): { readonly records?: PathRulesJson } {
-  const deletedAt = deletionTimeOf(node, path);
+  const [deletedAt, expiredAt] = [deletionTimeOf(node, path), expiryTimeOf(node, path)];
   const required = policyOf(node, keyOf(path))?.requiredSignatures ?? 1;
   const older = peersOf(node.gossip.view)
     .filter((peer) => peer.features !== null && !supportsFeature(peer, "records"))
     .filter(servesPath(path));
-  if (deletedAt === null && required === 1 && older.length === 0) return {};
+  if ((deletedAt ?? expiredAt) === null && required === 1 && older.length === 0) return {};
   return {
     records: {
       deleted_at: deletedAt === null ? null : rfc3339(deletedAt),
+      expired_at: expiredAt === null ? null : rfc3339(expiredAt),
       required_signatures: required,
       peers_without_records: older.map(({ name }) => name),
     },

@@ -30,6 +30,7 @@ import {
 } from "../state/replication/records.ts";
 import { storeRecord } from "./log-store.ts";
 import { isAuthorised, judgeEnvironment, judgeRemoval, policyOf } from "./policy.ts";
+import { noteRefusedRecord } from "./refused-removals.ts";
 
 const FUTURE_RETRY_MS = 30_000;
 const OFFER_HOLD_MS = 2_000;
@@ -59,7 +60,9 @@ export function receiveRecords(
       (source.kind === "peer" && hasRecord(logAt(node.records, path), record))
     )
       return false;
-    return isAuthorised(node, { directory, from: source.kind }, record);
+    if (isAuthorised(node, { directory, from: source.kind }, record)) return true;
+    if (source.kind === "peer") noteRefusedRecord(node, record.statement, "signature_mismatch");
+    return false;
   });
   if (records.length === 0) return "signature_mismatch";
   if (source.kind === "peer" && node.records.verifying++ === 0)
@@ -126,6 +129,7 @@ function decide(
       typeof directory === "string" ? directory : judgeRecord(node, directory, record, batch, source);
     if (reason === null) continue;
     logEvent(node, "record_refused", { ...logFieldsOf(node, record, source), reason });
+    if (source.kind === "peer") noteRefusedRecord(node, record.statement, reason);
     return reason;
   }
   for (const record of records) {

@@ -5,6 +5,7 @@
 import { directoryAt } from "../../boundary/config.ts";
 import type { VPath } from "../../core/model/ids.ts";
 import { RECORD_KINDS } from "../../core/model/record.ts";
+import { entriesAt, isRemoval } from "../../reconciliation/record-log.ts";
 import { isOwnPeerEntry } from "../cluster/membership/failure-detector.ts";
 import { isClockTrusted } from "../state/maintenance/retention-clock.ts";
 import { isInKeepList, keepListProblemOf } from "../state/maintenance/retention.ts";
@@ -30,17 +31,28 @@ export function removalCauseOf(node: NodeState, path: VPath, timestamp: number):
   if (removals === undefined) return null;
   if (timestamp <= (deletionTimeOf(node, path) ?? -1)) return "path_deleted";
   const rejected = node.hooks.persisted.get(path)?.refused?.timestamp;
-  const hasExpired = removals.some(
+  const isExpired = removals.some(
     ({ statement: { time, expires = Infinity } }) =>
-      timestamp <= time && time !== rejected && hasPassed(node, expires),
+      timestamp <= time && time !== rejected && hasExpired(node, path, expires),
   );
-  return hasExpired && !isKept(node, path) ? "path_expired" : null;
+  return isExpired ? "path_expired" : null;
 }
 
-function isKept(node: NodeState, path: VPath): boolean {
+/** Returns the time at which the path expired, or null if it has not, or if a deletion or a deployment has come later. */
+export function expiryTimeOf(node: NodeState, path: VPath): number | null {
+  const latest = entriesAt(logAt(node.records, path), path).findLast(({ records }) =>
+    records.some(({ statement }) => statement.kind !== RECORD_KINDS.approve),
+  );
+  const expires = latest?.records.find(({ statement }) => isRemoval(statement))?.statement.expires;
+  return expires !== undefined && hasExpired(node, path, expires) ? expires : null;
+}
+
+/** Returns true if the time has passed, and the keep list does not protect the path. */
+export function hasExpired(node: NodeState, path: VPath, expires: number): boolean {
+  if (!hasPassed(node, expires)) return false;
   const directory = directoryAt(node.config, path);
-  if (directory === undefined || isInKeepList(node.retention, path)) return true;
-  return directory.autoClean && keepListProblemOf(node.retention, directory) !== null;
+  if (directory === undefined || isInKeepList(node.retention, path)) return false;
+  return !directory.autoClean || keepListProblemOf(node.retention, directory) === null;
 }
 
 /**

@@ -13,6 +13,7 @@ import { getOrCreate, locationKey } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 import { directoryKeyOf } from "../../model/configuration.ts";
+import { hasPolicy } from "../../model/records.ts";
 
 type Cause = (model: Model, host: string) => boolean;
 
@@ -31,6 +32,14 @@ const changedId: Cause = (model, host) =>
   configured(({ machine }) =>
     [...model.servers.values()].some((each) => (each.machine === machine) !== (each.name === host)),
   )(model, host);
+
+/** A server has a policy, or its keys or its rule on deletion have differed from another configuration of the cluster. */
+const mayRefuseRemoval: Cause = (model, host) => {
+  const rulesOf = ({ keys, append, settings }: NodeSpec): string =>
+    JSON.stringify([keys, settings?.everywhere.allowDelete ?? !append]);
+  const all = [...model.servers.keys()].flatMap((each) => model.configsSince(each, 0));
+  return configured(hasPolicy)(model, host) || new Set(all.map(rulesOf)).size > 1;
+};
 
 /** Each pattern matches the name of a log event, followed by its subject or reason code. */
 const CAUSES: readonly (readonly [RegExp, Cause])[] = [
@@ -52,6 +61,7 @@ const CAUSES: readonly (readonly [RegExp, Cause])[] = [
     anywhere(configured(({ hooks }) => hooks != null)),
   ],
   [/^problem (key of|modes)/, anywhere(configured(({ security }) => (security?.mode ?? "open") !== "open"))],
+  [/^problem deletion of/, anywhere(mayRefuseRemoval)],
   [/^problem keep list of/, configured(({ clean }) => clean?.list === true)],
 ];
 

@@ -29,11 +29,13 @@ export type HistoryView = {
   /** The image that is still being deployed, if any. */
   readonly arriving: ImageId | null;
   readonly silent: readonly SurveyedServer[];
+  /** How the path was removed, as `describeRemoval` returns it. */
+  readonly removal?: string | null;
   readonly nowMs: number;
 };
 
 export function renderHistory(view: HistoryView, terminalColumns: number): readonly string[] {
-  const { entries, arriving, silent, nowMs } = view;
+  const { entries, arriving, silent, removal = null, nowMs } = view;
   const path = printable(view.path);
   const images = entries.map(({ image }) => image);
   const rows = entries.map((entry) => [
@@ -65,7 +67,9 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
     ...(silent.length === 0 ? [] : ["Servers that did not respond may have other versions."]),
     ...(arriving === null ? [] : [`A deployment of ${shortId(arriving, images)} is in progress.`]),
     current === undefined
-      ? `None of the listed versions is live at ${path}.`
+      ? removal === null
+        ? `None of the listed versions is live at ${path}.`
+        : `${path} ${removal}. To restore it, run \`ciruela rollback -d ${path}\`.`
       : `${path} is serving ${shortId(current.image, images)} on ${current.servers[0]} of ${pluralise(current.servers[1], "server")}.`,
   ];
 }

@@ -2,7 +2,7 @@
 import type { ServerHolding } from "../../../../kernel/client/survey/survey.ts";
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
-import { problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
+import { isRefusedDeletion, problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { pluralise } from "../../../plural.ts";
 import { findStalledDownloads } from "../notices/stalled-downloads.ts";
@@ -23,10 +23,12 @@ import {
   describeUnusualOutage,
   withSubject,
 } from "../../../client/report/server-state.ts";
-import { annotationCellsOf } from "../../../client/report/notices/record-messages.ts";
+import { annotationCellsOf, describeRemoval } from "../../../client/report/notices/record-messages.ts";
 
 const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "COMMIT", "STATE", "MESSAGE"];
 const PROBLEMS_MAX = 10;
+/** The time in which a server normally removes an expired path. */
+const EXPIRY_DELAY_MS = 10_000;
 const ENCRYPTION: Readonly<Record<SecurityMode, string>> = {
   open: "traffic not encrypted",
   mixed: "unencrypted traffic still allowed",
@@ -86,6 +88,7 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
     ...describeProblems(responding, names),
     ...(reverted === null ? [] : [describeRevertedRollout(reverted, names, nowMs)]),
     ...describeOutdated(paths, names),
+    ...describeOverdueExpiries(copies, view),
     ...findStalledDownloads(responding).map(({ message, remedy }) => `Warning: ${message}: ${remedy}.`),
     ...describeUnresponsiveServers(
       shown.filter(({ answered }) => !answered),
@@ -117,8 +120,9 @@ function describeEmpty(path: VPath | null, configured: readonly SurveyedServer[]
   const problems = configured.flatMap((server) => problemsRelevantTo(server.problems, path));
   if (problems.some(({ about }) => /^(?:damage|images) of /.test(about)))
     return `No reachable server has the files that were deployed${where}. Use \`ciruela sync\` to deploy them again, or \`ciruela rollback\` to restore an earlier version.`;
-  if (path !== null && configured.some(({ rules }) => (rules?.deletedAt ?? null) !== null))
-    return `${printable(path)} has been deleted. See \`ciruela history --all -d ${printable(path)}\`.`;
+  const removal = describeRemoval(configured);
+  if (path !== null && removal !== null)
+    return `${printable(path)} ${removal}. See \`ciruela history --all -d ${printable(path)}\`.`;
   return `Nothing has been deployed${where} yet. Use \`ciruela sync\` to deploy a directory.`;
 }
 
@@ -176,7 +180,13 @@ function statusOfPath(
   const current = new Set(
     versions[0]?.group.flatMap(({ state, server }) => (state === "complete" ? server : [])),
   );
-  return { rows, outdated: expected.filter((server) => server.answered && !current.has(server)) };
+  const isDeleted = [...current].some(({ problems }) =>
+    problems.some((each) => isRefusedDeletion(each, path)),
+  );
+  return {
+    rows,
+    outdated: isDeleted ? [] : expected.filter((server) => server.answered && !current.has(server)),
+  };
 }
 
 function describeDownload({ hold, hasSource }: ServerHolding, names: ServerNames): string {
@@ -195,6 +205,21 @@ function describeOutdated(
     const verb = group[0]?.outdated.length === 1 ? "is" : "are";
     return `${servers} ${verb} not serving the newest version of ${joinNames(group.map(({ path }) => printable(path)))}.`;
   });
+}
+
+function describeOverdueExpiries(
+  copies: readonly ImageReplica[],
+  { annotations, nowMs }: StatusView,
+): readonly string[] {
+  const overdue = copies.filter(
+    (copy) => (annotations?.get(signerKey(copy))?.expires ?? Infinity) + EXPIRY_DELAY_MS < nowMs,
+  );
+  const paths = [...new Set(overdue.map(({ path }) => printable(path)))];
+  return paths.length === 0
+    ? []
+    : [
+        `Still served after the expiry: ${joinNames(paths)}. A server keeps a path that is on its keep list, and waits until a peer confirms the time.`,
+      ];
 }
 
 /** Lists the problems that servers report, merging identical problems from several servers into one line. */

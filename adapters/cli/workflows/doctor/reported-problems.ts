@@ -17,6 +17,7 @@ const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])
   [/^(?:cluster key|certificate|page tokens)$/, "tls", []],
   [/^clocks of peers$/, "clock", ["clock"]],
   [/^clock$/, "clock", []],
+  [/^deletion of /, "data", []],
   [/^space in /, "space", ["space"]],
   [/^(?:disk of|images of|frozen disk|start: directory) /, "disk", []],
   [/^voters of /, "config", ["tcp", "udp", "config", "voters"]],
@@ -24,7 +25,8 @@ const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])
   [/^(?:(?:configuration|keys|peers)$|(?:upload-keys of|keep list of|directory) )/, "config", []],
 ];
 /** Problems that do not stop the next deployment. */
-const HARMLESS = /^(?:(?:certificate|page tokens|clock)$|(?:hooks of|cleanup of|removal of|mount in) )/;
+const HARMLESS =
+  /^(?:(?:certificate|page tokens|clock)$|(?:hooks of|cleanup of|removal of|deletion of|mount in) )/;
 
 export function findReportedProblems(
   { up }: ClusterFacts,
@@ -64,9 +66,10 @@ function isConsequence(
   );
 }
 
-/** Messages that end with their own remedy: after a disk code in parentheses, and after the name of a key file. */
+/** Messages that end with their own remedy: after a disk code in parentheses, a refused deletion or the name of a key file. */
 const OWN_REMEDIES = [
   /^(?:disk of|download|start:|removal of|cleanup of|directory) [^\n]*\n(.*?\([a-z_]+(?:: [^)]*)?\))[;:] (.+)$/,
+  /^deletion of [^\n]*\n(.* still serves the path): (.+)$/,
   /^upload-keys of [^\n]*\n((?:missing key file|upload-keys in) .*?): (.+)$/,
 ];
 const UNKNOWN_SIGNER =

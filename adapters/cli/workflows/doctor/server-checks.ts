@@ -1,5 +1,6 @@
 /** The checks of `ciruela doctor` for the servers' clocks, disks, releases and data. */
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
+import { isRefusedDeletion } from "../../../../kernel/boundary/status/server-status.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
 import { findStalledDownloads } from "../../output/notices/stalled-downloads.ts";
@@ -100,6 +101,9 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
   for (const holding of readable.flatMap(({ survey }) => survey.holdings))
     if (holding.state === "complete" && holding.since >= (newest.get(holding.path)?.since ?? ""))
       newest.set(holding.path, holding);
+  for (const { survey } of readable)
+    for (const problem of survey.problems)
+      for (const { path } of survey.holdings) if (isRefusedDeletion(problem, path)) newest.delete(path);
   const missingOn = (server: ExaminedServer): string | null => {
     const { survey, settings } = server;
     const held = new Set(survey.holdings.map(({ path }) => path));

@@ -1,5 +1,6 @@
 /** Messages about records: annotations as text and as JSON, and the command that approves a change. */
 import { annotationsToJson } from "../../../../kernel/boundary/status/record-pages.ts";
+import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { DEFAULT_PORT } from "../../input/hosts.ts";
@@ -31,8 +32,8 @@ export function annotationCellsOf(
 ): readonly [commit: string, message: string] {
   const { message = "", meta: { commit = "", dirty, ...meta } = {}, expires } = annotations ?? {};
   const [subject = ""] = message.trim().split(/\r?\n/, 1);
-  const shown =
-    subject.length > SHORT_MESSAGE_LENGTH_MAX ? `${subject.slice(0, SHORT_MESSAGE_LENGTH_MAX)}...` : subject;
+  const start = [...subject].slice(0, SHORT_MESSAGE_LENGTH_MAX).join("");
+  const shown = start === message.trim() ? start : `${start}...`;
   const others = Object.entries(meta).map(([key, value]) => formatPair(key, value));
   if (expires !== undefined) others.push(`expires ${formatUtcTime(expires)}`);
   const short = /^[0-9a-f]{40,}$/.test(commit) ? commit.slice(0, SHORT_COMMIT_LENGTH) : printable(commit);
@@ -42,6 +43,15 @@ export function annotationCellsOf(
       .filter((text) => text !== "")
       .join(" "),
   ];
+}
+
+/** Returns how a path without a live version was removed, such as `was deleted at TIME`, or null if no server reports that. */
+export function describeRemoval(servers: readonly Pick<SurveyedServer, "rules">[]): string | null {
+  const latest = (name: "deletedAt" | "expiredAt"): number =>
+    Math.max(0, ...servers.map(({ rules }) => rules?.[name] ?? 0));
+  const [deletedAt, expiredAt] = [latest("deletedAt"), latest("expiredAt")];
+  if (expiredAt > deletedAt) return `expired at ${formatUtcTime(expiredAt)}`;
+  return deletedAt === 0 ? null : `was deleted at ${formatUtcTime(deletedAt)}`;
 }
 
 /** Formats a time such as `2026-12-21 18:00:00 UTC`. */

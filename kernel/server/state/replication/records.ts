@@ -62,6 +62,8 @@ export type RecordsState = {
   readonly removable: Set<VPath>;
   /** True if `removable` must be examined before the next gossip round. */
   isRemovalDue: boolean;
+  /** By path, the latest deletion or expiry from a peer that we have refused, and that would remove the live version. */
+  readonly refusedRemovals: Map<VPath, { readonly time: number; readonly reason: string }>;
   /** The clocks at start-up, which limit how far a later jump of the wall clock is believed. */
   readonly startedAt: Now;
 };
@@ -95,6 +97,7 @@ export function createRecordsState(now: Now): RecordsState {
     offersHeldUntil: now.mono,
     removable: new Set(),
     isRemovalDue: false,
+    refusedRemovals: new Map(),
     startedAt: now,
   };
 }

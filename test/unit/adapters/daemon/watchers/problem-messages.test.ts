@@ -25,6 +25,7 @@ import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts
 import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
+import { noteRefusedRecord } from "../../../../../kernel/server/records/refused-removals.ts";
 import { EMPTY_HOOK_STATE } from "../../../../../kernel/core/wire/files/hook-file.ts";
 import {
   createRig,
@@ -350,6 +351,18 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
         code: "removal_begun",
       }),
     /the path is still being deleted .*; the server retries/,
+  ],
+  "deletion of PATH": [
+    () => {
+      const rig = startNode({}, [STORED_IMAGE]);
+      noteRefusedRecord(
+        rig.node,
+        { kind: "delete", path: IMAGE_PATH, time: START_WALL_MS + 1 },
+        "signature_mismatch",
+      );
+      return advance(rig, 2);
+    },
+    /this server does not accept its key, and still serves the path: delete the path or deploy it again/,
   ],
   "cleanup of PATH": [
     () => completeDiskRequest(commitImage(), "delete_old"),
