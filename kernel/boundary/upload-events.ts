@@ -75,8 +75,9 @@ export type UploaderReport =
       readonly host: Address;
       readonly reason: string;
       readonly fatal: boolean;
-      /** The command with which another user can approve the upload. The adapter adds it. */
+      /** The command with which another user can approve the upload, and the images that it names. The adapter adds them. */
       readonly command?: string;
+      readonly images?: readonly ImageId[];
     } & UploadSubject)
   | ({
       readonly type: "received";

@@ -196,7 +196,10 @@ async function parseSubcommand(
     const hint =
       host === undefined
         ? `no ${PROJECT_FILE_NAME} was found (\`ciruela init\` creates one)`
-        : formatHostHint(host);
+        : formatHostHint(host) +
+          (subcommand.getOptionValueSource("multiple") === "cli"
+            ? "; -m means --multiple, not --message"
+            : "");
     return errorResult(parsed.code, `${parsed.detail}; ${hint}`);
   }
   const isGiven = (option: string): boolean => subcommand.getOptionValueSource(option) === "cli";

@@ -24,6 +24,8 @@ import { defineCommand, type ParsedCommand } from "../command.ts";
 import { failRecordCommand, serverFieldsOf } from "../output/record-results.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withRecordKeys } from "../session/load-credentials.ts";
+import { describeRecordFailure } from "../../client/records/record-tasks.ts";
+import { printApprovalSubject } from "../output/approval-subject.ts";
 
 const OPTIONS = {
   ...accessOptions("sign with"),
@@ -37,6 +39,7 @@ const OPTIONS = {
     ),
   ),
   deletion: flag("--delete", "approve the deletion of the path instead"),
+  dryRun: flag("--dry-run", "show what the cluster knows about the path and the image, and approve nothing"),
   validMs: withDefault(
     "24h",
     "--valid-for <DURATION>",
@@ -49,7 +52,7 @@ type ApproveCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
 
 export default defineCommand({
   options: OPTIONS,
-  common: ["--dir", "--version", "--valid-for", "--identity"],
+  common: ["--dir", "--version", "--valid-for", "--dry-run", "--identity"],
   examples: [
     `ciruela approve --target production --version ${"3f9c".repeat(16)}`,
     "ciruela approve -d /site/old --delete web1",
@@ -69,6 +72,15 @@ export default defineCommand({
   run: withRecordKeys<ApproveCommand>(async (command, reporter, keys) => {
     const { path } = command;
     const images = [...new Set(command.images)] as ImageId[];
+    const hasResponse = await printApprovalSubject(command, images, reporter);
+    if (command.dryRun)
+      return hasResponse
+        ? SYSEXIT.ok
+        : failRecordCommand(
+            reporter,
+            path,
+            describeRecordFailure(command, { kind: "unreachable", servers: [] }, ""),
+          );
     const result = await approveOnCluster(command, images, keys, reporter);
     if (!result.ok) return failRecordCommand(reporter, path, result);
     const { expires } = result.value;

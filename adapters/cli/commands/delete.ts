@@ -1,6 +1,6 @@
 /** `ciruela delete`: deletes a path from every server of a cluster. */
 import { errorResult } from "../../../kernel/core/base/result.ts";
-import { deleteFromCluster, listServers } from "../../client/records/change-records.ts";
+import { type DeleteCommand, deleteFromCluster, listServers } from "../../client/records/change-records.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { printable, shortId } from "../../client/report/text-formatting.ts";
 import { pluralise } from "../../plural.ts";
@@ -25,6 +25,10 @@ const OPTIONS = {
   ...accessOptions("sign with"),
   dir: dirOption("the path to delete, such as /preview/pr-42; it is required even with a target"),
   yes: flag("-y, --yes", "do not ask for confirmation in a terminal"),
+  dryRun: flag(
+    "--dry-run",
+    "show what would be deleted, and delete nothing; the servers' policy is not checked",
+  ),
   ifExists: flag("--if-exists", "succeed if no server has the path"),
   ...RECORD_OPTIONS,
   allowOlderServers: ALLOW_OLDER_SERVERS_OPTION,
@@ -34,7 +38,7 @@ type DeleteArguments = ParsedCommand<typeof OPTIONS, typeof parse>;
 
 export default defineCommand({
   options: OPTIONS,
-  common: ["--dir", "--yes", "--message", "--identity"],
+  common: ["--dir", "--yes", "--dry-run", "--message", "--identity"],
   examples: [
     "ciruela delete -d /preview/pr-42",
     "ciruela delete -d /site/old --message 'Moved to /site/current' web1",
@@ -54,12 +58,15 @@ export default defineCommand({
   },
   parse,
   run: withRecordKeys<DeleteArguments>(async (command, reporter, keys) => {
-    const { path } = command;
-    const result = await deleteFromCluster(
-      { ...command, prompt: command.yes ? undefined : promptOf(command) },
-      keys,
-      reporter,
-    );
+    const { path, dryRun } = command;
+    const prompt = command.yes ? undefined : promptOf(command);
+    const confirm: DeleteCommand["confirm"] = (subject, image) => {
+      if (!dryRun) return prompt?.(`Delete ${subject}?`) ?? true;
+      reporter.data(`Would delete ${subject}.`, jsonObject("dry_run of delete", { path, image }));
+      return false;
+    };
+    const result = await deleteFromCluster({ ...command, confirm }, keys, reporter);
+    if (dryRun && !result.ok && result.code === "declined") return SYSEXIT.ok;
     if (!result.ok) return failRecordCommand(reporter, path, result);
     const { image, confirmed, unconfirmed } = result.value;
     const silent = unconfirmed.filter(({ answered }) => !answered);

@@ -49,6 +49,7 @@ const OPTIONS = {
     "--append",
     "create the destination, and fail if it already has a different version; an append-only directory requires this",
   ),
+  dryRun: flag("--dry-run", "show what would change at the destination, and deploy nothing"),
   canary: CANARY_OPTION,
   ...RETAIN_OPTIONS,
   ...EXPIRY_OPTIONS,
@@ -65,7 +66,7 @@ type Location = { readonly name: string | null; readonly path: string | null };
 
 export default defineCommand({
   options: OPTIONS,
-  common: ["--from", "--to", "--version", "--canary", "--message", "--identity"],
+  common: ["--from", "--to", "--version", "--canary", "--dry-run", "--message", "--identity"],
   examples: [
     "ciruela promote --from staging --to production",
     "ciruela promote --from staging --to production --version 3f9c --canary 1,all",
@@ -78,7 +79,7 @@ export default defineCommand({
   ],
   statuses: {
     ...LEGACY_STATUSES,
-    [EXIT.ok]: "enough servers have the version, as for `sync`",
+    [EXIT.ok]: "enough servers have the version, as for `sync`; with `--dry-run`, both clusters responded",
     [EXIT.destination]: "a path is invalid",
     [EXIT.upload]:
       "the source has no such version, its signature is invalid, revoked or untrusted, a server rejected the version, no server responded, or the deadline passed",
@@ -149,7 +150,9 @@ async function run(
 ): Promise<number> {
   const source = await openSource(command, context, keys);
   if (typeof source === "number") return source;
-  const { promote } = await import("../../client/upload/promote.ts");
+  const promote = command.dryRun
+    ? (await import("../workflows/dry-run/preview-promotion.ts")).previewPromotion
+    : (await import("../../client/upload/promote.ts")).promote;
   const result = await promote(source, command, keys, context.reporter);
   if (!result.ok) return failRelease(context.reporter, command.path, result);
   return result.value.succeeded ? EXIT.ok : EXIT.upload;

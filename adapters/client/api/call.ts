@@ -222,7 +222,7 @@ export class Call {
       formatConnectionFailure(each, upload.diagnostics),
     );
     const message = [describeOutcome(upload, upload.path), ...causes.flat(), ...connections].join("\n");
-    return new CiruelaError(reasonOf(upload), message, { outcome });
+    return new CiruelaError(reasonOf(upload), message, { outcome, imagesToApprove: upload.approval?.images });
   }
 
   #createReporter(): Reporter {

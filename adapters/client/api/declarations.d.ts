@@ -395,9 +395,15 @@ export class CiruelaError extends Error {
   constructor(
     code: ReasonCode,
     message: string,
-    options?: { readonly outcome?: Outcome; readonly cause?: unknown },
+    options?: {
+      readonly outcome?: Outcome;
+      readonly cause?: unknown;
+      readonly imagesToApprove?: readonly string[] | undefined;
+    },
   );
   readonly name: "CiruelaError";
   readonly code: ReasonCode;
   readonly outcome: Outcome;
+  /** If the servers rejected a version for want of an approval, the image IDs to pass to `approve`. */
+  readonly imagesToApprove?: readonly string[];
 }

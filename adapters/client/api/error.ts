@@ -39,15 +39,21 @@ export class CiruelaError extends Error implements api.CiruelaError {
   override readonly name = "CiruelaError";
   readonly code: string;
   readonly outcome: api.Outcome;
+  declare readonly imagesToApprove?: readonly string[];
 
   constructor(
     code: string,
     message: string,
-    options: { readonly outcome?: api.Outcome; readonly cause?: unknown } = {},
+    options: {
+      readonly outcome?: api.Outcome;
+      readonly cause?: unknown;
+      readonly imagesToApprove?: readonly string[] | undefined;
+    } = {},
   ) {
     super(withOptionNames(message), options);
     this.code = code;
     this.outcome = options.outcome ?? "not_applied";
+    if (options.imagesToApprove !== undefined) this.imagesToApprove = options.imagesToApprove;
   }
 }
 

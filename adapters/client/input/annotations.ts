@@ -6,6 +6,7 @@ import {
   ENVIRONMENT_PATTERN,
   findExceededLimit,
   META_KEY_PATTERN,
+  variableNameOf,
 } from "../../../kernel/core/model/record.ts";
 import { quoted } from "../report/text-formatting.ts";
 
@@ -25,9 +26,19 @@ export function parseAnnotationInput(
       "usage",
       `the metadata key ${quoted(invalid)} is invalid: start with a letter, and use ${ENVIRONMENT_SYNTAX}`,
     );
-  const repeated = keys.find((key, at) => keys.indexOf(key) < at);
-  if (repeated !== undefined)
-    return errorResult("usage", `the metadata key ${quoted(repeated)} is given twice: give each key once`);
+  const seen = new Map<string, string>();
+  for (const key of keys) {
+    const variable = variableNameOf(key);
+    const earlier = seen.get(variable);
+    seen.set(variable, key);
+    if (earlier === key)
+      return errorResult("usage", `the metadata key ${quoted(key)} is given twice: give each key once`);
+    if (earlier !== undefined)
+      return errorResult(
+        "usage",
+        `a hook would receive both metadata keys ${quoted(earlier)} and ${quoted(key)} as ${variable}: rename one`,
+      );
+  }
   if (environment !== null && !ENVIRONMENT_PATTERN.test(environment))
     return errorResult(
       "usage",

@@ -20,7 +20,6 @@ import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
 import { createServerNames } from "../report/server-names.ts";
 import { printable, shortId } from "../report/text-formatting.ts";
-import type { Prompt } from "../settings.ts";
 import { locally } from "../update/run-routine.ts";
 import {
   describeRecordFailure,
@@ -43,7 +42,8 @@ export type DeleteCommand = RecordCommand & {
   readonly allowOlderServers: boolean;
   /** If true, a path without a version is no error. */
   readonly ifExists: boolean;
-  readonly prompt?: Prompt | undefined;
+  /** Returns false to delete nothing. `subject` names the path, its version and the number of servers. */
+  readonly confirm?: (subject: string, image: ImageId) => boolean | Promise<boolean>;
 };
 
 /** `image` is null if there was nothing to delete. */
@@ -54,11 +54,12 @@ export async function deleteFromCluster(
   keys: readonly SigningKey[],
   reporter: Reporter,
 ): Promise<RecordResult<Deletion>> {
-  const { path, deadlineMs, prompt } = command;
+  const { path, deadlineMs, confirm: isConfirmed } = command;
   const where = printable(path);
   const ask = async (image: ImageId, { responding, silent }: PathServers): Promise<boolean> =>
-    prompt?.(
-      `Delete ${where} (version ${shortId(image)}) from ${pluralise(responding.length + silent.length, "server")}?`,
+    isConfirmed?.(
+      `${where} (version ${shortId(image)}) from ${pluralise(responding.length + silent.length, "server")}`,
+      image,
     ) ?? true;
   const result = await runRecordRoutine(
     command,
@@ -87,7 +88,7 @@ export async function deleteFromCluster(
       ? okResult({ image: null, confirmed: [], unconfirmed: [] })
       : errorResult(
           "nothing_there",
-          `${where}: no server has this path: check it with \`ciruela status --all\`, or add --if-exists`,
+          `${where}: no server has this path: check it with \`ciruela status --all\`, or add --if-exists; to delete a file inside a path, use \`ciruela patch --remove\``,
         );
   }
   if (result.kind !== "stored") {

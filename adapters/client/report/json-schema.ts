@@ -128,6 +128,7 @@ export const JSON_SCHEMAS = {
     fatal: "boolean",
     ...ADVICE_FIELDS,
     "command?": "string",
+    "images?": "string[]",
   },
   progress: {
     ...UPLOAD_FIELDS,
@@ -354,6 +355,7 @@ export const JSON_SCHEMAS = {
   },
   excluded: { source: "string", path: "string" },
   "dry_run of rollback": { path: "string", image: "string", old_image: "string" },
+  "dry_run of delete": { path: "string", image: "string" },
   "dry_run of patch": { image: "string", old_image: "string", bytes: "number" },
 } as const;
 

@@ -38,7 +38,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
   ],
   dir_is_append_only: [
     "the base directory is append-only, so its versions cannot be replaced",
-    "deploy to a new path with `ciruela sync --append`",
+    "deploy to a new path with `--append`, which `sync` and `promote` take",
   ],
   replace_doesnt_match_index: [
     "the current version is not the one that you expected to replace",
@@ -81,13 +81,13 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
     "ask the holder of another deploy key to run `ciruela approve`",
   ],
   approval_mismatch: [
-    "the approval is for another path or another image",
+    "nobody has approved this change, and an unused approval is for another path or another image",
     "ask the approver to run `ciruela approve` for this path and image",
   ],
   approval_expired: ["the approval has expired", "ask the approver to run `ciruela approve` again"],
   record_missing: [
     "the directory accepts only changes whose record names its environment, and this one names none",
-    "add --environment NAME, or `environment` to the target in ciruela.yaml",
+    "add --environment NAME, or `environment` to the target in ciruela.yaml, and `ciruela doctor` reports the name",
   ],
   wrong_environment: [
     "the change was signed for another environment than the directory's",

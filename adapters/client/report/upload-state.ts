@@ -34,7 +34,7 @@ export type UploadStatus = {
   /** The reason code from each server that rejected the upload, keyed by address. */
   readonly rejected: Map<string, string>;
   /** The command with which another user can approve a rejected upload. */
-  approveCommand?: string;
+  approval?: { readonly command: string; readonly images: readonly string[] };
   /** The reason code from each server that aborted its download, keyed by server name. */
   readonly aborted: Map<string, string>;
   /** The full report from each server that aborted its download, keyed by machine ID. */
@@ -132,7 +132,8 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
       break;
     case "rejected":
       upload.rejected.set(report.host, report.reason);
-      if (report.command !== undefined) upload.approveCommand = report.command;
+      if (report.command !== undefined)
+        upload.approval = { command: report.command, images: report.images ?? [] };
       break;
     case "received":
       upload.received = [...upload.received, report.host];

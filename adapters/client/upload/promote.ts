@@ -5,13 +5,13 @@
 import { findOriginalRecord, readLog } from "../../../kernel/client/records/read-log.ts";
 import type { CanaryStep } from "../../../kernel/client/survey/canary-groups.ts";
 import { preparedTreeOf } from "../../../kernel/client/update/retain-plan.ts";
-import { mayResign } from "../../../kernel/client/update/revoked-base.ts";
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { type Annotations, annotationsOf, mergeAnnotations } from "../../../kernel/core/model/record.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { findLiveBuild, judgePromotion } from "../../../kernel/client/records/promotion.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { openVersion } from "../blocks/open-version.ts";
@@ -27,7 +27,7 @@ import {
 import { describeRecordFailure, runRecordRoutine, verifyRecords } from "../records/record-tasks.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { displayId, type Reporter } from "../report/reporter.ts";
-import { printable } from "../report/text-formatting.ts";
+import { printable, shellQuote } from "../report/text-formatting.ts";
 import type { ReadSettings, UploadSettings } from "../settings.ts";
 import { checkBaseSigner, formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import { loadTrustPolicy, NO_TRUST, type TrustPolicy, trustScopeOf } from "../trust/trusted-keys.ts";
@@ -60,18 +60,11 @@ export async function promote(
   reporter: Reporter,
 ): Promise<Result<UploadRunResult, ClientErrorCode>> {
   const { path, mode, canary, retention } = command;
-  const trust = await loadTrustPolicy(source, source.path, keys);
-  if (!trust.ok) return trust;
-  const chosen = await chooseVersion(source, trust.value, reporter);
-  if (!chosen.ok) return chosen;
-  const version = chosen.value;
-  const inherited = await readAnnotations(source, version, trust.value);
-  if (!inherited.ok) return inherited;
+  const resolved = await resolvePromotion(source, keys, reporter);
+  if (!resolved.ok) return resolved;
+  const { version, inherited } = resolved.value;
   const uploads = [{ source: "" as RootName, path, mode, oldImage: null }];
-  const record = await completeRecord(
-    { ...command, uploads },
-    mergeAnnotations(inherited.value, { meta: { promoted_from: source.label } }),
-  );
+  const record = await completeRecord({ ...command, uploads }, inherited);
   if (!record.ok) return record;
   const settings = { ...command, uploads, record: record.value };
   const planned =
@@ -116,7 +109,22 @@ export async function promote(
   return okResult(run);
 }
 
-/** Returns the version to promote, after verifying its signature. */
+/** Returns the version to promote and the annotations that it passes on, after verifying their signatures. */
+export async function resolvePromotion(
+  source: PromotionSource,
+  keys: readonly SigningKey[],
+  reporter: Reporter,
+): Promise<Result<{ readonly version: HistoryVersion; readonly inherited: Annotations }, ClientErrorCode>> {
+  const trust = await loadTrustPolicy(source, source.path, keys);
+  if (!trust.ok) return trust;
+  const chosen = await chooseVersion(source, trust.value, reporter);
+  if (!chosen.ok) return chosen;
+  const signed = await readAnnotations(source, chosen.value, trust.value);
+  if (!signed.ok) return signed;
+  const inherited = mergeAnnotations(signed.value, { meta: { promoted_from: source.label } });
+  return okResult({ version: chosen.value, inherited });
+}
+
 async function chooseVersion(
   source: PromotionSource,
   trust: TrustPolicy,
@@ -125,22 +133,25 @@ async function chooseVersion(
   const { path, version: named } = source;
   const history = await fetchVersionHistory(path, source, trust, reporter);
   if (!history.ok) return history;
-  const current = history.value.versions.find(({ isPresent }) => isPresent);
+  const { versions } = history.value;
+  const live = findLiveBuild(versions);
+  const selector = ` -d ${shellQuote(path)} ${source.project === undefined ? source.entryPoints.map(shellQuote).join(" ") : `--target ${shellQuote(source.project.name)}`}`;
   const found =
     named !== null
-      ? await findVersionByPrefix(history.value, named, source, reporter)
-      : current === undefined
+      ? await findVersionByPrefix(history.value, named, { ...source, selector }, reporter)
+      : live === null
         ? historyError(source, "no_such_version", "no version is live")
-        : okResult(current.source ?? current); // A derived image has the files of other builds too.
+        : okResult(live);
   if (!found.ok) return found;
   const version = found.value;
   const { image } = version;
   const remedy = `check its files, and name it with --version ${image}`;
-  if (!mayResign(version, named))
-    return errorResult("revoked_signer", formatRevokedRefusal(path, image, version, remedy));
-  if (named === null && (current?.isUnverified === true || current?.afterFailed === true))
+  const reason = judgePromotion(versions, version, named);
+  if (reason === "revoked_signer")
+    return errorResult(reason, formatRevokedRefusal(path, image, version, remedy));
+  if (reason !== null)
     return errorResult(
-      "unverified_base",
+      reason,
       `${printable(path)}: ${displayId(reporter, image)} has not passed its canary rollout or its \`after\` hook: wait, or ${remedy}`,
     );
   if (version.key === null)

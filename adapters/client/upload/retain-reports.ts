@@ -5,6 +5,7 @@
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type { RetainStep } from "../../../kernel/client/update/retain.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { isPolicyReason } from "../../../kernel/core/model/record-reasons.ts";
 import { formatInterimFailure } from "../report/notices/retain-messages.ts";
 import { isWarningReport } from "../report/notices/upload-warnings.ts";
 import type { ReportOf } from "../report/report-types.ts";
@@ -80,8 +81,10 @@ export function createStepReporter(
       for (const each of withheld ?? []) reporter.report(each);
       const isRejected =
         withheld?.some((each) => "hooks" in each && each.hooks?.check === "refused") === true;
+      // A policy rejects the deployment as a whole, before any step has begun.
+      const isForbidden = withheld?.some((each) => each.type === "rejected" && isPolicyReason(each.reason));
       withheld = null;
-      reporter.note(formatInterimFailure(path, isRejected));
+      if (isForbidden !== true) reporter.note(formatInterimFailure(path, isRejected));
     },
   };
 }

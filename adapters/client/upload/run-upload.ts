@@ -43,11 +43,11 @@ function withApproveCommand(
   const { path, image, cluster } = report;
   const { nextImage = image, record } = jobs.find((job) => job.path === path) ?? {};
   const entryPoints = options.clusters.find(({ name }) => name === cluster)?.entryPoints ?? [];
+  const images = [...new Set([image, nextImage])];
   return {
     ...report,
-    command: formatApproveCommand({ ...options, entryPoints, record }, path, [
-      ...new Set([image, nextImage]),
-    ]),
+    images,
+    command: formatApproveCommand({ ...options, entryPoints, record }, path, images),
   };
 }
 

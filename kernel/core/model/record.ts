@@ -94,14 +94,16 @@ export function mergeAnnotations<Own extends Annotations>(base: Annotations, own
   return { ...base, ...own, ...annotationsOf({ meta: { ...base.meta, ...own.meta } }) };
 }
 
+export function variableNameOf(metaKey: string): string {
+  return `CIRUELA_META_${metaKey.toUpperCase().replaceAll(/\W/g, "_")}`;
+}
+
 /** Returns the variables through which a hook or a watching command receives the annotations. */
 export function variablesOf({ message = "", meta = {} }: Annotations): Readonly<Record<string, string>> {
-  const variables = Object.entries(meta).map(
-    ([key, value]) => [`META_${key.toUpperCase().replaceAll(/\W/g, "_")}`, value] as const,
-  );
+  const variables = Object.entries(meta).map(([key, value]) => [variableNameOf(key), value] as const);
   return Object.fromEntries(
-    [["MESSAGE", message] as const, ...variables].map(([name, value]) => [
-      `CIRUELA_${name}`,
+    [["CIRUELA_MESSAGE", message] as const, ...variables].map(([name, value]) => [
+      name,
       value.replaceAll("\0", ""),
     ]),
   );

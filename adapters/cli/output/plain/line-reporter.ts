@@ -118,7 +118,7 @@ export function createLineReporter(options: LineReporterOptions): Reporter {
         case "rejected":
           if (!isNewCause(report, report.reason, report.fatal)) return;
           print(formatRejection(report, publicKeys ?? []));
-          if (report.command !== undefined) print(describeApproval(report.command).join("\n"));
+          if (report.command !== undefined) for (const line of describeApproval(report.command)) print(line);
           return;
         case "aborted":
           if (isNewCause(report, report.reason, report.detail ?? true))

@@ -2,6 +2,7 @@
  * Predicts whether a deployment can succeed, for `ciruela doctor` and `ciruela sync --dry-run`. A finding that has a
  * reason code would make it fail. A server that does not report a fact is assumed to accept the deployment.
  */
+import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import { unmetCounts } from "../../../../kernel/client/upload/uploader.ts";
 import { keyOf } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
@@ -10,13 +11,15 @@ import { printable, quoted } from "../../../client/report/text-formatting.ts";
 import { checkAccess, type UserKey } from "./access-check.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { checkHooks } from "./directory-checks.ts";
-import { type CheckResult, failure, type Finding, namesOf, subjectOf } from "./findings.ts";
+import { type CheckResult, failure, type Finding, groupsOf, namesOf, subjectOf } from "./findings.ts";
 import { findStrayHosts, type TargetSettings } from "./target-check.ts";
 
 export type PlannedDeployment = Pick<ClusterOptions, "confirm"> & {
   /** Null if the keys cannot be loaded without a prompt. */
   readonly keys: readonly UserKey[] | null;
   readonly replaces: boolean;
+  /** The environment that the deployment's record names. Absent if the deployment is not known. */
+  readonly environment?: string | null;
   /** The target that supplies these settings, unless they are options. */
   readonly target?: TargetSettings | undefined;
   /** The success rule that applies without `confirm`. */
@@ -27,7 +30,11 @@ export type PlannedDeployment = Pick<ClusterOptions, "confirm"> & {
 export type Prediction = Readonly<Record<"access" | "target" | "hooks", CheckResult>>;
 
 export function predictDeployment(cluster: ClusterFacts, plan: PlannedDeployment): Prediction {
-  const findings = [...checkReplaceable(cluster, plan), ...checkServerCount(cluster, plan)];
+  const findings = [
+    ...checkReplaceable(cluster, plan),
+    ...checkEnvironment(cluster, plan),
+    ...checkServerCount(cluster, plan),
+  ];
   return {
     access: checkAccess(cluster, plan.keys),
     target: { findings, summary: "" },
@@ -85,6 +92,26 @@ function checkServerCount(
   if (needed <= usableCount) return typeof confirm === "number" || diskErrors.length === 0 ? [] : failed;
   const message = `${setting}, which needs ${pluralise(needed, "server")}, but ${outage}`;
   return [failure(unusable, message, repair, code)];
+}
+
+function checkEnvironment(
+  { up, path }: ClusterFacts,
+  { environment, target }: PlannedDeployment,
+): readonly Finding[] {
+  if (path === null || environment === undefined) return [];
+  const requiredOn = ({ settings }: ExaminedServer): string | null => {
+    const required = settings.get(keyOf(path))?.["environment"] ?? NOT_SET;
+    return required === NOT_SET || required === environment ? null : printable(required);
+  };
+  const subject = target === undefined ? "the deployment" : `the target ${target.name}`;
+  return groupsOf(up, requiredOn).map(([required, members]) =>
+    failure(
+      members,
+      `/${printable(keyOf(path))} requires the environment ${required} on ${namesOf(members)}, but ${subject} names ${environment ?? "none"}`,
+      `if the hosts and the path are right, use ${target === undefined ? `--environment ${required}` : `\`environment: ${required}\` in ${quoted(target.file)}`}`,
+      environment === null ? "record_missing" : "wrong_environment",
+    ),
+  );
 }
 
 function checkReplaceable(

@@ -29,7 +29,13 @@ export function runChecks(
     cluster.up.length > 0 ? check() : skipped("no server could be examined");
   const { keys, target } = client;
   const replaces = (target?.source ?? null) !== null;
-  const plan = { keys, target, replaces, confirm: target?.confirm ?? null };
+  const plan = {
+    keys,
+    target,
+    replaces,
+    confirm: target?.confirm ?? null,
+    ...(target && { environment: target.environment ?? null }),
+  };
   const [general, specific] = [predictDeployment(cluster, plan), predictDeployment(destination, plan)];
   const access = new Map(
     [...general.access.findings, ...specific.access.findings].map((each) => [each.message, each]),

@@ -6,7 +6,7 @@ import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { type CheckResult, skipped, subjectOf, warning } from "./findings.ts";
 import { identitiesOf } from "./peer-links.ts";
 
-export type TargetSettings = Pick<SelectedTarget, "name" | "file" | "source" | "confirm">;
+export type TargetSettings = Pick<SelectedTarget, "name" | "file" | "source" | "confirm" | "environment">;
 
 export function checkTarget(
   cluster: ClusterFacts,

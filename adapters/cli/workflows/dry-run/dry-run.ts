@@ -1,5 +1,5 @@
 /**
- * Implements `ciruela sync --dry-run`: shows what would be uploaded, how much of it is new, which version each server
+ * Implements `--dry-run` for `sync` and `promote`: shows what would be uploaded, how much of it is new, which version each server
  * has, and which files would be added, changed and removed.
  */
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/core/index/packed.ts";
@@ -25,7 +25,7 @@ import { changesBetween, changeTotalsOf, type EntryChange } from "../../../clien
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
 import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
-import { formatBytes, quoted } from "../../../client/report/text-formatting.ts";
+import { formatBytes, quoted, printable } from "../../../client/report/text-formatting.ts";
 import { type Reporter, printWarning } from "../../../client/report/reporter.ts";
 import {
   markIndex,
@@ -44,6 +44,7 @@ import type { CanaryStep } from "../../../../kernel/client/survey/canary-groups.
 import type { ReadResult } from "../../../../kernel/client/read/reader.ts";
 import { ownTreeOf } from "../../../../kernel/core/index/retain-manifest.ts";
 import { planDeployment } from "../../../../kernel/client/update/retain-base.ts";
+import { keyOf } from "../../../../kernel/core/model/ids.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import type { RetainOptions } from "../../../client/upload/retain.ts";
 import type { SurveyedServer } from "../../../client/report/server-state.ts";
@@ -52,14 +53,14 @@ import { suggestRetain } from "../../../client/upload/retain-hint.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
-type SyncCommand = ClusterOptions &
+type PreviewSettings = ClusterOptions & {
+  readonly allowEmpty: boolean;
+  readonly canary: readonly CanaryStep[] | null;
+  readonly retention: RetainOptions | null;
+};
+type SyncCommand = PreviewSettings &
   ExclusionOptions &
-  ExecutableOptions & {
-    readonly uploads: readonly UploadJob[];
-    readonly allowEmpty: boolean;
-    readonly canary: readonly CanaryStep[] | null;
-    readonly retention: RetainOptions | null;
-  };
+  ExecutableOptions & { readonly uploads: readonly UploadJob[] };
 
 /** `keys` is empty unless every key could be loaded without a passphrase. */
 type UserKeys = { readonly keys: readonly SigningKey[]; readonly isUnusable: boolean };
@@ -105,8 +106,8 @@ async function loadKeys(
 }
 
 /** Prints the preview of one upload to one cluster. Returns false if no server responded. */
-async function previewUpload(
-  command: SyncCommand,
+export async function previewUpload(
+  command: PreviewSettings,
   job: UploadJob,
   cluster: ClusterJob,
   build: PackedIndex,
@@ -144,6 +145,14 @@ async function previewUpload(
     const message = `the upload would fail: ${failure.detail}`;
     printWarning(reporter, { reason: "would_fail", cause: failure.code, message, cluster: name, path });
   }
+  const required = Math.max(
+    1,
+    ...facts.up.map(({ settings }) => Number(settings.get(keyOf(path))?.["required-signatures"]) || 1),
+  );
+  if (required > Math.max(1, keys.length))
+    reporter.note(
+      `note: ${printable(path)} needs ${required} keys, and a dry run does not check the approvals`,
+    );
   const failureCode = failure?.code ?? (isUnusable ? "keys" : null);
   const predicted = failureCode === null ? null : `the upload would fail (${failureCode})`;
   const failureText = failure !== null && failure === conflict ? obstacle : predicted;
@@ -211,7 +220,7 @@ async function previewUpload(
 
 /** Returns the image that the upload would deploy. With `retain`, it has more files than the build. */
 async function planImage(
-  { retention }: SyncCommand,
+  { retention }: PreviewSettings,
   { mode, path, cluster }: UploadJob & { readonly cluster: string },
   build: PackedIndex,
   current: ReadResult,
@@ -241,7 +250,7 @@ type PredictedFailure = { readonly code: string; readonly detail: string };
  * @param keys the user's keys, or none if they are unknown
  */
 async function predictFailure(
-  command: SyncCommand,
+  command: PreviewSettings,
   job: UploadJob,
   cluster: ClusterFacts,
   keys: readonly SigningKey[],
@@ -255,6 +264,7 @@ async function predictFailure(
     keys: keys.length > 0 ? keys : null,
     replaces: job.mode === "replace",
     confirm: command.confirm,
+    environment: command.record?.environment ?? null,
     canaryMachines: plan?.ok === true ? plan.value.flatMap(({ canary }) => canary?.steps.flat() ?? []) : [],
     // A conditional change and `--append-weak` do not wait for servers that are down.
     early: job.oldImage === null && job.mode !== "append_weak" ? command : { earlyHosts: 1, earlyShare: 0 },

@@ -7,9 +7,10 @@ import {
   failedEvent,
 } from "../../../../kernel/core/model/hook-report.ts";
 import type { HookEvent } from "../../../../kernel/core/model/hook-events.ts";
+import { needsApproval } from "../../../../kernel/core/model/record-reasons.ts";
 import { pluralise } from "../../../plural.ts";
 import type { UploadStatus } from "../upload-state.ts";
-import { explainUploadReason } from "../reason-codes.ts";
+import { explainUploadReason, uploadReasonMeaningOf } from "../reason-codes.ts";
 import { printable } from "../text-formatting.ts";
 import { compareNames, groupBy } from "../format.ts";
 import { type NamedServer, type ServerNames, serverAt } from "../server-names.ts";
@@ -109,9 +110,9 @@ export function describeFailureCauses(
   return [
     ...describeHookFailures(upload, names),
     ...byReason.map(([reason, group]) => describeRejections(reason, group, names, publicKeys)),
-    ...(upload.approveCommand === undefined || upload.finished?.ok === true
+    ...(upload.approval === undefined || upload.finished?.ok === true
       ? []
-      : [describeApproval(upload.approveCommand)]),
+      : [describeApproval(upload.approval.command)]),
   ];
 }
 
@@ -121,7 +122,8 @@ function describeRejections(
   names: ServerNames,
   publicKeys: readonly string[],
 ): readonly string[] {
-  const explanation = explainUploadReason(reason);
+  // The command that follows is the remedy for a missing approval.
+  const explanation = (needsApproval(reason) ? uploadReasonMeaningOf : explainUploadReason)(reason);
   const servers = names.list(rejections.map(({ server }) => server));
   // For these two reason codes, the hook failure message already includes the details.
   const explained = reason === CHECK_FAILED || reason === CHECK_CHANGED ? [] : rejections;
