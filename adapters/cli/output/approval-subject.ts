@@ -9,6 +9,7 @@ import type { ReadSettings } from "../../client/settings.ts";
 import { NO_TRUST } from "../../client/trust/trusted-keys.ts";
 
 const SURVEY_TIMEOUT_MS = 3_000;
+const PATHS_MAX = 5;
 
 /** Returns false, and prints nothing, if no server responds. */
 export async function printApprovalSubject(
@@ -33,11 +34,13 @@ export async function printApprovalSubject(
       : describe(path, current.image),
     ...images
       .filter((image) => image !== current?.image)
-      .map((image) => {
-        const holding = live.find((each) => each.image === image);
-        return holding === undefined
-          ? `note: no path of this cluster is serving ${shortId(image)}: confirm its content with the person who deploys it`
-          : describe(holding.path, image);
+      .flatMap((image): readonly (string | Promise<string>)[] => {
+        const paths = [...new Set(live.filter((each) => each.image === image).map((each) => each.path))];
+        return paths.length === 0
+          ? [
+              `note: no path of this cluster is serving ${shortId(image)}: confirm its content with the person who deploys it`,
+            ]
+          : paths.slice(0, PATHS_MAX).map((each) => describe(each, image));
       }),
   ]);
   for (const line of lines) reporter.note(line);

@@ -38,7 +38,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
   ],
   dir_is_append_only: [
     "the base directory is append-only, so its versions cannot be replaced",
-    "deploy to a new path with `--append`, which `sync` and `promote` take",
+    "deploy to a new path with `ciruela sync --append`, or with the same option of `promote`",
   ],
   replace_doesnt_match_index: [
     "the current version is not the one that you expected to replace",
@@ -81,7 +81,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
     "ask the holder of another deploy key to run `ciruela approve`",
   ],
   approval_mismatch: [
-    "nobody has approved this change, and an unused approval is for another path or another image",
+    "this change has no approval, and an unused approval is for another path or another image",
     "ask the approver to run `ciruela approve` for this path and image",
   ],
   approval_expired: ["the approval has expired", "ask the approver to run `ciruela approve` again"],

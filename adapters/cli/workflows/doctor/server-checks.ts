@@ -101,8 +101,8 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
   for (const holding of readable.flatMap(({ survey }) => survey.holdings))
     if (holding.state === "complete" && holding.since >= (newest.get(holding.path)?.since ?? ""))
       newest.set(holding.path, holding);
-  for (const { survey } of readable)
-    for (const problem of survey.problems)
+  for (const { survey, status } of readable)
+    for (const problem of status?.problems ?? [])
       for (const { path } of survey.holdings) if (isRefusedDeletion(problem, path)) newest.delete(path);
   const missingOn = (server: ExaminedServer): string | null => {
     const { survey, settings } = server;

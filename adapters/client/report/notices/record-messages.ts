@@ -32,7 +32,7 @@ export function annotationCellsOf(
 ): readonly [commit: string, message: string] {
   const { message = "", meta: { commit = "", dirty, ...meta } = {}, expires } = annotations ?? {};
   const [subject = ""] = message.trim().split(/\r?\n/, 1);
-  const start = [...subject].slice(0, SHORT_MESSAGE_LENGTH_MAX).join("");
+  const start = subject.slice(0, SHORT_MESSAGE_LENGTH_MAX).replace(/\p{Surrogate}$/u, "");
   const shown = start === message.trim() ? start : `${start}...`;
   const others = Object.entries(meta).map(([key, value]) => formatPair(key, value));
   if (expires !== undefined) others.push(`expires ${formatUtcTime(expires)}`);
