@@ -149,12 +149,25 @@ test("shows upload progress, a killed server, a full disk and the signing key", 
   }
 
   // Upload to a base directory that the dashboard's own server does not serve.
-  const third = await rig.sync("--append", `${rig.path("server-1/config")}:/shop/rates`, rig.addressOf(8));
+  const third = await rig.sync(
+    "--append",
+    `${rig.path("server-1/config")}:/shop/rates`,
+    "--message",
+    KEY_COMMENT,
+    "--meta",
+    "ticket=WEB-12",
+    rig.addressOf(8),
+  );
   expect(third.stderr).toContain("Upload to");
   await wide.click("#tab-paths");
   const rates = wide.locator(".rows-paths .row", { hasText: "/shop/rates" });
   await expect.poll(() => rates.locator(".state").textContent(), POLL_OPTIONS).toBe("on 3 of 3");
   await expect.poll(() => rates.locator(".signer").textContent(), POLL_OPTIONS).toBe(KEY_COMMENT);
+  await rates.click();
+  await expect
+    .poll(() => textOf(wide, "dialog"), POLL_OPTIONS)
+    .toContain(`Message${KEY_COMMENT}Metadata: ticketWEB-12`);
+  expect(await wide.locator("img").count()).toBe(0);
   // Both clients wait for the killed server. Only the first upload is too large for the small disk.
   expect((await upload).stderr).toContain(`aborted by n${FULL_DISK_SERVER}: no_space`);
   expect((await second).stderr).toContain("Upload to");

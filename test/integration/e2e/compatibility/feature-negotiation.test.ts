@@ -1,4 +1,5 @@
 /** Tests feature negotiation between servers and clients that support different sets of optional protocol features. */
+import { existsSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { FEATURES } from "../../../../kernel/core/features/feature.ts";
 import { build } from "../../../support/ensure-built.ts";
@@ -65,4 +66,21 @@ test.each([
 test("--disable-feature rejects an unknown name and lists the valid ones", async () => {
   const ended = await rig.client(["--disable-feature", "wings", "status", rig.addressOf(1)]);
   expect(ended).toMatchObject({ status: 64, stderr: expect.stringContaining(FEATURES.join(", ")) });
+});
+
+test("`delete` names a server without records, and proceeds only if the user allows that", async () => {
+  const source = writeFileTree(rig.path("deleted"), { file: "content" });
+  const run = (command: string, ...more: string[]) =>
+    rig.client(rig.signed(command, ...more, rig.addressOf(1)));
+  const holders = () => [1, 2].filter((server) => existsSync(rig.rootOf(server, "site/deleted")));
+  await run("sync", "--replace", `${source}:/site/deleted`, "--confirm", "all");
+  const refused = await run("delete", "-d", "/site/deleted");
+  expect(refused.stderr).toContain(`${rig.addressOf(2)} does not support records`);
+  expect(holders()).toEqual([1, 2]);
+  const allowed = await run("delete", "-d", "/site/deleted", "--allow-older-servers");
+  expect(allowed).toMatchObject({
+    status: 0,
+    stderr: expect.stringContaining("remove the path by hand on n2"),
+  });
+  expect(holders()).toEqual([2]);
 });

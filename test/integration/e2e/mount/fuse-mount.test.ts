@@ -93,8 +93,11 @@ describe.runIf(canMount)("ciruela mount", () => {
     appendFileSync(at("a", "/inner/large"), "tail");
     renameSync(at("b", "/run"), at("b", "/inner/run"));
     chmodSync(at("b", "/two"), 0o755);
-    const first = await mounts.control("commit", "a");
+    const first = await mounts.control("commit", "a", "--message", "Edit one");
     expect(first.status, first.stderr).toBe(0);
+    expect((await rig.client(["history", "-d", "/site/current", rig.addressOf(1)])).stdout).toContain(
+      'message="Edit one"',
+    );
     const late = await mounts.control("commit", "b");
     expect(late.status, late.stderr).toBe(SYSEXIT.again);
     expect(late.stderr).toContain("--redo");

@@ -103,7 +103,60 @@ test.concurrent("a preview expires on every server", async () => {
   await succeed(sync("/site/preview", "preview", "--expires", "3s"));
   await until("the preview has expired", () => pagesOf("/site/preview").every((page) => page === null));
   expect(await logOf("/site/preview")).toMatchObject([{ record: { expires: expect.any(String) } }]);
+  expect((await run("status", "-d", "/site/preview", "--concise")).stdout).toContain(
+    "/site/preview expired at ",
+  );
+  expect((await run("rollback", "-d", "/site/preview")).stderr).toContain("the path expired at ");
 }, 30_000);
+
+test.concurrent("dry runs show what would happen, and change nothing", async () => {
+  const { image } = parseJsonResult(
+    await succeed(sync("/site/tested", "tested", "--message", "Why", "--json")),
+  );
+  const [promoted, deleted, approved, unknown] = await Promise.all(
+    [
+      run("promote", "--from", "/site/tested", "--to", "/prod/dry", "--dry-run", "--json"),
+      run("delete", "-d", "/site/tested", "--dry-run", "--json"),
+      run("approve", "-d", "/prod/dry", "--version", String(image), "--dry-run"),
+      run("approve", "-d", "/prod/dry", "--version", "0".repeat(64), "--dry-run"),
+    ].map(succeed),
+  );
+  expect(parseJsonRows(promoted)).toMatchObject([
+    {
+      reason: "would_fail",
+      cause: "record_missing",
+      message: expect.stringContaining("--environment production"),
+    },
+    { type: "dry_run", image, changes: [{ path: "/page" }] },
+    { type: "result", uploads: [] },
+  ]);
+  expect(parseJsonRows(deleted)[0]).toEqual({ type: "dry_run", path: "/site/tested", image });
+  expect(approved.stderr).toMatch(
+    /\/prod\/dry has no live version.*\n\/site\/tested is serving .*message=Why\n/,
+  );
+  expect(unknown.stderr).toContain("no path of this cluster is serving 00000000");
+  expect(pagesOf("/site/tested")).toEqual(["tested", "tested", "tested"]);
+  expect((await run("history", "-d", "/prod/dry", "--all")).stderr).toContain("the log has no entry");
+}, 30_000);
+
+test.concurrent("`doctor` fails a target that does not name the directory's environment", async () => {
+  const project = writeFileTree(rig.path("unnamed"), {
+    "ciruela.yaml": `targets:\n  web:\n    hosts: [${rig.addressOf(1)}]\n    destination: /prod/unnamed\n`,
+  });
+  const line = rig.commandLine(rig.signed("doctor"));
+  const ended = await collectOutput(spawn("sh", ["-c", line], { cwd: project, env: rig.environment() }));
+  expect(ended.stdout).toMatch(/FAIL +target +\/prod requires the environment production on .* names none/);
+}, 30_000);
+
+test.concurrent("a rejection prints the approver's command on a line of its own", async () => {
+  const { stderr } = await sync("/prod/plain", "plain", "--environment", "production");
+  expect(stderr).toMatch(/^ +ciruela --port \d+ approve -d \/prod\/plain --version [0-9a-f]{64} /m);
+});
+
+test.concurrent("metadata keys that would share a variable of a hook are refused", async () => {
+  const { status, stderr } = await sync("/site/keys", "keys", "--meta", "a.b=1", "--meta", "A-b=2");
+  expect([status, stderr]).toEqual([2, expect.stringContaining("CIRUELA_META_A_B")]);
+});
 
 test.concurrent("a key that cannot replace a path cannot delete it or let it expire", async () => {
   const append = (path: string, ...more: string[]) =>
@@ -178,6 +231,7 @@ test("the library has every command", async () => {
   const promote = () => own.promote("/site/library", "/prod/library", { environment });
   await expect(promote()).rejects.toMatchObject({
     code: "approval_required",
+    imagesToApprove: [image],
     message: expect.stringContaining(`--version ${image} --environment production`),
   });
   await other.approve("/prod/library", image, { environment });
@@ -203,7 +257,24 @@ test("a deletion reaches a server that was down, and a rollback restores the pat
   expect(pagesOf("/site/old")).toEqual([null, null, "old"]);
   await rig.start(3);
   await until("the server has applied the deletion", () => pageOn(3, "/site/old") === null);
+  expect((await succeed(run("history", "-d", "/site/old"))).stderr).toContain("/site/old was deleted at ");
   await succeed(run("rollback", "-d", "/site/old", "--confirm", "all"));
   expect(pagesOf("/site/old")).toEqual(["old", "old", "old"]);
   expect((await logOf("/site/old")).map(({ action }) => action)).toEqual(["rollback", "delete", "deploy"]);
+}, 60_000);
+
+test("`status` and `doctor` name the server that has refused a deletion, and blame no other", async () => {
+  await succeed(sync("/site/revoked", "revoked"));
+  await rig.stop(3);
+  await succeed(rig.client(["delete", "-i", bob.file, "-d", "/site/revoked", rig.addressOf(1)]));
+  writeFileSync(join(rig.configOf(3), "master.key"), `${rig.publicKey}\n`);
+  await rig.start(3);
+  const status = async () => (await run("status", "-d", "/site/revoked", "--concise")).stdout;
+  await expect.poll(status, { timeout: 20_000 }).toContain("Problem on n3: deletion of /site/revoked");
+  expect(await status()).not.toContain("not serving the newest version");
+  const doctor = await run("doctor", "-d", "/site/revoked");
+  expect(doctor.stdout).toContain("n3 reports deletion of /site/revoked");
+  expect(doctor.stdout).not.toContain("not have the newest version");
+  await succeed(run("delete", "-d", "/site/revoked"));
+  expect(pagesOf("/site/revoked")).toEqual([null, null, null]);
 }, 60_000);
