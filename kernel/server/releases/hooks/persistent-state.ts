@@ -41,8 +41,8 @@ export function hookSettingsAt({ config }: Pick<NodeState, "config">, path: VPat
 }
 
 /**
- * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook, in case
- * the commit fails.
+ * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook and its
+ * failure, in case the commit fails.
  */
 export function hookStateForCommit(node: NodeState, download: Download): PersistedHookState | null {
   const { path } = download;
@@ -76,10 +76,23 @@ export function hookStateForCommit(node: NodeState, download: Download): Persist
   const hookState = {
     owed: pendingHooks,
     refused,
-    failed: isNew ? null : before.failed,
+    failed:
+      !isNew || (needsHook && !isSameImage && before.failed?.image === committed?.image)
+        ? before.failed
+        : null,
     ...(notified && { notified }),
   };
   return isEmptyHookState(hookState) && isEmptyHookState(before) ? null : hookState;
+}
+
+/** Drops the failure that `hookStateForCommit` has kept, if the commit has made another version live. */
+export function withoutReplacedFailure(
+  hookState: PersistedHookState,
+  live: Pick<VersionRank, "image"> | null,
+): PersistedHookState {
+  const isReplaced =
+    hookState.failed?.image !== live?.image && hookState.owed.some(({ image }) => image === live?.image);
+  return isReplaced ? { ...hookState, failed: null } : hookState;
 }
 
 function hasStarted({ hooks }: NodeState, path: VPath, pendingHook: VersionRank): boolean {
@@ -123,7 +136,7 @@ export function queueAfterHook(node: NodeState, download: Download): void {
   const { path, pending } = download;
   const hookState = hookStateForCommit(node, download);
   if (hookState === null) return;
-  cacheHookState(node, path, hookState);
+  cacheHookState(node, path, withoutReplacedFailure(hookState, pending));
   // Drop the queued `after` hooks of replaced versions. If such a version is restored later, it gets a new hook with
   // the correct previous version.
   for (const each of hooks.queue.splice(0))

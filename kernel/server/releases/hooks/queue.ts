@@ -33,6 +33,7 @@ import {
   storeHookReport,
   checkRejectionReason,
   cacheHookState,
+  withoutReplacedFailure,
 } from "./persistent-state.ts";
 import type { HookJob } from "../../state/releases/hooks.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
@@ -74,16 +75,16 @@ export function handleHookStatesLoaded(
   }
   setProblem(node, subject, null);
   node.hooks.loadStatus.set(key, "known");
-  for (const { path, mark: hookState } of result.value.marks) {
+  for (const { path, mark } of result.value.marks) {
     if (node.hooks.persisted.has(path)) continue; // newer state was written since the read
+    const { committed } = getEntry(node.catalog, path);
+    const hookState = withoutReplacedFailure(mark, committed);
     cacheHookState(node, path, hookState);
     updateHookProblem(node, path);
     const { failed } = hookState;
     const report = { ...EMPTY_HOOK_REPORT, after: "failed", how: failed?.why ?? "" } as const;
     if (failed !== null) storeHookReport(node, path, failed, report); // for clients that upload the version again
-    const pendingHook = hookState.owed.findLast((each) =>
-      isSameOrResigned(getEntry(node.catalog, path).committed, each),
-    );
+    const pendingHook = hookState.owed.findLast((each) => isSameOrResigned(committed, each));
     if (pendingHook !== undefined) node.hooks.queue.push({ kind: "after", path, ...pendingHook });
   }
   sendWithheldReceipts(node, key);
