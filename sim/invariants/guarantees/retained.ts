@@ -21,6 +21,7 @@ export function retained({ model }: CheckedRun): Invariant {
   function findObjection(
     { host, path, version, isQueued }: Fact<"removing">,
     rules: AutoCleanRules | null,
+    decided: number,
   ): string | null {
     if (rules === null) return "auto-clean is off";
     const [state, now, own] = [
@@ -34,7 +35,7 @@ export function retained({ model }: CheckedRun): Invariant {
         rules,
         own,
         retention.heldSiblingsOf(model, host, path),
-        model.wallRangeSince(host, decidedAt.get(host) ?? now)[1],
+        model.wallRangeSince(host, decided)[1],
       )
     )
       return "the retention rules keep it";
@@ -128,12 +129,14 @@ export function retained({ model }: CheckedRun): Invariant {
       }
       // The tombstone makes a removal final, so a retry is not a new decision.
       if (hasTombstone && isSame(removing, fact.version)) return;
-      if (records.removalsOf(model, path, fact.version).some((each) => isOrdered(fact, each))) return;
-      if (!fact.isQueued) decidedAt.set(host, model.env.now());
+      const now = model.env.now();
+      const decided = fact.isQueued ? (decidedAt.get(host) ?? now) : now;
       const objections = model
-        .configsSince(host, model.env.now())
-        .map(({ clean }) => findObjection(fact, clean));
-      if (!objections.includes(null))
+        .configsSince(host, now)
+        .map(({ clean }) => findObjection(fact, clean, decided));
+      // A removal that both a record and the rules permit may be the first of a pass.
+      if (objections.includes(null)) decidedAt.set(host, decided);
+      else if (!records.removalsOf(model, path, fact.version).some((each) => isOrdered(fact, each)))
         throw new Violation("removed_wrongly", `${host} removed ${path} although ${objections[0]}`);
     },
     findPending(healthy) {
