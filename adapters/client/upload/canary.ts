@@ -91,7 +91,7 @@ export async function planCanaryRollout(
     if (!groups.ok)
       return errorResult("usage", `--canary: ${explainUnmatchedName(groups.detail, responding, silent)}`);
     for (const warning of describeReducedSteps(responding, silent, steps)) reporter.note(warning);
-    const before = chooseRolloutFallback(responding);
+    const before = chooseRolloutFallback(responding, job.mode);
     const { versions } = mergeReleaseHistories(responding);
     const superseded = versions.find(({ isPresent, isUnverified }) => isPresent && isUnverified);
     if (superseded !== undefined)

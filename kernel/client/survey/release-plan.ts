@@ -8,6 +8,7 @@
 import type { ImageId } from "../../core/model/ids.ts";
 import { isRollbackOf, type VersionRank } from "../../reconciliation/version.ts";
 import type { UploadJob } from "../upload/uploader.ts";
+import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import {
   findPredecessor,
   mergeReleaseHistories,
@@ -32,20 +33,29 @@ type SurveyedReleases<Version extends VersionSummary> = ReleaseView<Version> & {
 
 /**
  * Returns the image that a new canary rollout restores if it fails, or null if there is none. A rollout that starts
- * during another one skips that one's version, and so inherits the last verified version.
+ * during another one skips that one's version, and so inherits the last verified version. It never restores a deleted
+ * version. An append has no fallback, because servers accept it only if the version that they report now has gone.
  *
  * @param servers the servers that responded
  */
-export function chooseRolloutFallback(servers: readonly SurveyedServer[]): ImageId | null {
+export function chooseRolloutFallback(
+  servers: readonly SurveyedServer[],
+  mode: UploadJob["mode"] = "replace",
+): ImageId | null {
+  if (mode !== "replace") return null;
   const { versions, arriving } = mergeReleaseHistories(servers);
+  const deletedAt = Math.max(-1, ...servers.map(({ rules }) => rules?.deletedAt ?? -1));
   // Without a history, a version that another server is still downloading may be in a rollout.
   const [listed] = servers
     .flatMap(({ holdings }) =>
       holdings.filter(({ state, image }) => state === "complete" && image !== arriving?.image),
     )
     .toSorted((a, b) => (a.since > b.since ? -1 : 1));
-  if (listed !== undefined && !versions.some(({ isPresent }) => isPresent)) return listed.image;
-  return versions.find(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified)?.image ?? null;
+  const fallback =
+    listed !== undefined && !versions.some(({ isPresent }) => isPresent)
+      ? { image: listed.image, timestamp: parseRfc3339(listed.since) ?? 0 }
+      : versions.find(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified);
+  return fallback === undefined || fallback.timestamp <= deletedAt ? null : fallback.image;
 }
 
 export type RollbackPlan = {

@@ -76,7 +76,7 @@ function planRelease(
   const responding = configured.filter(({ answered }) => answered);
   if (responding.length === 0) return null;
   if (upload.canary !== undefined) {
-    const before = chooseRolloutFallback(responding);
+    const before = chooseRolloutFallback(responding, upload.mode);
     const steps = upload.canary.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
     return {
       ...spec,
