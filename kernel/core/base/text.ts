@@ -164,7 +164,7 @@ export function copyOfBytes(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes);
 }
 
-export function concatChunks(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
+export function concatChunks(parts: readonly ArrayLike<number>[]): Uint8Array<ArrayBuffer> {
   const all = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
   let end = 0;
   for (const part of parts) {

@@ -5,7 +5,7 @@
  * item of one can never be that of the other, so neither signature passes as the other. A payload is stored and relayed as
  * the bytes that were signed, which preserves fields that this release does not know.
  */
-import { copyOfBytes, toHex } from "../base/text.ts";
+import { copyOfBytes, toHex, concatChunks } from "../base/text.ts";
 import {
   ENVIRONMENT_PATTERN,
   META_KEY_PATTERN,
@@ -15,7 +15,7 @@ import {
   type SignedRecord,
   type Statement,
 } from "../model/record.ts";
-import { decodeCbor, encodeCbor } from "./cbor/codec.ts";
+import { ARRAY, BYTES, cborHead, decodeCbor, encodeCbor } from "./cbor/codec.ts";
 import {
   type Codec,
   convert,
@@ -93,6 +93,28 @@ const signedPayload = tuple({ payload, key: fixedHex(32), signature });
 
 /** Signed payloads whose content is decoded later, and only if they are new. */
 export const SIGNED_PAYLOADS: Codec<readonly SignedPayload[]> = validItemsOf(signedPayload);
+
+/**
+ * Returns the same bytes as `SIGNED_PAYLOADS` in a fraction of the time, because it encodes each key only once. Every
+ * deployment rewrites a bucket of the log, which has a hundred records if the log is full.
+ */
+export function encodeSignedPayloads(records: readonly SignedPayload[]): Uint8Array {
+  // The bytes between a payload and its signature. The encoding of an empty payload ends after two bytes.
+  const betweenOf = (key: string, signature: Uint8Array): Uint8Array =>
+    encodeCbor(signedPayload.encode({ payload: new Uint8Array(), key, signature })).subarray(
+      2,
+      -signature.length,
+    );
+  const between = new Map<string, Uint8Array>();
+  const parts: ArrayLike<number>[] = [cborHead(ARRAY, records.length)];
+  for (const { payload, key, signature } of records) {
+    const middle = between.get(key) ?? betweenOf(key, signature);
+    between.set(key, middle);
+    parts.push([ARRAY + 3, ...cborHead(BYTES, payload.length)], payload, middle, signature);
+  }
+  return concatChunks(parts);
+}
+
 /** The record of an upload. Its keys are among those that signed the version. */
 export const ATTACHED_RECORD = struct({ payload, signatures: listOf(signature, SIGNATURES_MAX) });
 /** The XOR of the IDs of a set of records. */

@@ -7,7 +7,7 @@ import type { SignedPayload } from "../../core/model/record.ts";
 import { encodeCbor } from "../../core/wire/cbor/codec.ts";
 import { type Codec, type Decoded, decodeFile, nullable, struct } from "../../core/wire/cbor/schema.ts";
 import { text, unsigned } from "../../core/wire/cbor/value-codecs.ts";
-import { SIGNED_PAYLOADS } from "../../core/wire/record-codec.ts";
+import { SIGNED_PAYLOADS, encodeSignedPayloads } from "../../core/wire/record-codec.ts";
 import { type BackupReporter, moveToBackup, putFile, readBoundedFile } from "../io/atomic-file.ts";
 import { logPathOf, TEMPORARY_PREFIX } from "../io/on-disk-names.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
@@ -80,7 +80,7 @@ export function* loadLog(
 
 /** Encodes a bucket before its write is requested, because one buffer passes to a storage thread much faster than hundreds. */
 export function encodeBucket(records: readonly SignedPayload[]): Uint8Array {
-  return encodeCbor(SIGNED_PAYLOADS.encode(records));
+  return encodeSignedPayloads(records);
 }
 
 export function* saveLog(db: RootName, { key, buckets, policy, isFirst }: LogWrite): StorageRoutine<void> {

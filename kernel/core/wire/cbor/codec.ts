@@ -51,7 +51,7 @@ export function encodeCbor(value: Cbor): Uint8Array<ArrayBuffer> {
 export function encodeCborEndingIn(value: Cbor, bytes: Uint8Array): Uint8Array<ArrayBuffer> {
   const before = encodeCbor(value);
   assert(before.at(-1) === BYTES, "the value ends with an empty byte string");
-  const lengthHead = headOfBytes(bytes.length);
+  const lengthHead = cborHead(BYTES, bytes.length);
   const head = new Uint8Array(before.length - 1 + lengthHead.length);
   head.set(before);
   head.set(lengthHead, before.length - 1);
@@ -76,15 +76,16 @@ export function encodeCborEndingInMap(value: Cbor, map: Uint8Array): Uint8Array<
   return out;
 }
 
-const BYTES = 0x40; // CBOR major type 2 (byte string)
+export const BYTES = 0x40; // CBOR major type 2 (byte string)
+export const ARRAY = 0x80; // CBOR major type 4 (array)
 const MAP = 0xa0; // CBOR major type 5 (map)
 
-/** Returns the shortest CBOR header for a byte string of this length (RFC 8949, section 3). */
-function headOfBytes(length: number): readonly number[] {
-  if (length < 24) return [BYTES + length];
-  if (length < 0x100) return [BYTES + 24, length];
-  if (length < 0x1_0000) return [BYTES + 25, length >> 8, length & 0xff];
-  return [BYTES + 26, length >>> 24, (length >>> 16) & 0xff, (length >>> 8) & 0xff, length & 0xff];
+/** Returns the shortest CBOR header for a byte string or an array of this length (RFC 8949, section 3). */
+export function cborHead(major: typeof BYTES | typeof ARRAY, length: number): readonly number[] {
+  if (length < 24) return [major + length];
+  if (length < 0x100) return [major + 24, length];
+  if (length < 0x1_0000) return [major + 25, length >> 8, length & 0xff];
+  return [major + 26, length >>> 24, (length >>> 16) & 0xff, (length >>> 8) & 0xff, length & 0xff];
 }
 
 /** Returns true if `value` contains an integer of 2^32 or more, which cbor-x would encode as a float. */

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { RECORD_BYTES_MAX, type SignedRecord } from "../../../../kernel/core/model/record.ts";
 import { cborMap, encodeCbor } from "../../../../kernel/core/wire/cbor/codec.ts";
-import { decodeRecord, decodeStatement } from "../../../../kernel/core/wire/record-codec.ts";
+import { decodeRecord, decodeStatement, SIGNED_PAYLOADS } from "../../../../kernel/core/wire/record-codec.ts";
 import { addRecord, createRecordLog, dropEntries } from "../../../../kernel/reconciliation/record-log.ts";
 import { recordPayload, uploadPayload } from "../../../../kernel/signatures/payload.ts";
 import { encodeBucket } from "../../../../kernel/storage/database/record-files.ts";
@@ -24,6 +24,20 @@ test("keeps the signed bytes of a record with an unknown kind and field", () => 
   const record = decodeRecord({ payload, key: "cd".repeat(32), signature: new Uint8Array(64) });
   expect(record?.statement).toEqual({ kind: "freeze", path: PATH, time: 2 });
   expect(Buffer.from(encodeBucket([record!])).includes(Buffer.from(payload))).toBe(true);
+});
+
+test("a bucket has the same encoding as the records of a message", () => {
+  const record = fc.record({
+    payload: fc.uint8Array({ maxLength: 300, size: "max" }),
+    key: fc.constantFrom("cd".repeat(32), "ef".repeat(32)),
+    signature: fc.uint8Array({ minLength: 64, maxLength: 64 }),
+  });
+  fc.assert(
+    fc.property(fc.array(record, { maxLength: 30, size: "max" }), (records) => {
+      expect(encodeBucket(records)).toEqual(encodeCbor(SIGNED_PAYLOADS.encode(records)));
+    }),
+    { seed: 1, numRuns: 30 },
+  );
 });
 
 test.each([
