@@ -25,7 +25,7 @@ import { failRecordCommand, serverFieldsOf } from "../output/record-results.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withRecordKeys } from "../session/load-credentials.ts";
 import { describeRecordFailure } from "../../client/records/record-tasks.ts";
-import { printApprovalSubject } from "../output/approval-subject.ts";
+import { printApprovalSubject } from "../../client/records/approval-subject.ts";
 
 const OPTIONS = {
   ...accessOptions("sign with"),
@@ -64,7 +64,7 @@ export default defineCommand({
   statuses: {
     ...DEFAULT_STATUSES,
     [SYSEXIT.ok]: "at least one server has stored the approval, and passes it on to the others",
-    [SYSEXIT.noInput]: "no server is configured for the path",
+    [SYSEXIT.noInput]: "no server is configured for the path, or the image ID looks mistyped",
     [SYSEXIT.refused]:
       "the servers rejected the approval or do not support it, or none of your keys has access",
   },
@@ -72,22 +72,28 @@ export default defineCommand({
   run: withRecordKeys<ApproveCommand>(async (command, reporter, keys) => {
     const { path } = command;
     const images = [...new Set(command.images)] as ImageId[];
-    const hasResponse = await printApprovalSubject(command, images, reporter);
-    if (command.dryRun)
-      return hasResponse
-        ? SYSEXIT.ok
-        : failRecordCommand(
-            reporter,
-            path,
-            describeRecordFailure(command, { kind: "unreachable", servers: [] }, ""),
-          );
+    const approved =
+      images.length === 0 ? "the deletion of" : `${joinWithAnd(images.map((image) => shortId(image)))} for`;
+    const subject = `${approved} ${printable(path)}`;
+    const shown = await printApprovalSubject(command, images, reporter);
+    if (!shown.ok) return failRecordCommand(reporter, path, shown);
+    if (command.dryRun) {
+      if (!shown.value)
+        return failRecordCommand(
+          reporter,
+          path,
+          describeRecordFailure(command, { kind: "unreachable", servers: [] }, ""),
+        );
+      reporter.note(
+        `Dry run: would approve ${subject}, if the servers accept your key and environment. Nothing was changed.`,
+      );
+      return SYSEXIT.ok;
+    }
     const result = await approveOnCluster(command, images, keys, reporter);
     if (!result.ok) return failRecordCommand(reporter, path, result);
     const { expires } = result.value;
-    const subject =
-      images.length === 0 ? "the deletion of" : `${joinWithAnd(images.map((image) => shortId(image)))} for`;
     reporter.data(
-      `Approved ${subject} ${printable(path)} until ${formatUtcTime(expires)}.`,
+      `Approved ${subject} until ${formatUtcTime(expires)}.`,
       jsonObject("approved", {
         path,
         images,

@@ -50,7 +50,7 @@ export default defineCommand({
   statuses: {
     ...DEFAULT_STATUSES,
     [SYSEXIT.ok]: "no server that responded serves the path any more",
-    [SYSEXIT.noInput]: "no server has the path, and it has not been deleted before",
+    [SYSEXIT.noInput]: "no server has the path, and it has not been deleted or expired before",
     [SYSEXIT.again]:
       "a server had not applied the deletion by the deadline, a later deployment is live, or only unreachable servers may have the path",
     [SYSEXIT.refused]:

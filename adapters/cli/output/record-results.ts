@@ -11,6 +11,7 @@ const EXIT_BY_CODE: Partial<Record<ClientErrorCode, number>> = {
   unreachable: SYSEXIT.unreachable,
   not_served: SYSEXIT.noInput,
   nothing_there: SYSEXIT.noInput,
+  no_such_version: SYSEXIT.noInput,
   servers_silent: SYSEXIT.again,
   deadline: SYSEXIT.again,
   superseded: SYSEXIT.again,

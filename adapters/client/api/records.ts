@@ -5,6 +5,7 @@ import { APPROVED_IMAGES_MAX } from "../../../kernel/client/records/commands.ts"
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { approveOnCluster, deleteFromCluster } from "../records/change-records.ts";
 import { listLog } from "../records/read-log.ts";
+import { printApprovalSubject } from "../records/approval-subject.ts";
 import { usageError } from "./arguments.ts";
 import { type Call, serverOf } from "./call.ts";
 import type * as api from "./declarations.d.ts";
@@ -47,6 +48,7 @@ export async function approve(
   )
     throw usageError(`approve needs up to ${APPROVED_IMAGES_MAX} image IDs with all 64 digits, or "delete"`);
   const command = { ...call.settings, record: call.uploadSettings.record, path, validMs: validForMs };
+  unwrap(await printApprovalSubject(command, images, call.reporter));
   const { expires, confirmed } = unwrap(
     await approveOnCluster(command, images, call.signingKeys(), call.reporter),
   );

@@ -56,11 +56,11 @@ export async function deleteFromCluster(
 ): Promise<RecordResult<Deletion>> {
   const { path, deadlineMs, confirm: isConfirmed } = command;
   const where = printable(path);
-  const ask = async (image: ImageId, { responding, silent }: PathServers): Promise<boolean> =>
-    isConfirmed?.(
-      `${where} (version ${shortId(image)}) from ${pluralise(responding.length + silent.length, "server")}`,
-      image,
-    ) ?? true;
+  const ask = async (image: ImageId, { responding, silent }: PathServers): Promise<boolean> => {
+    const holders = pluralise(responding.filter(({ holdings }) => holdings.length > 0).length, "server");
+    const later = silent.length === 0 ? "" : `, and later from the unreachable ${listServers(silent)}`;
+    return isConfirmed?.(`${where} (version ${shortId(image)}) from ${holders}${later}`, image) ?? true;
+  };
   const result = await runRecordRoutine(
     command,
     deletePath({

@@ -153,6 +153,7 @@ export type DeleteResult =
     })
   | {
       readonly kind: "nothing_there";
+      /** When the path was deleted or expired, if it was. */
       readonly deletedAt: number | null;
       readonly silent: readonly SurveyedServer[];
     }
@@ -168,7 +169,7 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
   const newest = newestReleaseIn(mergeReleaseHistories(servers.responding));
   const image = newest?.image ?? servers.responding.map(servedImageOf).find((each) => each !== null) ?? null;
   if (image === null) {
-    const times = servers.responding.flatMap(({ rules }) => rules?.deletedAt ?? []);
+    const times = servers.responding.flatMap(({ rules }) => rules?.deletedAt ?? rules?.expiredAt ?? []);
     return {
       kind: "nothing_there",
       deletedAt: times.length === 0 ? null : Math.max(...times),

@@ -1,6 +1,6 @@
 /** The concise output of `ciruela status`: a table with a row for each version of each path, followed by whatever needs attention. */
 import type { ServerHolding } from "../../../../kernel/client/survey/survey.ts";
-import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
+import { keyOf, type VPath, levelOf } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { isRefusedDeletion, problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
@@ -123,6 +123,8 @@ function describeEmpty(path: VPath | null, configured: readonly SurveyedServer[]
   const removal = describeRemoval(configured);
   if (path !== null && removal !== null)
     return `${printable(path)} ${removal}. See \`ciruela history --all -d ${printable(path)}\`.`;
+  if (path !== null && levelOf(path) === 0)
+    return `${printable(path)} has no paths. Use \`ciruela sync\` to deploy a directory, or \`ciruela history --all -d ${printable(path)}\` to list earlier ones.`;
   return `Nothing has been deployed${where} yet. Use \`ciruela sync\` to deploy a directory.`;
 }
 

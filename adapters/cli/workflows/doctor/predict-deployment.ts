@@ -20,6 +20,7 @@ export type PlannedDeployment = Pick<ClusterOptions, "confirm"> & {
   readonly replaces: boolean;
   /** The environment that the deployment's record names. Absent if the deployment is not known. */
   readonly environment?: string | null;
+  readonly expires?: boolean;
   /** The target that supplies these settings, unless they are options. */
   readonly target?: TargetSettings | undefined;
   /** The success rule that applies without `confirm`. */
@@ -33,6 +34,7 @@ export function predictDeployment(cluster: ClusterFacts, plan: PlannedDeployment
   const findings = [
     ...checkReplaceable(cluster, plan),
     ...checkEnvironment(cluster, plan),
+    ...checkExpiry(cluster, plan),
     ...checkServerCount(cluster, plan),
   ];
   return {
@@ -114,6 +116,19 @@ function checkEnvironment(
   );
 }
 
+function checkExpiry({ up, path }: ClusterFacts, { expires, keys }: PlannedDeployment): readonly Finding[] {
+  if (path === null || expires !== true) return [];
+  const refusing = up.filter(({ settings }) => {
+    const own = settings.get(keyOf(path)) ?? {};
+    const isRestricted =
+      own["append-only"] === "true" || Number(own["required-signatures"]) > (keys?.length ?? 1);
+    return own["allow-delete"] === "false" || (own["allow-delete"] === NOT_SET && isRestricted);
+  });
+  const message = `your keys may not let ${printable(path)} expire on ${namesOf(refusing)}`;
+  const remedy = "omit --expires, or set `allow-delete: true` for the directory in server.yaml";
+  return refusing.length === 0 ? [] : [failure(refusing, message, remedy, "delete_not_allowed")];
+}
+
 function checkReplaceable(
   { up, path }: ClusterFacts,
   { replaces, target }: PlannedDeployment,
@@ -124,12 +139,12 @@ function checkReplaceable(
   const key = printable(keyOf(path));
   const [subject, command] =
     target === undefined
-      ? ["the deployment", "use"]
+      ? ["the deployment", "use --append"]
       : [
           `the target ${target.name}`,
-          `remove \`source\` from ${quoted(target.file)} and use sync --target ${target.name}`,
+          `remove \`source\` from ${quoted(target.file)} and use sync --target ${target.name} --append SRC:DEST`,
         ];
   const message = `${subject} replaces ${printable(path)}, but /${key} is append-only on ${namesOf(refusing)}`;
-  const remedy = `set append-only: false in configs/${key}.yaml, or ${command} --append SRC:DEST`;
+  const remedy = `set append-only: false in configs/${key}.yaml, or ${command}`;
   return [failure(refusing, message, remedy, "dir_is_append_only")];
 }

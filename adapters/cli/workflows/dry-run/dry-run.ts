@@ -54,6 +54,7 @@ import { suggestRetain } from "../../../client/upload/retain-hint.ts";
 const READ_TIMEOUT_MS = 30_000;
 
 type PreviewSettings = ClusterOptions & {
+  readonly expiresMs?: number | null;
   readonly allowEmpty: boolean;
   readonly canary: readonly CanaryStep[] | null;
   readonly retention: RetainOptions | null;
@@ -264,6 +265,7 @@ async function predictFailure(
     keys: keys.length > 0 ? keys : null,
     replaces: job.mode === "replace",
     confirm: command.confirm,
+    expires: (command.expiresMs ?? null) !== null,
     environment: command.record?.environment ?? null,
     canaryMachines: plan?.ok === true ? plan.value.flatMap(({ canary }) => canary?.steps.flat() ?? []) : [],
     // A conditional change and `--append-weak` do not wait for servers that are down.

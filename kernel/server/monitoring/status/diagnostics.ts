@@ -68,7 +68,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
       "voter-count": `${own.voterCount ?? NOT_SET}`,
       "required-signatures": `${own.requiredSignatures ?? 1}`,
       environment: own.environment ?? NOT_SET,
-      "allow-delete": `${own.allowDelete ?? !appendOnly}`,
+      "allow-delete": `${own.allowDelete ?? NOT_SET}`,
       "enforce-download-keys": `${settings.enforceDownloadKeys.includes(key)}`,
       // A hook's arguments may contain secrets, so the page shows only whether there is one.
       ...byHookEvent((event) => (own[event] === null ? NOT_SET : "set")),

@@ -107,6 +107,7 @@ test.concurrent("a preview expires on every server", async () => {
     "/site/preview expired at ",
   );
   expect((await run("rollback", "-d", "/site/preview")).stderr).toContain("the path expired at ");
+  await succeed(run("delete", "-d", "/site/preview"));
 }, 30_000);
 
 test.concurrent("dry runs show what would happen, and change nothing", async () => {
@@ -135,6 +136,13 @@ test.concurrent("dry runs show what would happen, and change nothing", async () 
     /\/prod\/dry has no live version.*\n\/site\/tested is serving .*message=Why\n/,
   );
   expect(unknown.stderr).toContain("no path of this cluster is serving 00000000");
+  const mistyped = String(image).slice(0, 8).padEnd(64, "0");
+  expect(
+    await run("approve", "-d", "/prod/dry", "--version", mistyped, "--environment", "production"),
+  ).toMatchObject({
+    status: 66,
+    stderr: expect.stringContaining(`looks mistyped: /site/tested is serving ${String(image)}`),
+  });
   expect(pagesOf("/site/tested")).toEqual(["tested", "tested", "tested"]);
   expect((await run("history", "-d", "/prod/dry", "--all")).stderr).toContain("the log has no entry");
 }, 30_000);
@@ -170,6 +178,9 @@ test.concurrent("a key that cannot replace a path cannot delete it or let it exp
     expect(status).not.toBe(0);
     expect(stderr).toContain("delete_not_allowed");
   }
+  expect((await append("/packages/v2", "--expires", "1d", "--dry-run")).stdout).toContain(
+    "delete_not_allowed",
+  );
   expect(pagesOf("/packages/v1")).toEqual(["package", "package", "package"]);
 });
 
