@@ -32,6 +32,7 @@ import {
   type UpdateRoutine,
 } from "../update/routine.ts";
 import { FUTURE_TOLERANCE_MS } from "../upload/source/query-latest-signature.ts";
+import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 
 /** With the 16 keys that a client may sign with, the approvals of this many images fill one request. */
 export const APPROVED_IMAGES_MAX = 4;
@@ -191,8 +192,11 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
     const { responding, silent } =
       "kind" in polled ? { responding: [], silent: [...servers.responding, ...servers.silent] } : polled;
     const liveOn = ({ versions }: SurveyedServer) => versions?.find(({ isPresent }) => isPresent);
+    // A download whose commit has begun is visible before it is in the history.
     const hasApplied = (server: SurveyedServer): boolean =>
-      (server.rules?.deletedAt ?? 0) >= time && (liveOn(server)?.timestamp ?? Infinity) > time;
+      (server.rules?.deletedAt ?? 0) >= time &&
+      (liveOn(server)?.timestamp ?? Infinity) > time &&
+      server.holdings.every(({ since }) => (parseRfc3339(since) ?? Infinity) > time);
     const hasRefused = ({ machine }: SurveyedServer): boolean =>
       outcome.refusals.some(({ server }) => server.machine === machine);
     const behind = responding.filter((server) => !hasApplied(server));
