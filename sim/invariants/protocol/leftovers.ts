@@ -7,6 +7,7 @@ import { isSameRelease } from "../../model/releases.ts";
 import { baseOf } from "../../model/configuration.ts";
 import { diskPathOf, runningStateOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import { describeTreeDifference } from "../../runner/observation/tree-difference.ts";
+import { STRAY_FILE_NAME } from "../../world/disk/content/foreign-files.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { InvariantFactory, Pending } from "../invariant.ts";
 import { all, findBrokenLaw, type Laws } from "../tables.ts";
@@ -85,8 +86,13 @@ export const noLeftovers: InvariantFactory = (run) => {
         return ["version_lost", `${name} retains ${count} versions of ${path}`];
       for (const { version, stage } of versions) {
         const [tree, content] = [subtreeAt(host, path, stage), model.contentOf(path, version.image)];
+        // The `litter` fault can reach the tree of a deleted path before the server has recorded that it retains it.
+        const written = tree && {
+          ...tree,
+          entries: new Map([...tree.entries].filter(([name]) => !name.endsWith(STRAY_FILE_NAME))),
+        };
         const difference =
-          tree && content ? describeTreeDifference(tree, content, () => false) : "its tree is missing";
+          written && content ? describeTreeDifference(written, content, () => false) : "its tree is missing";
         if (difference !== null)
           return ["version_lost", `${name} retains a version of ${path}, but ${difference}`];
       }
