@@ -218,7 +218,7 @@ test("reports that its server has died, keeps the last data and links to other s
 });
 
 test("is a single small file with a strict Content Security Policy", () => {
-  const text = readFileSync("dist/adapters/page/page.html", "utf8");
+  const text = readFileSync("dist/adapters/daemon/dashboard/page.html", "utf8");
   expect(text.length).toBeLessThan(100_000);
   expect(text).toContain("default-src 'none'; script-src 'sha256-");
   expect(text).not.toMatch(/unsafe|https?:\/\/\w/);
