@@ -29,8 +29,9 @@ async function put(name: string, text: string): Promise<void> {
 }
 
 const directoryOf = (name: string): string => join(rig.rootOf(1), name);
+/** Returns only complete lines, because a shell creates a file before it writes to it. */
 const linesIn = (file: string): readonly string[] =>
-  existsSync(file) ? readFileSync(file, "utf8").trimEnd().split("\n") : [];
+  existsSync(file) ? readFileSync(file, "utf8").split("\n").slice(0, -1) : [];
 
 /** Terminates a running client and returns its result. */
 async function stopClient(client: ChildProcess): ReturnType<typeof collectOutput> {
