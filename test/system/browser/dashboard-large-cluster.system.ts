@@ -97,7 +97,7 @@ beforeAll(async () => {
     overview: (paths) => overviewOf(rig.node, paths),
     paths: (after) => pathsAfter(rig.node, after),
   });
-  const html = readFileSync("dist/adapters/page/page.html");
+  const html = readFileSync("dist/adapters/daemon/dashboard/page.html");
   http = await openHttpServer({
     host: "127.0.0.1",
     port: 0,
