@@ -34,7 +34,7 @@ type SurveyedReleases<Version extends VersionSummary> = ReleaseView<Version> & {
 /**
  * Returns the image that a new canary rollout restores if it fails, or null if there is none. A rollout that starts
  * during another one skips that one's version, and so inherits the last verified version. It never restores a deleted
- * version. An append has no fallback, because servers accept it only if the version that they report now has gone.
+ * version. An append has no fallback, because it never replaces a version.
  *
  * @param servers the servers that responded
  */

@@ -73,13 +73,13 @@ export function hookStateForCommit(node: NodeState, download: Download): Persist
   const isOlder = before.refused !== null && compareVersions(pending, before.refused) < 0;
   const refused = isOlder ? before.refused : null;
   const notified = hasHook && !needsHook && lastRun !== image ? lastRun : null;
+  const hasLiveVersionFailed = !isSameImage && before.failed?.image === committed?.image;
+  // The result of the new version's hook later overwrites the failure on the disk.
+  const keepsFailure = !isNew || (needsHook && hasLiveVersionFailed);
   const hookState = {
     owed: pendingHooks,
     refused,
-    failed:
-      !isNew || (needsHook && !isSameImage && before.failed?.image === committed?.image)
-        ? before.failed
-        : null,
+    failed: keepsFailure ? before.failed : null,
     ...(notified && { notified }),
   };
   return isEmptyHookState(hookState) && isEmptyHookState(before) ? null : hookState;
