@@ -1,5 +1,5 @@
 /** Stops or supersedes a version while a 0.6.12 server, which cannot cancel a download, is still downloading it. */
-import { appendFileSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
@@ -16,7 +16,8 @@ beforeAll(build);
 beforeEach(async () => {
   rig = await ClusterRig.create("127.0.165");
   rig.configure(1, [1, 2]);
-  const check = rig.script(`test ! -e ${rig.path("slow")} || exec sleep 50`);
+  // The hook deletes the marker itself, because the server reports a check before the hook's process has started.
+  const check = rig.script(`! rm ${rig.path("slow")} 2>/dev/null || exec sleep 50`);
   appendFileSync(join(rig.configOf(1), "server.yaml"), `check: [${check}]\n`);
   legacyServer = await FakeLegacyServer.listen(rig.addressOf(2), rig.port, {
     peers: [rig.addressOf(1)],
@@ -54,9 +55,9 @@ async function startBlockedUpload(page: string, step: "blocks" | "commit"): Prom
   await expect
     .poll(() => rig.page(1, "/downloading/"), { timeout: 30_000 })
     .toMatchObject({ [PATH]: { is_checked: true } });
+  await until("the check hook is blocked", () => !existsSync(rig.path("slow")), 30_000);
   client.kill("SIGKILL");
   await ended;
-  rmSync(rig.path("slow"));
 }
 
 test("release stop ends the download on a 0.6.12 server, and the same image can be uploaded again later", async () => {
