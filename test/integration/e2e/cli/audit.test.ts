@@ -95,6 +95,9 @@ test("`audit` reports a suspended server as silent and exits with status 75", as
   process.kill(rig.pidOf(2), "SIGSTOP");
   try {
     const { status, rows } = await audit("-t", "4s", rig.addressOf(1));
+    // A shell that started the tests in the background can send SIGCONT to its jobs when it exits.
+    const processStatus = readFileSync(`/proc/${rig.pidOf(2)}/status`, "utf8");
+    expect(processStatus, "another process has resumed the server").toMatch(/^State:\s+T/m);
     expect([status, ...states(rows)]).toEqual([75, "ok", "silent"]);
     const [, suspended] = rows.filter(({ type }) => type === "server");
     expect(suspended?.["detail"]).toMatch(/: no response$/);
