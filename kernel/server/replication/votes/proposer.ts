@@ -5,6 +5,7 @@
  *   epoch known -> round -> majority: reserved | refused | outcome
  *        ^------- poll <--- no majority -> at the deadline: no_majority | busy, or unguarded if no epoch can be created
  */
+import { removalCauseOf } from "../../records/removal-rules.ts";
 import { randomBelow } from "../../../core/base/prng.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
 import { type Epoch, majorityOf, type VersionId } from "../../../core/model/votes.ts";
@@ -174,18 +175,23 @@ function outcomeOf(
       isOwn,
     };
   };
+  const { committed } = getEntry(node.catalog, path);
   const newest = locate([
-    [null, getEntry(node.catalog, path).committed],
+    [null, committed],
     ...voters.map(({ from, record }) => [from, record.base] as const),
   ]);
   const arriving = locate([
     [null, arrivingAt(node, path)],
     ...voters.map((each) => [each.from, each.arriving] as const),
   ]);
+  const verdict = attempt === null ? "lost" : judgeAttempt(readings, attempt);
+  // Voters remember a deleted version. If we named it, the client would keep offering its change on that base.
+  const isRemoved =
+    committed === null && newest !== null && removalCauseOf(node, path, newest.timestamp) !== null;
   return {
     kind: "read",
-    verdict: attempt === null ? "lost" : judgeAttempt(readings, attempt),
-    newest,
+    verdict,
+    newest: isRemoved && verdict === "lost" ? null : newest,
     arriving:
       arriving !== null && (newest === null || compareVersions(arriving, newest) > 0) ? arriving : null,
     reserved: Math.max(...voters.map(({ record }) => record.reserved)),
