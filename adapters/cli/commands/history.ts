@@ -1,4 +1,6 @@
 /** `ciruela history`: lists the current and retained versions of a path, or its whole log. */
+import { servedImageOf } from "../../../kernel/client/survey/release-history.ts";
+import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
@@ -86,7 +88,7 @@ async function history(
   });
   if (!found.ok) return failVersionLookup(reporter, found);
   const { entries, silent, arriving, responding } = found.value;
-  const removal = entries.some(({ isPresent }) => isPresent) ? null : describeRemoval(responding);
+  const removal = entries.some(({ isPresent }) => isPresent) ? null : describeRemovalOn(responding);
   if (reporter.terminal === undefined) {
     for (const [cause, affected] of groupByFailureCause(silent))
       reporter.note(`note: ${formatServerNames(affected)} ${cause}, and may have other versions`);
@@ -96,6 +98,14 @@ async function history(
     reporter.terminal.conclude(renderHistory(facts, reporter.terminal.columns()));
   }
   return SYSEXIT.ok;
+}
+
+/** Describes the removal of the path, and names the servers that have not applied it. */
+function describeRemovalOn(servers: readonly SurveyedServer[]): string | null {
+  const removal = describeRemoval(servers);
+  const serving = servers.filter((server) => servedImageOf(server) !== null);
+  if (removal === null || serving.length === 0) return removal;
+  return `${removal}, but ${formatServerNames(serving)} still ${serving.length === 1 ? "serves" : "serve"} it`;
 }
 
 function printVersion(path: VPath, version: VersionEntry, reporter: Reporter): void {

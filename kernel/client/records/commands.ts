@@ -167,7 +167,9 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
   const { entryPoints, startedAt } = settings;
   const servers = yield* surveyPath(entryPoints);
   if ("kind" in servers) return servers;
-  const newest = newestReleaseIn(mergeReleaseHistories(servers.responding));
+  const releases = mergeReleaseHistories(servers.responding);
+  // A server that has refused an earlier deletion still serves a version, which is not the current one.
+  const newest = newestReleaseIn(releases) ?? releases.versions.find(({ shownBy }) => shownBy > 0);
   const image = newest?.image ?? servers.responding.map(servedImageOf).find((each) => each !== null) ?? null;
   if (image === null) {
     const times = servers.responding.flatMap(({ rules }) => rules?.deletedAt ?? rules?.expiredAt ?? []);

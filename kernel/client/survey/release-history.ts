@@ -52,7 +52,9 @@ export type IncomingRelease = VersionRank & { readonly servers: readonly Surveye
  */
 export function mergeReleaseHistories(servers: readonly SurveyedServer[]): ClusterReleases {
   const all = mergeVersions(servers);
-  const current = all.find(({ isPresent }) => isPresent); // a lagging server serves an older version
+  const deletedAt = latestDeletionOf(servers);
+  // A lagging server serves an older version, or one that has been deleted.
+  const current = all.find(({ isPresent, timestamp }) => isPresent && timestamp > deletedAt);
   const versions = all.map((each) => {
     const servingCount = servers.filter((server) => servedImageOf(server) === each.image).length;
     const reports = reportsOf(servers, each);
@@ -79,6 +81,11 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
     behind: current === undefined ? [] : servers.filter((each) => isBehind(each, current.image)),
     refused: newestOf(servers.flatMap(({ refused }) => refused ?? [])),
   };
+}
+
+/** Returns the time of the latest deletion that any server has applied to the path, or -1. */
+export function latestDeletionOf(servers: readonly Pick<SurveyedServer, "rules">[]): number {
+  return Math.max(-1, ...servers.map(({ rules }) => rules?.deletedAt ?? -1));
 }
 
 /**

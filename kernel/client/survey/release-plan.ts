@@ -11,6 +11,7 @@ import type { UploadJob } from "../upload/uploader.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import {
   findPredecessor,
+  latestDeletionOf,
   mergeReleaseHistories,
   newestReleaseIn,
   type ReleaseView,
@@ -44,7 +45,7 @@ export function chooseRolloutFallback(
 ): ImageId | null {
   if (mode !== "replace") return null;
   const { versions, arriving } = mergeReleaseHistories(servers);
-  const deletedAt = Math.max(-1, ...servers.map(({ rules }) => rules?.deletedAt ?? -1));
+  const deletedAt = latestDeletionOf(servers);
   // Without a history, a version that another server is still downloading may be in a rollout.
   const [listed] = servers
     .flatMap(({ holdings }) =>

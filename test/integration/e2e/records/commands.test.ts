@@ -274,6 +274,17 @@ test("a deletion reaches a server that was down, and a rollback restores the pat
   expect((await logOf("/site/old")).map(({ action }) => action)).toEqual(["rollback", "delete", "deploy"]);
 }, 60_000);
 
+test("a conditional deployment on a deleted version is rejected without retries", async () => {
+  const { image } = parseJsonResult(await succeed(sync("/site/gone", "gone", "--json")));
+  await succeed(run("delete", "-d", "/site/gone"));
+  const { status, stderr } = await sync(`/site/gone:${image}`, "late", "-t", "20s");
+  expect([status, stderr]).toEqual([3, expect.stringContaining("replace_doesnt_match_index")]);
+  const refusals = SERVERS.flatMap(
+    (server) => rig.logOf(server).match(/"\/site\/gone".*upload_refused/g) ?? [],
+  );
+  expect(refusals.length).toBeLessThanOrEqual(1);
+}, 60_000);
+
 test("`status` and `doctor` name the server that has refused a deletion, and blame no other", async () => {
   await succeed(sync("/site/revoked", "revoked"));
   await rig.stop(3);
@@ -288,4 +299,17 @@ test("`status` and `doctor` name the server that has refused a deletion, and bla
   expect(doctor.stdout).not.toContain("not have the newest version");
   await succeed(run("delete", "-d", "/site/revoked"));
   expect(pagesOf("/site/revoked")).toEqual([null, null, null]);
+}, 60_000);
+
+test("`rollback` restores a deleted path that one server still serves", async () => {
+  for (const text of ["older", "newer"]) await succeed(sync("/site/split", text));
+  await rig.stop(3);
+  await succeed(rig.client(["delete", "-i", bob.file, "-d", "/site/split", rig.addressOf(1)]));
+  writeFileSync(join(rig.configOf(3), "master.key"), `${rig.publicKey}\n`);
+  await rig.start(3);
+  expect((await succeed(run("history", "-d", "/site/split"))).stderr).toMatch(
+    /\/site\/split was deleted at .*, but .*n3.* still serves it/,
+  );
+  await succeed(run("rollback", "-d", "/site/split", "--confirm", "all", "-t", "20s"));
+  expect(pagesOf("/site/split")).toEqual(["newer", "newer", "newer"]);
 }, 60_000);
