@@ -10,7 +10,7 @@ import { quoted } from "../report/text-formatting.ts";
  * failure, the result's `code` field holds a valid destination to show as an example.
  */
 export function parseDestination(text: string): Result<VPath, string> {
-  const path = parseImagePath(text);
+  const path = parseImagePath(text, "destination");
   const rule = path.ok ? checkImageName(path.value) : null;
   return rule === null || rule.ok
     ? path
@@ -18,28 +18,27 @@ export function parseDestination(text: string): Result<VPath, string> {
 }
 
 /** Parses the path of an image to read. Reserved names are allowed, because an existing image may have one. */
-export function parseImagePath(text: string): Result<VPath, string> {
+export function parseImagePath(text: string, noun: "path" | "destination" = "path"): Result<VPath, string> {
   const quote = quoted(text);
   const parts = text.split("/").filter((part) => part !== "");
   const normalised = parts.length >= 2 ? `/${parts.join("/")}` : "/site/current";
   const corrected =
     parseVPath(normalised) !== null && !normalised.includes("\\") ? examplePath(normalised) : "/site/current";
   if (parts.includes("..") || parts.includes("."))
-    return errorResult("/site/current", `the destination ${quote} contains a "." or ".." component`);
+    return errorResult("/site/current", `the ${noun} ${quote} contains a "." or ".." component`);
   if (text === "/" || parts.length === 0)
-    return errorResult("/site/current", `the destination ${quote} is the root directory`);
+    return errorResult("/site/current", `the ${noun} ${quote} is the root directory`);
   if (parts.length === 1) {
     const [key = ""] = parts;
     const suggestion = /^[A-Za-z0-9._-]+$/.test(key) ? `/${key}/current` : "/site/current";
-    return errorResult(suggestion, `the destination ${quote} needs at least two components`);
+    return errorResult(suggestion, `the ${noun} ${quote} needs at least two components`);
   }
-  if (text.endsWith("/")) return errorResult(corrected, `the destination ${quote} ends with a slash`);
-  if (text.includes("//"))
-    return errorResult(corrected, `the destination ${quote} contains an empty component`);
+  if (text.endsWith("/")) return errorResult(corrected, `the ${noun} ${quote} ends with a slash`);
+  if (text.includes("//")) return errorResult(corrected, `the ${noun} ${quote} contains an empty component`);
   const path = parseVPath(text);
-  if (path === null) return errorResult("/site/current", `${quote} is not a valid destination`);
+  if (path === null) return errorResult("/site/current", `${quote} is not a valid ${noun}`);
   if (levelOf(path) < 1)
-    return errorResult("/site/current", `the destination ${quote} has nothing below its base directory`);
+    return errorResult("/site/current", `the ${noun} ${quote} has nothing below its base directory`);
   return okResult(path);
 }
 
