@@ -45,6 +45,8 @@ const PREFERRED_DIAL_MS = 1_000;
  */
 const STALLED_MS_MAX = 30_000;
 
+type VotersReading = Extract<OutcomeResponse, { kind: "read" }>;
+
 /** A guarded transfer, with what every step needs. */
 type Change = {
   readonly state: UploaderState;
@@ -246,7 +248,7 @@ export function handleOutcomeResponse(change: Change, address: Address, response
     !condition.isReserved || (outcome.verdict === "blocked" && outcome.arriving === null);
   const isOurBase = head !== null && (head.isOwn || head.image === transfer.job.oldImage);
   if (head !== null && needsNewBallot && isOurBase && !outcome.isHeld)
-    return retryOn(change, address, head, outcome.reserved, "unknown");
+    return retryOn(change, address, head, outcome, "unknown");
   const intervalMs = Math.min(
     QUERY_INTERVAL_MS_MAX,
     QUERY_INTERVAL_MS + (state.now.mono - transfer.startedAt) / 20,
@@ -287,27 +289,24 @@ function handleMade(change: Change, head: LocatedVersion | null): void {
 }
 
 /** Handles the certainty that none of our signatures is in the result. The change can still succeed on its base. */
-function handleLost(
-  change: Change,
-  address: Address,
-  { newest, arriving, reserved, isHeld }: Extract<OutcomeResponse, { kind: "read" }>,
-): void {
+function handleLost(change: Change, address: Address, outcome: VotersReading): void {
+  const { newest, arriving, isHeld } = outcome;
   const { transfer, condition } = change;
   const { oldImage, isExclusive = false } = transfer.job;
-  const reason =
-    acceptedAddresses(transfer).length > 0 ? "superseded_by_newer" : "replace_doesnt_match_index";
+  const reason = lossReasonOf(transfer);
   const head = arriving ?? newest;
   condition.isReserved = false;
   if (head === null) return conclude(change, address, { kind: "not_made" }, reason);
   const isEqual = head.image === transfer.source.index?.image && !isExclusive;
   if (head.image === oldImage || isEqual) {
     if (isHeld && arriving === null) return schedule(change, "query", RETRY_DELAY_MS);
-    // Limit the retries, because the voters may name a version that auto-clean has removed from every server.
-    condition.stalledMs = arriving === null ? condition.stalledMs + RETRY_DELAY_MS : 0;
-    if (condition.stalledMs > STALLED_MS_MAX) return conclude(change, address, { kind: "not_made" }, reason);
-    return retryOn(change, address, head, reserved, "not_made");
+    return retryOn(change, address, head, outcome, "not_made");
   }
   conclude(change, address, { kind: "superseded", by: head.image, address: head.address }, reason);
+}
+
+function lossReasonOf(transfer: UploadTransfer): string {
+  return acceptedAddresses(transfer).length > 0 ? "superseded_by_newer" : "replace_doesnt_match_index";
 }
 
 /** Offers the change again on top of `head`, with a later timestamp if ours can no longer be granted. */
@@ -315,10 +314,14 @@ function retryOn(
   change: Change,
   entry: Address,
   head: LocatedVersion,
-  reserved: number,
+  { reserved, arriving }: VotersReading,
   outcomeSoFar: "not_made" | "unknown",
 ): void {
   const { state, transfer, condition } = change;
+  // Limit the retries, because the voters may name a version that has been removed from every server.
+  condition.stalledMs = arriving === null ? condition.stalledMs + RETRY_DELAY_MS : 0;
+  if (condition.stalledMs > STALLED_MS_MAX)
+    return conclude(change, entry, { kind: outcomeSoFar }, lossReasonOf(transfer));
   const { timestamp = 0 } = transfer.signed ?? {};
   const pauseMs = randomBelow(state.prng, 2 * RETRY_DELAY_MS);
   // Servers report these timestamps without a signature, so they may not move ours far into the future. A reservation
