@@ -14,6 +14,7 @@
  * replaced tree has the stage's name. A failed sync clears the dirty flags of the affected pages, so such a stage must
  * never be reused. `docs/dev/architecture.md` explains the design.
  */
+import { isSwitchedIn } from "./previous-tree.ts";
 import { nameOf } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { versionOf, type UploadMode } from "../../reconciliation/version.ts";
@@ -143,7 +144,7 @@ export function* finaliseWithoutCommit(
     if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
     const timesAfter = yield* loadFileTimesFactory(states, name, pending.state, request);
     return yield* usingBase(place, function* (base) {
-      const finalised = yield* finaliseNamedStage(base, name, request, index, timesAfter, largeBytes);
+      const finalised = yield* finaliseNamedStage(base, states, name, request, index, timesAfter, largeBytes);
       if (finalised === null) return { isThere: true };
       // Setting the stage directory's mtime was the last change to the stage, so that directory's ctime tells us when
       // the tree became complete.
@@ -205,9 +206,9 @@ function* commitIn(
   const { place, stage, mode, again, isReady } = request;
   const name = nameOf(place.path);
   const hasStateFile = (yield* unless("missing", statName(states, stateFile(name)))) !== null;
-  const isInPlace = again && (yield* isDurableImage(base, imageName(name), index));
+  const isInPlace = again && (yield* isSwitchedIn(base, states, name, index));
   const timesAfter = yield* loadFileTimesFactory(states, name, state, request);
-  const finalise = finaliseNamedStage(base, name, request, index, timesAfter, largeBytes);
+  const finalise = finaliseNamedStage(base, states, name, request, index, timesAfter, largeBytes);
   const finalised: FinalisedStage | null = isInPlace ? null : isReady === true ? {} : yield* finalise;
   if (finalised !== null && hasStateFile)
     progress.foreign = yield* foreignNameFor(progress.db, base, states, name, stage, index.image);
@@ -250,6 +251,7 @@ type FinalisedStage = { readonly descent?: FileGenerations };
  */
 function* finaliseNamedStage(
   base: Handle,
+  states: Handle,
   name: string,
   request: Pick<CommitRequest, "stage" | "comeback" | "inherited" | "verifiedCache" | "copyBytesMax">,
   index: PackedIndex,
@@ -273,7 +275,7 @@ function* finaliseNamedStage(
       (failure instanceof StorageRefusal && failure.code === "stage_incomplete") ||
       (failure instanceof FsFailure && (failure.code === "missing" || failure.code === "not_a_directory"));
     if (isIncomplete) {
-      if (yield* isDurableImage(base, imageName(name), index)) return null;
+      if (yield* isSwitchedIn(base, states, name, index)) return null;
       if (failure instanceof FsFailure) refuse("stage_incomplete", failure.message);
     }
     if (failure instanceof FsFailure && isWriteLoss(failure)) {

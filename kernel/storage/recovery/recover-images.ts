@@ -2,6 +2,7 @@
  * Compares the database records of one base directory with the trees on disk, and completes the commits and removals
  * that a crash interrupted. The header of `startup-recovery.ts` lists the cases.
  */
+import { isPreviousTree } from "../commit/previous-tree.ts";
 import { type VPath, nameOf, parentOf } from "../../core/model/ids.ts";
 import { compareVersions, versionOf } from "../../reconciliation/version.ts";
 import type { Tombstone } from "../../core/wire/files/floor-file.ts";
@@ -161,25 +162,13 @@ function* isCommitted(
   record: PathRecords,
   pending: StoredUploadRecord,
 ): StorageRoutine<boolean> {
-  if (yield* isPreviousTree(base, record, pending)) return false;
+  const name = nameOf(record.path);
+  if (yield* isPreviousTree(base, name, record, record.committed?.image ?? null, pending.state.image))
+    return false;
   const isSame = record.committed === null ? isDurableImage : treeMatchesImage;
   const index = yield* unlessRefused(loadIndex(recovery.db, pending.state.image));
   // If the pending image's index was never stored, that image cannot have been committed.
-  return index !== null && (yield* isSame(base, imageName(nameOf(record.path)), index));
-}
-
-/**
- * Returns true if the tree still has the mtime that the previous commit recorded. Its content is not enough to tell,
- * because a mount may hide the only file in which the two images differ.
- */
-function* isPreviousTree(
-  base: Handle,
-  { path, committed, published, treeTime }: PathRecords,
-  { state }: StoredUploadRecord,
-): StorageRoutine<boolean> {
-  if (committed === null || committed.image === state.image || published?.image !== committed.image)
-    return false;
-  return (yield* unless("missing", statName(base, imageName(nameOf(path)))))?.modified === treeTime;
+  return index !== null && (yield* isSame(base, imageName(name), index));
 }
 
 function addToInventory(

@@ -1,0 +1,42 @@
+/**
+ * Tells whether an interrupted commit has switched the trees. The content at the path is not enough to tell, because a
+ * mount may hide the only file in which the two images differ.
+ */
+import type { PackedIndex } from "../../core/index/packed.ts";
+import type { ImageId } from "../../core/model/ids.ts";
+import type { FloorFile } from "../../core/wire/files/floor-file.ts";
+import { readFloor } from "../database/replay-protection.ts";
+import { imageName } from "../io/on-disk-names.ts";
+import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
+import { statName, unless } from "../io/syscalls.ts";
+import { committedImageOf } from "./foreign-content.ts";
+import { isDurableImage } from "./sync-tree.ts";
+
+/**
+ * Returns true if the tree still has the mtime that the commit of another image recorded.
+ *
+ * @param committed the image in the state file
+ * @param next the image that is being committed
+ */
+export function* isPreviousTree(
+  base: Handle,
+  name: string,
+  { published, treeTime }: Pick<FloorFile, "published" | "treeTime">,
+  committed: ImageId | null,
+  next: ImageId,
+): StorageRoutine<boolean> {
+  if (committed === null || committed === next || published?.image !== committed) return false;
+  return (yield* unless("missing", statName(base, imageName(name))))?.modified === treeTime;
+}
+
+/** Returns true if the image is already at its path, and makes it durable. */
+export function* isSwitchedIn(
+  base: Handle,
+  states: Handle,
+  name: string,
+  index: PackedIndex,
+): StorageRoutine<boolean> {
+  if (!(yield* isDurableImage(base, imageName(name), index))) return false;
+  const floor = yield* readFloor(states, name);
+  return !(yield* isPreviousTree(base, name, floor, yield* committedImageOf(states, name), index.image));
+}
