@@ -277,7 +277,7 @@ test("a deletion reaches a server that was down, and a rollback restores the pat
 test("a conditional deployment on a deleted version is rejected without retries", async () => {
   const { image } = parseJsonResult(await succeed(sync("/site/gone", "gone", "--json")));
   await succeed(run("delete", "-d", "/site/gone"));
-  const { status, stderr } = await sync(`/site/gone:${image}`, "late", "-t", "20s");
+  const { status, stderr } = await sync(`/site/gone:${String(image)}`, "late", "-t", "20s");
   expect([status, stderr]).toEqual([3, expect.stringContaining("replace_doesnt_match_index")]);
   const refusals = SERVERS.flatMap(
     (server) => rig.logOf(server).match(/"\/site\/gone".*upload_refused/g) ?? [],
