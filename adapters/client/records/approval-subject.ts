@@ -11,8 +11,9 @@ import type { RecordCommand } from "./record-tasks.ts";
 
 const SURVEY_TIMEOUT_MS = 3_000;
 const PATHS_MAX = 5;
+const SUFFIX_DIGITS = 8;
 
-/** Returns whether any server has responded. Fails for an ID that differs from a live one only after its short form. */
+/** Returns whether any server has responded. Fails for an ID that looks like a mistyped live one. */
 export async function printApprovalSubject(
   { path, access, entryPoints }: RecordCommand,
   images: readonly ImageId[],
@@ -23,7 +24,7 @@ export async function printApprovalSubject(
   if (!servers.some(({ answered }) => answered)) return okResult(false);
   const live = servers.flatMap(({ holdings }) => holdings).filter(({ state }) => state === "complete");
   const unknown = images.filter((image) => live.every((each) => each.image !== image));
-  const similar = live.find((each) => unknown.some((image) => shortId(image) === shortId(each.image)));
+  const similar = live.find((each) => unknown.some((image) => looksMistyped(image, each.image)));
   if (similar !== undefined)
     return errorResult(
       "no_such_version",
@@ -48,4 +49,9 @@ export async function printApprovalSubject(
       `warning: no path of this cluster is serving ${image}: confirm its content with the person who deploys it`,
     );
   return okResult(true);
+}
+
+/** Unrelated hashes almost never agree in eight digits, and a typing error rarely affects both ends of an ID. */
+function looksMistyped(typed: string, live: string): boolean {
+  return shortId(typed) === shortId(live) || typed.endsWith(live.slice(-SUFFIX_DIGITS));
 }

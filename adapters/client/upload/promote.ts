@@ -22,9 +22,9 @@ import {
   findVersionByPrefix,
   formatSignedBy,
   type HistoryVersion,
-  historyError,
 } from "../read/version-history.ts";
 import { describeRecordFailure, runRecordRoutine, verifyRecords } from "../records/record-tasks.ts";
+import { describeRemoval } from "../report/notices/record-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { displayId, type Reporter } from "../report/reporter.ts";
 import { printable, shellQuote } from "../report/text-formatting.ts";
@@ -140,7 +140,10 @@ async function chooseVersion(
     named !== null
       ? await findVersionByPrefix(history.value, named, { ...source, selector }, reporter)
       : live === null
-        ? historyError(source, "no_such_version", "no version is live")
+        ? errorResult(
+            "no_such_version",
+            `${printable(path)}: no_such_version: the path ${describeRemoval(history.value.responding) ?? "has no live version"}: name a kept version with --version, which \`ciruela history${printable(selector)}\` lists`,
+          )
         : okResult(live);
   if (!found.ok) return found;
   const version = found.value;

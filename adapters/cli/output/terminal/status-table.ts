@@ -122,7 +122,7 @@ function describeEmpty(path: VPath | null, configured: readonly SurveyedServer[]
     return `No reachable server has the files that were deployed${where}. Use \`ciruela sync\` to deploy them again, or \`ciruela rollback\` to restore an earlier version.`;
   const removal = describeRemoval(configured);
   if (path !== null && removal !== null)
-    return `${printable(path)} ${removal}. See \`ciruela history --all -d ${printable(path)}\`.`;
+    return `${printable(path)} ${removal}. Run \`ciruela history --all -d ${printable(path)}\` with the same hosts or target to see its past.`;
   if (path !== null && levelOf(path) === 0)
     return `${printable(path)} has no paths. Use \`ciruela sync\` to deploy a directory, or \`ciruela history --all -d ${printable(path)}\` to list earlier ones.`;
   return `Nothing has been deployed${where} yet. Use \`ciruela sync\` to deploy a directory.`;

@@ -72,10 +72,10 @@ export function formatWaitingForNewerVersion(path: string, image: string): strin
 }
 
 export function formatWaitingForRollout(path: string, image: string): string {
-  return `${printable(path)}: waiting for the canary rollout of ${image} to end; \`ciruela release stop -d ${printable(quoteShellArgument(path))}\` cancels it`;
+  return `${printable(path)}: waiting for the canary rollout of ${image} to end; \`ciruela release stop -d ${printable(quoteShellArgument(path))}\` with the same hosts or target cancels it`;
 }
 
 /** Formats the error for a change that was rejected because the servers are still downloading a newer version. */
 export function formatNewerVersionConflict(path: string, image: string): string {
-  return `${printable(path)}: not changed: the servers are downloading a newer version, ${image}: run the command again when \`ciruela status\` shows it as complete; if it is a rollout that is waiting for a canary server, \`ciruela release stop -d ${printable(quoteShellArgument(path))}\` cancels it`;
+  return `${printable(path)}: not changed: the servers are downloading a newer version, ${image}: run the command again when \`ciruela status\` shows it as complete; if it is a rollout that is waiting for a canary server, \`ciruela release stop -d ${printable(quoteShellArgument(path))}\` with the same hosts or target cancels it`;
 }

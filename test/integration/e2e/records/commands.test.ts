@@ -136,13 +136,16 @@ test.concurrent("dry runs show what would happen, and change nothing", async () 
     /\/prod\/dry has no live version.*\n\/site\/tested is serving .*message=Why\n/,
   );
   expect(unknown.stderr).toContain("no path of this cluster is serving 00000000");
-  const mistyped = String(image).slice(0, 8).padEnd(64, "0");
-  expect(
-    await run("approve", "-d", "/prod/dry", "--version", mistyped, "--environment", "production"),
-  ).toMatchObject({
-    status: 66,
-    stderr: expect.stringContaining(`looks mistyped: /site/tested is serving ${String(image)}`),
-  });
+  for (const mistyped of [
+    String(image).slice(0, 8).padEnd(64, "0"),
+    String(image).slice(8).padStart(64, "0"),
+  ])
+    expect(
+      await run("approve", "-d", "/prod/dry", "--version", mistyped, "--environment", "production"),
+    ).toMatchObject({
+      status: 66,
+      stderr: expect.stringContaining(`looks mistyped: /site/tested is serving ${String(image)}`),
+    });
   expect(pagesOf("/site/tested")).toEqual(["tested", "tested", "tested"]);
   expect((await run("history", "-d", "/prod/dry", "--all")).stderr).toContain("the log has no entry");
 }, 30_000);
@@ -310,6 +313,10 @@ test("`rollback` restores a deleted path that one server still serves", async ()
   expect((await succeed(run("history", "-d", "/site/split"))).stderr).toMatch(
     /\/site\/split was deleted at .*, but .*n3.* still serves it/,
   );
+  expect(await run("promote", "--from", "/site/split", "--to", "/site/copy")).toMatchObject({
+    status: 3,
+    stderr: expect.stringMatching(/the path was deleted at .*--version/),
+  });
   await succeed(run("rollback", "-d", "/site/split", "--confirm", "all", "-t", "20s"));
   expect(pagesOf("/site/split")).toEqual(["newer", "newer", "newer"]);
 }, 60_000);
