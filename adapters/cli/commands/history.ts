@@ -28,8 +28,10 @@ import { formatChangeTotals } from "../output/entry-changes.ts";
 import { failVersionLookup, VERSION_STATUSES } from "../output/failures.ts";
 import { type VersionEntry, listVersions } from "../../client/read/list-versions.ts";
 import {
+  type ClusterSelection,
   describeRemoval,
   formatAnnotations,
+  formatPathCommand,
   recordJsonOf,
 } from "../../client/report/notices/record-messages.ts";
 
@@ -88,7 +90,7 @@ async function history(
   });
   if (!found.ok) return failVersionLookup(reporter, found);
   const { entries, silent, arriving, responding } = found.value;
-  const removal = entries.some(({ isPresent }) => isPresent) ? null : describeRemovalOn(responding);
+  const removal = entries.some(({ isPresent }) => isPresent) ? null : describeRemovalOn(command, responding);
   if (reporter.terminal === undefined) {
     for (const [cause, affected] of groupByFailureCause(silent))
       reporter.note(`note: ${formatServerNames(affected)} ${cause}, and may have other versions`);
@@ -100,12 +102,18 @@ async function history(
   return SYSEXIT.ok;
 }
 
-/** Describes the removal of the path, and names the servers that have not applied it. */
-function describeRemovalOn(servers: readonly SurveyedServer[]): string | null {
+/** Describes the removal of the path, the servers that have not applied it, and the command that restores the path. */
+function describeRemovalOn(
+  command: ClusterSelection & { readonly path: VPath },
+  servers: readonly SurveyedServer[],
+): string | null {
   const removal = describeRemoval(servers);
+  if (removal === null) return null;
   const serving = servers.filter((server) => servedImageOf(server) !== null);
-  if (removal === null || serving.length === 0) return removal;
-  return `${removal}, but ${formatServerNames(serving)} still ${serving.length === 1 ? "serves" : "serve"} it`;
+  const verb = serving.length === 1 ? "serves" : "serve";
+  const exception = serving.length === 0 ? "" : `, but ${formatServerNames(serving)} still ${verb} it`;
+  const rollback = printable(formatPathCommand(command, "rollback", command.path));
+  return `${removal}${exception}. To restore it, run \`${rollback}\`.`;
 }
 
 function printVersion(path: VPath, version: VersionEntry, reporter: Reporter): void {

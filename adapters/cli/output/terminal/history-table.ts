@@ -1,7 +1,7 @@
 /** The concise output of `ciruela history`: a table of versions, newest first, and a last line that names the current one. */
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../../plural.ts";
-import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
+import { formatBytes, printable, shortId } from "../../../client/report/text-formatting.ts";
 import { formatSignerNames, type VersionSigners } from "../../../client/report/notices/version-origin.ts";
 import { relativeTime, renderTable } from "../../../client/report/format.ts";
 import type { SignedVersion } from "../../../client/report/operation-messages.ts";
@@ -29,7 +29,7 @@ export type HistoryView = {
   /** The image that is still being deployed, if any. */
   readonly arriving: ImageId | null;
   readonly silent: readonly SurveyedServer[];
-  /** How the path was removed, as `describeRemoval` returns it. */
+  /** How the path was removed and how to restore it, as text that follows the path. */
   readonly removal?: string | null;
   readonly nowMs: number;
 };
@@ -69,7 +69,7 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
     current === undefined
       ? removal === null
         ? `None of the listed versions is live at ${path}.`
-        : `${path} ${removal}. To restore it, run \`ciruela rollback -d ${printable(shellQuote(view.path))}\` with the same hosts or target.`
+        : `${path} ${removal}`
       : `${path} is serving ${shortId(current.image, images)} on ${current.servers[0]} of ${pluralise(current.servers[1], "server")}.`,
   ];
 }

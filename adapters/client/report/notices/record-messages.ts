@@ -63,31 +63,40 @@ function formatPair(key: string, value: string): string {
   return `${key}=${/^[\w.:/@+-]+$/.test(value) ? printable(value) : quoted(value)}`;
 }
 
-/** @param images empty for the approval of a deletion */
-export function formatApproveCommand(
-  {
-    project,
-    entryPoints,
-    access,
-    record,
-  }: Pick<ReadSettings, "project" | "entryPoints" | "access"> & { readonly record?: Annotations | undefined },
+export type ClusterSelection = Pick<ReadSettings, "project" | "entryPoints" | "access">;
+
+/** Formats a command for the user to run on a path, with the options that select the same cluster. */
+export function formatPathCommand(
+  { project, entryPoints, access }: ClusterSelection,
+  name: string,
   path: VPath,
-  images: readonly string[],
+  options: readonly string[] = [],
 ): string {
-  const environment = record?.environment;
   const words = [
     ...(access.port === DEFAULT_PORT ? [] : ["--port", String(access.port)]),
-    "approve",
+    name,
     ...(project === undefined ? [] : ["--target", project.name]),
     "-d",
     path,
-    ...(images.length === 0 ? ["--delete"] : images.flatMap((image) => ["--version", image])),
-    ...(environment === undefined || environment === project?.environment
-      ? []
-      : ["--environment", environment]),
+    ...options,
     ...(project === undefined ? entryPoints : []),
   ];
   return `ciruela ${words.map(shellQuote).join(" ")}`;
+}
+
+/** @param images empty for the approval of a deletion */
+export function formatApproveCommand(
+  settings: ClusterSelection & { readonly record?: Annotations | undefined },
+  path: VPath,
+  images: readonly string[],
+): string {
+  const environment = settings.record?.environment;
+  return formatPathCommand(settings, "approve", path, [
+    ...(images.length === 0 ? ["--delete"] : images.flatMap((image) => ["--version", image])),
+    ...(environment === undefined || environment === settings.project?.environment
+      ? []
+      : ["--environment", environment]),
+  ]);
 }
 
 export function describeApproval(command: string): readonly string[] {

@@ -271,7 +271,9 @@ test("a deletion reaches a server that was down, and a rollback restores the pat
   expect(pagesOf("/site/old")).toEqual([null, null, "old"]);
   await rig.start(3);
   await until("the server has applied the deletion", () => pageOn(3, "/site/old") === null);
-  expect((await succeed(run("history", "-d", "/site/old"))).stderr).toContain("/site/old was deleted at ");
+  const { stderr } = await succeed(run("history", "-d", "/site/old"));
+  expect(stderr).toContain("/site/old was deleted at ");
+  expect(stderr).toContain(`ciruela --port ${rig.port} rollback -d /site/old ${rig.addressOf(1)}`);
   await succeed(run("rollback", "-d", "/site/old", "--confirm", "all"));
   expect(pagesOf("/site/old")).toEqual(["old", "old", "old"]);
   expect((await logOf("/site/old")).map(({ action }) => action)).toEqual(["rollback", "delete", "deploy"]);
