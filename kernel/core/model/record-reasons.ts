@@ -9,12 +9,13 @@ export const APPROVAL_REASONS = [
 ] as const;
 export type ApprovalReason = (typeof APPROVAL_REASONS)[number];
 export type PolicyReason = ApprovalReason | "record_missing" | "wrong_environment";
+/** The codes of a version that a deletion or an expiry has ended. */
+export const REMOVAL_REASONS = ["path_deleted", "path_expired"] as const;
 export type RecordReason =
   | PolicyReason
   | "bad_record"
   | "delete_not_allowed"
-  | "path_deleted"
-  | "path_expired";
+  | (typeof REMOVAL_REASONS)[number];
 
 export function needsApproval(reason: string): boolean {
   return (APPROVAL_REASONS as readonly string[]).includes(reason);

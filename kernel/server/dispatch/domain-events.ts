@@ -69,7 +69,7 @@ import {
   clearStartupProblem,
   clearUnsignedOfferProblem,
 } from "../monitoring/problems/image-problems.ts";
-import { sendReceipts, notifyAborted } from "../replication/receipts/receipts.ts";
+import { sendReceipts, notifyAborted, notifyRemoved } from "../replication/receipts/receipts.ts";
 import { discardAntiEntropyState, invalidateReconciledBase } from "../state/replication/anti-entropy.ts";
 import { isInKeepList, type ImageRemoval, resetRetentionDecisions } from "../state/maintenance/retention.ts";
 import { scrubFirst, clearScrubState } from "../state/maintenance/scrub.ts";
@@ -83,6 +83,7 @@ import { respondToWaitingClients } from "../replication/serving/serve-records.ts
 import { checkRemovalSoon } from "../state/replication/records.ts";
 import { resumeRepair } from "../maintenance/scrub/repairs.ts";
 import { broadcastGossip } from "../state/network-effects.ts";
+import { removalCauseOf } from "../records/removal-rules.ts";
 
 export type DomainEvent =
   /** A download was committed, and its image is now live. */
@@ -156,6 +157,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateAntiEntropy,
     updateRecords,
     logDomainEvent,
+    updateReceipts,
   ],
   resigned: [updateCatalog, updateVotes, retryHooks, updateProblems],
   directory_gone: [
@@ -444,11 +446,17 @@ function logDomainEvent(
   else logEvent(node, "download_superseded", { path, image });
 }
 
-function updateReceipts(node: NodeState, event: EventOfKind<"committed" | "given_up" | "superseded">): void {
+function updateReceipts(
+  node: NodeState,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed">,
+): void {
+  if (event.kind === "removed") return notifyRemoved(node, event.removal);
   const { path, pending } = event.download;
   if (event.kind === "committed") return sendReceipts(node, path, pending.image);
   const reason = event.kind === "given_up" ? event.reason : replacementReason(node, path, pending, event.by);
-  notifyAborted(node, path, pending.image, reason);
+  // A canary that applies a removal first reports its abort as a failure.
+  const removal = reason === CANARY_FAILED ? removalCauseOf(node, path, pending.timestamp) : null;
+  notifyAborted(node, path, pending.image, removal ?? reason);
 }
 
 /** Returns the reason code that is sent to a client whose version was replaced by version `by`. */

@@ -9,7 +9,14 @@ import { ATTEMPTS_BY_DISK_ERROR } from "../../../../kernel/boundary/disk-reports
 import { rollbackTimestampOf, servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
 import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
-import { CANARY_FAILED, hookFailuresOf, rejectionsOf, SUPERSEDED, TAKEN_BACK } from "./failure-causes.ts";
+import {
+  CANARY_FAILED,
+  hookFailuresOf,
+  rejectionsOf,
+  REMOVED,
+  SUPERSEDED,
+  TAKEN_BACK,
+} from "./failure-causes.ts";
 import { isSameServer, type NamedServer, serverAt } from "../server-names.ts";
 import type { SurveyedServer } from "../server-state.ts";
 import { holderCount, type UploadStatus } from "../upload-state.ts";
@@ -61,7 +68,8 @@ export function deriveOutcome(upload: UploadStatus): Outcome {
   const wasAccepted = upload.accepted.length + holderCount(upload) > 0;
   const newer = wasAccepted ? newerVersionsOf(upload, responding) : [];
   const isRepeated = newer[0]?.image === image; // Another command has deployed the same image since.
-  const ending = isRepeated ? null : findEnding(upload, newer);
+  const isRemoved = wasAccepted && rejections.some(({ reason }) => REMOVED.includes(reason));
+  const ending = isRepeated ? null : isRemoved ? "cancelled" : findEnding(upload, newer);
   const live = [
     ...responding.map((server) => ({ server, image: servedImageOf(server) })),
     ...receipts.filter(
@@ -104,7 +112,10 @@ export function deriveOutcome(upload: UploadStatus): Outcome {
     mayGoLive,
     retrying: isOver || mayResume || finished?.why === "canary_left" ? [] : retrying,
     arriving,
-    isReverting: ending !== null && hasSuccessor && (isLive || (ending === "cancelled" && arriving !== null)),
+    isReverting:
+      ending !== null &&
+      (hasSuccessor || isRemoved) &&
+      (isLive || (ending === "cancelled" && arriving !== null)),
   };
 }
 

@@ -7,7 +7,7 @@ import {
   failedEvent,
 } from "../../../../kernel/core/model/hook-report.ts";
 import type { HookEvent } from "../../../../kernel/core/model/hook-events.ts";
-import { needsApproval } from "../../../../kernel/core/model/record-reasons.ts";
+import { needsApproval, REMOVAL_REASONS } from "../../../../kernel/core/model/record-reasons.ts";
 import { pluralise } from "../../../plural.ts";
 import type { UploadStatus } from "../upload-state.ts";
 import { explainUploadReason, uploadReasonMeaningOf } from "../reason-codes.ts";
@@ -19,6 +19,7 @@ import { describeApproval } from "../notices/record-messages.ts";
 export const CANARY_FAILED = "canary_failed";
 export const TAKEN_BACK = "taken_back";
 export const SUPERSEDED: readonly string[] = ["superseded_by_newer", "older_than_present"];
+export const REMOVED: readonly string[] = REMOVAL_REASONS;
 /** Reason codes that merely result from a failed hook, and are omitted when the hook failure itself is reported. */
 const HOOK_CONSEQUENCES = [CHECK_REFUSED, AFTER_FAILED, CANARY_FAILED, TAKEN_BACK];
 /**
@@ -59,6 +60,11 @@ export function rejectionsOf(upload: UploadStatus): readonly ServerRejection[] {
   const unlisted = [...rejected]
     .map(([address, reason]) => ({ server: serverAt(address), reason }))
     .filter(({ server }) => !listed.has(server.address));
+  // A receipt does not outweigh a removal, which follows it.
+  for (const server of holders) {
+    const reason = abortReports.get(server.machine ?? "")?.reason ?? rejected.get(server.address ?? "");
+    if (reason !== undefined && REMOVED.includes(reason)) rejections.push({ server, reason });
+  }
   const isConfigured = rejections.length + holders.length + upload.accepted.length > 0;
   return [...rejections, ...unlisted.filter(({ reason }) => reason !== "no_config" || !isConfigured)];
 }

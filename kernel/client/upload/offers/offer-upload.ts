@@ -39,19 +39,24 @@ import {
   rejectAt,
 } from "../effects.ts";
 import { ensureServer, isRejectedAt, recordResponse, rejectionsOf, serverAt } from "../server-records.ts";
+import { REMOVAL_REASONS } from "../../../core/model/record-reasons.ts";
 
 /** Rejection reasons that apply to one server only, so that another server may still accept the upload. */
 const TRY_ELSEWHERE_REASONS = ["no_config"];
-/** Rejection reasons that mean another version has superseded ours. Every server will eventually report the same. */
-const SUPERSEDED_REASONS = ["superseded_by_newer", "older_than_present", "taken_back", "canary_failed"];
+/** Rejection reasons that mean another version or a removal has superseded ours. Every server will eventually report the same. */
+const SUPERSEDED_REASONS = [
+  "superseded_by_newer",
+  "older_than_present",
+  "taken_back",
+  "canary_failed",
+  ...REMOVAL_REASONS,
+];
 /** Rejection reasons that concern our signature. They count as a failure even if the server already has the image. */
 const SIGNATURE_REASONS = [
   "signature_mismatch",
   "already_removed",
   "bad_record",
   "delete_not_allowed",
-  "path_deleted",
-  "path_expired",
   "dir_is_append_only",
   TIMESTAMP_IN_FUTURE,
 ];

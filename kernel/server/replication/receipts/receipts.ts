@@ -18,6 +18,7 @@ import { mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
 import type { Notification } from "../../../core/wire/messages/message-types.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { sendNotification } from "../../state/network-effects.ts";
+import type { ImageRemoval } from "../../state/maintenance/retention.ts";
 
 type ReceiptNotification = Extract<Notification, { type: "ReceivedImage" | "AbortedImage" }>;
 
@@ -70,6 +71,19 @@ export function notifyAborted(
       { type: "AbortedImage", ...receiptOf(node, path, image), reason, ...detail },
       hooks,
     );
+  }
+}
+
+/**
+ * Notifies the uploaders of a version that was deleted or has expired. They may still be waiting for its `after` hook or for
+ * other servers. A client that has signed the same image later is not affected.
+ */
+export function notifyRemoved(node: NodeState, { path, version, cause }: ImageRemoval): void {
+  if (cause === undefined) return;
+  const abort = { type: "AbortedImage", ...receiptOf(node, path, version.image), reason: cause } as const;
+  for (const conn of clientsServing(node.receipts, version.image)) {
+    const signedAt = lastUploadTimestamp(node.receipts, conn, path);
+    if (signedAt > 0 && signedAt <= version.timestamp) notifyClient(node, conn, abort, null);
   }
 }
 

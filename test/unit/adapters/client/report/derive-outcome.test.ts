@@ -83,6 +83,21 @@ test.each([
     line: "abababab was deployed to /site/current on 1 of 2 servers (web1), so the command took effect on every reachable server, but it is incomplete: the deadline passed while web2 was unreachable. The servers keep trying, so abababab may still go live on web2.",
   },
   {
+    name: "a path that was deleted during the after hook",
+    report: { missing: [server(1, "path_deleted")] },
+    survey: [surveyed(1, [])],
+    state: "cancelled",
+    line: "the rollout of abababab to /site/current was cancelled: the path was deleted after this version was signed (path_deleted from web1). /site/current has no live version.",
+  },
+  {
+    name: "a version that expired after the entry point had confirmed it",
+    abort: { ...server(1), host: "web1", reason: "path_expired", hooks: null },
+    report: { holders: [server(1)], missing: [server(2)] },
+    survey: [surveyed(1, []), surveyed(2, [])],
+    state: "cancelled",
+    line: "the rollout of abababab to /site/current was cancelled: this version has expired, or a later one has (path_expired from web1). /site/current has no live version.",
+  },
+  {
     name: "a rollout that another one has overtaken",
     report: { offer: ROLLOUT, holders: [server(1)] },
     survey: [surveyed(1, [NEWER]), surveyed(2, [OLD, NEWER])],
@@ -110,7 +125,7 @@ test.each([
     state: "not_deployed",
     line: "abababab was not deployed to /site/current: the check hook failed on web1 (see the server's log). /site/current is still serving cdcdcdcd on 1 of 2 servers.",
   },
-])("every format states the outcome of $name", ({ report, survey, state, line }) => {
+])("every format states the outcome of $name", ({ abort, report, survey, state, line }) => {
   const [plain, concise, json] = [createLineReporter, createTerminalReporter, createJsonReporter].map(
     (create) => {
       const output = captureOutput();
@@ -129,6 +144,7 @@ test.each([
         lookUpNames: () => Promise.resolve([]),
       });
       reporter.report(ACCEPTED);
+      if (abort) reporter.report({ ...ACCEPTED, ...abort, type: "aborted" } as unknown as UploaderReport);
       reporter.report({
         ...finished(false),
         why: "rejected",
