@@ -84,6 +84,7 @@ import { checkRemovalSoon } from "../state/replication/records.ts";
 import { resumeRepair } from "../maintenance/scrub/repairs.ts";
 import { broadcastGossip } from "../state/network-effects.ts";
 import { removalCauseOf } from "../records/removal-rules.ts";
+import { noteFailedVersion } from "../monitoring/problems/failed-versions.ts";
 
 export type DomainEvent =
   /** A download was committed, and its image is now live. */
@@ -131,6 +132,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateCatalog,
     updateMissing,
     updateRepairs,
+    updateProblems,
     updateGc,
     updateGossip,
     logDomainEvent,
@@ -328,9 +330,11 @@ function updateRepairs(node: NodeState, { download }: EventOfKind<"given_up">): 
 
 function updateProblems(
   node: NodeState,
-  event: EventOfKind<"committed" | "superseded" | "removed" | "resigned" | "directory_gone">,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "resigned" | "directory_gone">,
 ): void {
   switch (event.kind) {
+    case "given_up":
+      return noteFailedVersion(node, event.download.path, event.download.pending);
     case "superseded":
       return setProblem(node, `download ${event.download.path}`, null);
     case "resigned": {

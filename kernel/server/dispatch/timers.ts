@@ -52,6 +52,7 @@ import { checkPeerKeys } from "../cluster/auth/key-problems.ts";
 import { closeExpiredConnections } from "../cluster/auth/revocation.ts";
 import { reviewVoters } from "../replication/votes/votes.ts";
 import { closeIdleConnections, handleRequestFailure } from "./connections.ts";
+import { clearProblemsOfRemovedPaths } from "../monitoring/removed-paths.ts";
 
 /** Returns the earliest time at which the server has timed work to do and needs a `wake` event. */
 export function wakeAt(node: NodeState): MonoMs {
@@ -136,6 +137,7 @@ function runRound(node: NodeState): void {
   runRetention(node);
   removeDeletedPaths(node);
   reportRefusedRemovals(node);
+  clearProblemsOfRemovedPaths(node);
   enforceVersionLimits(node);
   collectIndexes(node);
   runScrub(node);

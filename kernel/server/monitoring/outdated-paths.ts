@@ -4,6 +4,7 @@ import { getEntry } from "../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../reconciliation/version.ts";
 import type { VPath } from "../../core/model/ids.ts";
 import type { NodeState } from "../state/node-state.ts";
+import { isRejectionObsolete } from "../releases/hooks/report-failures.ts";
 
 const DOWNLOAD_PROBLEM_PREFIX = "download ";
 
@@ -29,11 +30,14 @@ export function outdatedPaths(node: NodeState): ReadonlySet<VPath> {
 }
 
 /**
- * Returns the version that this server's `check` hook rejected at `path`, if it is newer than the committed version.
+ * Returns the version that this server's `check` hook rejected at `path`, if it is newer than the committed version and its
+ * problem has not ended with the path.
  */
-export function newerRejectedVersionAt({ hooks, catalog }: NodeState, path: VPath): VersionRank | null {
+export function newerRejectedVersionAt(node: NodeState, path: VPath): VersionRank | null {
+  const { hooks, catalog, problems } = node;
   const refused = hooks.persisted.get(path)?.refused ?? null;
   if (refused === null) return null;
+  if (isRejectionObsolete(node, path, refused) && !problems.list.has(`hooks of ${path}`)) return null;
   const { committed } = getEntry(catalog, path);
   return committed === null || compareVersions(refused, committed) > 0 ? refused : null;
 }

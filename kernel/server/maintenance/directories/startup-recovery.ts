@@ -42,6 +42,7 @@ import { setProblem } from "../../state/monitoring/problems.ts";
 import { markMissing, reportIfMissing, markDeleted } from "../scrub/missing-paths.ts";
 import { deferRepair, repair } from "../scrub/repairs.ts";
 import type { DiskResult, FoundImage } from "../../../storage/disk-results.ts";
+import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
 
 export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
   if (node.runtime.phase !== "starting") return; // the server is shutting down
@@ -194,7 +195,9 @@ function loadHighWaterMark(
   const message = `${path}: ${symptom}: the server downloads that version or a newer one from a peer; if no peer has it, deploy it again`;
   const shouldReport =
     stored === null ? promised === null : isDowngrade(sparseMetadataAt(node.catalog.sparse, path), stored);
-  if (shouldReport) reportStartupFinding(node, path, message);
+  if (!shouldReport) return;
+  reportStartupFinding(node, path, message);
+  noteFailedVersion(node, path, published);
 }
 
 /** Starts downloading a missing or damaged image once its upload record is written. */

@@ -250,14 +250,17 @@ export function reportUnsignedOffer(node: NodeState, { path, version }: Upload):
 }
 
 /**
- * Clears the problem about an unsigned offer of a path, after a valid version was committed there. The listings are then
+ * Clears the problem about an unsigned offer of a path, after a commit or a removal there. The listings are then
  * fetched again, so that any offer that is still rejected raises the problem again.
  */
 export function clearUnsignedOfferProblem(node: NodeState, path: VPath): void {
-  const subject: ProblemSubject = `upload-keys of ${keyOf(path)}`;
-  if (node.problems.list.get(subject)?.startsWith(`${path}: `) !== true) return;
-  clearExpiringProblem(node, subject);
+  if (!hasUnsignedOfferProblem(node, path)) return;
+  clearExpiringProblem(node, `upload-keys of ${keyOf(path)}`);
   invalidateReconciledDirectory(node.antiEntropy, keyOf(path));
+}
+
+export function hasUnsignedOfferProblem({ problems }: NodeState, path: VPath): boolean {
+  return problems.list.get(`upload-keys of ${keyOf(path)}`)?.startsWith(`${path}: `) === true;
 }
 
 /**

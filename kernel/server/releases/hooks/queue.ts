@@ -39,6 +39,7 @@ import type { HookJob } from "../../state/releases/hooks.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { announceHookResults } from "./report-results.ts";
 import { updateHookProblem } from "./report-failures.ts";
+import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
 
 const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
   check: CHECK_HOOK_HANDLER,
@@ -81,7 +82,8 @@ export function handleHookStatesLoaded(
     const hookState = withoutReplacedFailure(mark, committed);
     cacheHookState(node, path, hookState);
     updateHookProblem(node, path);
-    const { failed } = hookState;
+    const { failed, refused } = hookState;
+    if (refused !== null) noteFailedVersion(node, path, refused);
     const report = { ...EMPTY_HOOK_REPORT, after: "failed", how: failed?.why ?? "" } as const;
     if (failed !== null) storeHookReport(node, path, failed, report); // for clients that upload the version again
     const pendingHook = hookState.owed.findLast((each) => isSameOrResigned(committed, each));

@@ -37,6 +37,7 @@ import { discardPushedIndex } from "../../state/replication/downloads.ts";
 import { isPolicyReason } from "../../../core/model/record-reasons.ts";
 import { checkRemovalSoon } from "../../state/replication/records.ts";
 import { recordUploader } from "../../state/replication/receipts.ts";
+import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
 
 /** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
 export type UploadRejection = {
@@ -120,6 +121,7 @@ export function rejectUpload(
     markListingIncomplete(node.antiEntropy, origin.listing);
     reportUnstorableOffer(node, upload, code);
   }
+  if (origin.kind === "peer") noteFailedVersion(node, path, version);
   respondToUpload(node, upload, code);
 }
 

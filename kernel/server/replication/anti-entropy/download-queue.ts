@@ -47,6 +47,8 @@ import {
 import { receivePeerRecords } from "../../records/receive-records.ts";
 import { removalCauseOf } from "../../records/removal-rules.ts";
 import { peerAddressOf } from "../../state/network-effects.ts";
+import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
+import { reportRejectedOffer } from "../../releases/hooks/report-failures.ts";
 
 export const BACKLOG_MAX = 10_000;
 /**
@@ -277,7 +279,11 @@ export function admitOffers(node: NodeState): void {
     const { path, version, key } = offer;
     if (isUnwanted(offer)) {
       recordOfferDecided(node.antiEntropy, key, node.now.mono, node.config.limits.containedMs);
-      if (isRejectedByCheck(node, path, version)) reportRejectedCanary(node, path, version);
+      if (isRejectedByCheck(node, path, version)) {
+        reportRejectedCanary(node, path, version);
+        reportRejectedOffer(node, path);
+        noteFailedVersion(node, path, version);
+      }
       continue;
     }
     receiveUpload(node, uploadOf(node, offer));

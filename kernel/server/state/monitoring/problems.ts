@@ -1,7 +1,8 @@
 /** The current problems that need an operator's attention, and which of them have been logged. */
-import type { MonoMs, Now } from "../../../core/model/ids.ts";
+import type { MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 import { type ProblemSubject, ProblemMap } from "../../../boundary/status/problem-catalog.ts";
 import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
+import type { VersionRank } from "../../../reconciliation/version.ts";
 
 export type ProblemsState = {
   readonly list: ProblemMap<string>;
@@ -10,6 +11,8 @@ export type ProblemsState = {
   readonly expiring: ProblemMap<ProblemExpiry>;
   /** The individual findings that make up each startup problem. An entry is stale if its problem has been cleared. */
   readonly startFindings: Map<ProblemSubject, readonly StartFinding[]>;
+  /** For each path with a problem, the newest version that the server has failed to take. See `problems/failed-versions.ts`. */
+  readonly failedVersions: Map<VPath, VersionRank>;
 };
 
 /**
@@ -53,6 +56,7 @@ export function createProblemsState(): ProblemsState {
     log: { changed: new Set(), logged: new Map(), cleared: new Map() },
     expiring: new ProblemMap(),
     startFindings: new Map(),
+    failedVersions: new Map(),
   };
 }
 
