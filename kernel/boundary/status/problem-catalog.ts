@@ -48,6 +48,10 @@ export const PROBLEMS = {
     "A peer uses a different `num-levels` for this base directory, so its versions are not replicated.",
     "Use the same `num-levels` on all servers.",
   ],
+  "policy of KEY": [
+    "The base directory has fewer deploy keys than `required-signatures`, or a peer runs an older release that ignores `required-signatures` and `environment`.",
+    "Add deploy keys or lower `required-signatures`. Upgrade the servers that the message names.",
+  ],
   "keep list of KEY": [
     "The keep list is missing, is unreadable or has an invalid line. Nothing is removed from this base directory until you fix it.",
     "Fix the file that the message names.",

@@ -139,7 +139,7 @@ export function asHostname(text: string | null): string | null {
  * image.
  */
 const PATH_PROBLEM = /^(?:download|damage of|deletion of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
-const DIRECTORY_PROBLEM = /^(?:upload-keys of|num-levels of|directory|images of) (.*)$/;
+const DIRECTORY_PROBLEM = /^(?:upload-keys of|num-levels of|policy of|directory|images of) (.*)$/;
 const HARMLESS_PROBLEM = /^(?:keep list of|removal of|cleanup of|peer) |^(?:certificate|modes|page tokens)$/;
 
 /**
@@ -180,6 +180,7 @@ export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): bo
   return (
     problem.about === `hooks of ${path}` ||
     problem.about === `mount in ${path}` ||
+    problem.about === `policy of ${keyOf(path)}` ||
     isRefusedDeletion(problem, path) ||
     isIsolationProblem(problem)
   );
@@ -194,6 +195,7 @@ function relevanceOf(about: string, path: VPath | null): number {
     return about.startsWith("mount in ") ? 1 : 3; // a mount rarely blocks an upload
   }
   const key = DIRECTORY_PROBLEM.exec(about)?.[1];
-  if (key !== undefined) return path === null || key === keyOf(path) ? 2 : 0;
+  const weight = about.startsWith("policy of ") ? 1 : 2; // a policy that blocks a version causes a problem of its path
+  if (key !== undefined) return path === null || key === keyOf(path) ? weight : 0;
   return HARMLESS_PROBLEM.test(about) ? 0 : 1;
 }

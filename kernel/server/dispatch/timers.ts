@@ -53,6 +53,7 @@ import { closeExpiredConnections } from "../cluster/auth/revocation.ts";
 import { reviewVoters } from "../replication/votes/votes.ts";
 import { closeIdleConnections, handleRequestFailure } from "./connections.ts";
 import { clearProblemsOfRemovedPaths } from "../monitoring/removed-paths.ts";
+import { reportPolicyProblems } from "../records/policy-problems.ts";
 
 /** Returns the earliest time at which the server has timed work to do and needs a `wake` event. */
 export function wakeAt(node: NodeState): MonoMs {
@@ -129,6 +130,7 @@ function runRound(node: NodeState): void {
   retryBlockedUploads(node);
   reviewVoters(node);
   checkKeyNames(node);
+  reportPolicyProblems(node);
   recheckStartupProblems(node);
   rescanPartlyRead(node);
   closeStuckConnections(node);

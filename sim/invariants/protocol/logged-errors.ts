@@ -62,6 +62,7 @@ const CAUSES: readonly (readonly [RegExp, Cause])[] = [
   ],
   [/^problem (key of|modes)/, anywhere(configured(({ security }) => (security?.mode ?? "open") !== "open"))],
   [/^problem deletion of/, anywhere(mayRefuseRemoval)],
+  [/^problem policy of/, configured(hasPolicy)],
   [/^problem keep list of/, configured(({ clean }) => clean?.list === true)],
 ];
 

@@ -22,7 +22,7 @@ const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])
   [/^(?:disk of|images of|frozen disk|start: directory) /, "disk", []],
   [/^voters of /, "config", ["tcp", "udp", "config", "voters"]],
   [/^(?:machine id$|num-levels of )/, "config", ["config"]],
-  [/^(?:(?:configuration|keys|peers)$|(?:upload-keys of|keep list of|directory) )/, "config", []],
+  [/^(?:(?:configuration|keys|peers)$|(?:upload-keys of|policy of|keep list of|directory) )/, "config", []],
 ];
 /** Problems that do not stop the next deployment. */
 const HARMLESS =
@@ -66,10 +66,11 @@ function isConsequence(
   );
 }
 
-/** Messages that end with their own remedy: after a disk code in parentheses, a refused deletion or the name of a key file. */
+/** Messages that end with their own remedy: after a disk code in parentheses, a refused deletion, a policy or the name of a key file. */
 const OWN_REMEDIES = [
   /^(?:disk of|download|start:|removal of|cleanup of|directory) [^\n]*\n(.*?\([a-z_]+(?:: [^)]*)?\))[;:] (.+)$/,
   /^deletion of [^\n]*\n(.* still serves the path): (.+)$/,
+  /^policy of [^\n]*\n(.*): (.+)$/,
   /^upload-keys of [^\n]*\n((?:missing key file|upload-keys in) .*?): (.+)$/,
 ];
 const UNKNOWN_SIGNER =

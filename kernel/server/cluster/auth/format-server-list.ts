@@ -5,7 +5,7 @@ import { compareText } from "../../../core/base/text.ts";
 const NAMED_MAX = 4;
 
 /** Returns the first few servers' names and a count of the rest, or null if the list is empty. */
-export function formatServerList(entries: readonly PeerListEntry[]): string | null {
+export function formatServerList(entries: readonly Pick<PeerListEntry, "name" | "address">[]): string | null {
   if (entries.length === 0) return null;
   const names = entries
     .toSorted((a, b) => compareText(a.address, b.address))

@@ -175,6 +175,7 @@ export function clearDirectoryProblems(node: NodeState, key: string): void {
     `hooks of /${key}`,
     `upload-keys of ${key}`,
     `num-levels of ${key}`,
+    `policy of ${key}`,
   ];
   for (const subject of subjects) setProblem(node, subject, null);
   for (const subject of node.problems.list.keys())

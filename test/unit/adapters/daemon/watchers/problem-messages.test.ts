@@ -223,6 +223,16 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
     },
     /stores this base directory with num-levels 1, .*use the same num-levels on all servers/,
   ],
+  "policy of KEY": [
+    () => {
+      const rig = createRig();
+      const everywhere = { ...DEFAULT_SETTINGS.everywhere, requiredSignatures: 9 };
+      rig.node.config = { ...rig.node.config, settings: { ...DEFAULT_SETTINGS, everywhere } };
+      rig.start();
+      return advance(rig, 2);
+    },
+    /required-signatures is 9, but .* nobody can deploy a new version: add deploy keys, or lower/,
+  ],
   "keep list of KEY": [
     () => {
       const rig = startNode({ settings: { autoClean: true, keepListFile: "/srv/keep" } });
