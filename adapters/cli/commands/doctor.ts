@@ -73,7 +73,15 @@ export default defineCommand({
     const { runChecks } = await import("../workflows/doctor/run-checks.ts");
     const { checkSource } = await import("../workflows/doctor/source-check.ts");
     const target = command.project;
-    const client = { keys, release: context.version, source: checkSource(target), target, trustErrors };
+    const usesDefaultKeys = command.identityFiles.length + command.identityVariables.length === 0;
+    const client = {
+      keys,
+      usesDefaultKeys,
+      release: context.version,
+      source: checkSource(target),
+      target,
+      trustErrors,
+    };
     const ownPath = command.path === null ? (target?.ownDestination ?? null) : null;
     const examine = async () => {
       const atDestination = ownPath === null ? undefined : await examineCluster(ownPath, command, false);

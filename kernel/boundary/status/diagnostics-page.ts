@@ -47,6 +47,8 @@ const directory = object({
   deploy_keys: keys,
   /** The retired and expired keys, whose earlier signatures are still valid. Absent if there are none. */
   retired_keys: optional(keys),
+  /** The names that so many deploy keys share that they meet `required-signatures` alone. Absent if there are none. */
+  self_approving_names: optional(listOf(text, ROWS_MAX)),
   /** Null until the server has measured the disk. */
   free_bytes: orNull(amount),
   /** True if this disk or that of the database is below its reserve, so that the server rejects deployments. */

@@ -4,7 +4,17 @@ import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
-import { type CheckResult, failure, type Finding, listOf, namesOf, skipped, subjectOf } from "./findings.ts";
+import {
+  type CheckResult,
+  failure,
+  type Finding,
+  groupsOf,
+  listOf,
+  namesOf,
+  skipped,
+  subjectOf,
+  warning,
+} from "./findings.ts";
 
 export type UserKey = Pick<SigningKey, "publicKey" | "comment">;
 
@@ -51,6 +61,42 @@ export function checkAccess(
   const caveat = unknown.length === 0 ? "" : ` (${subjectOf(unknown, "is", "are")} too old to check)`;
   const where = listOf(path === null ? directories.map((directory) => `/${directory}`) : [path]);
   return { findings, summary: `${describeKeys(accepted)} may deploy to ${where}${caveat}` };
+}
+
+/**
+ * Warns if one person can probably meet `required-signatures` alone, because servers count keys and not people.
+ *
+ * @param defaultKeys the keys that the client has loaded without the user selecting any
+ */
+export function findSelfApprovals(
+  { path, up }: ClusterFacts,
+  defaultKeys: readonly UserKey[],
+): readonly Finding[] {
+  const found = up.flatMap((server) =>
+    Object.entries(server.diagnostics?.directories ?? {}).flatMap(([key, directory]) => {
+      const required = Number(directory.settings["required-signatures"] ?? 1);
+      if (required <= 1 || (path !== null && key !== keyOf(path))) return [];
+      const own = new Set(
+        defaultKeys.map(({ publicKey }) => publicKey).filter((each) => directory.deploy_keys.includes(each)),
+      );
+      const holders = [
+        ...(own.size >= required ? ["the keys that your client loads by default"] : []),
+        ...(directory.self_approving_names ?? []).map((name) => `the keys named ${printable(name)}`),
+      ];
+      return holders.map((holder) => ({
+        server,
+        fault: `${holder} meet required-signatures: ${required} for /${printable(key)}`,
+      }));
+    }),
+  );
+  return groupsOf(found, ({ fault }) => fault).map(([fault, members]) => {
+    const servers = members.map(({ server }) => server);
+    return warning(
+      servers,
+      `${fault} on ${namesOf(servers)}, so one person can deploy without an approval`,
+      "give each person one deploy key with a name of its own, and move a replaced key to retired-keys/",
+    );
+  });
 }
 
 /** Returns the keys that may deploy to a base directory, or null if the server does not have it or does not report them. */

@@ -1,5 +1,5 @@
 /** Runs all checks of `ciruela doctor` on the collected facts. The checks do no I/O. */
-import type { UserKey } from "./access-check.ts";
+import { findSelfApprovals, type UserKey } from "./access-check.ts";
 import { checkConfiguration } from "./config-drift.ts";
 import { checkDisks } from "./directory-checks.ts";
 import type { ClusterFacts } from "./cluster-facts.ts";
@@ -13,6 +13,8 @@ import { checkVoters } from "./voter-check.ts";
 
 export type ClientFacts = {
   readonly keys: readonly UserKey[];
+  /** True if the user has selected no key, so that `keys` are those from the default locations. */
+  readonly usesDefaultKeys?: boolean;
   readonly release: string;
   readonly source: CheckResult;
   readonly target: TargetSettings | undefined;
@@ -40,13 +42,14 @@ export function runChecks(
   const access = new Map(
     [...general.access.findings, ...specific.access.findings].map((each) => [each.message, each]),
   );
+  const selfApprovals = findSelfApprovals(cluster, client.usesDefaultKeys === true ? keys : []);
   const results: Record<CheckName, CheckResult> = {
     source: client.source,
     dns: checkNames(cluster),
     tcp: checkTcp(cluster),
     udp: ifUp(() => checkUdp(cluster)),
     tls: checkTls(cluster, client.trustErrors),
-    access: { ...general.access, findings: [...access.values()] },
+    access: { ...general.access, findings: [...access.values(), ...selfApprovals] },
     clock: ifUp(() => checkClocks(cluster)),
     disk: ifUp(() => checkDisks(cluster)),
     space: ifUp(() => checkSpace(cluster)),

@@ -52,6 +52,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
   const volume = volumes.get(root);
   const deployKeys = new Set(uploadersOf(node, directory));
   const retiredKeys = everAcceptedKeysOf(node, directory).filter((each) => !deployKeys.has(each));
+  const names = findSelfApprovingNames(node, deployKeys, own.requiredSignatures ?? 1);
   const retention = {
     "keep-min-directories": `${keepMin}`,
     "keep-max-directories": `${keepMax}`,
@@ -75,6 +76,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
     },
     deploy_keys: [...deployKeys].toSorted(compareText),
     ...(retiredKeys.length === 0 ? {} : { retired_keys: retiredKeys.toSorted(compareText) }),
+    ...(names.length === 0 ? {} : { self_approving_names: names }),
     free_bytes: volume === undefined || volume.totalBytes === 0 ? null : volume.freeBytes,
     // `gc.fullRoots` omits a full disk while the server is still deleting kept versions from it.
     is_full: [volume, volumes.get(null)].some((each) => each !== undefined && isBelowReserve(each)),
@@ -83,6 +85,21 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
     unavailable: unavailableDirectories(node).filter((each) => `${each}/`.startsWith(`/${key}/`)),
     ...(supportsFeature(node.config, "membership") ? { voters: describeVoters(node, key) } : {}),
   };
+}
+
+/** Returns the key comments that occur often enough to meet a threshold. Such keys probably belong to one person. */
+function findSelfApprovingNames(
+  { auth }: NodeState,
+  keys: ReadonlySet<PublicKey>,
+  required: number,
+): readonly string[] {
+  if (required === 1) return [];
+  const counts = new Map<string, number>();
+  for (const key of keys) {
+    const name = auth.keys.comments?.get(key) ?? "";
+    if (name !== "") counts.set(name, (counts.get(name) ?? 0) + 1);
+  }
+  return [...counts].flatMap(([name, count]) => (count >= required ? name : [])).toSorted(compareText);
 }
 
 function describeVoters(node: NodeState, key: string): VoterDiagnostics | null {

@@ -20,6 +20,7 @@ import { parseServerStatus } from "../../../../../kernel/boundary/status/server-
 import type { VPath } from "../../../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
 import { ConnectionDiagnostics } from "../../../../../adapters/client/connection/diagnostics.ts";
+import { findSelfApprovals } from "../../../../../adapters/cli/workflows/doctor/access-check.ts";
 
 const [OWN, OTHER] = ["a".repeat(64), "b".repeat(64)] as const;
 const addressOf = (n: number): string => `10.0.0.${n}:24783`;
@@ -362,4 +363,25 @@ test("says that the first conditional change will wait for a server that is down
 test("accepts a single server as its own voter", () => {
   const voters = { epoch: 1, is_voting: true, members: [{ addr: addressOf(1) }] };
   expect(findingsOf(createServers([{ directory: { voters } }]).slice(0, 1)).join()).not.toContain("voters");
+});
+
+test.each([
+  { name: "two default keys", keys: [OWN, OTHER], holder: "that your client loads by default" },
+  { name: "two keys with one name", keys: [], names: ["dev@laptop"], holder: "named dev@laptop" },
+  { name: "one key that is loaded twice", keys: [OWN, OWN] },
+  { name: "a second key that may not deploy", keys: [OWN, "c".repeat(64)] },
+  { name: "two keys and no threshold", keys: [OWN, OTHER], required: "1" },
+])("checks whether one person meets the threshold with $name", ({ keys, names, holder, required = "2" }) => {
+  const directory = {
+    settings: { "required-signatures": required },
+    deploy_keys: [OWN, OTHER],
+    self_approving_names: names,
+  };
+  const facts = { path: "/site/a", up: createServers([{ directory }, { directory }]) } as ClusterFacts;
+  const findings = findSelfApprovals(
+    facts,
+    keys.map((key) => ({ publicKey: key as PublicKey })),
+  );
+  const message = `the keys ${holder} meet required-signatures: 2 for /site on web1 and web2, so one person can deploy without an approval`;
+  expect(findings).toMatchObject(holder === undefined ? [] : [{ status: "warning", message }]);
 });
