@@ -129,6 +129,7 @@ function normalizeOutput(rig: ClusterRig, text: string): string {
       // JSON keys may identify a server by either name or address.
       .replace(/"n(\d)":/g, (_, server) => `"${rig.addressOf(Number(server))}":`)
       .replaceAll(`:${rig.port}`, ":PORT")
+      .replace(/(?<="cluster_id":")\w+/g, "CLUSTER")
       .replace(/ssh-ed25519 [\w+/=]+|SHA256:[\w+/=]+/g, "KEY")
       .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, "TIME")
   );
