@@ -86,7 +86,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: directories
-          image: &image registry.example.org/ciruela:1.0.0-alpha.2
+          image: &image registry.example.org/ciruela:1.0.0-alpha.3
           command:
             - /usr/lib/ciruela/node
             - -e
