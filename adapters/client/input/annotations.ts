@@ -5,6 +5,7 @@ import {
   annotationsOf,
   ENVIRONMENT_PATTERN,
   findExceededLimit,
+  mergeAnnotations,
   META_KEY_PATTERN,
   variableNameOf,
 } from "../../../kernel/core/model/record.ts";
@@ -13,6 +14,9 @@ import { quoted } from "../report/text-formatting.ts";
 export const ENVIRONMENT_SYNTAX = "up to 64 letters, digits, dots, hyphens and underscores";
 /** Ten years. A longer period is more likely a mistake in its unit. */
 export const EXPIRY_MS_MAX = 3_653 * 86_400_000;
+const AUTOMATIC_KEYS = ["commit", "dirty", "promoted_from"];
+/** A user can set these keys too, so a longer value counts towards the limit. */
+const AUTOMATIC_BYTES_MAX = 512;
 
 export function parseAnnotationInput(
   message: string | null,
@@ -55,7 +59,16 @@ export function parseAnnotationInput(
   );
 }
 
-export function checkLimits(annotations: Annotations): Result<Annotations, "usage"> {
+/** Overlays `inherited` with `own`. The metadata that the client adds does not count towards the user's limits. */
+export function inheritAnnotations(inherited: Annotations, own: Annotations): Result<Annotations, "usage"> {
+  const counted = Object.entries(inherited.meta ?? {}).filter(
+    ([key, value]) => !AUTOMATIC_KEYS.includes(key) || Buffer.byteLength(value) > AUTOMATIC_BYTES_MAX,
+  );
+  const checked = checkLimits(mergeAnnotations({ ...inherited, meta: Object.fromEntries(counted) }, own));
+  return checked.ok ? okResult(mergeAnnotations(inherited, own)) : checked;
+}
+
+function checkLimits(annotations: Annotations): Result<Annotations, "usage"> {
   const exceeded = findExceededLimit(annotations);
   return exceeded === null ? okResult(annotations) : errorResult("usage", `${exceeded}: shorten them`);
 }

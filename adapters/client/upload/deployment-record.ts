@@ -1,8 +1,8 @@
 /** Completes the record of a deployment with what only the project or the cluster can tell, and reports what became of it. */
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { okResult, type Result } from "../../../kernel/core/base/result.ts";
-import { type Annotations, mergeAnnotations } from "../../../kernel/core/model/record.ts";
-import { checkLimits } from "../input/annotations.ts";
+import type { Annotations } from "../../../kernel/core/model/record.ts";
+import { inheritAnnotations } from "../input/annotations.ts";
 import { formatUtcTime } from "../report/notices/record-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
@@ -22,7 +22,7 @@ export async function completeRecord(
   inherited: Annotations,
 ): Promise<Result<Annotations, ClientErrorCode>> {
   const { expiresMs = null, allowOlderServers = false, uploads, clusters } = settings;
-  const record = checkLimits(mergeAnnotations(inherited, settings.record ?? {}));
+  const record = inheritAnnotations(inherited, settings.record ?? {});
   if (!record.ok || expiresMs === null) return record;
   const { findExpiryTime } = await import("../records/change-records.ts");
   const times = await Promise.all(

@@ -92,7 +92,7 @@ test.concurrent("a project records its Git commit, and -d overrides its destinat
     ["commit", "-qm", "first"],
   ])
     git(...words);
-  const line = rig.commandLine(rig.signed("sync", "-d", "/site/git"));
+  const line = rig.commandLine(rig.signed("sync", "-d", "/site/git", "--message", "x".repeat(4_096)));
   await succeed(collectOutput(spawn("sh", ["-c", line], { cwd: project, env: rig.environment() })));
   const meta = { commit: git("rev-parse", "HEAD").trim(), dirty: "false" };
   expect(await logOf("/site/git")).toMatchObject([{ action: "deploy", record: { meta } }]);
@@ -234,6 +234,18 @@ test.concurrent("a promotion needs the environment and a second key, and a rollb
     record: { message: "first", meta: { promoted_from: "/site/staging" } },
   });
 }, 60_000);
+
+test.concurrent("a version whose message and metadata are at their limits can be promoted", async () => {
+  const meta = Array.from({ length: 32 }, (_, at) => `--meta=k${at + 10}=v`);
+  const message = "x".repeat(4_096 - 32 * 4);
+  await succeed(sync("/site/full", "full", "--message", message, ...meta));
+  const promote = (...more: string[]) =>
+    run("promote", "--from", "/site/full", "--to", "/site/fuller", ...more);
+  await succeed(promote());
+  const [version] = parseJsonRows(await run("history", "-d", "/site/fuller", "--json"));
+  expect(version).toMatchObject({ record: { message, meta: { k41: "v", promoted_from: "/site/full" } } });
+  expect((await promote("--meta", "one=more")).stderr).toContain("there are 33 metadata keys");
+}, 30_000);
 
 test("the library has every command", async () => {
   for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
