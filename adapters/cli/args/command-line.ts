@@ -82,7 +82,9 @@ export async function parseCommandLine(
     const command = await loadCommand(subcommand.name());
     describeCommand(subcommand, command).action(async () => {
       const words = [...subcommand.args, ...args.slice(end)];
-      const parsed = await parseSubcommand(subcommand, command, words, environment);
+      const parsed =
+        findMissingValue(subcommand, args.slice(0, end)) ??
+        (await parseSubcommand(subcommand, command, words, environment));
       result = completeInvocation(program, subcommand.name(), parsed);
       if (result.ok && repeatedOptions.length > 0) result = okResult({ ...result.value, repeatedOptions });
     });
@@ -167,6 +169,25 @@ function optionsOf({ argument, options }: ClientCommand): OptionSpecs {
 }
 
 type ParsedValues = Result<object, ErrorClass | "see_help">;
+
+/**
+ * Rejects a value that is itself a long option of the command. An empty, unquoted variable turns
+ * `--message $TEXT --dry-run` into a real deployment otherwise. Any other value may start with a dash.
+ */
+function findMissingValue({ options }: Command, args: readonly string[]): ParsedValues | null {
+  for (let at = 0; at < args.length; at++) {
+    const option = options.find(({ long, short }) => args[at] === long || args[at] === short);
+    if (option?.required !== true) continue;
+    const value = args[++at] ?? "";
+    const name = value.replace(/=\S*$/, "");
+    if (options.some(({ long }) => long === name))
+      return errorResult(
+        "usage",
+        `${option.long} needs a value, but the option ${name} follows it: check for an empty variable, or write ${option.long}=VALUE`,
+      );
+  }
+  return null;
+}
 
 async function parseSubcommand(
   subcommand: Command,

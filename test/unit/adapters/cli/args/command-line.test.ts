@@ -386,3 +386,21 @@ test.each([
     ignored.map((each) => `ignoring ${each}: only the last ${each.split(" ")[0]} is used`),
   );
 });
+
+test.each([
+  ["--message", "--dry-run"],
+  ["--message", "--expires=7d"],
+  ["--exclude", "--dry-run"],
+])("rejects %s when its value is the option %s", async (option, next) => {
+  expect(await parse("sync", "--replace", "a:/site/a", option, next, "n1")).toMatchObject({
+    code: "usage",
+    detail: expect.stringContaining(`${option} needs a value`),
+  });
+});
+
+test("accepts a message that starts with a dash", async () => {
+  const syncWith = (...args: string[]) => sync("sync", "--replace", "a:/site/a", ...args, "n1");
+  for (const message of ["- fix", "-d", "--wip", "--dry-run is fixed", "--expires=7d is new"])
+    expect(await syncWith("--message", message)).toMatchObject({ message });
+  expect(await syncWith("--message=--dry-run")).toMatchObject({ message: "--dry-run" });
+});
