@@ -10,14 +10,19 @@ import { type ByteString, textOfByteString } from "../../../kernel/core/base/tex
 import { tryOr } from "../../process/io/os-error.ts";
 
 const REPLACEMENT_CHARACTER = "\ufffd";
+const TEXT_OPTIONS = ["--message", "--meta", "--environment"];
 
 /** Returns an error message for the first argument that is not valid UTF-8, or null if all are valid. */
 export function checkArgumentEncoding(args: readonly string[]): string | null {
   if (!args.some((arg) => arg.includes(REPLACEMENT_CHARACTER))) return null;
-  const arg = readRawArguments(args.length).find((each) => textOfByteString(each) === null);
+  const raw = readRawArguments(args.length);
+  const at = raw.findIndex((each) => textOfByteString(each) === null);
+  const arg = raw[at];
   if (arg === undefined) return null;
-  const advice =
-    "list such files in `patch --changes FILE`, or use `sync` or `get` on the whole directory, which preserves their names";
+  const isText = TEXT_OPTIONS.some((option) => raw[at - 1] === option || arg.startsWith(`${option}=`));
+  const advice = isText
+    ? "convert the text, for example with `iconv -f latin1 -t utf-8`"
+    : "list such files in `patch --changes FILE`, or use `sync` or `get` on the whole directory, which preserves their names";
   return `"${escapeBytes(arg)}" is not valid UTF-8 and cannot be passed on the command line: ${advice}`;
 }
 

@@ -93,10 +93,10 @@ const WIDE_PATTERN =
   /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]/u;
 const ZERO_WIDTH_PATTERN = /\p{Mn}/u;
 
-/** Returns the number of terminal columns that the text occupies. Combining marks occupy none. */
+/** Returns the number of terminal columns that the text occupies. Combining marks and joined emoji add none. */
 export function displayWidthOf(text: string): number {
   let width = 0;
-  for (const character of text)
+  for (const character of text.replace(/\u200d./gu, ""))
     width += WIDE_PATTERN.test(character) ? 2 : ZERO_WIDTH_PATTERN.test(character) ? 0 : 1;
   return width;
 }

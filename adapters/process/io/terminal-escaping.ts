@@ -8,9 +8,10 @@
 
 /**
  * Matches control characters, bidirectional and invisible formatting characters, line separators, and lone surrogates.
+ * A zero-width joiner between two emoji is part of the picture, and does not match.
  */
 export const UNSAFE_CHARACTERS =
-  /[\p{Cc}\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff\ufff9-\ufffb]|\p{Surrogate}/gu;
+  /[\p{Cc}\u061c\u200b\u200c\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff\ufff9-\ufffb]|\p{Surrogate}|\u200d(?!(?<=\p{ExtPict}(?:\p{EMod}|\ufe0f)?.)\p{ExtPict})/gu;
 
 /** Replaces each character that a terminal would interpret with a visible escape sequence. */
 export function escapeForTerminal(line: string): string {

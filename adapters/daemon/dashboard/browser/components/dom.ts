@@ -2,6 +2,7 @@
  * Helpers that build DOM elements. Strings always become text nodes, so nothing that a hook or a server sends is parsed
  * as markup.
  */
+import { escapeBidiControls } from "./format.ts";
 
 type Child = Node | string | null;
 type Listener = (event: Event) => void;
@@ -31,7 +32,7 @@ function populate<T extends Element>(element: T, attributes: Attributes, childre
   for (const [name, value] of Object.entries(attributes)) {
     if (typeof value === "function") element.addEventListener(name.slice(2), value);
     else if (value !== null && value !== false)
-      element.setAttribute(name, value === true ? "" : String(value));
+      element.setAttribute(name, value === true ? "" : escapeBidiControls(String(value)));
   }
   setChildren(element, ...children);
   return element;
@@ -39,5 +40,7 @@ function populate<T extends Element>(element: T, attributes: Attributes, childre
 
 /** Replaces an element's children. */
 export function setChildren(element: Element, ...children: readonly Child[]): void {
-  element.replaceChildren(...children.filter((child) => child !== null));
+  element.replaceChildren(
+    ...children.flatMap((child) => (typeof child === "string" ? escapeBidiControls(child) : (child ?? []))),
+  );
 }

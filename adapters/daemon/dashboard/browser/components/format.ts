@@ -111,3 +111,11 @@ export function formatConnectionLost(server: string, since: string, status: numb
     return `Your token is no longer valid: ${server} has rejected it since ${since}. Reload the page and enter a valid token.`;
   return `${server} has not responded since ${since}${status === null ? "" : ` (HTTP status ${status})`}.`;
 }
+
+/** Makes bidirectional controls visible, because they would reorder the text that follows them. */
+export function escapeBidiControls(text: string): string {
+  return text.replace(
+    /\p{Bidi_Control}/gu,
+    (control) => `\\u${control.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
+}

@@ -53,3 +53,8 @@ test("`put-file` accepts a file name that contains a literal U+FFFD replacement 
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   expect(readFileSync(`${rig.rootOf(1)}/x/a\ufffd`, "utf8")).toBe("content");
 });
+
+test.each(["--message ", "--meta=by="])("suggests converting a Latin-1 text after %s", async (option) => {
+  const ended = await runClient(rig.signed("sync", "--replace", "source:/site/y"), `${option}$'caf\\xe9'`);
+  expect(ended).toMatchObject({ status: 2, stderr: expect.stringContaining("convert the text") });
+});

@@ -79,3 +79,9 @@ test("formats durations as 0.6.12 does", () => {
   expect([123, 1_234, 9_999, 12_345].map(formatElapsed)).toEqual(["0.123s", "1.2s", "10.0s", "12s"]);
   expect([0, 7_000, 720_000, 10_800_000].map(formatClock)).toEqual(["0:00", "0:07", "12:00", "3:00:00"]);
 });
+
+test("printable() keeps a zero-width joiner only between two emoji", () => {
+  for (const emoji of ["👩\u200d💻", "👩🏽\u200d💻", "❤\ufe0f\u200d🔥"]) expect(printable(emoji)).toBe(emoji);
+  for (const text of ["a\u200db", "👩\u200db", "a\u200d💻", "1\u200d2"])
+    expect(printable(text)).toContain("\\u200d");
+});
