@@ -29,7 +29,7 @@ const OPTIONS = {
     "--dry-run",
     "show what would be deleted, and delete nothing; the servers' policy is not checked",
   ),
-  ifExists: flag("--if-exists", "succeed if no server has the path"),
+  ifExists: flag("--if-exists", "succeed if no server has the path, unless it is inside a deployed path"),
   ...RECORD_OPTIONS,
   allowOlderServers: ALLOW_OLDER_SERVERS_OPTION,
   deadlineMs: deadlineOption("60s"),

@@ -9,12 +9,13 @@ import {
 } from "../../../kernel/client/records/commands.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
-import type { ImageId } from "../../../kernel/core/model/ids.ts";
+import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../../../kernel/client/survey/release-plan.ts";
 import { type UpdateRoutine, runTask } from "../../../kernel/client/update/routine.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { pluralise } from "../../plural.ts";
+import { surveyCluster } from "../read/read-image.ts";
 import { formatApproveCommand } from "../report/notices/record-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
@@ -84,11 +85,17 @@ export async function deleteFromCluster(
         "servers_silent",
         `${where}: no server that responded has this path, but ${listServers(silent)} did not respond: try again later`,
       );
+    const enclosing = await findEnclosingPath(command);
+    if (enclosing !== null)
+      return errorResult(
+        "nothing_there",
+        `${where} is inside the deployed path ${printable(enclosing)}, so nothing was deleted: to delete a file, use \`ciruela patch --remove\``,
+      );
     return command.ifExists
       ? okResult({ image: null, confirmed: [], unconfirmed: [] })
       : errorResult(
           "nothing_there",
-          `${where}: no server has this path: check it with \`ciruela status --all\`, or add --if-exists; to delete a file inside a path, use \`ciruela patch --remove\``,
+          `${where}: no server has this path: check it with \`ciruela status --all\`, or add --if-exists`,
         );
   }
   if (result.kind !== "stored") {
@@ -128,6 +135,14 @@ export async function deleteFromCluster(
       message: `${where}: remove the path by hand on ${listServers(older)}, which cannot apply a deletion before an upgrade`,
     });
   return okResult(result);
+}
+
+async function findEnclosingPath({ path, access, entryPoints }: RecordCommand): Promise<VPath | null> {
+  const from = { access, entryPoints, deadlineMs: access.withTunnelTime(ROLLOUT_SURVEY_TIMEOUT_MS) };
+  const servers = await surveyCluster(null, from);
+  return (
+    servers.flatMap(({ holdings }) => holdings).find((each) => path.startsWith(`${each.path}/`))?.path ?? null
+  );
 }
 
 /** @param images empty for the approval of a deletion */

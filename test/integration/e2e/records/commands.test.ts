@@ -26,7 +26,7 @@ beforeAll(async () => {
     `printf '%s|%s' "$CIRUELA_MESSAGE" "$CIRUELA_META_TICKET" > "$1.\${CIRUELA_PATH##*/}"`,
   );
   for (const server of SERVERS) {
-    const directories = { site: {}, prod: {}, packages: { appendOnly: true } };
+    const directories = { site: {}, prod: {}, deep: { levels: 2 }, packages: { appendOnly: true } };
     rig.writeFiles(server, SERVERS, directories, { masterKeys: [rig.publicKey, bob.publicLine] });
     const settings = [
       "keep-versions: 2",
@@ -246,6 +246,19 @@ test.concurrent("a version whose message and metadata are at their limits can be
   expect(version).toMatchObject({ record: { message, meta: { k41: "v", promoted_from: "/site/full" } } });
   expect((await promote("--meta", "one=more")).stderr).toContain("there are 33 metadata keys");
 }, 30_000);
+
+test.concurrent.each(["/site/whole", "/deep/a/b"])(
+  "`delete --if-exists` fails for a file inside %s",
+  async (path) => {
+    await succeed(sync(path, `inside-${path.length}`));
+    expect(await run("delete", "-d", `${path}/page`, "--if-exists")).toMatchObject({
+      status: 66,
+      stderr: expect.stringContaining(`is inside the deployed path ${path},`),
+    });
+    await succeed(run("delete", "-d", `${path}-absent`, "--if-exists"));
+  },
+  30_000,
+);
 
 test("the library has every command", async () => {
   for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
