@@ -8,6 +8,7 @@ import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
+import { printable } from "../../client/report/text-formatting.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
@@ -95,6 +96,11 @@ async function rollback(
       ? okResult(changesBetween(restore.live.index, restore.next))
       : await readChanges(command, from ?? target, target);
   if (!changes.ok) return failRelease(reporter, path, changes);
+  const required = Math.max(1, ...plan.state.responding.map(({ rules }) => rules?.requiredSignatures ?? 1));
+  if (required > keys.length && (target.isRejected === true || target.isTakenBack || target.isRevoked))
+    reporter.note(
+      `note: ${printable(path)} needs ${required} keys, and a dry run does not check the approvals: a version that was rejected, cancelled or deployed by a revoked key may need a new one`,
+    );
   printEntryChanges(changes.value, reporter);
   const totals = from === null ? null : formatChangeTotals(changeTotalsOf(changes.value));
   return printDryRun(reporter, plan, { path, image: target.image, old_image: plan.newest }, totals);

@@ -32,7 +32,7 @@ beforeAll(async () => {
       "keep-versions: 2",
       `after: [${after}, ${rig.path(`hook${server}`)}]`,
       "directories:",
-      "  prod: { required-signatures: 2, environment: production }",
+      "  prod: { required-signatures: 2, environment: production, check: [grep, -qv, broken, page] }",
     ];
     writeFileSync(join(rig.configOf(server), "server.yaml"), `${settings.join("\n")}\n`);
   }
@@ -259,6 +259,19 @@ test.concurrent.each(["/site/whole", "/deep/a/b"])(
   },
   30_000,
 );
+
+test.concurrent("`rollback --dry-run` mentions approvals only for a version that may need one", async () => {
+  const deploy = (text: string) =>
+    sync("/prod/back", text, "-i", bob.file, "--environment", "production", "--json");
+  for (const text of ["earlier", "later"]) await succeed(deploy(text));
+  const { image } = parseJsonResult(await deploy("broken"));
+  const preview = async (...more: string[]) =>
+    (await succeed(run("rollback", "-d", "/prod/back", "--dry-run", ...more))).stderr;
+  expect(await preview()).not.toContain("approvals");
+  expect(await preview("--to", String(image))).toContain(
+    "needs 2 keys, and a dry run does not check the approvals",
+  );
+}, 30_000);
 
 test("the library has every command", async () => {
   for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
