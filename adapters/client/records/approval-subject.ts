@@ -1,6 +1,7 @@
 /** Shows an approver what the cluster knows about a path and an image, because an approval names only their IDs. */
 import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import { isReadAccessDenied } from "../connection/access-denials.ts";
 import { surveyCluster } from "../read/read-image.ts";
 import { fetchVersionHistory, formatSignedBy } from "../read/version-history.ts";
 import { formatAnnotations } from "../report/notices/record-messages.ts";
@@ -41,6 +42,13 @@ export async function printApprovalSubject(
     const details = version && [printable(formatSignedBy(version)), formatAnnotations(version.annotations)];
     return [`${printable(at)} is serving ${shortId(image)}`, ...(details ?? [])].filter(Boolean).join(", ");
   };
+  // The survey of all paths silently omits those that the user may not read.
+  if (current.length === 0 && isReadAccessDenied(await surveyCluster(path, from))) {
+    reporter.note(
+      `warning: none of your keys may read ${printable(path)}, and \`approve\` needs read access`,
+    );
+    return okResult(true);
+  }
   if (current.length === 0)
     reporter.note(`note: ${printable(path)} has no live version: check the path, unless it is new`);
   for (const line of await Promise.all([...current, ...elsewhere].map(describe))) reporter.note(line);

@@ -125,6 +125,13 @@ test.each(["all", "2"])(
   60_000,
 );
 
+test("`approve` without read access does not claim that the path has no live version", async () => {
+  await runAs(team, "sync", "--replace", `${rig.path("source")}:/secret/a`);
+  const { status, stderr } = await runAs(team, "approve", "-d", "/secret/a", "--version", "0".repeat(64));
+  expect([status, stderr]).toEqual([77, expect.stringContaining("`approve` needs read access")]);
+  expect(stderr).not.toMatch(/no live version|no path of this cluster/);
+}, 30_000);
+
 test("with enforce-download-keys, an upload key cannot read and a download key cannot upload", async () => {
   const upload = ["--replace", `${rig.path("source")}:/secret/a`] as const;
   expect(await runAs(team, "sync", ...upload)).toMatchObject({ status: 0 });
