@@ -125,7 +125,7 @@ function describeEmpty(path: VPath | null, configured: readonly SurveyedServer[]
     return `${printable(path)} ${removal}. Run \`ciruela history --all -d ${printable(path)}\` with the same hosts or target to see its past.`;
   if (path !== null && levelOf(path) === 0)
     return `${printable(path)} has no paths. Use \`ciruela sync\` to deploy a directory, or \`ciruela history --all -d ${printable(path)}\` to list earlier ones.`;
-  return `Nothing has been deployed${where} yet. Use \`ciruela sync\` to deploy a directory.`;
+  return `Nothing is deployed${where}. Use \`ciruela sync\` to deploy a directory.`;
 }
 
 function statusOfPath(

@@ -187,7 +187,7 @@ function draw(): void {
   header.draw(serverNow());
   const count = showActiveTab(query);
   const isEmpty = count === 0 && cluster.self !== null;
-  setChildren(emptyMessage, isEmpty ? (query === "" ? "Nothing has been deployed yet." : "No matches.") : "");
+  setChildren(emptyMessage, isEmpty ? (query === "" ? "Nothing is deployed." : "No matches.") : "");
   detail.draw(serverNow());
 }
 

@@ -126,7 +126,7 @@ test(
     expect((await run("terminal", ["status", rig.addressOf(1)])).text).toMatchInlineSnapshot(`
     "Cluster: 3 of 3 servers reachable, traffic not encrypted
 
-    Nothing has been deployed yet. Use \`ciruela sync\` to deploy a directory.
+    Nothing is deployed. Use \`ciruela sync\` to deploy a directory.
     "
   `);
   },
