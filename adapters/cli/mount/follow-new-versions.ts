@@ -9,6 +9,7 @@ import type { Result } from "../../../kernel/core/base/result.ts";
 import { pollDelayMs } from "../../../kernel/client/watch/watcher.ts";
 import type { VersionReader } from "../../client/blocks/version-reader.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
+import { printable } from "../../client/report/text-formatting.ts";
 import { createVersionPoller, type VersionPollOptions } from "../../client/read/poll-version.ts";
 
 export type FollowOptions = {
@@ -32,10 +33,16 @@ export function followVersions(
   const { poll } = createVersionPoller(path, from);
   let currentImage = first.index.image;
   let lastFailedImage: ImageId | null = null;
+  let isGone = false;
   let pollInFlight: Promise<void> | null = null;
 
   async function checkForUpdate(): Promise<void> {
     const response = await poll();
+    if (response.kind === "nothing" && !isGone)
+      reporter.note(
+        `warning: the server no longer has ${printable(path)}, which may have been deleted or have expired: the mount shows its last version until the next deployment`,
+      );
+    if (response.kind === "nothing" || response.kind === "version") isGone = response.kind === "nothing";
     const image = response.kind === "version" ? response.version.image : currentImage;
     if (unmounted.aborted || image === currentImage) return;
     const opened = await newest();

@@ -214,6 +214,20 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("end", "follow")).status).toBe(0);
   });
 
+  test("--follow logs a warning when its path is deleted, and follows the next deployment", async () => {
+    await upload();
+    await mounts.mount("deleted", "--follow");
+    const log = `/proc/${await mounts.pidOf("deleted")}/fd/2`;
+    await rig.client(rig.signed("delete", "-d", "/site/current", rig.addressOf(1)));
+    await until("the mount has warned", () =>
+      readFileSync(log, "utf8").includes("no longer has /site/current"),
+    );
+    writeFileSync(at("source", "/one"), "again\n");
+    await rig.sync("--replace", `${at("source")}:/site/current`, rig.addressOf(1));
+    await until("the mount has switched", () => readFileSync(at("deleted", "/one"), "utf8") === "again\n");
+    expect((await mounts.control("end", "deleted")).status).toBe(0);
+  });
+
   test("a mount keeps its changes and accepts writes again when all servers die in the middle of a commit", async () => {
     await upload();
     await mounts.mount("unsettled", "--write");
