@@ -62,8 +62,17 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
     return (body, date, info) =>
       feed({ kind: "http_got", op, body, ...info, ...(date === undefined ? {} : { date }) });
   }
-  function onSigned(op: OpId, timestamp: number): (signatures: readonly (readonly Uint8Array[])[]) => void {
-    return (signatures) => feed({ kind: "signed", op, timestamp, signatures });
+  function onSigned(op: OpId, timestamp: number): Parameters<NonNullable<Ports["signer"]>["sign"]>[1] {
+    return (signed) => {
+      const signatures = signed.map((each) => each.map(({ signature }) => signature));
+      feed({
+        kind: "signed",
+        op,
+        timestamp,
+        signatures,
+        keys: signed.map((each) => each.map(({ publicKey }) => publicKey)),
+      });
+    };
   }
 
   function perform(effect: Effect): void {

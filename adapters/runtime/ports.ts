@@ -88,7 +88,12 @@ export type HookRunner = {
 
 /** Signs payloads with each of the user's keys. */
 export type Signer = {
-  sign(payloads: readonly Uint8Array[], done: (signatures: readonly (readonly Uint8Array[])[]) => void): void;
+  sign(
+    payloads: readonly Uint8Array[],
+    done: (
+      signed: readonly (readonly { readonly publicKey: string; readonly signature: Uint8Array }[])[],
+    ) => void,
+  ): void;
 };
 
 export type ReportSink = { report(report: UploaderReport): void };

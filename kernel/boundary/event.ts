@@ -52,6 +52,8 @@ export type Event =
       readonly op: OpId;
       readonly timestamp: number;
       readonly signatures: readonly (readonly Uint8Array[])[];
+      /** The public key of each signature. */
+      readonly keys?: readonly (readonly string[])[];
     }
   | { readonly kind: "digested"; readonly op: OpId; readonly digest: Digest }
   /** Completes a `compress` effect. `bytes` is null if the data does not shrink. */

@@ -7,16 +7,9 @@
  */
 import { compareText } from "../core/base/text.ts";
 import type { ImageId, VPath } from "../core/model/ids.ts";
-import {
-  ACTIONS,
-  type Annotations,
-  annotationsOf,
-  mergeAnnotations,
-  RECORD_KINDS,
-  type SignedRecord,
-  type Statement,
-} from "../core/model/record.ts";
+import { RECORD_KINDS, type SignedRecord, type Statement } from "../core/model/record.ts";
 import { recordIdOf } from "../core/wire/record-codec.ts";
+import { rollbackTimestampOf } from "./version-role.ts";
 import type { VersionRank } from "./version.ts";
 
 export type LogEntry = { readonly path: VPath; readonly time: number; readonly records: SignedRecord[] };
@@ -67,8 +60,25 @@ export function hasRecord(log: RecordLog, record: SignedRecord): boolean {
   return log.buckets.get(bucketOf(record.statement.time))?.records.has(recordIdOf(record)) === true;
 }
 
-export function isRemoval({ kind, expires }: Statement): boolean {
-  return kind === RECORD_KINDS.delete || (kind === RECORD_KINDS.deploy && expires !== undefined);
+export function isRemoval(statement: Statement): boolean {
+  return statement.kind === RECORD_KINDS.delete || expiringVersionsOf(statement).length > 0;
+}
+
+export type ExpiringVersion = VersionRank & { readonly expires: number };
+
+/** Returns the versions to which a record gives an expiry: its own, and the pre-signed rollback of its rollout. */
+export function expiringVersionsOf(statement: Statement): readonly ExpiringVersion[] {
+  const { kind, time: timestamp, image, expires, fallback, fallbackExpires } = statement;
+  const versions: ExpiringVersion[] = [];
+  if (kind !== RECORD_KINDS.deploy) return versions;
+  if (image !== undefined && expires !== undefined) versions.push({ image, timestamp, expires });
+  if (fallback !== undefined && fallbackExpires !== undefined)
+    versions.push({
+      image: fallback,
+      timestamp: rollbackTimestampOf({ timestamp }),
+      expires: fallbackExpires,
+    });
+  return versions;
 }
 
 /** Returns false if the log already has the record, or its entry is full. */
@@ -154,51 +164,11 @@ export function recordsOf(
   return entry?.records.filter(({ statement }) => statement.kind === kind && statement.image === image) ?? [];
 }
 
-/** Returns the record of a version's deployment. One by a key that did not sign the version does not count. */
-export function deploymentRecordOf(entry: LogEntry | null, image: ImageId): SignedRecord | null {
-  const signers = recordsOf(entry, RECORD_KINDS.version, image).map(({ key }) => key);
-  return recordsOf(entry, RECORD_KINDS.deploy, image).find(({ key }) => signers.includes(key)) ?? null;
-}
-
-/** Returns true if the signer took the version from the servers, as a rollback does (see `withProvenance`). */
-export function isRestored(timestamp: number, statement: Statement | undefined): boolean {
-  return timestamp % 2 === 1 || statement?.action === ACTIONS.rollback;
-}
-
-/**
- * Follows a restored version back to the deployment of its files. Returns the records of that chain, newest first. The last
- * item belongs to that deployment, and is null if it has no record or has left the log.
- */
-export function traceDeployment(
-  log: RecordLog,
-  path: VPath,
-  version: VersionRank,
-): readonly (SignedRecord | null)[] {
+/** Returns the entries of a path that are not later than `time`, newest first. */
+export function* entriesUntil(log: RecordLog, path: VPath, time: number): Generator<LogEntry> {
   const entries = entriesAt(log, path);
-  const links: SignedRecord[] = [];
-  let { image } = version;
-  for (let at = positionOf(entries, { path, time: version.timestamp + 1 }) - 1; at >= 0; at--) {
+  for (let at = Math.min(positionOf(entries, { path, time }), entries.length - 1); at >= 0; at--) {
     const entry = entries[at] as LogEntry;
-    if (
-      !entry.records.some(
-        ({ statement }) => statement.kind === RECORD_KINDS.version && statement.image === image,
-      )
-    )
-      continue;
-    const record = deploymentRecordOf(entry, image);
-    if (!isRestored(entry.time, record?.statement)) return [...links, record];
-    if (record?.statement.base === undefined) continue;
-    links.push(record);
-    image = record.statement.base;
+    if (entry.time <= time) yield entry;
   }
-  return [...links, null];
-}
-
-/** Returns a version's annotations. A restored version inherits the message and the metadata of its deployment. */
-export function annotationsAt(log: RecordLog, path: VPath, version: VersionRank): Annotations {
-  if (log.statements === 0) return {};
-  const own = deploymentRecordOf(entryAt(log, path, version.timestamp), version.image)?.statement;
-  const origin = isRestored(version.timestamp, own) ? traceDeployment(log, path, version).at(-1) : null;
-  const { message, meta } = origin?.statement ?? {};
-  return mergeAnnotations(annotationsOf({ message, meta }), annotationsOf(own ?? {}));
 }

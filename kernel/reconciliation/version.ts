@@ -54,51 +54,6 @@ export function provenanceOf({ first, author, release }: Provenance): Provenance
 }
 
 /**
- * Returns `after` with the earlier signatures of `before`, if both are versions of the same image.
- *
- * A client that signs an image without having its files does not vouch for them, so the previous author stays on record
- * and revoking that key still revokes the version. Such a signature has an odd timestamp, or cancels `replaced`.
- */
-export function withProvenance(
-  before: Version | null,
-  after: Version,
-  replaced: VersionRank | null,
-): Version {
-  if (before?.image !== after.image) return after;
-  if (before.timestamp >= after.timestamp) return { ...after, ...provenanceOf(before) };
-  const signing = { timestamp: before.timestamp, signatures: before.signatures };
-  const keepsAuthor = after.timestamp % 2 === 1 || (replaced !== null && isRollbackOf(after, replaced));
-  return {
-    ...after,
-    ...(before.release && { release: before.release }),
-    first: before.first ?? signing,
-    ...(keepsAuthor && { author: before.author ?? signing }),
-  };
-}
-
-/**
- * Returns true if `version` is a rollback of `before`: a different image, signed exactly one millisecond later. Canary
- * releases and `ciruela release stop` sign rollbacks that way, and other uploads avoid that timestamp, so every server
- * can recognise a rollback.
- */
-export function isRollbackOf(version: VersionRank, before: VersionRank): boolean {
-  return version.timestamp === before.timestamp + ROLLBACK_OFFSET_MS && version.image !== before.image;
-}
-export const ROLLBACK_OFFSET_MS = 1;
-
-/**
- * Chooses the timestamp for an upload: the current time, but later than the `newest` version and its possible rollback.
- * The result is even, so that two concurrent uploads are never one millisecond apart and mistaken for a rollback.
- *
- * @param keepsAuthor makes the result odd instead (see `withProvenance`)
- */
-export function nextUploadTimestamp(now: number, newest: number, keepsAuthor = false): number {
-  const earliest = newest + ROLLBACK_OFFSET_MS + 1;
-  const parity = Number(keepsAuthor);
-  return Math.max(now - ((now + parity) % 2), earliest + ((earliest + parity) % 2));
-}
-
-/**
  * Returns a negative number if `b` wins, and 0 if the versions are equal. Image IDs are lowercase hex, which sorts like
  * bytes.
  */

@@ -74,7 +74,8 @@ export const INVARIANTS = {
   asset_dropped:
     "with `retain`, a build's assets stay for the period after its page has left the live version",
   asset_kept: "with `retain`, a deployment after the period removes the expired assets",
-  version_skipped: "a rollback skips no healthy version that a responding server keeps",
+  version_skipped:
+    "a rollback changes the version, and skips no healthy version that a responding server keeps",
   version_lost: "a server retains the configured number of previous versions, each complete and only once",
   wrong_shutdown: "a server knows at its start whether its previous process shut down cleanly",
   removed_wrongly:

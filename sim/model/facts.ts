@@ -37,7 +37,7 @@ export type Signature = Version & {
 
 /** The content of a record. An approval without an image is that of the path's deletion. */
 export type Statement = {
-  readonly kind: "deploy" | "delete" | "approve";
+  readonly kind: "deploy" | "delete" | "approve" | "confirm";
   readonly path: string;
   readonly time: number;
   readonly image: string | null;
@@ -45,6 +45,9 @@ export type Statement = {
   readonly expires: number | null;
 };
 export type SignedStatement = Statement & Pick<Signature, "key" | "signedAt">;
+
+/** What a client has told its user about a version. */
+export type Outcome = Version & Pick<Signature, "path" | "client"> & { readonly ok: boolean };
 
 /** A conditional change, such as `put-file` makes. Changes with the same `number` make the same edit. */
 export type Change = {
@@ -137,6 +140,7 @@ type FactFields = {
   // What clients do.
   signed: { signature: Signature };
   record_signed: { record: SignedStatement };
+  outcome_reported: { outcome: Outcome };
   /** `delete` has told its user that this server no longer serves the path. */
   deletion_confirmed: AtPath & { time: number };
   change_updated: { change: Change };
@@ -145,8 +149,12 @@ type FactFields = {
   voters_ordered: { action: string; to: readonly string[]; at: number };
   /** A `voters` command has told its user that only these machines are needed any more. */
   voters_confirmed: AtHost & { machines: readonly string[]; epoch: number; startedAt: number };
-  /** `kept` lists the versions that servers have reported to the client. */
-  rollback_planned: AtPath & { from: Version; target: Version; kept: readonly Version[] };
+  /** `kept` lists the versions that servers have reported to the client. `from` is null for an empty path. */
+  rollback_planned: AtPath & {
+    from: Version | null;
+    target: Version;
+    kept: readonly Version[];
+  };
   watch_started: AtPath & { from: readonly string[] };
   watch_reported: AtPath & { version: Version };
 

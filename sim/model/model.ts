@@ -17,6 +17,7 @@ import type {
   Fact,
   Founding,
   Impairment,
+  Outcome,
   Records,
   Signature,
   SignedStatement,
@@ -62,6 +63,8 @@ export class Replica {
   readonly aborts: Map<string, string> = new Map();
   /** The images that the server has ever aborted, or for which a hook has ever failed. */
   readonly failed: Set<string> = new Set();
+  /** The images that the policy has ever rejected from a peer. */
+  readonly forbidden: Set<string> = new Set();
   /** True if the running process has reported that the tree is damaged or missing. */
   isDamageKnown = false;
 
@@ -104,6 +107,7 @@ export class Model {
   readonly signatures: Map<string, Signature[]> = new Map();
   /** By path, every record in the order of signing. */
   readonly statements: Map<string, SignedStatement[]> = new Map();
+  readonly outcomes: Outcome[] = [];
   /** By client, the state of its conditional change. */
   readonly changes: Map<string, Change> = new Map();
   /** By client, the state of its deployment with `retain`. */
@@ -180,6 +184,7 @@ export class Model {
       getOrCreate(this.signatures, fact.signature.path, () => []).push(fact.signature);
     else if (fact.kind === "record_signed")
       getOrCreate(this.statements, fact.record.path, () => []).push(fact.record);
+    else if (fact.kind === "outcome_reported") this.outcomes.push(fact.outcome);
     else if (fact.kind === "change_updated") this.changes.set(fact.change.client, fact.change);
     else if (fact.kind === "deployment_updated")
       this.deployments.set(fact.deployment.client, fact.deployment);
@@ -252,8 +257,11 @@ export class Model {
         if (!replica.saved.some((each) => isSameStatement(each, fact.statement)))
           replica.saved.push({ ...fact.statement, at });
         return;
-      case "deletion_confirmed":
       case "rejected":
+        if (fact.isFromPeer && /^(approval_|record_missing|wrong_environment)/.test(fact.reason))
+          replica.forbidden.add(fact.image);
+        return;
+      case "deletion_confirmed":
       case "hook_started":
       case "rollback_planned":
       case "watch_started":

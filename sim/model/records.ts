@@ -2,7 +2,14 @@
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import { MILLISECOND } from "../world/hosts/timeline.ts";
 import { layoutOf, trusts } from "./configuration.ts";
-import { isSameStatement, type SignedStatement, type Statement, type Version } from "./facts.ts";
+import {
+  isSameStatement,
+  type SignedStatement,
+  type Statement,
+  type Version,
+  isSame,
+  isOlder,
+} from "./facts.ts";
 import type { Model } from "./model.ts";
 import { CLOCK_TOLERANCE_MS, FAST_CLOCK_SHARE } from "./retention.ts";
 
@@ -34,16 +41,39 @@ export function hasSaved(model: Model, host: string, record: Statement): boolean
   return model.replica(host, record.path).saved.some((each) => isSameStatement(each, record));
 }
 
-/** Returns the deletions and the expiring deployments that cover a version, whether or not they are valid or due. */
+/** Returns what clients have told their users about a version: true for each success, and false for each failure. */
+function outcomesOf(model: Model, path: string, version: Version): readonly boolean[] {
+  return model.outcomes.flatMap((each) => (each.path === path && isSame(each, version) ? each.ok : []));
+}
+
+/** Returns the record with which a client confirms that a version went live. */
+export function confirmationOf({ path, time, image }: Pick<Statement, "path" | "time" | "image">): Statement {
+  return { kind: "confirm", path, time, image, environment: null, expires: null };
+}
+
+/**
+ * Returns the deletions and the expiries that may remove a server's version, whether or not they are valid or due. A user whose
+ * deployment has failed expects the previous version to stay on every server that has not switched.
+ */
 export function removalsOf(
   model: Model,
+  host: string,
   path: string,
-  { timestamp }: Pick<Version, "timestamp">,
+  version: Version,
 ): readonly SignedStatement[] {
-  return (model.statements.get(path) ?? []).filter(
-    ({ kind, time, expires }) =>
-      time >= timestamp && (kind === "delete" || (kind === "deploy" && expires !== null)),
-  );
+  return (model.statements.get(path) ?? []).filter(({ kind, time, image, expires }) => {
+    if (kind === "delete") return time >= version.timestamp;
+    if (kind !== "deploy" || expires === null || image === null) return false;
+    const expiring = { image, timestamp: time };
+    if (!isOlder(version, expiring)) return isSame(version, expiring);
+    const outcomes = outcomesOf(model, path, expiring);
+    if (outcomes.includes(true) || isSame(model.env.records(host, path).removed, expiring)) return true;
+    // A client records its success just before it reports it.
+    return (
+      outcomes.length === 0 &&
+      [...model.servers.keys()].some((each) => model.replica(each, path).hasServed(image))
+    );
+  });
 }
 
 /** Returns true if a server's clock has shown this time, or would have if it had run on from an earlier reading, as its peers assume. */
@@ -55,13 +85,8 @@ export function hasSeenTime(model: Model, host: string, time: number): boolean {
 }
 
 /** Returns true if a server that knows all records may take a version for deleted or expired. */
-export function mayBeRemoved(
-  model: Model,
-  host: string,
-  path: string,
-  version: Pick<Version, "timestamp">,
-): boolean {
-  return removalsOf(model, path, version).some(({ expires }) => hasSeenTime(model, host, expires ?? 0));
+export function mayBeRemoved(model: Model, host: string, path: string, version: Version): boolean {
+  return removalsOf(model, host, path, version).some(({ expires }) => hasSeenTime(model, host, expires ?? 0));
 }
 
 export function namesEnvironment({ environment }: Policy, record: Statement): boolean {

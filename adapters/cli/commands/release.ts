@@ -2,16 +2,20 @@
  * `ciruela release`: cancels a version that is not yet live on every server (`stop`), or redeploys a rejected or
  * cancelled version (`retry`).
  */
-import { newestReleaseIn, rollbackTimestampOf } from "../../../kernel/client/survey/release-history.ts";
+import { newestReleaseIn } from "../../../kernel/client/survey/release-history.ts";
 import {
-  findFallbackVersion,
   findVersionRolledBackBy,
   findVersionToRerelease,
   isInRollout,
+  chooseReturnTarget,
+  planCancellation,
+  planRetry,
+  type RollbackPlan,
 } from "../../../kernel/client/survey/release-plan.ts";
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { okResult, errorResult, type ErrorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { reportInheritedExpiry } from "../../client/report/notices/expiry-messages.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
@@ -46,7 +50,6 @@ import { formatSignedBy, findReleaseByPrefix } from "../../client/read/version-h
 import { printDryRun } from "../output/release-preview.ts";
 import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
 import { failRelease } from "../output/failures.ts";
-import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import type { SignedVersion } from "../../client/report/operation-messages.ts";
 import { restoreVersion } from "../../client/upload/restore-version.ts";
 
@@ -141,29 +144,31 @@ async function stop(
       `${printable(path)}: there is nothing to stop, because every reachable server is serving ${newest === null ? "nothing" : displayId(reporter, newest.image)}; use \`ciruela rollback\` to return to the previous version`,
     );
   const cancelled = findVersionRolledBackBy(state, newest);
-  const before = findFallbackVersion(state, newest);
+  const before = chooseReturnTarget(state, "stop", newest);
   const survivor = cancelled === null ? before : newest;
   const refusal = survivor === null ? null : await checkTarget(command, state, survivor.image, reporter);
   if (refusal !== null) return refusal;
-  const keep = async (target: SignedVersion, from: ImageId, signedAt: number, message: string) => {
+  const keep = async (target: SignedVersion, stopped: RollbackPlan["from"], message: string) => {
+    const [from, job] = [stopped.image, planCancellation(state, stopped, target.image, Date.now())];
+    reportInheritedExpiry(reporter, path, state.responding, target.image, job);
     const plan: ResignPlan = { message, operation: { kind: "stop", path, target, from } };
     if (dryRun) return printDryRun(reporter, plan, { path, image: target.image, old_image: from });
     announcePlan(reporter, plan);
-    return (await resignVersion(command, target.image, { signedAt }, reporter, keys)) ? EXIT.ok : EXIT.upload;
+    return (await resignVersion(command, target.image, job, reporter, keys)) ? EXIT.ok : EXIT.upload;
   };
   if (cancelled !== null) {
     const message = `${printable(path)}: ${cancelled.image} is already cancelled; keeping ${newest.image}`;
     const listed = state.versions.find(({ image }) => image === newest.image);
-    return keep(listed ?? { ...newest, ...UNKNOWN_SIGNER }, cancelled.image, newest.timestamp, message);
+    return keep(listed ?? { ...newest, ...UNKNOWN_SIGNER }, cancelled, message);
   }
   if (before === null)
     return missingVersionError(
       command,
       state,
-      `${printable(path)}: there is no version to return to, because ${displayId(reporter, newest.image)} is the first one or no server kept the previous one; deploy a corrected version instead`,
+      `${printable(path)}: there is no version to return to, because ${displayId(reporter, newest.image)} ${state.responding.some(({ rules }) => rules?.deletedAt ?? rules?.removedUntil) ? "is the first one since the path was removed, or no server kept the previous one; run `ciruela delete` to remove the path again, or" : "is the first one or no server kept the previous one;"} deploy a corrected version instead`,
     );
   const message = `${printable(path)}: cancelling ${newest.image} and keeping ${before.image}, ${formatSignedBy(before)}`;
-  return keep(before, newest.image, rollbackTimestampOf(newest), message);
+  return keep(before, newest, message);
 }
 
 async function retry(
@@ -215,7 +220,9 @@ async function retry(
     reporter.note(
       "note: a retry deploys to all servers at once, without canary steps; to retry in steps, add an option such as --canary 1,all",
     );
-  const oldImage = current?.image ?? null;
+  const planned = planRetry(state, target, Date.now());
+  const { oldImage } = planned;
+  reportInheritedExpiry(reporter, path, state.responding, target.image, planned);
   if (dryRun)
     return printDryRun(reporter, plan, { path, image: target.image, old_image: oldImage ?? target.image });
   announcePlan(reporter, plan);
@@ -223,12 +230,11 @@ async function retry(
     source: "" as RootName, // No local files are read.
     path,
     mode: "replace",
-    oldImage,
-    newest: Math.max(target.timestamp, current?.timestamp ?? 0),
+    ...planned,
   };
   const jobs =
     canary === null
-      ? okResult([{ ...job, keepsAuthor: !target.isRevoked }])
+      ? okResult([job])
       : await planCanaryRollout({ ...command, uploads: [job] }, canary, keys, reporter, () => command.to);
   if (!jobs.ok) return jobs;
   const isDeployed = await restoreVersion(command, state, target, jobs.value[0] ?? job, reporter, keys);

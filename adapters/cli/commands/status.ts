@@ -44,7 +44,11 @@ import { failRead } from "../output/failures.ts";
 import { ClusterAccess } from "../../client/connection/cluster-access.ts";
 import type { LiveVersionFacts } from "../workflows/cluster/fetch-status-details.ts";
 import { surveyArgumentParser } from "../args/path-arguments.ts";
-import { formatAnnotations, recordJsonOf } from "../../client/report/notices/record-messages.ts";
+import {
+  formatAnnotations,
+  recordJsonOf,
+  describeRemoval,
+} from "../../client/report/notices/record-messages.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
@@ -92,6 +96,10 @@ export default defineCommand({
       // The lines on stdout have a fixed format, so the annotations go to stderr.
       for (const [version, each] of annotations)
         reporter.note(`note: ${printable(version)}: ${formatAnnotations(each)}`);
+      const removal = servers.every(({ holdings }) => holdings.length === 0)
+        ? describeRemoval(servers)
+        : null;
+      if (removal !== null) reporter.note(`note: ${printable(command.path ?? "the path")} ${removal}`);
       warnAboutStalledDownloads(servers, reporter);
       warnAboutRevokedVersions(revoked, reporter);
     } else {

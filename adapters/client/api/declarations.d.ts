@@ -282,7 +282,7 @@ export interface Annotations {
 }
 
 export interface LogEntry {
-  /** `deploy`, `rollback`, `delete` or `approve`. A later release can add others. */
+  /** `deploy`, `rollback`, `retry`, `delete` or `approve`. A later release can add others. */
   readonly action: string;
   readonly path: string;
   readonly time: Date;

@@ -20,7 +20,7 @@ import { createDigester } from "../../crypto/primitives/digester.ts";
 import { createCompressor } from "../../net/compression/brotli.ts";
 import { createDriver, type Driver } from "../../runtime/driver.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
-import { createKeySigner } from "../../crypto/ssh-keys/key-signer.ts";
+import { createKeySigner, type Signature } from "../../crypto/ssh-keys/key-signer.ts";
 import type { PageClientOptions } from "../../net/http/page-client.ts";
 import type { Machine, Storage, BlockSink } from "../../runtime/ports.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
@@ -135,10 +135,9 @@ async function signAll(
   keys: readonly SigningKey[],
   payloads: readonly Uint8Array[],
   access: ClusterAccess,
-): Promise<readonly (readonly Uint8Array[])[]> {
+): Promise<readonly (readonly Signature[])[]> {
   const signer = createKeySigner(access.warn);
-  const all: Uint8Array[][] = [];
-  for (const payload of payloads)
-    all.push((await signer.sign(keys, payload)).map(({ signature }) => signature));
+  const all: (readonly Signature[])[] = [];
+  for (const payload of payloads) all.push(await signer.sign(keys, payload));
   return all;
 }

@@ -1,9 +1,10 @@
 /** Lists the versions of a path, with what changed in each and how many servers have it. */
-import { findPredecessor, RELEASE_END_OFFSET_MS } from "../../../kernel/client/survey/release-history.ts";
+import { findPredecessor } from "../../../kernel/client/survey/release-history.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { type Result, okResult } from "../../../kernel/core/base/result.ts";
 import { ownTreeOf } from "../../../kernel/core/index/retain-manifest.ts";
+import { finalTimestampOf } from "../../../kernel/reconciliation/version-role.ts";
 import type { ReadSettings } from "../settings.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
@@ -86,9 +87,7 @@ export async function listVersions(
 
 /** The final signature of a canary rollout does not count as a redeployment. */
 function originalDeploymentOf({ first, key, timestamp }: HistoryVersion): SignatureInfo | null {
-  return first === null || (first.key === key && timestamp - first.timestamp <= RELEASE_END_OFFSET_MS)
-    ? null
-    : first;
+  return first === null || (first.key === key && timestamp <= finalTimestampOf(first)) ? null : first;
 }
 
 /**

@@ -39,7 +39,7 @@ export type HistoryVersion = SignatureInfo &
     readonly sources: readonly Address[];
   };
 
-export type VersionHistory = Omit<ClusterReleases, "versions"> & {
+export type VersionHistory = Omit<ClusterReleases, "versions" | "responding"> & {
   /** The versions of the path, newest first. */
   readonly versions: readonly HistoryVersion[];
   /** The number of servers that responded, excluding those known not to be configured for the path. */

@@ -7,6 +7,7 @@ import {
   type RecordOutcome,
   type RecordFailure,
 } from "../../../kernel/client/records/commands.ts";
+import { findExpiryWarnings } from "../../../kernel/client/survey/expiry-plan.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
@@ -16,6 +17,7 @@ import { type UpdateRoutine, runTask } from "../../../kernel/client/update/routi
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { pluralise } from "../../plural.ts";
 import { surveyCluster } from "../read/read-image.ts";
+import { printExpiryWarnings } from "../report/notices/expiry-messages.ts";
 import { formatApproveCommand } from "../report/notices/record-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
@@ -173,11 +175,15 @@ export async function findExpiryTime(
   command: RecordCommand,
   periodMs: number,
   allowsOlderServers: boolean,
+  reporter: Reporter,
 ): Promise<RecordResult<number>> {
   function* plan(): UpdateRoutine<number | RecordFailure> {
     const [{ entryPoints }, startedAt] = [command, Date.now()];
     const servers = yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_TIMEOUT_MS });
-    return planExpiry(servers, startedAt, periodMs, allowsOlderServers);
+    const planned = planExpiry(servers, startedAt, periodMs, allowsOlderServers);
+    if (typeof planned === "number")
+      printExpiryWarnings(reporter, command.path, findExpiryWarnings(servers, periodMs));
+    return planned;
   }
   const result = await runRecordRoutine(command, plan());
   return typeof result === "number"

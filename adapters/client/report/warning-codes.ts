@@ -140,6 +140,22 @@ export const WARNING_REASONS = {
     "`status` shows only the destination of the target, but the servers have other paths",
     "use `--all` to show every path",
   ],
+  rollback_repeated: [
+    "a server is missing a recent rollback or does not respond, so `rollback` repeats it instead of undoing it",
+    "to change the version, name it with `--to`",
+  ],
+  permanent_replaced: [
+    "a version that expires replaces a permanent one, so the servers will remove the path",
+    "if that is a mistake, deploy without `--expires`, or run `ciruela rollback` until seven days after the expiry",
+  ],
+  expiry_cancelled: [
+    "the command replaces or restores a version that has an expiry, and makes the path permanent",
+    "delete the path when you no longer need it, or deploy it again with `--expires`",
+  ],
+  cleanup_before_expiry: [
+    "`--expires` is longer than the directory's `keep-recent`, so `auto-clean` may remove the path earlier",
+    "raise `keep-recent` on the servers, or shorten `--expires`",
+  ],
   assets_deleted: [
     "`sync` deleted scripts or style sheets with hashed names, which open pages may still request",
     "add `--retain`, or `retain` in ciruela.yaml",

@@ -10,6 +10,7 @@ import type {
 } from "../../../kernel/client/update/replace.ts";
 import { isConflict } from "../../../kernel/client/upload/replace-outcome.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import { printExpiryWarnings } from "../report/notices/expiry-messages.ts";
 import {
   formatNewerVersionConflict,
   formatWaitingForNewerVersion,
@@ -96,6 +97,7 @@ export function createReplaceSession(
           );
         if (notice.kind === "awaiting_version")
           reporter.note(formatWaitingForNewerVersion(path, notice.image));
+        if (notice.kind === "expiry_cancelled") printExpiryWarnings(reporter, path, [notice]);
         if (notice.kind === "awaiting_rollout") reporter.note(formatWaitingForRollout(path, notice.image));
       },
     },

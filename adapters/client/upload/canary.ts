@@ -7,8 +7,8 @@ import {
 } from "../../../kernel/client/survey/canary-groups.ts";
 import { mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
 import {
-  chooseRolloutFallback,
   ROLLOUT_SURVEY_TIMEOUT_MS,
+  planRolloutFallback,
 } from "../../../kernel/client/survey/release-plan.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { mayResign } from "../../../kernel/client/update/revoked-base.ts";
@@ -91,7 +91,8 @@ export async function planCanaryRollout(
     if (!groups.ok)
       return errorResult("usage", `--canary: ${explainUnmatchedName(groups.detail, responding, silent)}`);
     for (const warning of describeReducedSteps(responding, silent, steps)) reporter.note(warning);
-    const before = chooseRolloutFallback(responding, job.mode);
+    const fallback = planRolloutFallback(responding, Date.now(), job.mode);
+    const { before } = fallback;
     const { versions } = mergeReleaseHistories(responding);
     const superseded = versions.find(({ isPresent, isUnverified }) => isPresent && isUnverified);
     if (superseded !== undefined)
@@ -129,7 +130,7 @@ export async function planCanaryRollout(
       const order = groups.value.map((group) => names.list(group)).join(", then ");
       reporter.note(`Canary rollout of ${job.path}: ${order} first, then all other servers.`);
     }
-    jobs.push({ ...job, canary: { steps: groups.value.map(machinesOf), before } });
+    jobs.push({ ...job, canary: { steps: groups.value.map(machinesOf), ...fallback } });
   }
   return okResult(jobs);
 }

@@ -37,7 +37,7 @@ export async function deploy(
   const meta = readsGit
     ? await (await import("../project/git-metadata.ts")).readGitMetadata(project.directory)
     : {};
-  const record = await completeRecord(command, annotationsOf({ meta }));
+  const record = await completeRecord(command, annotationsOf({ meta }), reporter);
   if (!record.ok) return record;
   const settings = { ...command, record: record.value };
   const jobs =

@@ -20,6 +20,7 @@ export type ExpiryOptions = {
 export async function completeRecord(
   settings: UploadSettings & ExpiryOptions & { readonly uploads: readonly UploadJob[] },
   inherited: Annotations,
+  reporter: Reporter,
 ): Promise<Result<Annotations, ClientErrorCode>> {
   const { expiresMs = null, allowOlderServers = false, uploads, clusters } = settings;
   const record = inheritAnnotations(inherited, settings.record ?? {});
@@ -28,7 +29,7 @@ export async function completeRecord(
   const times = await Promise.all(
     clusters.flatMap(({ entryPoints }) =>
       uploads.map(({ path }) =>
-        findExpiryTime({ ...settings, entryPoints, path }, expiresMs, allowOlderServers),
+        findExpiryTime({ ...settings, entryPoints, path }, expiresMs, allowOlderServers, reporter),
       ),
     ),
   );
@@ -45,11 +46,22 @@ export function reportRecord(
   reporter: Reporter,
 ): void {
   for (const {
-    job: { path },
+    job: { path, canary, role },
+    receipts,
     finished,
     isLogged,
     foundExistingImage,
   } of transfers) {
+    if (
+      finished?.ok === false &&
+      expires !== undefined &&
+      receipts.size > 0 &&
+      !canary?.before &&
+      role !== "assets"
+    )
+      reporter.note(
+        `note: although the deployment has failed, the servers that serve this version remove ${printable(path)} at ${formatUtcTime(expires)}`,
+      );
     if (finished?.ok !== true || foundExistingImage || (message ?? expires) === undefined) continue;
     const lost = expires === undefined ? "the message was not stored" : "the path will not expire";
     if (!isLogged)

@@ -13,10 +13,11 @@ import { type Result, okResult } from "../../../kernel/core/base/result.ts";
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { jsonObject } from "../report/json-schema.ts";
+import { reportInheritedExpiry } from "../report/notices/expiry-messages.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
 import { printable, shortId } from "../report/text-formatting.ts";
 import type { ReleaseOperation } from "../report/operation-messages.ts";
-import { displayId, type Reporter } from "../report/reporter.ts";
+import { displayId, type Reporter, printWarning } from "../report/reporter.ts";
 import {
   filterTrustedVersions,
   asDeployed,
@@ -37,6 +38,7 @@ import {
 } from "./re-sign-version.ts";
 
 const SKIP_CAUSES: Readonly<Record<SkipCause, string>> = {
+  deleted: "it was deleted before the path was used again",
   rejected: "a `check` hook rejected it",
   cancelled: "it was cancelled or failed its canary rollout",
   unverified: "it was replaced before it passed its canary rollout",
@@ -71,7 +73,7 @@ export async function prepareRollback(
     selected?.value ??
     chooseRollbackTarget(state, filterTrustedVersions(state.versions, state.trust), Date.now());
   if (target === null) return missingVersionError(command, state, noTargetMessage(command, state, reporter));
-  const { kind, from: newest, job } = planRollback(state, target);
+  const { kind, from: newest, job } = planRollback(state, target, Date.now());
   const from = kind === "restore" ? undefined : state.versions.find(({ image }) => image === newest.image);
   const signed = from === undefined ? "which is still being deployed" : formatSignedBy(from);
   const isSame = kind === "repeat";
@@ -97,11 +99,19 @@ export async function prepareRollback(
       jsonObject("warning", { reason, message, path, image }),
     );
   }
+  if (!(isSame && isInFlight)) reportInheritedExpiry(reporter, path, state.responding, target.image, job);
   const shown = asDeployed(target);
   const origin = kind === "restore" ? "no version is live, so going" : `from ${newest.image}, ${signed},`;
   const message = isSame
     ? `${printable(path)}: deploying ${target.image} again for ${formatServerNames(outdatedServers)}; to roll back to another version, use --to`
     : `${printable(path)}: ${origin} back to ${shown.image}, ${formatSignedBy(shown)}`;
+  if (selected === null && isSame)
+    printWarning(reporter, {
+      reason: "rollback_repeated",
+      message: `${printable(path)}: the client cannot confirm that the last rollback has reached ${formatServerNames(outdatedServers)}, so this command repeats it, and ${displayId(reporter, target.image)} stays live; to change the version, use --to with an ID from \`ciruela history\``,
+      path,
+      image: target.image,
+    });
   if (selected === null && !isSame && from !== undefined && wasRestoredAfter(from, target))
     reporter.note(
       `warning: ${shortId(from.image)} was deployed to ${printable(path)} both before and after ${shortId(shown.image)}, so this rollback restores ${shortId(shown.image)}; to go further back, use --to with an ID from \`ciruela history\``,
@@ -109,6 +119,7 @@ export async function prepareRollback(
   const isReversible =
     selected === null &&
     kind !== "cancel" &&
+    state.silent.length === 0 &&
     from?.afterFailed === false &&
     !from.isRevoked &&
     !wasRestoredAfter(from, target);

@@ -64,7 +64,7 @@ export async function promote(
   if (!resolved.ok) return resolved;
   const { version, inherited } = resolved.value;
   const uploads = [{ source: "" as RootName, path, mode, oldImage: null }];
-  const record = await completeRecord({ ...command, uploads }, inherited);
+  const record = await completeRecord({ ...command, uploads }, inherited, reporter);
   if (!record.ok) return record;
   const settings = { ...command, uploads, record: record.value };
   const planned =

@@ -84,7 +84,7 @@ export async function deployRetaining(
 
 /** Deploys one build to one cluster, and reports any failure. `mustResign` is the kernel's `resign_instead`, which is no failure yet. */
 export async function deployBuild(
-  { path, source, oldImage, canary, isExclusive = false }: UploadJob,
+  { path, source, oldImage, canary, role, inheritedExpiry, isExclusive = false }: UploadJob,
   build: RetainedBuild,
   settings: UploadSettings & RetainOptions,
   keys: readonly SigningKey[],
@@ -121,6 +121,8 @@ export async function deployBuild(
       oldImage,
       isExclusive,
       canary,
+      ...(role && { role }),
+      inheritedExpiry,
       record: settings.record ?? {},
       startedAt: Date.now(),
     },

@@ -116,12 +116,16 @@ export const PROBLEMS = {
     "A version cannot be stored on this server, no client or server has its data, or no data has arrived for five minutes.",
     "Follow the message, and look up its disk code if it has one. The server retries automatically.",
   ],
+  "approval of PATH": [
+    "The live version was approved with a key that has since been revoked. This server keeps it and can return to it, but a server that has missed it would refuse it.",
+    "Approve the version with a current key, or deploy a new one. If the key was not stolen, you can instead put it in `retired-keys/`.",
+  ],
   "removal of PATH": [
     "A disk error prevents the server from deleting an old path.",
     "Look up the disk code in the message. The server retries automatically.",
   ],
   "deletion of PATH": [
-    "Another server has deleted the path or let it expire. This server still serves it, because it does not accept the key of that record, or has another policy.",
+    "Another server has deleted the path or let it expire. This server still serves it, because it does not accept the key of that record, has another policy, or has no evidence that the expiring version went live.",
     "If the path should be gone, run `ciruela delete` with a current key. Otherwise deploy it again. Give all servers the same keys and policy.",
   ],
   "cleanup of PATH": [

@@ -72,6 +72,7 @@ export function parseAnnotations(value: unknown): Annotations | null {
   );
 }
 
+export const DELETIONS_LISTED_MAX = 100;
 const PEER_NAMES_MAX = 1_000;
 const pathRules = object({
   /** The time of the path's latest deletion. */
@@ -81,6 +82,15 @@ const pathRules = object({
   requiredSignatures: orElse(number, 1),
   /** The peers that serve the path, and that would miss its records. */
   peersWithoutRecords: listOf(text, PEER_NAMES_MAX),
+  /** The times of the path's recent deletions. Older servers report neither this field nor the following ones. */
+  deletions: listOf(time, DELETIONS_LISTED_MAX),
+  /** The timestamp of the newest version that the server has removed, for whatever reason. */
+  removedUntil: orNull(time),
+  appendOnly: (value: unknown) => value === true,
+  /** Whether one key may let the path expire. */
+  mayExpire: (value: unknown) => (typeof value === "boolean" ? value : null),
+  /** With `auto-clean`, the age after which the server may remove the path. */
+  keepRecentMs: orNull(number),
 });
 /** The removal times, signature threshold and older peers that a `/history/PATH/` page reports. */
 export type PathRules = Decoded<typeof pathRules>;

@@ -138,8 +138,9 @@ export function asHostname(text: string | null): string | null {
  * Patterns for problem identifiers: those that name a path, those that name a directory key, and those that block no
  * image.
  */
-const PATH_PROBLEM = /^(?:download|damage of|deletion of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
 const DIRECTORY_PROBLEM = /^(?:upload-keys of|num-levels of|policy of|directory|images of) (.*)$/;
+const PATH_PROBLEM =
+  /^(?:download|approval of|damage of|deletion of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
 const HARMLESS_PROBLEM = /^(?:keep list of|removal of|cleanup of|peer) |^(?:certificate|modes|page tokens)$/;
 
 /**
@@ -179,6 +180,7 @@ export function isRefusedDeletion({ about }: ReportedProblem, path: VPath): bool
 export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): boolean {
   return (
     problem.about === `hooks of ${path}` ||
+    problem.about === `approval of ${path}` ||
     problem.about === `mount in ${path}` ||
     problem.about === `policy of ${keyOf(path)}` ||
     isRefusedDeletion(problem, path) ||

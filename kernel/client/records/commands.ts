@@ -12,13 +12,13 @@ import {
   type SignedPayload,
   type Statement,
 } from "../../core/model/record.ts";
-import { nextUploadTimestamp } from "../../reconciliation/version.ts";
+import { nextUploadTimestamp, finalTimestampOf } from "../../reconciliation/version-role.ts";
 import { recordPayload } from "../../signatures/payload.ts";
 import {
   mergeReleaseHistories,
   newestReleaseIn,
-  RELEASE_END_OFFSET_MS,
   servedImageOf,
+  latestDeletionOf,
 } from "../survey/release-history.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
 import { readableAddressesOf, type SurveyedServer } from "../survey/survey.ts";
@@ -169,7 +169,13 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
   if ("kind" in servers) return servers;
   const releases = mergeReleaseHistories(servers.responding);
   // A server that has refused an earlier deletion still serves a version, which is not the current one.
-  const newest = newestReleaseIn(releases) ?? releases.versions.find(({ shownBy }) => shownBy > 0);
+  // A path whose only deployment was rejected has a kept version and a problem.
+  const newest =
+    newestReleaseIn(releases) ??
+    releases.versions.find(({ shownBy }) => shownBy > 0) ??
+    (releases.refused !== null && releases.refused.timestamp > latestDeletionOf(servers.responding)
+      ? releases.refused
+      : null);
   const image = newest?.image ?? servers.responding.map(servedImageOf).find((each) => each !== null) ?? null;
   if (image === null) {
     const times = servers.responding.flatMap(({ rules }) => rules?.deletedAt ?? rules?.expiredAt ?? []);
@@ -182,7 +188,7 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
   const older = findOlderServers(servers, settings.allowsOlderServers);
   if (older !== null) return older;
   // The deletion also outranks the final signature of a canary rollout.
-  const time = nextUploadTimestamp(Math.floor(startedAt), (newest?.timestamp ?? 0) + RELEASE_END_OFFSET_MS);
+  const time = nextUploadTimestamp(Math.floor(startedAt), finalTimestampOf(newest ?? { timestamp: 0 }));
   if (time > startedAt + FUTURE_TOLERANCE_MS) return { kind: "slow_clock", behindMs: time - startedAt };
   if (!(yield* settings.confirm(image, servers))) return { kind: "declined" };
   const outcome = yield* publish(settings, servers, [{ kind: RECORD_KINDS.delete, time }]);

@@ -7,28 +7,23 @@
 import { type LogPage, parseLogPage } from "../../boundary/status/record-pages.ts";
 import { logPagePath } from "../../boundary/status/status-page-parser.ts";
 import type { ImageId, VPath } from "../../core/model/ids.ts";
-import {
-  ACTIONS,
-  type Annotations,
-  annotationsOf,
-  RECORD_KINDS,
-  type SignedRecord,
-} from "../../core/model/record.ts";
+import { type Annotations, annotationsOf, RECORD_KINDS, type SignedRecord } from "../../core/model/record.ts";
 import { decodeRecord } from "../../core/wire/record-codec.ts";
 import {
-  addRecord,
   annotationsAt,
-  createRecordLog,
   deploymentRecordOf,
-  entryAt,
-  isRestored,
+  traceDeployment,
+  roleAt,
+} from "../../reconciliation/logged-version.ts";
+import {
+  addRecord,
+  createRecordLog,
   type LogEntry,
   type RecordLog,
   recordsOf,
-  traceDeployment,
 } from "../../reconciliation/record-log.ts";
+import { ROLES } from "../../reconciliation/version-role.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
-import { RELEASE_END_OFFSET_MS } from "../survey/release-history.ts";
 import { readableAddressesOf, type SurveyedServer } from "../survey/survey.ts";
 import { awaitTask, startTask, type TaskOf, type UpdateRoutine } from "../update/routine.ts";
 import { findOlderServers, type RecordFailure, supportsRecords, surveyPath } from "./commands.ts";
@@ -43,7 +38,7 @@ export type MergedLog = {
 };
 
 export type LogEvent = {
-  /** `deploy`, `rollback`, `delete`, `approve`, or the kind of a later release's record. */
+  /** `deploy`, `rollback`, `retry`, `delete`, `approve`, or the kind of a later release's record. */
   readonly action: string;
   readonly path: VPath;
   readonly time: number;
@@ -86,7 +81,10 @@ export function* readLog(
 
 /** Returns the events of a log, newest first. Interim images and the final signatures of canary rollouts are steps, not events. */
 export function eventsOf(log: RecordLog): readonly LogEvent[] {
-  return log.entries.flatMap((entry) => eventsIn(log, entry)).toReversed();
+  return log.entries
+    .flatMap((entry) => eventsIn(log, entry))
+    .toSorted((a, b) => a.time - b.time)
+    .toReversed();
 }
 
 function eventsIn(log: RecordLog, entry: LogEntry): readonly LogEvent[] {
@@ -104,16 +102,16 @@ function eventsIn(log: RecordLog, entry: LogEntry): readonly LogEvent[] {
       keys: [...new Set(records.map(({ key }) => key))],
       records,
     };
-    if (kind === RECORD_KINDS.deploy) return [];
+    if (kind === RECORD_KINDS.deploy || kind === RECORD_KINDS.confirm) return [];
     if (kind !== RECORD_KINDS.version || image === undefined)
       return { ...event, action: kind, annotations: annotationsOf(statement) };
     const record = deploymentRecordOf(entry, image);
-    const isFinalSignature =
-      recordsOf(entryAt(log, path, time - RELEASE_END_OFFSET_MS), kind, image).length > 0;
-    if (isFinalSignature || record?.statement.action === ACTIONS.assets) return [];
+    const action = ROLES[roleAt(log, path, { image, timestamp: time }, record)].event;
+    if (action === null) return [];
     return {
       ...event,
-      action: isRestored(time, record?.statement) ? ACTIONS.rollback : RECORD_KINDS.deploy,
+      action,
+      time: Math.max(time, record?.statement.issued ?? 0),
       annotations: annotationsAt(log, path, { image, timestamp: time }),
       records: record === null ? records : [...records, record],
     };

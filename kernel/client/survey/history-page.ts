@@ -9,6 +9,7 @@ import {
   time,
 } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
+import { type VersionRole, VERSION_ROLES, ROLES, inferRole } from "../../reconciliation/version-role.ts";
 import { VERSION_SIGNATURES_MAX } from "../../reconciliation/version.ts";
 import { uploadPayload } from "../../signatures/payload.ts";
 import { fromBase64 } from "../../core/base/text.ts";
@@ -33,6 +34,8 @@ export type ListedVersion = ListedSigning & {
   readonly release?: Release;
   /** The message and the metadata according to the server. They have not been verified. */
   readonly annotations?: Annotations;
+  /** The role of the latest signature. Absent for an ordinary deployment, and on older servers. */
+  readonly role?: VersionRole;
   /** For the live image of a release, a lower limit on how long it has been live on this server. */
   readonly liveMs?: number;
   /** The original signature, if the version has been signed again since. */
@@ -91,6 +94,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
     const { signatures, first, taken_back, after_failed, rejected, unverified, canary_steps } = row;
     const release = parseImageId(stringFieldOf(row, "release") ?? "");
     const annotations = parseAnnotations(row["record"]);
+    const role = VERSION_ROLES.find((each) => each === row["role"]);
     const canarySteps = parseCanarySteps(canary_steps);
     const [latest, author] = [signingOf(signatures, ""), signingOf(row["author"], "author_")];
     return [
@@ -106,6 +110,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         ...(release && { release: { id: release, isDerived: row["derived"] === true } }),
         ...(isPresent && typeof liveMs === "number" && liveMs >= 0 && { liveMs }),
         ...(annotations && { annotations }),
+        ...(role && { role }),
         ...latest,
         ...(author.isRevoked && !latest.isRevoked && { isRevoked: true, revokedAuthor: author }),
       },
@@ -114,8 +119,16 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
 }
 
 /** Returns true if the server first received the version with a signature that only restored it (see `withProvenance`). */
-export function isAuthorUnknown({ first, timestamp }: ListedVersion): boolean {
-  return timestamp % 2 === 1 && (first?.timestamp ?? timestamp) % 2 === 1;
+export function isAuthorUnknown(version: ListedVersion): boolean {
+  const { image, first } = version;
+  return ROLES[inferRole(version)].author && (first === null || ROLES[inferRole({ ...first, image })].author);
+}
+
+/** Returns the role of a version's latest signature. If no server states it, a derived image is taken for a rollback. */
+export function roleOf(
+  version: Pick<ListedVersion, "image" | "timestamp" | "role" | "release">,
+): VersionRole {
+  return version.role ?? (version.release?.isDerived === true ? "restore" : inferRole(version));
 }
 
 function parseCanarySteps(value: unknown): readonly (readonly string[])[] {

@@ -4,12 +4,8 @@
  * Histories differ between servers, because a server may have been down, have refused a version, or be waiting for
  * canaries. The newest version is the one with the newest signature, whichever server has it.
  */
-import {
-  compareVersions,
-  type VersionRank,
-  isRollbackOf,
-  ROLLBACK_OFFSET_MS,
-} from "../../reconciliation/version.ts";
+import { isRollbackOf } from "../../reconciliation/version-role.ts";
+import { compareVersions, type VersionRank } from "../../reconciliation/version.ts";
 import type { Address, ImageId } from "../../core/model/ids.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { type Folded, foldReleases } from "./fold-releases.ts";
@@ -42,6 +38,8 @@ export type ClusterReleases = {
   readonly behind: readonly SurveyedServer[];
   /** The newest version that a server's `check` hook has refused. */
   readonly refused: VersionRank | null;
+  /** The servers that responded. */
+  readonly responding: readonly SurveyedServer[];
 };
 export type IncomingRelease = VersionRank & { readonly servers: readonly SurveyedServer[] };
 
@@ -52,9 +50,10 @@ export type IncomingRelease = VersionRank & { readonly servers: readonly Surveye
  */
 export function mergeReleaseHistories(servers: readonly SurveyedServer[]): ClusterReleases {
   const all = mergeVersions(servers);
-  const deletedAt = latestDeletionOf(servers);
-  // A lagging server serves an older version, or one that has been deleted.
-  const current = all.find(({ isPresent, timestamp }) => isPresent && timestamp > deletedAt);
+  const expired = servers.map(({ rules }) => (rules?.expiredAt ? (rules.removedUntil ?? -1) : -1));
+  const removedUntil = Math.max(latestDeletionOf(servers), ...expired);
+  // A lagging server serves an older version, or one that the servers which have removed the path would never take back.
+  const current = all.find(({ isPresent, timestamp }) => isPresent && timestamp > removedUntil);
   const versions = all.map((each) => {
     const servingCount = servers.filter((server) => servedImageOf(server) === each.image).length;
     const reports = reportsOf(servers, each);
@@ -65,9 +64,13 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
       reports.some((report) => report.isRejected === true) ||
       servers.some(({ refused }) => refused?.image === each.image && refused.timestamp === each.timestamp);
     const { canarySteps } = reports.find((report) => report.canarySteps !== undefined) ?? {};
+    // A server that is missing the record takes every role for `restore`.
+    const roles = reports.flatMap((report) => report.role ?? []);
+    const role = roles.find((one) => one !== "restore") ?? roles[0];
     return {
       ...each,
       ...(canarySteps === undefined ? {} : { canarySteps }),
+      ...(role && { role }),
       wasRejected: isTakenBack && isRejected,
       isUnverified: isUnverifiedIn(reports, servers, each.image),
       shownBy: servingCount,
@@ -80,6 +83,7 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
     arriving: findIncomingRelease(servers),
     behind: current === undefined ? [] : servers.filter((each) => isBehind(each, current.image)),
     refused: newestOf(servers.flatMap(({ refused }) => refused ?? [])),
+    responding: servers,
   };
 }
 
@@ -106,6 +110,7 @@ export type VersionSummary = Pick<
   | "isUnverified"
   | "afterFailed"
   | "isRevoked"
+  | "role"
 > & { readonly first: { readonly timestamp: number } | null };
 /** Like `ClusterReleases`, but generic in the version type, so that callers can attach more details. */
 export type ReleaseView<Version extends VersionSummary> = Omit<ClusterReleases, "versions"> & {
@@ -133,20 +138,6 @@ export function findPredecessor<Version extends VersionSummary>(
   const released = versions.filter(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified);
   return released.find((each) => each.image !== image && each.timestamp < timestamp) ?? null;
 }
-
-/**
- * Returns the timestamp to sign a rollback of this version with. It identifies that version, and still loses to newer
- * uploads.
- */
-export function rollbackTimestampOf({ timestamp }: VersionRank): number {
-  return timestamp + ROLLBACK_OFFSET_MS;
-}
-
-/**
- * Timestamp offset for re-signing a completed canary release, so that it outranks its pre-signed rollback and a
- * reversal of it.
- */
-export const RELEASE_END_OFFSET_MS = 2 * ROLLBACK_OFFSET_MS + 1;
 
 /**
  * Merges the servers' version histories into one list, newest first. Each image appears once, with its latest signature

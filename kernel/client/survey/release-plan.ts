@@ -5,17 +5,26 @@
  * The chosen version goes to every server without canary steps, so each choice rests on facts that servers have recorded
  * (`release-history.ts`). The number of servers that hold a version proves nothing, because any of them may have been down.
  */
+import { unreachable } from "../../core/base/assert.ts";
 import type { ImageId } from "../../core/model/ids.ts";
-import { isRollbackOf, type VersionRank } from "../../reconciliation/version.ts";
+import {
+  isRollbackOf,
+  rollbackTimestampOf,
+  type VersionRole,
+  inferRole,
+  ROLES,
+} from "../../reconciliation/version-role.ts";
+import { type VersionRank } from "../../reconciliation/version.ts";
 import type { UploadJob } from "../upload/uploader.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
+import { inheritedExpiryOf } from "./expiry-plan.ts";
+import { roleOf } from "./history-page.ts";
 import {
   findPredecessor,
   latestDeletionOf,
   mergeReleaseHistories,
   newestReleaseIn,
   type ReleaseView,
-  rollbackTimestampOf,
   servedImageOf,
   type VersionList,
   type VersionSummary,
@@ -32,10 +41,72 @@ type SurveyedReleases<Version extends VersionSummary> = ReleaseView<Version> & {
   readonly silent: readonly SurveyedServer[];
 };
 
+/** Why the cluster returns to an earlier version: a canary rollout fails, or a user runs `release stop` or `rollback`. */
+export type ReturnCause = "rollout" | "stop" | "rollback";
+
+/**
+ * Chooses the version to return to from `from`. It skips versions that were cancelled, are unverified, or belong to an earlier use
+ * of the path. The causes differ only in their treatment of a version whose `after` hook failed everywhere.
+ *
+ * @param candidates the versions that may be chosen
+ */
+export function chooseReturnTarget<Version extends VersionSummary>(
+  releases: ReleaseView<Version>,
+  cause: ReturnCause,
+  from: VersionRank,
+  candidates: readonly Version[] = releases.versions,
+): Version | null {
+  const removedUntil = removalBoundaryOf(releases, cause, from);
+  const versions = candidates.filter(({ timestamp }) => timestamp > removedUntil);
+  const previous = findPredecessor({ versions }, from);
+  const healthy = findPredecessor({ versions: versions.filter(({ afterFailed }) => !afterFailed) }, from);
+  switch (cause) {
+    case "rollout":
+      return previous; // The other servers are serving it.
+    case "stop":
+      return healthy ?? previous;
+    case "rollback": {
+      // If the hook has also failed for the current version, the hook is more likely broken than the version.
+      const hasCurrentFailed = releases.versions.some(
+        ({ isPresent, afterFailed }) => isPresent && afterFailed,
+      );
+      return healthy ?? (hasCurrentFailed ? previous : null);
+    }
+    default:
+      return unreachable(cause);
+  }
+}
+
+/**
+ * Returns the timestamp up to which versions were removed, and return only if the user names them. Only `rollback` undoes an expiry
+ * or a deletion, and the latter only while the path has not been used for other content.
+ */
+function removalBoundaryOf(
+  { responding, versions }: ReleaseView<VersionSummary>,
+  cause: ReturnCause,
+  from: VersionRank,
+): number {
+  if (cause !== "rollback")
+    return Math.max(
+      latestDeletionOf(responding),
+      ...responding.map(({ rules }) => rules?.removedUntil ?? -1),
+    );
+  const deletions = responding.flatMap(({ rules }) =>
+    rules ? [...rules.deletions, rules.deletedAt ?? -1] : [],
+  );
+  const current = versions.find(({ image }) => image === from.image);
+  const isRestored = current !== undefined && roleOfNewest({ versions }, from) === "restore";
+  const usedSince =
+    from === LOST_VERSION
+      ? Math.max(latestDeletionOf(responding), ...responding.map(({ rules }) => rules?.expiredAt ?? -1))
+      : (isRestored ? (current.first ?? current) : from).timestamp;
+  return deletions.reduce((latest, time) => (time < usedSince ? Math.max(latest, time) : latest), -1);
+}
+
 /**
  * Returns the image that a new canary rollout restores if it fails, or null if there is none. A rollout that starts
- * during another one skips that one's version, and so inherits the last verified version. It never restores a deleted
- * version. An append has no fallback, because it never replaces a version.
+ * during another one skips that one's version, and so inherits the last verified version. An append has no fallback,
+ * because it never replaces a version.
  *
  * @param servers the servers that responded
  */
@@ -44,52 +115,122 @@ export function chooseRolloutFallback(
   mode: UploadJob["mode"] = "replace",
 ): ImageId | null {
   if (mode !== "replace") return null;
-  const { versions, arriving } = mergeReleaseHistories(servers);
-  const deletedAt = latestDeletionOf(servers);
+  const releases = mergeReleaseHistories(servers);
+  const { versions, arriving } = releases;
   // Without a history, a version that another server is still downloading may be in a rollout.
   const [listed] = servers
     .flatMap(({ holdings }) =>
       holdings.filter(({ state, image }) => state === "complete" && image !== arriving?.image),
     )
     .toSorted((a, b) => (a.since > b.since ? -1 : 1));
-  const fallback =
-    listed !== undefined && !versions.some(({ isPresent }) => isPresent)
-      ? { image: listed.image, timestamp: parseRfc3339(listed.since) ?? 0 }
-      : versions.find(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified);
-  return fallback === undefined || fallback.timestamp <= deletedAt ? null : fallback.image;
+  if (listed === undefined || versions.some(({ isPresent }) => isPresent))
+    return chooseReturnTarget(releases, "rollout", LOST_VERSION)?.image ?? null;
+  return (parseRfc3339(listed.since) ?? 0) > removalBoundaryOf(releases, "rollout", LOST_VERSION)
+    ? listed.image
+    : null;
+}
+
+/** Returns the fields of a canary plan that describe its pre-signed rollback. */
+export function planRolloutFallback(
+  servers: readonly SurveyedServer[],
+  now: number,
+  mode?: UploadJob["mode"],
+): Omit<NonNullable<UploadJob["canary"]>, "steps"> {
+  const before = chooseRolloutFallback(servers, mode);
+  return { before, beforeExpires: inheritedExpiryOf("cancel", servers, before, now) };
+}
+
+/** The fields of an upload that signs a kept image again. */
+export type ResignJob = Pick<
+  UploadJob,
+  "oldImage" | "signedAt" | "newest" | "withoutMajority" | "role" | "inheritedExpiry"
+> &
+  Partial<Pick<UploadJob, "mode">>;
+
+/** Decides how to sign `target` so that it cancels the version `from`. */
+export function planCancellation(
+  { responding }: ReleaseView<VersionSummary>,
+  from: VersionRank,
+  target: ImageId,
+  now: number,
+): ResignJob {
+  const inheritedExpiry = inheritedExpiryOf("cancel", responding, target, now);
+  return { oldImage: null, role: "cancel", signedAt: rollbackTimestampOf(from), inheritedExpiry };
+}
+
+/** Decides how to sign a retry of `target`. There is no current version if the path's first deployment failed. */
+export function planRetry(
+  releases: ReleaseView<VersionSummary>,
+  target: VersionSummary,
+  now: number,
+): ResignJob {
+  const current = releases.versions.find(({ isPresent }) => isPresent);
+  return {
+    ...planSignature(releases, "retry", target, now),
+    oldImage: current?.image ?? null,
+    newest: Math.max(target.timestamp, current?.timestamp ?? 0),
+  };
+}
+
+function planSignature(
+  { responding }: ReleaseView<VersionSummary>,
+  role: VersionRole,
+  { image, isRevoked }: VersionSummary,
+  now: number,
+): Omit<ResignJob, "oldImage"> {
+  return {
+    // A revoked target has been named by the user, who becomes its author.
+    ...(!isRevoked && { role }),
+    ...(responding.some(({ rules }) => rules?.appendOnly) && { mode: "append" }),
+    inheritedExpiry: inheritedExpiryOf(role, responding, image, now),
+  };
 }
 
 export type RollbackPlan = {
   /** `cancel` stops a running deployment, `repeat` completes that of the target, and `restore` fills a path that is lost. */
   readonly kind: "replace" | "cancel" | "repeat" | "restore";
   readonly from: VersionRank;
-  readonly job: Pick<UploadJob, "oldImage" | "signedAt" | "newest" | "withoutMajority" | "keepsAuthor">;
+  readonly job: ResignJob;
 };
 
 /** Decides how to sign a rollback to `target`. */
 export function planRollback<Version extends VersionSummary>(
   releases: ReleaseView<Version>,
   target: Version,
+  now: number,
 ): RollbackPlan {
   const from = newestReleaseIn(releases);
-  // A revoked target has been named by the user, who becomes its author. That needs a timestamp of its own.
-  const keepsAuthor = !target.isRevoked;
-  if (from === null) return { kind: "restore", from: target, job: { oldImage: null, keepsAuthor } };
+  const signature = planSignature(releases, "restore", target, now);
+  if (from === null) return { kind: "restore", from: target, job: { ...signature, oldImage: null } };
   const kind = from.image === target.image ? "repeat" : "replace";
   const isInFlight = releases.arriving?.image === from.image;
-  if (keepsAuthor && (isInFlight || isInRollout(releases)) && target === findFallbackVersion(releases, from))
-    return { kind: "cancel", from, job: { oldImage: null, signedAt: rollbackTimestampOf(from) } };
+  // A new author needs a timestamp of their own.
+  if (
+    !target.isRevoked &&
+    (isInFlight || isInRollout(releases)) &&
+    target === chooseReturnTarget(releases, "stop", from)
+  )
+    return { kind: "cancel", from, job: planCancellation(releases, from, target.image, now) };
   // The same timestamp only waits for the running deployment, so that any version that it cancels stays cancelled.
-  if (kind === "repeat" && isInFlight)
-    return { kind, from, job: { oldImage: null, signedAt: from.timestamp } };
+  if (kind === "repeat" && isInFlight) {
+    const role = roleOfNewest(releases, from);
+    return { kind, from, job: { ...signature, role, oldImage: null, signedAt: from.timestamp } };
+  }
   // A rollback is an emergency tool, so it does not wait for a majority of the voters.
-  const job = {
-    oldImage: from.image,
-    newest: from.timestamp,
-    withoutMajority: "unconditional",
-    keepsAuthor,
-  } as const;
-  return { kind, from, job };
+  return {
+    kind,
+    from,
+    job: { ...signature, oldImage: from.image, newest: from.timestamp, withoutMajority: "unconditional" },
+  };
+}
+
+/** No history lists a version that is still being downloaded everywhere, so its role is inferred. */
+function roleOfNewest({ versions }: VersionList<VersionSummary>, newest: VersionRank): VersionRole {
+  const listed = versions.find(({ image }) => image === newest.image);
+  if (findVersionRolledBackBy({ versions }, newest) !== null) return "cancel";
+  if (listed?.timestamp === newest.timestamp) return roleOf(listed);
+  const role = inferRole(newest);
+  return role === "restore" && listed?.isTakenBack === true ? "retry" : role;
 }
 
 /** Returns true if the current version is live only as part of a canary rollout. */
@@ -112,10 +253,20 @@ export function chooseRollbackTarget<Version extends VersionSummary>(
   const unfinished = findUnfinishedRollback(releases, now);
   if (unfinished?.isRevoked === false) return unfinished;
   const eligible = trusted.filter(({ isRevoked }) => !isRevoked);
-  return findRollbackTarget(releases, newest, eligible) ?? findRollbackTarget(releases, newest);
+  return (
+    chooseReturnTarget(releases, "rollback", newest, eligible) ??
+    chooseReturnTarget(releases, "rollback", newest)
+  );
 }
 
-export type SkipCause = "rejected" | "cancelled" | "unverified" | "revoked" | "after_failed" | "untrusted";
+export type SkipCause =
+  | "deleted"
+  | "rejected"
+  | "cancelled"
+  | "unverified"
+  | "revoked"
+  | "after_failed"
+  | "untrusted";
 
 /** Returns the versions that `chooseRollbackTarget` skipped to reach `target`, newest first, each with the cause. */
 export function findSkippedVersions(
@@ -124,10 +275,14 @@ export function findSkippedVersions(
 ): readonly { readonly image: ImageId; readonly cause: SkipCause }[] {
   const from = newestReleaseIn(releases) ?? LOST_VERSION;
   if (from.image === target?.image) return [];
+  const deletedUntil = removalBoundaryOf(releases, "rollback", from);
   return releases.versions
     .filter(({ image, timestamp }) => image !== from.image && timestamp > (target?.timestamp ?? 0))
     .filter(({ timestamp, isTakenBack }) => timestamp < from.timestamp || isTakenBack)
-    .map((version) => ({ image: version.image, cause: skipCauseOf(version) }));
+    .map((version) => ({
+      image: version.image,
+      cause: version.timestamp <= deletedUntil ? "deleted" : skipCauseOf(version),
+    }));
 }
 
 function skipCauseOf(version: VersionSummary): SkipCause {
@@ -138,34 +293,6 @@ function skipCauseOf(version: VersionSummary): SkipCause {
 }
 
 /**
- * Returns the version to fall back on when a release is stopped. One whose `after` hook failed everywhere is the last
- * resort.
- */
-export function findFallbackVersion<Version extends VersionSummary>(
-  releases: VersionList<Version>,
-  newest: VersionRank,
-): Version | null {
-  const healthy = releases.versions.filter(({ afterFailed }) => !afterFailed);
-  return findPredecessor({ versions: healthy }, newest) ?? findPredecessor(releases, newest);
-}
-
-/**
- * Returns the default target of `rollback`. A version whose `after` hook failed qualifies only if the hook also failed
- * for the current version, which suggests that the hook is broken rather than the version.
- *
- * @param candidates the versions that may be chosen
- */
-export function findRollbackTarget<Version extends VersionSummary>(
-  { versions }: VersionList<Version>,
-  newest: VersionRank,
-  candidates: readonly Version[] = versions,
-): Version | null {
-  const before = findFallbackVersion({ versions: candidates }, newest);
-  const hasCurrentFailed = versions.some(({ isPresent, afterFailed }) => isPresent && afterFailed);
-  return before?.afterFailed === true && !hasCurrentFailed ? null : before;
-}
-
-/**
  * Returns the version that can be released again. This is the current version if some server is behind. Otherwise it is
  * the version that was last refused or rolled back, unless there has been a newer upload since.
  *
@@ -173,9 +300,11 @@ export function findRollbackTarget<Version extends VersionSummary>(
  *   of its rollback, and the user does not mean that version.
  */
 export function findVersionToRerelease<Version extends VersionSummary>(
-  { versions, behind, refused }: ReleaseView<Version>,
+  { versions: kept, behind, refused, responding }: ReleaseView<Version>,
   isRollout = false,
 ): Version | null {
+  const deletedAt = latestDeletionOf(responding);
+  const versions = kept.filter(({ timestamp }) => timestamp > deletedAt);
   const current = versions.find(({ isPresent }) => isPresent) ?? null;
   const reverted = isRollout && current !== null ? findVersionRolledBackBy({ versions }, current) : null;
   if (reverted !== null && behind.every((server) => servedImageOf(server) === current?.image))
@@ -190,9 +319,9 @@ export function findVersionToRerelease<Version extends VersionSummary>(
 }
 
 /**
- * Returns the target of a recent rollback that has not reached all servers. Repeating an interrupted `rollback` must
- * complete it, not undo it. If that rollback cancelled a bad release, lagging and unresponsive servers do not make it
- * count as unfinished.
+ * Returns the target of a recent rollback that has not reached all servers. Repeating an
+ * interrupted `rollback` must complete it, not undo it. If that rollback cancelled a bad release, lagging and unresponsive
+ * servers do not make it count as unfinished.
  *
  * @param now the current time in Unix milliseconds
  */
@@ -204,9 +333,10 @@ export function findUnfinishedRollback<Version extends VersionSummary>(
   const newest = newestReleaseIn(releases);
   const target = versions.find(({ image }) => image === newest?.image);
   if (newest === null || target === undefined || now - newest.timestamp >= ROLLBACK_WINDOW_MS) return null;
+  if (ROLES[roleOfNewest(releases, newest)].event !== "rollback") return null;
   const start = { image: target.image, timestamp: target.first?.timestamp ?? target.timestamp };
-  // Redeploying a version that was rolled back does not count as a rollback: the only version between its two
-  // deployments is its own pre-signed rollback.
+  // An older client's retry states no role. The only version between its two deployments
+  // is its own pre-signed rollback.
   const isRollback = versions.some(
     (each) =>
       each !== target &&

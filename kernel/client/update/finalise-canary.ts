@@ -6,8 +6,8 @@
  * precedence.
  */
 import { annotationsOf } from "../../core/model/record.ts";
+import { finalTimestampOf, ROLES } from "../../reconciliation/version-role.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
-import { RELEASE_END_OFFSET_MS } from "../survey/release-history.ts";
 import { isConflict } from "../upload/replace-outcome.ts";
 import type { UploaderState, UploadJob } from "../upload/uploader.ts";
 import { currentTime, hasEnded, startTask, stopUpload, type UpdateRoutine, waitUntil } from "./routine.ts";
@@ -24,26 +24,30 @@ const PROPAGATION_WAIT_MS = 1_000;
  * early-success rules.
  */
 export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
-  return transfers.flatMap(({ job: { path, record }, source, signed, receipts, finished }) => {
-    const plan = signed?.canary;
-    const image = source.index?.image;
-    if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
-    if (!plan.steps.flat().every((machine) => receipts.has(machine))) return [];
-    const timestamps = { signedAt: signed.timestamp + RELEASE_END_OFFSET_MS, newest: signed.timestamp };
-    // Re-sign only if the path still has this image, so that the new signature cannot override a newer version or a
-    // rollback deployed in the meantime.
-    return [
-      {
-        source: "" as RootName,
-        known: image,
-        path,
-        mode: "replace",
-        oldImage: image,
-        ...timestamps,
-        record: annotationsOf({ environment: record?.environment, expires: record?.expires }),
-      } as const,
-    ];
-  });
+  return transfers.flatMap(
+    ({ job: { path, record, inheritedExpiry }, source, signed, receipts, finished }) => {
+      const plan = signed?.canary;
+      const image = source.index?.image;
+      if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
+      if (!plan.steps.flat().every((machine) => receipts.has(machine))) return [];
+      const timestamps = { signedAt: finalTimestampOf(signed), newest: signed.timestamp };
+      // Re-sign only if the path still has this image, so that the new signature cannot override a newer version or a
+      // rollback deployed in the meantime.
+      return [
+        {
+          source: "" as RootName,
+          known: image,
+          path,
+          mode: "replace",
+          oldImage: image,
+          ...timestamps,
+          role: "finalise",
+          inheritedExpiry: ROLES.finalise.expiry ? (record?.expires ?? inheritedExpiry) : undefined,
+          record: annotationsOf({ environment: record?.environment }),
+        } as const,
+      ];
+    },
+  );
 }
 
 /**

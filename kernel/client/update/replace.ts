@@ -44,7 +44,14 @@ export type ReplaceSource = Pick<UploadJob, "source" | "base" | "baseText" | "pr
 
 export type ReplaceOptions = Pick<
   UploadJob,
-  "isExclusive" | "attempt" | "canary" | "keepsAuthor" | "withoutMajority" | "record" | "nextImage"
+  | "isExclusive"
+  | "attempt"
+  | "canary"
+  | "role"
+  | "inheritedExpiry"
+  | "withoutMajority"
+  | "record"
+  | "nextImage"
 > & {
   /** How many more times the change may be reapplied on top of a competing version. */
   readonly redosLeft: number;
@@ -153,7 +160,7 @@ export function* replaceVersion(
 /** Uploads a replace without a condition, as a plain `sync` does. Its outcome is that of the uploader. */
 export function* replaceAnyVersion(
   { path, entryPoints }: ReplaceSettings,
-  source: ReplaceSource & Pick<UploadJob, "canary" | "record">,
+  source: ReplaceSource & Pick<UploadJob, "canary" | "record" | "role" | "inheritedExpiry">,
 ): UpdateRoutine<ReplaceResult> {
   let finished = null as FinishedReport | null;
   const { succeeded, sourceFailed, index } = yield* runTask("upload", {

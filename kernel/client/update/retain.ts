@@ -11,7 +11,8 @@
 import type { IndexBody } from "../../core/index/builder.ts";
 import { ownTreeOf, type RetainPolicy } from "../../core/index/retain-manifest.ts";
 import type { ImageId, MonoMs } from "../../core/model/ids.ts";
-import { ACTIONS, annotationsOf, type DeploymentFields } from "../../core/model/record.ts";
+import { annotationsOf, type DeploymentFields } from "../../core/model/record.ts";
+import { inheritedExpiryOf } from "../survey/expiry-plan.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
 import { servedImageOf } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/survey.ts";
@@ -49,7 +50,8 @@ const ROLLBACK_INTERIM_RULES = {
 };
 
 export type RetainSettings = ReplaceSettings &
-  Pick<UploaderConfig, "confirm" | "earlyMs"> & {
+  Pick<UploaderConfig, "confirm" | "earlyMs"> &
+  Pick<UploadJob, "role" | "inheritedExpiry"> & {
     readonly policy: RetainPolicy;
     /** If true, nothing is retained from the current version, and the build is deployed in one step. */
     readonly dropsRetained: boolean;
@@ -110,6 +112,8 @@ type Deployment<Exit> = {
   readonly approved: Set<ImageId | null>;
   readonly notified: Set<RetainNotice["kind"]>;
   redosLeft: number;
+  /** The expiry of the latest base. The interim image has its build, and a failed rollout returns to that. */
+  baseExpiry: number | undefined;
   /** Our latest upload of an interim image. */
   interim: { readonly result: ReplaceResult; readonly endedAt: MonoMs } | null;
   /** A version that is known to have been replaced, so that the next read must not settle for it. */
@@ -146,6 +150,7 @@ function* runSteps<Exit>(
     approved: new Set(),
     notified: new Set(),
     redosLeft: settings.oldImage === null ? REDOS_MAX : 0,
+    baseExpiry: undefined,
     interim: null,
     superseded: null,
   };
@@ -174,6 +179,7 @@ function* advance<Exit>(run: Deployment<Exit>): UpdateRoutine<Progress<Exit>> {
   if (!base.ok) return yield* deployFirstVersion(run, servers);
   const { image } = base.index;
   const now = settings.startedAt + (yield* currentTime()) - run.start;
+  run.baseExpiry = inheritedExpiryOf("assets", servers, image, now);
   const { plan, notices, cause } = planDeployment(settings, build, base, servers, now);
   if (cause === "unverified" && isRollingOut(servers, image)) return { kind: "wait", servers: [] };
   const exit = cause !== null || approved.has(image) ? null : yield* run.strategy.checkBase(base);
@@ -348,11 +354,11 @@ function* upload<Exit>(
     step === "interim"
       ? ({
           withoutMajority: "conditional",
-          keepsAuthor: true,
+          role: "assets",
+          inheritedExpiry: run.baseExpiry,
           // The interim image has the build of its base, so it does not get the new build's message or expiry.
           record: {
             ...annotationsOf({ environment: record.environment }),
-            action: ACTIONS.assets,
             ...(image && { base: image }),
           },
           ...(nextImage && { nextImage }),
@@ -360,9 +366,13 @@ function* upload<Exit>(
         } as const)
       : ({
           withoutMajority: withoutMajority ? "conditional" : "conditional_on_most",
-          record: { ...record, ...(settings.isDerived && { action: ACTIONS.rollback }) },
+          record,
+          role: settings.role ?? (settings.isDerived ? "restore" : "deploy"),
+          inheritedExpiry: settings.inheritedExpiry,
           isExclusive: settings.oldImage !== null && settings.isExclusive === true,
-          ...(canary && { canary: { ...canary, before: isFallback ? image : canary.before } }),
+          ...(canary && {
+            canary: isFallback ? { ...canary, before: image, beforeExpires: run.baseExpiry } : canary,
+          }),
         } as const);
   const result =
     image === null

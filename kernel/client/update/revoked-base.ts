@@ -10,7 +10,7 @@ import type { VPath } from "../../core/model/ids.ts";
 import { isAuthorUnknown, type ListedVersion, parseListedVersions } from "../survey/history-page.ts";
 import { mergeReleaseHistories } from "../survey/release-history.ts";
 import { type BaseVersion, ROLLOUT_SURVEY_MS } from "./read-base.ts";
-import { runTask, type UpdateRoutine } from "./routine.ts";
+import { runTask, type UpdateRoutine, notify } from "./routine.ts";
 
 /** @param named the image ID or prefix that the user gave, if any */
 export function mayResign(
@@ -30,6 +30,8 @@ export function* findRefusedBase(
   const page = yield* runTask("page", { address: origin.address, target: historyPagePath(path) });
   const listed = parseListedVersions(page ?? {}, path).find(({ image }) => image === index.image);
   if (listed === undefined || listed.isRevoked) return listed ?? null;
+  const { expires } = listed.annotations ?? {};
+  if (expires !== undefined) yield* notify({ kind: "expiry_cancelled", expires });
   if (listed.isUnverified !== true && !isAuthorUnknown(listed)) return null;
   const servers = yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS });
   const merged = mergeReleaseHistories(servers).versions.find(({ image }) => image === index.image) ?? listed;

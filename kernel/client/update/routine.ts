@@ -91,6 +91,8 @@ export type UpdateNotice =
   | { readonly kind: "awaiting_version"; readonly image: ImageId }
   /** The change waits, because the current version is in a canary rollout. */
   | { readonly kind: "awaiting_rollout"; readonly image: ImageId }
+  /** The change replaces a version that expires, and does not inherit that. */
+  | { readonly kind: "expiry_cancelled"; readonly expires: number }
   /** The change has no reservation, and only a minority of the servers has received it. */
   | { readonly kind: "awaiting_majority" }
   /** A mount's changes are being merged with the version that superseded the mounted one. */

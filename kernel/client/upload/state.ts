@@ -18,13 +18,14 @@ import type {
   Now,
 } from "../../core/model/ids.ts";
 import type { CanaryPlan } from "../../core/model/canary-plan.ts";
-import type { DeploymentFields } from "../../core/model/record.ts";
+import type { DeploymentFields, SignedPayload } from "../../core/model/record.ts";
 import type { BlockTable } from "../../core/index/blocks/block-table.ts";
 import type { ReusableIndexText } from "../../core/index/format/print.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { Prng } from "../../core/base/prng.ts";
 import type { UploadEndReason } from "../../boundary/upload-events.ts";
+import type { VersionRole } from "../../reconciliation/version-role.ts";
 import type { ConnectionTable } from "../../rpc/connections.ts";
 import type { TrustedSigners } from "../../signatures/signers.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
@@ -78,8 +79,10 @@ export type UploadJob = {
    * undoes.
    */
   readonly signedAt?: number;
-  /** True if the signature only restores a `known` image, so that revoking its author's key still revokes the version. */
-  readonly keepsAuthor?: boolean;
+  /** Why the version is signed. The default is `deploy`. */
+  readonly role?: VersionRole;
+  /** The expiry that the role inherits, in Unix milliseconds. */
+  readonly inheritedExpiry?: number | undefined;
   /** The latest timestamp that a server has reported for the path, in Unix milliseconds. We sign with a later one. */
   readonly newest?: number;
   /**
@@ -87,12 +90,16 @@ export type UploadJob = {
    * `newest`.
    */
   readonly trusted?: TrustedSigners;
-  /** The fields of the deployment's record. Without any, no record is signed. */
+  /** The fields of the deployment's record. An ordinary deployment without any has no record. */
   readonly record?: DeploymentFields;
   /** An image that the same deployment uploads next, and that therefore needs the same approvals. */
   readonly nextImage?: ImageId;
-  /** The canary servers for each step of the release, and the image to restore if one of them fails. */
-  readonly canary?: { readonly steps: CanaryPlan["steps"]; readonly before: ImageId | null };
+  /** The canary servers for each step of the release, and the image to restore if one of them fails, with its expiry. */
+  readonly canary?: {
+    readonly steps: CanaryPlan["steps"];
+    readonly before: ImageId | null;
+    readonly beforeExpires?: number | undefined;
+  };
 };
 
 export type PreparedTree = {
@@ -266,6 +273,8 @@ export type UploadTransfer = {
     readonly canary?: CanaryPlan;
     readonly record?: { readonly payload: Uint8Array; readonly signatures: readonly Uint8Array[] };
   } | null;
+  /** The records that confirm a success, and when they were sent. Null if none are needed, or a server has stored them. */
+  successRecord: { readonly records: readonly SignedPayload[]; sentAt: MonoMs | null } | null;
   /** True once a server that supports records has accepted the upload. */
   isLogged: boolean;
   /** The connections on which the upload has been offered and has not failed. */
@@ -424,7 +433,7 @@ export type UploaderOperation =
       readonly poll: RelayedPoll;
       readonly pages: readonly string[];
     }
-  | { readonly kind: "sign"; readonly transfers: readonly UploadTransfer[] }
+  | { readonly kind: "sign"; readonly transfers: readonly UploadTransfer[]; readonly issued: number }
   | {
       readonly kind: "sums";
       readonly source: UploadSource;

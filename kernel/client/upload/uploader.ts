@@ -47,6 +47,7 @@ import {
   handleConfirmationPage,
   handleConfirmResponse,
 } from "./progress/poll-confirmation.ts";
+import { handleSuccessRecorded } from "./progress/record-success.ts";
 import { pollThroughRelays, handleRelayedPollResponse } from "./progress/relayed-confirm.ts";
 import { placeholderIndexFor } from "./source/re-sign.ts";
 import { createClusterMembership } from "./cluster/track-peer-lists.ts";
@@ -64,7 +65,6 @@ import {
   reportScan,
   handleScanStep,
   handleIndexSealed,
-  attachSignatures,
 } from "./source/scan-and-sign.ts";
 import {
   handleBlockRead,
@@ -75,6 +75,7 @@ import {
 import { createPollSchedule } from "./progress/poll-schedule.ts";
 import { pollServerProgress, handleProgressResponse } from "./progress/server-progress.ts";
 import { assignShares } from "./offers/share-assignment.ts";
+import { attachSignatures } from "./source/sign-transfers.ts";
 import type {
   UploadCluster,
   UploadSource,
@@ -215,6 +216,7 @@ function newTransfer(
         : null,
     verifiedTimestamp: 0,
     signed: null,
+    successRecord: null,
     isLogged: false,
     conns: new Map(),
     servers: new Map(),
@@ -310,7 +312,7 @@ function handle(state: UploaderState, event: Event): void {
     case "signed": {
       const pending = takeOperation(state, event.op);
       if (pending?.kind !== "sign") return;
-      attachSignatures(pending.transfers, event.timestamp, event.signatures);
+      attachSignatures(pending, event);
       for (const transfer of pending.transfers) {
         const { condition } = transfer;
         if (condition?.next === "sign") {
@@ -482,6 +484,7 @@ function routeResponse(state: UploaderState, outcome: ResponseOutcome): void {
   if (tag === null || transfer === undefined || address === undefined) return;
   const { response } = outcome;
   if (tag.type === "GetIndexAt") return handleConfirmResponse(state, transfer, conn, address, response);
+  if (tag.type === "PutRecords") return handleSuccessRecorded(transfer, response);
   if (tag.type !== "Outcome") return handleUploadResponse(state, transfer, conn, address, response);
   const change = changeOf(state, transfer);
   if (change !== null) handleOutcomeResponse(change, address, response);

@@ -19,7 +19,7 @@ export type Annotations = {
 
 /** The part of a deployment's record that does not follow from its version. */
 export type DeploymentFields = Annotations & {
-  /** `rollback`, or `assets` for an interim image. Absent for an ordinary deployment. */
+  /** The role of the signature (`reconciliation/version-role.ts`). Absent for an ordinary deployment. */
   readonly action?: string;
   /** If the signer took the build from the servers and made a new image of it, the image that it came from. */
   readonly base?: ImageId;
@@ -35,6 +35,10 @@ export type Statement = DeploymentFields & {
   readonly image?: ImageId;
   /** The image of a canary rollout's pre-signed rollback. */
   readonly fallback?: ImageId;
+  /** When that rollback expires, if it restores a version that does. */
+  readonly fallbackExpires?: number;
+  /** When a cancellation was signed, because its `time` follows from the version that it cancels. */
+  readonly issued?: number;
 };
 
 /** `version` is not a record's own kind: it is the signature of a version, as the log stores it. */
@@ -43,8 +47,9 @@ export const RECORD_KINDS = {
   deploy: "deploy",
   delete: "delete",
   approve: "approve",
+  /** The client has seen the version with this time and image go live, and has reported success. */
+  confirm: "confirm",
 } as const;
-export const ACTIONS = { rollback: "rollback", assets: "assets" } as const;
 
 /** A payload with one signature. `key` is the signer's public key in hexadecimal. */
 export type SignedPayload = {

@@ -55,6 +55,8 @@ const STATEMENT: Codec<Statement> = struct({
   action: optional(text),
   base: optional(image),
   fallback: optional(image),
+  fallbackExpires: optional(time),
+  issued: optional(time),
   environment: optional(where(text, (name) => ENVIRONMENT_PATTERN.test(name))),
   expires: optional(time),
   message: optional(text),

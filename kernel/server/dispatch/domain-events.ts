@@ -18,7 +18,8 @@ import {
 } from "../../reconciliation/catalog.ts";
 import { isDowngrade, isTombstoned } from "../../reconciliation/conflict-resolution.ts";
 import { updateSparseMetadata, sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
-import { type VersionRank, isRollbackOf, type Version, rankOf } from "../../reconciliation/version.ts";
+import { isRollbackOf } from "../../reconciliation/version-role.ts";
+import { type VersionRank, type Version, rankOf } from "../../reconciliation/version.ts";
 import { requestCleanup } from "../maintenance/gc/delete-queue.ts";
 import { endGracePeriod, deferTreeDeletion } from "../maintenance/gc/deferred-deletion.ts";
 import {
@@ -46,6 +47,7 @@ import {
   retainAfterFailedCheck,
   retainReplaced,
   retainUnreleased,
+  outlivesRemoval,
 } from "../releases/history/retained-versions.ts";
 import { isRetainedStage } from "../state/releases/history.ts";
 import { CANARY_FAILED, failCanaryOnAbort, canaryOf } from "../releases/canary/commit-gate.ts";
@@ -269,7 +271,11 @@ function updateHistory(
       return;
     case "removed":
       node.history.switchedAt.delete(event.removal.path);
-      return dropRetainedVersions(node, event.removal.path, () => event.removal.cause !== "path_deleted");
+      return dropRetainedVersions(
+        node,
+        event.removal.path,
+        (each) => !outlivesRemoval(node, event.removal, each),
+      );
     case "directory_gone":
       return forgetRetainedVersions(node, event.directory.key);
     default:
@@ -459,7 +465,7 @@ function updateReceipts(
   if (event.kind === "committed") return sendReceipts(node, path, pending.image);
   const reason = event.kind === "given_up" ? event.reason : replacementReason(node, path, pending, event.by);
   // A canary that applies a removal first reports its abort as a failure.
-  const removal = reason === CANARY_FAILED ? removalCauseOf(node, path, pending.timestamp) : null;
+  const removal = reason === CANARY_FAILED ? removalCauseOf(node, path, pending) : null;
   notifyAborted(node, path, pending.image, removal ?? reason);
 }
 

@@ -9,6 +9,8 @@ import { createCatalog } from "../../reconciliation/catalog.ts";
 import { handleCleanupResult } from "../maintenance/gc/delete-queue.ts";
 import { handleIndexGcResult } from "../maintenance/gc/index-gc.ts";
 import { handleSpareTrimmed } from "../maintenance/gc/tree-recycling.ts";
+import { updatePolicy } from "../records/policy-history.ts";
+import { handlePeerHistory } from "../records/refused-removals.ts";
 import { createGcState } from "../state/maintenance/gc.ts";
 import type { Config } from "../../boundary/config.ts";
 import { handleRecoveryResult, handleRestoreResult } from "../maintenance/directories/startup-recovery.ts";
@@ -132,7 +134,7 @@ import {
 } from "../replication/votes/votes.ts";
 import { createVotesState } from "../state/replication/votes.ts";
 import { removeDeletedPaths } from "../maintenance/retention/deletion.ts";
-import { handleLogSaved, saveLogs, updatePolicy } from "../records/log-store.ts";
+import { handleLogSaved, saveLogs } from "../records/log-store.ts";
 import { advanceReconciliation } from "../records/reconcile-logs.ts";
 import { finishVerification, respondToWaitingClients } from "../replication/serving/serve-records.ts";
 import { createRecordsState, forgetReconciledLogs } from "../state/replication/records.ts";
@@ -286,6 +288,7 @@ function handle(node: NodeState, event: Event): void {
       if (waiting?.kind === "page" && event.body !== null)
         readBaseDirsPage(node, waiting.address, event.body);
       if (waiting?.kind === "peer_keys") handlePeerKeys(node, waiting.address, event.body);
+      if (waiting?.kind === "peer_history") handlePeerHistory(waiting.refusal, event.body);
       if (waiting?.kind === "identity") handleIdentityPage(node, waiting.address, event.body);
       if (waiting?.kind === "identity" || waiting?.kind === "silent")
         recordIncarnation(node, waiting.address, event.body);
@@ -309,6 +312,7 @@ function handle(node: NodeState, event: Event): void {
       return handleKeepListChange(node, event.place, event.file);
     case "keys_changed":
       reloadKeys(node, event.keys);
+      for (const key of node.records.directories.keys()) updatePolicy(node, key);
       forgetReconciledLogs(node.records, node.now);
       return closeRevokedConnections(node);
     case "config_changed": // only sent when the server receives SIGHUP

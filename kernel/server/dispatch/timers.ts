@@ -4,6 +4,7 @@
  */
 import { collectIndexes } from "../maintenance/gc/index-gc.ts";
 import { beginRound, expireDeleted } from "../../gossip/state.ts";
+import { reportRevokedApprovals } from "../records/revoked-approvals.ts";
 import { gossipCanaries } from "../releases/canary/canary.ts";
 import { loadHookStates } from "../releases/hooks/queue.ts";
 import { gossipRejections } from "../releases/hooks/report-results.ts";
@@ -137,6 +138,7 @@ function runRound(node: NodeState): void {
   closeIdleConnections(node);
   evictCompressed(node.downloads.compressed, node.now.mono);
   runRetention(node);
+  reportRevokedApprovals(node);
   removeDeletedPaths(node);
   reportRefusedRemovals(node);
   clearProblemsOfRemovedPaths(node);

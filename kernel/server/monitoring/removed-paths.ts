@@ -18,7 +18,7 @@ export function clearProblemsOfRemovedPaths(node: NodeState): void {
   const { failedVersions, list, expiring } = node.problems;
   for (const [path, version] of failedVersions) {
     const isEmpty = headOf(getEntry(node.catalog, path)) === null;
-    if (isEmpty && removalCauseOf(node, path, version.timestamp) !== null) {
+    if (isEmpty && removalCauseOf(node, path, version) !== null) {
       for (const subject of versionSubjectsOf(path)) setProblem(node, subject, null);
       clearDownloadStall(node, path);
       clearUnsignedOfferProblem(node, path);

@@ -1,15 +1,17 @@
 /** The parts of the status pages that report records: the `/log/PATH/` page, and the rules on `/history/PATH/`. */
-import { directoryAt } from "../../boundary/config.ts";
-import { type LogRow, logRowOf } from "../../boundary/status/record-pages.ts";
+import { directoryAt, type DirectoryConfig, settingsOf } from "../../boundary/config.ts";
+import { type LogRow, logRowOf, DELETIONS_LISTED_MAX } from "../../boundary/status/record-pages.ts";
 import { percentDecode } from "../../boundary/status/status-page-parser.ts";
 import { rfc3339 } from "../../core/base/rfc3339.ts";
 import { supportsFeature } from "../../core/features/feature.ts";
 import { keyOf, parseVPath, type VPath } from "../../core/model/ids.ts";
+import { RECORD_KINDS } from "../../core/model/record.ts";
 import { peersOf, servesPath } from "../../gossip/peer-table.ts";
+import { sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
 import type { NodeState } from "../state/node-state.ts";
 import { logAt } from "../state/replication/records.ts";
-import { policyOf } from "./policy.ts";
-import { deletionTimeOf, expiryTimeOf } from "./removal-rules.ts";
+import { policyOf } from "./policy-history.ts";
+import { deletionTimeOf, expiryTimeOf, deletionTimesOf } from "./removal-rules.ts";
 
 export type LogPage = { readonly path: VPath; readonly records: readonly LogRow[] };
 
@@ -22,30 +24,55 @@ export function logPage(node: NodeState, text: string): LogPage | null {
   const entries = logAt(node.records, path).entries.filter(
     (entry) => entry.path === path || entry.path.startsWith(`${path}/`),
   );
-  return { path, records: entries.flatMap(({ records }) => records.map(logRowOf)) };
+  // An older client would list a confirmation as an event of its own.
+  const records = entries
+    .flatMap((entry) => entry.records)
+    .filter(({ statement }) => statement.kind !== RECORD_KINDS.confirm);
+  return { path, records: records.map(logRowOf) };
 }
 
+/** `PathRules` describes these fields. */
 export type PathRulesJson = {
   readonly deleted_at: string | null;
   readonly expired_at: string | null;
   readonly required_signatures: number;
   readonly peers_without_records: readonly string[];
+  readonly deletions: readonly string[];
+  readonly removed_until: string | null;
+  readonly append_only: boolean;
+  readonly may_expire: boolean;
+  readonly keep_recent_ms: number | null;
 };
 
-/** Returns the field `records` of a history page. It is absent if all of its own fields have their defaults. */
-export function pathRulesFieldOf(node: NodeState, path: VPath): { readonly records?: PathRulesJson } {
+/** Returns the field `records` of a history page. It is absent if nothing restricts or removes the path. */
+export function pathRulesFieldOf(
+  node: NodeState,
+  directory: DirectoryConfig,
+  path: VPath,
+): { readonly records?: PathRulesJson } {
   const [deletedAt, expiredAt] = [deletionTimeOf(node, path), expiryTimeOf(node, path)];
   const required = policyOf(node, keyOf(path))?.requiredSignatures ?? 1;
   const older = peersOf(node.gossip.view)
     .filter((peer) => peer.features !== null && !supportsFeature(peer, "records"))
     .filter(servesPath(path));
-  if ((deletedAt ?? expiredAt) === null && required === 1 && older.length === 0) return {};
+  const { floor } = sparseMetadataAt(node.catalog.sparse, path);
+  const isRemovable = floor !== null || directory.autoClean || logAt(node.records, path).removals.has(path);
+  if (!isRemovable && required === 1 && older.length === 0) return {};
   return {
     records: {
       deleted_at: deletedAt === null ? null : rfc3339(deletedAt),
       expired_at: expiredAt === null ? null : rfc3339(expiredAt),
       required_signatures: required,
       peers_without_records: older.map(({ name }) => name),
+      deletions: deletionTimesOf(node, path)
+        .slice(-DELETIONS_LISTED_MAX)
+        .map((time) => rfc3339(time)),
+      removed_until: floor === null ? null : rfc3339(floor.timestamp),
+      append_only: directory.appendOnly,
+      may_expire:
+        settingsOf(node.config.settings, directory.key).allowDelete ??
+        (!directory.appendOnly && required === 1),
+      keep_recent_ms: directory.autoClean ? directory.keepRecentMs : null,
     },
   };
 }

@@ -5,7 +5,6 @@
  * directory, so a burst of records shares a write. Callers that promise durability wait for `isDurable`. Dropped entries need no
  * write: they leave a file when its bucket next changes, and are dropped again if a restart finds them.
  */
-import { settingsOf } from "../../boundary/config.ts";
 import { setNewest } from "../../core/base/bounded-map.ts";
 import { keyOf, type MonoMs } from "../../core/model/ids.ts";
 import type { SignedRecord } from "../../core/model/record.ts";
@@ -20,7 +19,6 @@ import {
 import { encodeBucket, type StoredLog } from "../../storage/database/record-files.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
 import { logDiskFailure, type NodeState, requestDisk } from "../state/node-state.ts";
-import { invalidateReconciledDirectory } from "../state/replication/anti-entropy.ts";
 import {
   checkRemovalSoon,
   type DirectoryLog,
@@ -28,6 +26,7 @@ import {
   type RecordsOperation,
   type RecordsState,
 } from "../state/replication/records.ts";
+import { updatePolicy } from "./policy-history.ts";
 
 const SAVE_RETRY_MS = 5_000;
 const RECONCILED_MAX = 20_000;
@@ -66,21 +65,6 @@ export function closeLog(node: NodeState, key: string): DirectoryLog | undefined
   node.records.directories.delete(key);
   updateDigest(node.records);
   return directory;
-}
-
-/** Records when a directory's policy has changed, which exempts the versions that were signed before. */
-export function updatePolicy(node: NodeState, key: string): void {
-  const directory = node.records.directories.get(key);
-  if (directory === undefined) return;
-  const { requiredSignatures = 1, environment = null } = settingsOf(node.config.settings, key);
-  const before = directory.policy ?? { requiredSignatures: 1, environment: null, since: 0 };
-  const isSame = before.requiredSignatures === requiredSignatures && before.environment === environment;
-  // A time in the future comes from a clock that has been corrected since.
-  if (isSame && before.since <= Math.max(0, node.now.wall) + node.config.limits.futureSkewMs) return;
-  directory.policy = { requiredSignatures, environment, since: Math.max(0, Math.floor(node.now.wall)) };
-  directory.isPolicyUnsaved = true;
-  invalidateReconciledDirectory(node.antiEntropy, key);
-  forgetReconciledLogs(node.records, node.now);
 }
 
 /** Adds a verified and permitted record to its log. Returns false if it is not new. */

@@ -7,7 +7,7 @@ import { formatServerList } from "../cluster/auth/format-server-list.ts";
 import { uploadersOf } from "../cluster/auth/read-authorisation.ts";
 import { setProblem } from "../state/monitoring/problems.ts";
 import type { NodeState } from "../state/node-state.ts";
-import { policyOf } from "./policy.ts";
+import { policyOf } from "./policy-history.ts";
 
 type PolicyFault = { readonly cause: string; readonly remedy: string };
 

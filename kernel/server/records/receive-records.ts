@@ -10,6 +10,7 @@ import { type DirectoryConfig, directoryFor } from "../../boundary/config.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import { equalBytes, fromHex } from "../../core/base/text.ts";
 import { type Address, keyOf, type MonoMs } from "../../core/model/ids.ts";
+import { isPolicyReason } from "../../core/model/record-reasons.ts";
 import {
   APPROVAL_MS_MAX,
   RECORD_KINDS,
@@ -29,8 +30,11 @@ import {
   type RecordsOperation,
 } from "../state/replication/records.ts";
 import { storeRecord } from "./log-store.ts";
-import { isAuthorised, judgeEnvironment, judgeRemoval, policyOf } from "./policy.ts";
+import { judgeEnvironment } from "./permissions.ts";
+import { isAuthorised, policyOf, recordRejection, hasHadPolicy } from "./policy-history.ts";
+import { judgeRemoval } from "./policy.ts";
 import { noteRefusedRecord } from "./refused-removals.ts";
+import { noteRefusedKey } from "./revoked-approvals.ts";
 
 const FUTURE_RETRY_MS = 30_000;
 const OFFER_HOLD_MS = 2_000;
@@ -61,7 +65,9 @@ export function receiveRecords(
     )
       return false;
     if (isAuthorised(node, { directory, from: source.kind }, record)) return true;
-    if (source.kind === "peer") noteRefusedRecord(node, record.statement, "signature_mismatch");
+    if (source.kind === "client") return false;
+    noteRefusedRecord(node, record.statement, "signature_mismatch");
+    noteRefusedKey(node, record.statement);
     return false;
   });
   if (records.length === 0) return "signature_mismatch";
@@ -130,14 +136,16 @@ function decide(
     if (reason === null) continue;
     logEvent(node, "record_refused", { ...logFieldsOf(node, record, source), reason });
     if (source.kind === "peer") noteRefusedRecord(node, record.statement, reason);
+    if (source.kind === "peer" && (isPolicyReason(reason) || reason === "delete_not_allowed"))
+      recordRejection(node, record.statement.path, record.statement.time);
     return reason;
   }
   for (const record of records) {
     const { kind, path } = record.statement;
     if (!storeRecord(node, record)) continue;
-    if (kind !== RECORD_KINDS.version && kind !== RECORD_KINDS.deploy)
+    if (kind !== RECORD_KINDS.version && kind !== RECORD_KINDS.deploy && kind !== RECORD_KINDS.confirm)
       logEvent(node, "record_accepted", logFieldsOf(node, record, source));
-    if (policyOf(node, keyOf(path)) === null) continue;
+    if (!hasHadPolicy(node, keyOf(path))) continue;
     // A version or a deletion that was rejected without this record may now be acceptable.
     invalidateReconciledDirectory(node.antiEntropy, keyOf(path));
     if (kind === RECORD_KINDS.approve && record.statement.image === undefined)

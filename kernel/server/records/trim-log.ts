@@ -6,18 +6,13 @@ import { DEFAULT_KEEP_LOG, settingsOf } from "../../boundary/config.ts";
 import type { MonoMs, VPath } from "../../core/model/ids.ts";
 import { RECORD_KINDS } from "../../core/model/record.ts";
 import { getEntry } from "../../reconciliation/catalog.ts";
-import {
-  dropEntries,
-  entriesAt,
-  isRemoval,
-  type LogEntry,
-  type RecordLog,
-} from "../../reconciliation/record-log.ts";
+import { dropEntries, entriesAt, type LogEntry, type RecordLog } from "../../reconciliation/record-log.ts";
+import { cancelledTimestampOf } from "../../reconciliation/version-role.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
 import type { NodeState } from "../state/node-state.ts";
+import { retainedAt } from "../state/releases/history.ts";
 import { markReconciled, updateDigest } from "./log-store.ts";
-import { localVersionsAt } from "./policy.ts";
-import { deletionTimeOf } from "./removal-rules.ts";
+import { deletionTimesOf, expiringVersionsAfter, wentLive } from "./removal-rules.ts";
 import { supportingEntriesOf } from "./version-records.ts";
 
 /** Maximum number of entries that a log keeps beyond `keep-log`. */
@@ -66,7 +61,11 @@ export function trimLogs(node: NodeState): void {
 function neededEntriesAt(node: NodeState, log: RecordLog, path: VPath): ReadonlySet<LogEntry> {
   const { committed, pending } = getEntry(node.catalog, path);
   const entries = entriesAt(log, path);
-  const versions: VersionRank[] = [...localVersionsAt(node, path), ...(pending === null ? [] : [pending])];
+  const versions: VersionRank[] = [
+    committed,
+    pending,
+    ...retainedAt(node.history, path).map(({ version }) => version),
+  ].filter((each) => each !== null);
   // A server that is catching up has the records of a version before it has the version.
   const { image, time = 0 } =
     entries.findLast(({ records }) =>
@@ -76,12 +75,16 @@ function neededEntriesAt(node: NodeState, log: RecordLog, path: VPath): Readonly
     versions.push({ image, timestamp: time });
   const needed = new Set(versions.flatMap((version) => supportingEntriesOf(node, path, version)));
   if (!log.removals.has(path)) return needed;
-  const deletedAt = deletionTimeOf(node, path);
-  const removals = entries.filter(
-    (entry) =>
-      entry.time >= (committed?.timestamp ?? 0) &&
-      entry.records.some(({ statement }) => isRemoval(statement)),
-  );
-  for (const entry of removals) if (entry === removals.at(-1) || entry.time === deletedAt) needed.add(entry);
+  const deletions = deletionTimesOf(node, path);
+  const expiring = expiringVersionsAfter(node, path, committed);
+  const times = [
+    // A deletion also separates the kept versions from those of a later use of the path.
+    ...versions.map(({ timestamp }) => deletions.find((time) => time >= timestamp)),
+    deletions.findLast((time) => time >= (committed?.timestamp ?? 0)),
+    ...[expiring.at(-1), expiring.findLast((each) => wentLive(node, path, each))].flatMap((each) =>
+      each === undefined ? [] : [each.timestamp, cancelledTimestampOf(each)],
+    ),
+  ];
+  for (const entry of entries) if (times.includes(entry.time)) needed.add(entry);
   return needed;
 }

@@ -4,11 +4,13 @@ import { joinVPath, type VPath } from "../../core/model/ids.ts";
 import { type Annotations, RECORD_KINDS, type SignedPayload } from "../../core/model/record.ts";
 import { RECORDS_PER_MESSAGE_MAX } from "../../core/wire/limits.ts";
 import { headOf, newestEntriesIn } from "../../reconciliation/catalog.ts";
-import { annotationsAt, entryAt, type LogEntry, traceDeployment } from "../../reconciliation/record-log.ts";
-import { ROLLBACK_OFFSET_MS, type VersionRank } from "../../reconciliation/version.ts";
+import { annotationsAt, traceDeployment } from "../../reconciliation/logged-version.ts";
+import { entryAt, type LogEntry } from "../../reconciliation/record-log.ts";
+import { cancelledTimestampOf } from "../../reconciliation/version-role.ts";
+import { type VersionRank } from "../../reconciliation/version.ts";
 import type { NodeState } from "../state/node-state.ts";
 import { logAt } from "../state/replication/records.ts";
-import { findApprovedEntries } from "./policy.ts";
+import { findApprovedEntries } from "./permissions.ts";
 
 /** The records of this many of the newest versions accompany a listing. A peer that needs more compares logs. */
 const LISTED_VERSIONS_MAX = 4;
@@ -32,7 +34,7 @@ export function supportingEntriesOf(node: NodeState, path: VPath, version: Versi
       ? []
       : [
           entryAt(log, path, version.timestamp),
-          entryAt(log, path, version.timestamp - ROLLBACK_OFFSET_MS),
+          entryAt(log, path, cancelledTimestampOf(version)),
           ...traceDeployment(log, path, version).map(
             (record) => record && entryAt(log, path, record.statement.time),
           ),
@@ -41,10 +43,7 @@ export function supportingEntriesOf(node: NodeState, path: VPath, version: Versi
             entry?.records.some(({ statement }) => statement.kind !== RECORD_KINDS.version) === true,
         );
   return [
-    ...new Set([
-      ...described,
-      ...findApprovedEntries(node, { directory, path, from: "peer" }, version.image, version.timestamp),
-    ]),
+    ...new Set([...described, ...findApprovedEntries(node, { directory, path, from: "peer" }, version)]),
   ];
 }
 

@@ -5,7 +5,15 @@
 import { concatChunks, equalBytes } from "../../core/base/text.ts";
 import type { SignedPayload } from "../../core/model/record.ts";
 import { encodeCbor } from "../../core/wire/cbor/codec.ts";
-import { type Codec, type Decoded, decodeFile, nullable, struct } from "../../core/wire/cbor/schema.ts";
+import {
+  type Codec,
+  type Decoded,
+  decodeFile,
+  listOf,
+  nullable,
+  optional,
+  struct,
+} from "../../core/wire/cbor/schema.ts";
 import { text, unsigned } from "../../core/wire/cbor/value-codecs.ts";
 import { SIGNED_PAYLOADS, encodeSignedPayloads } from "../../core/wire/record-codec.ts";
 import { type BackupReporter, moveToBackup, putFile, readBoundedFile } from "../io/atomic-file.ts";
@@ -29,8 +37,24 @@ const FILE_BYTES_MAX = 64 * 1024 * 1024;
 const HASH_BYTES = 32;
 const TAG = "log";
 
-const POLICY = struct({ requiredSignatures: unsigned, environment: nullable(text), since: unsigned });
-/** A directory's policy, and when this server began to enforce it, in Unix milliseconds. */
+const PERIOD_FIELDS = {
+  requiredSignatures: unsigned,
+  environment: nullable(text),
+  since: unsigned,
+  /** The latest timestamp of a peer's version or deletion that this policy has rejected. */
+  rejectedUntil: optional(unsigned),
+};
+const PERIOD = struct(PERIOD_FIELDS);
+const POLICY = struct({
+  ...PERIOD_FIELDS,
+  /** The previous policies, oldest first. */
+  earlier: optional(listOf(PERIOD, Infinity)),
+  /** The keys in the log that the server no longer accepts, and when it noticed that. */
+  revoked: optional(listOf(struct({ key: text, at: unsigned }), Infinity)),
+});
+/** A policy, and when this server began to enforce it, in Unix milliseconds. */
+export type PolicyPeriod = Decoded<typeof PERIOD>;
+/** A directory's current policy, with its history. */
 export type EnforcedPolicy = Decoded<typeof POLICY>;
 export type StoredLog = {
   readonly records: readonly SignedPayload[];

@@ -33,6 +33,14 @@ export function available({ model, limits }: CheckedRun): Invariant {
     const { host, path, reason } = fact;
     const { image, condition, timestamp, signedAt } = signature;
     const [replica, configs] = [model.replica(host, path), model.configsSince(host, signedAt)];
+    // A cloned disk remembers what the policy of its origin has rejected.
+    const policies = [...model.servers.keys()]
+      .filter(
+        (each) =>
+          each === host ||
+          (model.isImpaired(host, "disk_replaced") && model.replica(each, path).forbidden.has(image)),
+      )
+      .flatMap((each) => model.configsSince(each, signedAt));
     const rivals = replica.admitted.filter((each) => each.image !== image);
     // The voters may know a signature that this server has never seen.
     const hasRival = condition !== null && (model.signatures.get(path) ?? []).length > 1;
@@ -71,7 +79,7 @@ export function available({ model, limits }: CheckedRun): Invariant {
       case "wrong_environment": {
         const own = records.statementsOf(model, path, "deploy").find(({ time }) => time === timestamp);
         const isCarried = own !== undefined && configs.every(({ features }) => features.includes("records"));
-        return configs.some((config) => {
+        return policies.some((config) => {
           const { environment } = records.policyOf(config);
           return (
             environment !== null &&
@@ -83,7 +91,7 @@ export function available({ model, limits }: CheckedRun): Invariant {
       case "approval_same_key":
       case "approval_mismatch":
       case "approval_expired":
-        return configs.some((config) => {
+        return policies.some((config) => {
           const approvals = records
             .approvalsOf(model, config, path, image, Math.max(timestamp, model.env.wall(host) + 1))
             .filter((each) => config.keys.some(({ key, until }) => key === each.key && until === null))

@@ -19,7 +19,7 @@ import * as records from "../../model/records.ts";
 import { ageOf, CLOCK_TOLERANCE_MS, isListed, mustKeep, siblingsOf } from "../../model/retention.ts";
 import * as rollouts from "../../model/rollouts.ts";
 import { hasHeldDownload, runningStateOf } from "../../runner/observation/inspect-server.ts";
-import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
+import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { hasCollidingNames, hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedRun, Invariant, Pending } from "../invariant.ts";
@@ -79,11 +79,33 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
 
   /** Returns true if the server's policy permits a version with the records that the peer has. */
   function permits(host: string, peer: string, signature: Signature): boolean {
-    const [config, { path, image, timestamp }] = [model.config(host), signature];
-    if (records.mayBeRemoved(model, host, path, signature)) return false;
+    const { path, image, signedAt } = signature;
+    // A change of policy does not admit what the earlier one has rejected, on this server or on the origin of its disk.
+    const earlier = (model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host])
+      .filter((each) => model.replica(each, path).forbidden.has(image))
+      .flatMap((each) => model.configsSince(each, signedAt))
+      .filter(
+        (config) =>
+          JSON.stringify(records.policyOf(config)) !== JSON.stringify(records.policyOf(model.config(host))),
+      );
+    return (
+      !records.mayBeRemoved(model, host, path, signature) &&
+      satisfies(model.config(host), host, peer, signature) &&
+      earlier.every((config) => satisfies(config, host, peer, signature, 0))
+    );
+  }
+
+  /** @param openUntil the time until which the server had no policy */
+  function satisfies(
+    config: NodeSpec,
+    host: string,
+    peer: string,
+    signature: Signature,
+    openUntil = model.host(host).configs.findLast((each) => !records.hasPolicy(each.config))?.until ?? 0,
+  ): boolean {
+    const { path, image, timestamp } = signature;
     if (!records.hasPolicy(config)) return true;
-    const { configs, clockSteps } = model.host(host);
-    const openUntil = configs.findLast((each) => !records.hasPolicy(each.config))?.until ?? 0;
+    const { clockSteps } = model.host(host);
     if (clockSteps.length === 0 && timestamp < model.wallRangeSince(host, openUntil)[0] - CLOCK_TOLERANCE_MS)
       return true;
     const isOffered = (each: SignedStatement): boolean =>

@@ -5,7 +5,14 @@
 import { serves } from "../../model/configuration.ts";
 import { type Fact, isSame, newestOf, type SignedStatement } from "../../model/facts.ts";
 import { listEachOther } from "../../model/membership.ts";
-import { hasPolicy, hasSaved, removalsOf, trustsRecord } from "../../model/records.ts";
+import {
+  hasPolicy,
+  hasSaved,
+  removalsOf,
+  trustsRecord,
+  statementsOf,
+  confirmationOf,
+} from "../../model/records.ts";
 import { isCleanupActive, wasEverListed } from "../../model/retention.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
@@ -30,7 +37,8 @@ export function deleted({ model }: CheckedRun): Invariant {
     const isReliable =
       keepsLog(host) &&
       model.host(host).impairments.size === 0 &&
-      model.host(host).startedAt < (removalsOf(model, path, { timestamp: time })[0]?.signedAt ?? 0);
+      model.host(host).startedAt <
+        (statementsOf(model, path, "delete").find((each) => each.time >= time)?.signedAt ?? 0);
     if (
       tree.kind === "image" &&
       version !== null &&
@@ -66,11 +74,7 @@ export function deleted({ model }: CheckedRun): Invariant {
   }
 
   /** An expiry also needs clocks that agree, and a keep list that does not name the path. */
-  function isDue(
-    host: string,
-    { path, image, expires }: SignedStatement,
-    healthy: readonly string[],
-  ): boolean {
+  function isDue(host: string, { path, expires }: SignedStatement, healthy: readonly string[]): boolean {
     if (expires === null) return true;
     const [state, { clean, peers }] = [model.host(host), model.config(host)];
     return (
@@ -79,8 +83,7 @@ export function deleted({ model }: CheckedRun): Invariant {
       ) &&
       (peers.length === 0 || healthy.some((peer) => peer !== host && listEachOther(model, host, peer))) &&
       isCleanupActive(state, clean ?? { min: 0, max: 0, recent: 0, list: false }) &&
-      !wasEverListed(state, path) &&
-      !model.replica(host, path).failed.has(image ?? "")
+      !wasEverListed(state, path)
     );
   }
 
@@ -100,9 +103,15 @@ export function deleted({ model }: CheckedRun): Invariant {
             model.env.records(host, path).committed === null
           )
             continue;
+          const newest = newestOf(version, download) ?? version;
+          // The expiry of a later version needs the confirmation of its client.
+          const isProven = (each: SignedStatement): boolean =>
+            each.expires === null ||
+            each.time === newest.timestamp ||
+            mustKnow(host, { ...each, ...confirmationOf(each) }, healthy);
           if (
-            removalsOf(model, path, newestOf(version, download) ?? version).some(
-              (each) => mustKnow(host, each, healthy) && isDue(host, each, healthy),
+            removalsOf(model, host, path, newest).some(
+              (each) => mustKnow(host, each, healthy) && isProven(each) && isDue(host, each, healthy),
             )
           )
             return [

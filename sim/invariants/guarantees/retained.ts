@@ -1,6 +1,6 @@
 /**
  * Retained: `auto-clean` removes exactly the paths that its rules select, and only after evaluating them twice. Any other
- * removal needs a permitted deletion, or an expiry that more than one clock confirms.
+ * removal needs a permitted deletion, or an expiry that more than one clock confirms. A failed deployment removes nothing.
  */
 import { type Fact, isSame, type SignedStatement } from "../../model/facts.ts";
 import * as records from "../../model/records.ts";
@@ -76,7 +76,7 @@ export function retained({ model }: CheckedRun): Invariant {
         const { allowDelete } = config.settings?.everywhere ?? {};
         if (!records.trustsRecord(config, record) || !(allowDelete ?? !config.append)) return false;
         const signers = [
-          ...records.removalsOf(model, path, version).filter((each) => each.time === time),
+          ...records.removalsOf(model, host, path, version).filter((each) => each.time === time),
           ...records.approvalsOf(model, config, path, null, time),
         ];
         return (
@@ -136,7 +136,7 @@ export function retained({ model }: CheckedRun): Invariant {
         .map(({ clean }) => findObjection(fact, clean, decided));
       // A removal that both a record and the rules permit may be the first of a pass.
       if (objections.includes(null)) decidedAt.set(host, decided);
-      else if (!records.removalsOf(model, path, fact.version).some((each) => isOrdered(fact, each)))
+      else if (!records.removalsOf(model, host, path, fact.version).some((each) => isOrdered(fact, each)))
         throw new Violation("removed_wrongly", `${host} removed ${path} although ${objections[0]}`);
     },
     findPending(healthy) {

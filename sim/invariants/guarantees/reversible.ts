@@ -1,6 +1,6 @@
 /**
- * Reversible: `rollback` skips no healthy version that a responding server keeps, and a canary whose `after` hook fails
- * returns to the version that it replaced, even without its peers.
+ * Reversible: `rollback` changes the version unless it completes an earlier rollback, and skips no healthy version
+ * that a responding server keeps. A canary whose `after` hook fails returns to the version that it replaced, even without its peers.
  */
 import { type Fact, imageOf, isOlder, type Version } from "../../model/facts.ts";
 import { serves, trusts } from "../../model/configuration.ts";
@@ -10,6 +10,8 @@ import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 
 export function reversible({ model }: CheckedRun): Invariant {
+  const rollbackClients = new Set<string>();
+
   /** Returns true if none of the documented reasons to skip a version can apply. */
   function isHealthy(path: string, { image, timestamp }: Version): boolean {
     const signatures = model.signaturesOf(path, image);
@@ -24,7 +26,23 @@ export function reversible({ model }: CheckedRun): Invariant {
     });
   }
 
-  function checkPlan({ host, path, from, target, kept }: Fact<"rollback_planned">): void {
+  /** Returns true if a version comes from `rollback`, or cancels another one. */
+  function isRollback(path: string, version: Version): boolean {
+    return (
+      model.signaturesOf(path, version).some(({ client }) => rollbackClients.has(client)) ||
+      model.signatures.get(path)?.some(({ timestamp }) => timestamp === version.timestamp - 1) === true
+    );
+  }
+
+  function checkPlan(fact: Fact<"rollback_planned">): void {
+    const { host, path, target, kept } = fact;
+    const from = fact.from ?? target;
+    rollbackClients.add(host);
+    if (fact.from?.image === target.image && kept.length > 0 && !isRollback(path, from))
+      throw new Violation(
+        "version_skipped",
+        `${host} rolls ${path} back to ${model.describe(path, from)}, which is already the newest version`,
+      );
     if (target.image === from.image) return;
     // The newest image of a release stands for it.
     const releases = kept.filter((each) =>

@@ -219,7 +219,10 @@ export function seamless({ model }: CheckedRun): Invariant {
   return {
     onFact(fact) {
       if (model.deployments.size === 0) return;
-      if (fact.kind === "rollback_planned" && !hasManifest(model.contentOf(fact.path, fact.from.image)))
+      if (
+        fact.kind === "rollback_planned" &&
+        !hasManifest(model.contentOf(fact.path, (fact.from ?? fact.target).image))
+      )
         plainRollbacks.add(fact.host);
       if (
         fact.kind === "tree_changed" &&

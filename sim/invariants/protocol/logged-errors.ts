@@ -41,6 +41,15 @@ const mayRefuseRemoval: Cause = (model, host) => {
   return configured(hasPolicy)(model, host) || new Set(all.map(rulesOf)).size > 1;
 };
 
+/** A server has let a path expire, so a peer may still have an older version. */
+const hasExpiredPath: Cause = (model, host) =>
+  [...model.statements.values()]
+    .flat()
+    .some(
+      ({ kind, path, time, expires }) =>
+        kind === "deploy" && expires !== null && time <= (model.replica(host, path).removing?.timestamp ?? 0),
+    );
+
 /** Each pattern matches the name of a log event, followed by its subject or reason code. */
 const CAUSES: readonly (readonly [RegExp, Cause])[] = [
   [/^(disk_failed|looks_again|image_missing|image_damaged|start_failed|version_evicted) /, ownDisk],
@@ -61,8 +70,12 @@ const CAUSES: readonly (readonly [RegExp, Cause])[] = [
     anywhere(configured(({ hooks }) => hooks != null)),
   ],
   [/^problem (key of|modes)/, anywhere(configured(({ security }) => (security?.mode ?? "open") !== "open"))],
-  [/^problem deletion of/, anywhere(mayRefuseRemoval)],
   [/^problem policy of/, configured(hasPolicy)],
+  [
+    /^problem deletion of/,
+    anywhere((model, host) => mayRefuseRemoval(model, host) || hasExpiredPath(model, host)),
+  ],
+  [/^problem approval of/, configured(hasPolicy)],
   [/^problem keep list of/, configured(({ clean }) => clean?.list === true)],
 ];
 

@@ -2,12 +2,16 @@
  * The process of a `deploy` client. It drives the kernel's deployment with `retain` as `ciruela sync --retain` and
  * `ciruela rollback` do (`adapters/client/upload/retain.ts` and `restore-version.ts`).
  */
-import { type ClusterVersion, mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
+import {
+  type ClusterVersion,
+  mergeReleaseHistories,
+  newestReleaseIn,
+} from "../../../kernel/client/survey/release-history.ts";
 import {
   chooseRollbackTarget,
-  chooseRolloutFallback,
   planRollback,
   ROLLOUT_SURVEY_TIMEOUT_MS,
+  planRolloutFallback,
 } from "../../../kernel/client/survey/release-plan.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { finalisationJobsOf, finaliseRollout } from "../../../kernel/client/update/finalise-canary.ts";
@@ -104,7 +108,7 @@ function* sync(run: DeployRun): Ending {
     const { responding } = yield* surveyCluster(run);
     if (responding.length === 0) return "refused";
     const steps = verb.canary.map((hosts) => hosts.map((host) => observer.machineOf(host)));
-    canary = { steps, before: chooseRolloutFallback(responding) };
+    canary = { steps, ...planRolloutFallback(responding, observer.wall()) };
   }
   const build = sealedTreeOf(run, webBuildOf(verb.content));
   const ending = yield* deploy(run, build, build.tree, {
@@ -130,18 +134,18 @@ function* rollBack(run: DeployRun, steps: number): Ending {
       ? chooseRollbackTarget(releases, versions, observer.wall())
       : (versions.filter(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified)[steps] ?? null);
   if (target === null) return "refused";
-  const { job, from } = planRollback(releases, target);
+  const { job } = planRollback(releases, target, observer.wall());
   const kept = steps === 1 ? responding.flatMap((server) => server.versions ?? []) : [];
-  observer.plannedRollback({ from, target, kept });
+  observer.plannedRollback({ from: newestReleaseIn(releases), target, kept });
   function* resign(warning?: string, planned = job): Ending {
     if (warning !== undefined) observer.warned(warning);
     const { path, entryPoints } = settings;
     const upload = {
-      ...planned,
       source: "" as RootName,
       known: (target as ClusterVersion).image,
       path,
       mode: "replace",
+      ...planned,
     } as const;
     const { succeeded } = yield* runTask("upload", { job: upload, entryPoints, onReport() {} });
     return succeeded ? "made" : "unknown";

@@ -10,7 +10,7 @@ import type { RecordVerb } from "../../scenarios/script/script.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { secretOf, type SimulatedCluster } from "../cluster/cluster-state.ts";
 import { startUpdateClient } from "./changing-clients.ts";
-import { statementIn } from "./signatures.ts";
+import { statementsIn } from "./signatures.ts";
 import { type UpdateClient, updateProcess } from "./update-process.ts";
 
 /** Returns false if the image to approve has not been signed. */
@@ -41,8 +41,7 @@ function* routineOf(
     annotations: annotationsOf({ environment: verb.environment }),
     startedAt: model.env.wall(client.name),
     *sign(payload) {
-      const statement = statementIn(payload);
-      if (statement !== null)
+      for (const statement of statementsIn(payload))
         monitor.record({ kind: "record_signed", record: { ...statement, key, signedAt: model.env.now() } });
       return yield* immediately([
         { payload, key: publicKeyOf(key), signature: crypto.sign(client.secret, payload) },

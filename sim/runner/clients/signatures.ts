@@ -19,13 +19,13 @@ export function versionToSign(
   return image === undefined ? null : { image, timestamp };
 }
 
-/** Returns the statement of a record, or null for the payload of a version. */
-export function statementIn(payload: Uint8Array): Statement | null {
+/** Returns the statement of a record, and that for the pre-signed rollback if it expires. A version's payload has none. */
+export function statementsIn(payload: Uint8Array): readonly Statement[] {
   const item = readCborItem(payload);
   const [domain, fields] = Array.isArray(item) ? item : [];
-  if (domain !== "ciruela record" || fields === undefined) return null;
+  if (domain !== "ciruela record" || fields === undefined) return [];
   const [environment, expires] = [cborFieldOf(fields, "environment"), cborFieldOf(fields, "expires")];
-  return {
+  const own = {
     kind: cborFieldOf(fields, "kind") as Statement["kind"],
     path: cborFieldOf(fields, "path") as string,
     time: Number(cborFieldOf(fields, "time")),
@@ -33,4 +33,10 @@ export function statementIn(payload: Uint8Array): Statement | null {
     environment: typeof environment === "string" ? environment : null,
     expires: expires === null ? null : Number(expires),
   };
+  const inherited = cborFieldOf(fields, "fallback_expires");
+  if (inherited === null) return [own];
+  return [
+    own,
+    { ...own, time: own.time + 1, image: hexFieldOf(fields, "fallback"), expires: Number(inherited) },
+  ];
 }

@@ -3,11 +3,15 @@ import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { historyPagePath, type JsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { planExpiry } from "../../../kernel/client/records/commands.ts";
-import { mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
+import { mergeReleaseHistories, newestReleaseIn } from "../../../kernel/client/survey/release-history.ts";
 import {
   chooseRollbackTarget,
-  chooseRolloutFallback,
   planRollback,
+  planRolloutFallback,
+  findVersionToRerelease,
+  chooseReturnTarget,
+  planRetry,
+  planCancellation,
 } from "../../../kernel/client/survey/release-plan.ts";
 import { parseListedVersions, type SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import type { Address, Now, VPath } from "../../../kernel/core/model/ids.ts";
@@ -64,7 +68,7 @@ function withExpiry(spec: ClientSpec, servers: readonly SurveyedServer[], starte
   return typeof expiresAt === "number" ? { ...spec, expiresAt } : null;
 }
 
-/** Plans a rollback or a canary rollout from the servers' reports. Returns null if the real command would fail. */
+/** Plans a rollback, a stop, a retry or a canary rollout from the servers' reports. Returns null if the real command would fail. */
 function planRelease(
   cluster: SimulatedCluster,
   spec: ClientSpec,
@@ -76,23 +80,42 @@ function planRelease(
   const responding = configured.filter(({ answered }) => answered);
   if (responding.length === 0) return null;
   if (upload.canary !== undefined) {
-    const before = chooseRolloutFallback(responding, upload.mode);
     const steps = upload.canary.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
     return {
       ...spec,
-      canary: { steps, before },
+      canary: { steps, ...planRolloutFallback(responding, now.wall, upload.mode) },
     };
   }
   const releases = {
     ...mergeReleaseHistories(responding),
     silent: configured.filter(({ answered }) => !answered),
   };
-  const target = chooseRollbackTarget(releases, releases.versions, now.wall);
+  const newest = newestReleaseIn(releases);
+  const target =
+    upload.back === "retry"
+      ? findVersionToRerelease(releases)
+      : upload.back === "stop"
+        ? newest && chooseReturnTarget(releases, "stop", newest)
+        : chooseRollbackTarget(releases, releases.versions, now.wall);
   const content = cluster.model.contentOf(upload.path, target?.image ?? "");
   if (target === null || content === null) return null;
-  const { job, from } = planRollback(releases, target);
-  const kept = responding.flatMap(({ versions }) => versions ?? []);
-  cluster.monitor.record({ kind: "rollback_planned", host: name, path: upload.path, from, target, kept });
+  const job =
+    upload.back === "retry"
+      ? planRetry(releases, target, now.wall)
+      : upload.back === "stop" && newest !== null
+        ? planCancellation(releases, newest, target.image, now.wall)
+        : planRollback(releases, target, now.wall).job;
+  if (upload.back === "previous") {
+    const kept = responding.flatMap(({ versions }) => versions ?? []);
+    cluster.monitor.record({
+      kind: "rollback_planned",
+      host: name,
+      path: upload.path,
+      from: newest,
+      target,
+      kept,
+    });
+  }
   const planned = { ...spec, known: target.image, oldImage: job.oldImage, rollback: job };
   expectSignature(cluster, planned, content);
   return planned;
@@ -170,7 +193,8 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
   const oldImage = verb.old === null ? null : (cluster.signed.get(verb.old)?.image ?? NO_IMAGE);
   const stopped = verb.stops === undefined ? null : (cluster.signed.get(verb.stops) ?? null);
   const part = protocol.speaks && rollback === null ? partOfUpload(cluster, verb, content) : null;
-  const choosesTarget = protocol.speaks && verb.back === "previous" && verb.canary === undefined;
+  const choosesTarget =
+    protocol.speaks && ["previous", "stop", "retry"].includes(verb.back ?? "") && verb.canary === undefined;
   for (const to of verb.to) {
     const target = world.host(to);
     if (target?.station.state === "up" || target?.station.state === "paused")

@@ -23,7 +23,7 @@ import { initialSecureActions } from "../faults/security-changes.ts";
 import { Model } from "../../model/model.ts";
 import { hasHeldDownload, readRecords } from "../observation/inspect-server.ts";
 import { createMonitor } from "../observation/monitor.ts";
-import { observeOutput } from "../observation/upload-observer.ts";
+import { observeOutput, observeClientEffects } from "../observation/upload-observer.ts";
 
 const RESTART_DELAY_MICROS = 2 * SECOND; // delay before the supervisor restarts a server that has exited
 
@@ -78,6 +78,7 @@ export function createCluster(
       stepped(host, rawEvent, rawEffects) {
         hostHistory?.stepped(host, rawEvent, rawEffects);
         const { event, effects } = unwrapEncrypted(host, { event: rawEvent, effects: rawEffects });
+        observeClientEffects(cluster, host, effects);
         monitor.onStep(host, event, effects);
         if (nodes.has(host.name)) customChecker?.stepped();
       },

@@ -6,7 +6,7 @@ import { ownReceiptIn, readCborItem } from "../../invariants/frame-decoder.ts";
 import type { Fact } from "../../model/facts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SITE_KEY } from "../../world/network/addresses.ts";
-import { statementIn } from "../clients/signatures.ts";
+import { statementsIn } from "../clients/signatures.ts";
 import { readPreviousRun, versionIn } from "./inspect-server.ts";
 
 const CLIENT_ADDRESS = /^10\.9\d\./;
@@ -35,8 +35,8 @@ export function recordServerStep(
     });
   if (done?.kind === "save_log")
     for (const [payload] of done.buckets.flatMap(({ body }) => readCborItem(body) as [Uint8Array][])) {
-      const statement = statementIn(payload);
-      if (statement !== null) record({ kind: "record_saved", host, path: statement.path, statement });
+      for (const statement of statementsIn(payload))
+        record({ kind: "record_saved", host, path: statement.path, statement });
     }
   for (const effect of effects) recordEffect(host, effect, finished?.request.kind === "remove", record);
   for (const frame of sent) {

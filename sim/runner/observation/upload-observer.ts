@@ -1,8 +1,10 @@
 /** Records what uploading clients sign, and what a custom protocol says about its uploads. */
-import { ROLLBACK_OFFSET_MS } from "../../../kernel/reconciliation/version.ts";
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import { rollbackTimestampOf } from "../../../kernel/reconciliation/version-role.ts";
 import { Violation } from "../../invariants/violation.ts";
 import { isOlder, isSame, type Signature, type Version } from "../../model/facts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
+import { statementsIn } from "../clients/signatures.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 import type { ClientSpec, MachineOutput, RunLookup } from "../protocols/protocol-interface.ts";
 
@@ -30,6 +32,33 @@ export function observeOutput(cluster: SimulatedCluster, { name }: Host, output:
   }
 }
 
+/** Records the deployment records that any client signs, and the outcome that it reports for each version. */
+export function observeClientEffects(
+  { nodes, clients, protocol, model, monitor }: SimulatedCluster,
+  { name }: Host,
+  effects: readonly Effect[],
+): void {
+  if (!protocol.speaks || nodes.has(name)) return;
+  for (const effect of effects) {
+    const statements = effect.kind === "sign" ? effect.payloads.flatMap(statementsIn) : [];
+    for (const statement of statements.filter(({ kind }) => kind === "deploy")) {
+      const record = {
+        ...statement,
+        key: clients.get(name)?.upload.key ?? "known",
+        signedAt: model.env.now(),
+      };
+      monitor.record({ kind: "record_signed", record });
+    }
+    if (effect.kind !== "report" || effect.report.type !== "finished") continue;
+    const { path, image, offer, ok } = effect.report;
+    if (offer !== undefined)
+      monitor.record({
+        kind: "outcome_reported",
+        outcome: { client: name, path, image, timestamp: offer.timestamp, ok },
+      });
+  }
+}
+
 function recordSignature(cluster: SimulatedCluster, client: ClientSpec, { image, timestamp }: Version): void {
   const { model, monitor, signed, sources, deliveries } = cluster;
   const {
@@ -47,30 +76,13 @@ function recordSignature(cluster: SimulatedCluster, client: ClientSpec, { image,
     ? {
         condition: client.oldImage,
         steps: canary?.steps ?? [],
-        isAutomatic: client.rollback !== undefined,
+        // The user of `release retry` asks for the failed version, on all servers at once.
+        isAutomatic: client.rollback !== undefined && client.upload.back !== "retry",
         hasFiles: client.known === null && client.part === null,
       }
     : { condition: image, steps: [], isAutomatic: true, hasFiles: false };
   const signature = { ...common, ...own, image, timestamp, content, mode };
   monitor.record({ kind: "signed", signature });
-  const {
-    expiresAt: expires = null,
-    upload: { environment = null },
-  } = client;
-  if (expires !== null || environment !== null) {
-    const { signedAt } = common;
-    const record = {
-      kind: "deploy",
-      path,
-      time: timestamp,
-      image,
-      environment,
-      expires,
-      key,
-      signedAt,
-    } as const;
-    monitor.record({ kind: "record_signed", record });
-  }
   if (!isOwn) return;
   signed.set(name, { image, timestamp });
   deliveries.signed(client.id, common.signedAt);
@@ -86,7 +98,7 @@ export function recordFallback(
   const [fallback] = model.signaturesOf(path, image ?? "");
   if (fallback === undefined) return;
   const rollback = {
-    timestamp: timestamp + ROLLBACK_OFFSET_MS,
+    timestamp: rollbackTimestampOf({ timestamp }),
     condition: null,
     steps: [],
     isAutomatic: true,

@@ -11,8 +11,8 @@ import {
   type KeyRing,
   type Limits,
 } from "../../../kernel/boundary/config.ts";
+import { rollbackTimestampOf } from "../../../kernel/reconciliation/version-role.ts";
 import { SCAN_CACHE_FILE } from "../clients/cache-faults.ts";
-import { ROLLBACK_OFFSET_MS } from "../../../kernel/reconciliation/version.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { formatFeaturesHeader } from "../../../kernel/core/features/handshake-header.ts";
@@ -194,11 +194,14 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
               canary: {
                 steps: spec.canary.steps as readonly (readonly MachineId[])[],
                 before: spec.canary.before as ImageId | null,
+                beforeExpires: spec.canary.beforeExpires,
               },
             }),
         trusted: { keys: [crypto.publicKeyOf(spec.secret)] },
         ...(spec.known === null ? {} : { known: spec.known as ImageId }),
-        ...(spec.takesBack === undefined ? {} : { signedAt: spec.takesBack + ROLLBACK_OFFSET_MS }),
+        ...(spec.takesBack === undefined
+          ? {}
+          : { role: "cancel" as const, signedAt: rollbackTimestampOf({ timestamp: spec.takesBack }) }),
         ...spec.rollback,
         record: annotationsOf({ environment: spec.upload.environment, expires: spec.expiresAt }),
         ...(spec.part === null ? {} : { prepared: preparedTreeOf(spec.part, crypto) }),

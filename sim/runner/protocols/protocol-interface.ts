@@ -96,6 +96,7 @@ export type ClientSpec = {
   readonly canary?: {
     readonly steps: readonly (readonly string[])[];
     readonly before: string | null;
+    readonly beforeExpires?: number | undefined;
   };
   /** For a rollback, the image that the client signs without having its files. */
   readonly known: string | null;

@@ -307,7 +307,7 @@ export const ACTIONS = {
     optionalOption(
       "back",
       HOST,
-      "rollback: re-sign this client's image, or with `previous` the one that `ciruela rollback` chooses",
+      "rollback: re-sign this client's image, or the one that `ciruela rollback` (`previous`) or `ciruela release` (`stop`, `retry`) chooses",
     ),
     optionalOption(
       "stop as stops",

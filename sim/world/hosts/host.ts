@@ -260,7 +260,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     });
   }
 
-  function createPorts(storage: SimStorage, { sign }: Process, commands: SimHookRunner | null): Ports {
+  function createPorts(storage: SimStorage, { sign, user }: Process, commands: SimHookRunner | null): Ports {
     const owner = incarnation;
     return {
       clock: {
@@ -350,7 +350,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       ),
       measureSpace: counting(() => undefined), // Ignored: the process gets the next periodic measurement instead.
       failed: counting(stop),
-      ...(sign === undefined ? {} : { signer: signerOf(sign) }),
+      ...(sign === undefined ? {} : { signer: signerOf(sign, user) }),
       ...(commands && {
         hooks: { run: counting((...args) => commands.run(...args)), end: counting((op) => commands.end(op)) },
       }),
@@ -359,12 +359,16 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     };
   }
 
-  function signerOf(sign: NonNullable<Process["sign"]>): Signer {
+  function signerOf(sign: NonNullable<Process["sign"]>, keys: readonly string[] = []): Signer {
     return {
       sign: counting((payloads, done) => {
         const agentMicros = randomBelow(draws.next("sign", name), AGENT_MICROS_MAX);
         schedule(agentMicros + SIGN_MICROS * payloads.length, () =>
-          done(payloads.map((payload) => sign(payload))),
+          done(
+            payloads.map((payload) =>
+              sign(payload).map((signature, at) => ({ publicKey: keys[at] ?? "", signature })),
+            ),
+          ),
         );
       }),
     };

@@ -6,10 +6,10 @@
 import {
   type ClusterVersion,
   mergeReleaseHistories,
-  rollbackTimestampOf,
 } from "../../../../kernel/client/survey/release-history.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import { rollbackTimestampOf } from "../../../../kernel/reconciliation/version-role.ts";
 import { printable, shortId } from "../../../client/report/text-formatting.ts";
 import { relativeTime } from "../../../client/report/format.ts";
 import type { ServerNames } from "../../../client/report/server-names.ts";

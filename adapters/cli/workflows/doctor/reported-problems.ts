@@ -17,7 +17,7 @@ const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])
   [/^(?:cluster key|certificate|page tokens)$/, "tls", []],
   [/^clocks of peers$/, "clock", ["clock"]],
   [/^clock$/, "clock", []],
-  [/^deletion of /, "data", []],
+  [/^(?:deletion|approval) of /, "data", []],
   [/^space in /, "space", ["space"]],
   [/^(?:disk of|images of|frozen disk|start: directory) /, "disk", []],
   [/^voters of /, "config", ["tcp", "udp", "config", "voters"]],
@@ -26,7 +26,7 @@ const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])
 ];
 /** Problems that do not stop the next deployment. */
 const HARMLESS =
-  /^(?:(?:certificate|page tokens|clock)$|(?:hooks of|cleanup of|removal of|deletion of|mount in) )/;
+  /^(?:(?:certificate|page tokens|clock)$|(?:hooks of|cleanup of|removal of|deletion of|approval of|mount in) )/;
 
 export function findReportedProblems(
   { up }: ClusterFacts,
@@ -71,6 +71,7 @@ const OWN_REMEDIES = [
   /^(?:disk of|download|start:|removal of|cleanup of|directory) [^\n]*\n(.*?\([a-z_]+(?:: [^)]*)?\))[;:] (.+)$/,
   /^deletion of [^\n]*\n(.* still serves the path): (.+)$/,
   /^policy of [^\n]*\n(.*): (.+)$/,
+  /^approval of [^\n]*\n(.*? would refuse it): (.+)$/,
   /^upload-keys of [^\n]*\n((?:missing key file|upload-keys in) .*?): (.+)$/,
 ];
 const UNKNOWN_SIGNER =

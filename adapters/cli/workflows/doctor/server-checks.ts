@@ -139,7 +139,7 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
       ),
     );
   const summary =
-    newest.size === 0 ? "nothing is deployed yet" : `the servers agree on ${pluralise(newest.size, "path")}`;
+    newest.size === 0 ? "nothing is deployed" : `the servers agree on ${pluralise(newest.size, "path")}`;
   const downloading = readable.filter(({ survey }) =>
     survey.holdings.some(({ state }) => state === "downloading"),
   );

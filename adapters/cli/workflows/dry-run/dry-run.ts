@@ -2,6 +2,7 @@
  * Implements `--dry-run` for `sync` and `promote`: shows what would be uploaded, how much of it is new, which version each server
  * has, and which files would be added, changed and removed.
  */
+import { findExpiryWarnings } from "../../../../kernel/client/survey/expiry-plan.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/core/index/packed.ts";
 import {
   fileCount,
@@ -12,6 +13,8 @@ import {
   sizeOf,
 } from "../../../../kernel/core/index/accessors.ts";
 import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../../kernel/client/upload/uploader.ts";
+import { printExpiryWarnings } from "../../../client/report/notices/expiry-messages.ts";
+import { formatUtcTime } from "../../../client/report/notices/record-messages.ts";
 import { discoverSigningKeys, findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
 import { readPipes } from "../../../crypto/ssh-keys/piped-keys.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
@@ -20,7 +23,7 @@ import { EXIT } from "../../session/exit-status.ts";
 import { scanDirectoryIndex, buildIndex } from "../../../client/local/local-index.ts";
 import { excludingStorage, type ExclusionOptions } from "../../../client/local/source-exclusions.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
-import { readSourceOf, readImage } from "../../../client/read/read-image.ts";
+import { readSourceOf, readImage, surveyCluster } from "../../../client/read/read-image.ts";
 import { changesBetween, changeTotalsOf, type EntryChange } from "../../../client/read/version-diff.ts";
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
@@ -145,6 +148,11 @@ export async function previewUpload(
   if (failure !== null) {
     const message = `the upload would fail: ${failure.detail}`;
     printWarning(reporter, { reason: "would_fail", cause: failure.code, message, cluster: name, path });
+  }
+  const { expiresMs = null } = command;
+  if (expiresMs !== null && failure === null && obstacle === null) {
+    printExpiryWarnings(reporter, path, findExpiryWarnings(await surveyCluster(path, from), expiresMs));
+    reporter.note(`note: ${printable(path)} would expire at ${formatUtcTime(Date.now() + expiresMs)}`);
   }
   const required = Math.max(
     1,

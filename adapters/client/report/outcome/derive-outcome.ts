@@ -6,7 +6,7 @@
  * Surveyed versions are matched by timestamp, because an earlier deployment of the same image may have ended differently.
  */
 import { ATTEMPTS_BY_DISK_ERROR } from "../../../../kernel/boundary/disk-reports.ts";
-import { rollbackTimestampOf, servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
+import { servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
 import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import {
@@ -17,6 +17,7 @@ import {
   SUPERSEDED,
   TAKEN_BACK,
 } from "./failure-causes.ts";
+import { rollbackTimestampOf } from "../../../../kernel/reconciliation/version-role.ts";
 import { isSameServer, type NamedServer, serverAt } from "../server-names.ts";
 import type { SurveyedServer } from "../server-state.ts";
 import { holderCount, type UploadStatus } from "../upload-state.ts";
@@ -163,10 +164,7 @@ function findEnding(upload: UploadStatus, newer: readonly NewerVersion[]): "canc
   ];
   const isCancelled =
     hasReason(CANARY_FAILED, TAKEN_BACK) ||
-    newer.some(
-      (each) =>
-        each.timestamp === rollbackTimestampOf({ image: upload.image, timestamp: offer?.timestamp ?? 0 }),
-    ) ||
+    newer.some((each) => each.timestamp === rollbackTimestampOf({ timestamp: offer?.timestamp ?? 0 })) ||
     offer?.canary?.steps.flat().some((machine) => failed.some(({ server }) => server.machine === machine)) ===
       true;
   if (isCancelled) return "cancelled";

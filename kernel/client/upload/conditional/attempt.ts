@@ -18,12 +18,12 @@ import {
   type UploadResponse,
 } from "../../../core/wire/messages/message-types.ts";
 import type { LocatedVersion, OutcomeResponse } from "../../../core/wire/messages/vote-types.ts";
-import { isRollbackOf, nextUploadTimestamp } from "../../../reconciliation/version.ts";
+import { isRollbackOf, nextUploadTimestamp } from "../../../reconciliation/version-role.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import { isClusterAddress } from "../offers/share-assignment.ts";
 import { isConflict } from "../replace-outcome.ts";
 import { FUTURE_TOLERANCE_MS } from "../source/query-latest-signature.ts";
-import { signTransfers } from "../source/scan-and-sign.ts";
+import { signTransfers } from "../source/sign-transfers.ts";
 import { type UploaderState, type UploadTransfer, hasOfferInFlight } from "../state.ts";
 import { type ConditionState, finalOutcomeOf, guardedConditionOf } from "./state.ts";
 import { connectTo, emitTransferReport, sendTransferRequest, rejectAt } from "../effects.ts";
@@ -344,7 +344,7 @@ function retryOn(
   schedule(change, timestamp > latest ? "offer" : "sign", pauseMs);
   if (timestamp > latest) return;
   const after = Math.min(latest, trusted + FUTURE_TOLERANCE_MS);
-  signTransfers(state, [transfer], nextUploadTimestamp(state.now.wall, after, transfer.job.keepsAuthor));
+  signTransfers(state, [transfer], nextUploadTimestamp(state.now.wall, after, transfer.job));
 }
 
 /** Ends a change that has failed, and reports it as a rejection by the entry server. */

@@ -10,6 +10,8 @@
 import { ATTEMPTS_BY_DISK_ERROR } from "../../../boundary/disk-reports.ts";
 import type { Address, MachineId } from "../../../core/model/ids.ts";
 import type { EarlyRule, UploadProgress, UploadEndReason } from "../../../boundary/upload-events.ts";
+import { needsApproval } from "../../../core/model/record-reasons.ts";
+import { ROLES } from "../../../reconciliation/version-role.ts";
 import { unqualifiedPeerName, type ReportedPeerName } from "../../peer-names.ts";
 import { addressesOfMachine, machineIdentifiedAt, hasDialFailed } from "../cluster/addresses.ts";
 import { awaitsClocks, awaitsPeerDiscovery, awaitsFailureDiagnosis } from "../cluster/periodic-surveys.ts";
@@ -23,6 +25,7 @@ import {
 import { finalOutcomeOf, guardedConditionOf } from "../conditional/state.ts";
 import { hasConfirmedMajority, haveLiveServersDecided, isServerDown, majorityNoticeOf } from "./majority.ts";
 import { isHeldForDepartedCanary } from "../cluster/apply-membership-changes.ts";
+import { awaitsSuccessRecord } from "./record-success.ts";
 import { bytesPerSecond, estimateRemainingMs } from "./throughput.ts";
 import {
   countAcceptingServers,
@@ -106,6 +109,7 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
   const hasUnexplainedServers =
     isEarly && serversMissingImage(transfer).some(({ refusal }) => refusal === null);
   if (hasUnexplainedServers && awaitsFailureDiagnosis(state, transfer)) return;
+  if (finished.ok && awaitsSuccessRecord(state, transfer)) return;
   transfer.unreportedSince = null;
   if (transfer.receipts.size === 0 || finished.why === "rejected") reportLaggingRejections(state, transfer);
   emitTransferReport(state, transfer, {
@@ -174,7 +178,11 @@ export function outstandingServerNames(transfer: UploadTransfer): readonly strin
 
 /** Returns true if a server has rejected the upload for a reason that the other servers will share. */
 function hasFatalRejection(transfer: UploadTransfer): boolean {
-  return rejectionsOf(transfer).some(({ fatal, reason }) => fatal && !DISK_REASONS.includes(reason));
+  // The permission for a rollback is each server's own record, so a peer may have one that the entry point has missed.
+  const isLocal = (reason: string): boolean =>
+    DISK_REASONS.includes(reason) ||
+    (needsApproval(reason) && ROLES[transfer.job.role ?? "deploy"].approval === "recorded");
+  return rejectionsOf(transfer).some(({ fatal, reason }) => fatal && !isLocal(reason));
 }
 
 /** Counts the receipts, excluding those of servers that have left the cluster. */

@@ -8,7 +8,8 @@
  *   per server:  newest versions of our paths -----------------------> verify far-future timestamps -> done | failed
  *                 \-> page missing: base directories -> listings -/
  */
-import { nextUploadTimestamp, versionOf, ROLLBACK_OFFSET_MS } from "../../../reconciliation/version.ts";
+import { nextUploadTimestamp, rollbackTimestampOf } from "../../../reconciliation/version-role.ts";
+import { versionOf } from "../../../reconciliation/version.ts";
 import { joinVPath, type MonoMs, type Now, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import {
@@ -142,14 +143,17 @@ export type SigningTime = {
 export function chooseSigningTime(transfers: readonly UploadTransfer[], now: Now): SigningTime {
   const verifiedTimestamp = Math.max(0, ...transfers.map((each) => each.verifiedTimestamp));
   const isTrusted = (time: number): boolean =>
-    time <= verifiedTimestamp + ROLLBACK_OFFSET_MS || !isFarFuture(time, now);
+    time <= rollbackTimestampOf({ timestamp: verifiedTimestamp }) || !isFarFuture(time, now);
   const wanted = transfers.find(({ job }) => job.signedAt !== undefined)?.job.signedAt;
   if (wanted !== undefined && isTrusted(wanted)) return { timestamp: wanted, ignoredTimestamp: 0 };
   const reported = [wanted ?? 0, ...transfers.flatMap(knownTimestampsOf)].filter(
     (time) => time < TIMESTAMP_MS_MAX,
   );
-  const keepsAuthor = transfers.some(({ job }) => job.keepsAuthor === true);
-  const timestamp = nextUploadTimestamp(now.wall, Math.max(0, ...reported.filter(isTrusted)), keepsAuthor);
+  const timestamp = nextUploadTimestamp(
+    now.wall,
+    Math.max(0, ...reported.filter(isTrusted)),
+    transfers.at(-1)?.job,
+  );
   return { timestamp, ignoredTimestamp: Math.max(0, ...reported.filter((time) => !isTrusted(time))) };
 }
 

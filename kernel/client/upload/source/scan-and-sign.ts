@@ -7,16 +7,12 @@
  * Walking is the first directory walk, and digesting is the rest of the scan, including any rescans. Sealing serialises
  * and hashes the index. A sealed source is signed once the latest timestamp of its paths is known.
  */
-import { assert } from "../../../core/base/assert.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
 import { KIND_LINK } from "../../../core/index/packed.ts";
 import { overlayWithRanges } from "../../../core/index/trees/overlay.ts";
 import type { ReusableIndexText } from "../../../core/index/format/print.ts";
 import { composeRanges } from "../../../core/index/trees/common-ranges.ts";
 import { fileCount } from "../../../core/index/accessors.ts";
-import { RECORD_KINDS } from "../../../core/model/record.ts";
-import { recordPayload, uploadPayload } from "../../../signatures/payload.ts";
-import { ROLLBACK_OFFSET_MS } from "../../../reconciliation/version.ts";
 import {
   finishScanStep,
   planScan,
@@ -26,11 +22,11 @@ import {
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
 import { chooseSigningTime } from "./query-latest-signature.ts";
 import { blockTableOfFiles, blockTableOfRanges } from "./block-lookup.ts";
-import type { UploadSource, UploadTransfer, UploaderState, OperationOf } from "../state.ts";
-import { registerOperation } from "../../../boundary/pending-operations.ts";
+import type { UploadSource, UploaderState, OperationOf } from "../state.ts";
 import { emitReport, startDiskRequest } from "../effects.ts";
 import { INDEX_FRAME_BYTES_MAX } from "../../../core/wire/limits.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { signTransfers } from "./sign-transfers.ts";
 
 const NAMES_MAX = 100;
 /** Error code for a source that contains no file or symlink, if the upload requires at least one. */
@@ -159,61 +155,4 @@ export function requestSignatures(state: UploaderState, source: UploadSource): v
   else if (timestamp > state.now.wall)
     emitReport(state, { type: "slow_clock", behindMs: timestamp - state.now.wall });
   signTransfers(state, transfers, timestamp);
-}
-
-/** Requests signatures with this timestamp for transfers that have the same source. */
-export function signTransfers(
-  state: UploaderState,
-  transfers: readonly UploadTransfer[],
-  timestamp: number,
-): void {
-  const index = transfers[0]?.source.index;
-  assert(index !== undefined && index !== null, "only a sealed source is signed");
-  state.effects.push({
-    kind: "sign",
-    op: registerOperation(state, { kind: "sign", transfers }),
-    timestamp,
-    payloads: [
-      ...transfers.map(({ job }) => uploadPayload(job.path, index.image, timestamp)),
-      // A canary release also pre-signs its rollback: the image to restore if the release fails.
-      ...transfers.flatMap(({ job: { path, canary } }) =>
-        canary?.before ? [uploadPayload(path, canary.before, timestamp + ROLLBACK_OFFSET_MS)] : [],
-      ),
-      ...transfers.flatMap((transfer) => recordPayloadOf(transfer, timestamp) ?? []),
-    ],
-  });
-}
-
-/** Returns null if the upload needs no record. A rollout's record also covers its pre-signed rollback. */
-function recordPayloadOf(
-  { job: { path, record = {}, canary }, source: { index } }: UploadTransfer,
-  time: number,
-): Uint8Array<ArrayBuffer> | null {
-  if (index === null || Object.keys(record).length === 0) return null;
-  const fallback = canary?.before ? { fallback: canary.before } : {};
-  return recordPayload({ ...record, ...fallback, kind: RECORD_KINDS.deploy, path, time, image: index.image });
-}
-
-/** Attaches the signatures to their transfers. They arrive in the order of the payloads in `signTransfers`. */
-export function attachSignatures(
-  transfers: readonly UploadTransfer[],
-  timestamp: number,
-  signatures: readonly (readonly Uint8Array[])[],
-): void {
-  const rollbacks = signatures.slice(transfers.length);
-  const records = rollbacks.splice(transfers.filter(({ job }) => job.canary?.before).length);
-  for (const [at, transfer] of transfers.entries()) {
-    const { canary } = transfer.job;
-    const retreat = canary?.before
-      ? {
-          image: canary.before,
-          timestamp: timestamp + ROLLBACK_OFFSET_MS,
-          signatures: rollbacks.shift() ?? [],
-        }
-      : null;
-    const plan = canary === undefined ? {} : { canary: { steps: canary.steps, retreat } };
-    const payload = recordPayloadOf(transfer, timestamp);
-    const record = payload && { record: { payload, signatures: records.shift() ?? [] } };
-    transfer.signed = { timestamp, signatures: signatures[at] ?? [], ...plan, ...record };
-  }
 }

@@ -286,11 +286,7 @@ export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, 
     !result.ok && (result.code === "removal_begun" || (tries > 0 && result.code !== "state_changed"));
   // Schedule the tree's deletion even if the removal failed. The tree may already have its temporary name, and a later
   // removal would use a different one.
-  const isKept =
-    result.ok &&
-    tries === 0 &&
-    waiting.cause === "path_deleted" &&
-    retainDeleted(node, waiting, stage, result);
+  const isKept = result.ok && tries === 0 && retainDeleted(node, waiting, stage, result);
   if (tries === 0 && !isKept) deferTreeDeletion(node, { path, directory, stage });
   if (!result.ok && tries === 0) logDiskFailure(node, "remove", result, path);
   const message = result.ok || result.code === "state_changed" ? null : describeDiskError(result);

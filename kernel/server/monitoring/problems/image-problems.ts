@@ -130,9 +130,10 @@ export function reportForbiddenOffer(
   node: NodeState,
   { path, version, origin }: Upload,
   reason: string,
+  advice: string | null,
 ): void {
   const peer = origin.kind === "peer" ? (origin.address ?? "a canary rollout") : "a client";
-  const message = `${peer} offers version ${version.image.slice(0, 8)}, which the policy of this server rejects (${reason}): give all servers the same policy in server.yaml, and deploy a version that satisfies it`;
+  const message = `${peer} offers version ${version.image.slice(0, 8)}, which the policy of this server rejects (${reason}): ${advice ?? "give all servers the same policy in server.yaml, and deploy a version that satisfies it"}`;
   reportExpiringProblem(node, `download ${path}`, message);
 }
 

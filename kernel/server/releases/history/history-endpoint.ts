@@ -2,6 +2,8 @@
  * The `/history/PATH/` endpoint: the live and retained versions of a path, newest first. In its JSON, "present" means
  * live, "kept" means retained, and `taken_back` means rolled back.
  */
+import { roleAt } from "../../../reconciliation/logged-version.ts";
+import type { VersionRole } from "../../../reconciliation/version-role.ts";
 import { newerRejectedVersionAt } from "../../monitoring/outdated-paths.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
@@ -9,6 +11,7 @@ import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import { settingsOf } from "../../../boundary/config.ts";
 import { keyOf, levelOf, parseImageId, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { logAt } from "../../state/replication/records.ts";
 import { isUnverified } from "../canary/commit-gate.ts";
 import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
@@ -56,6 +59,8 @@ export type HistoryRow = {
   readonly derived?: boolean;
   /** The version's message and metadata. Absent if it has none. */
   readonly record?: AnnotationsJson;
+  /** The role of `signatures`. Absent for an ordinary deployment. */
+  readonly role?: VersionRole;
 };
 type SignatureRow = { readonly timestamp: string; readonly signature: string };
 
@@ -72,8 +77,14 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const refused = newerRejectedVersionAt(node, path);
   const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
   const switchedAt = node.history.switchedAt.get(path) ?? node.runtime.startedAt;
-  const recordOf = (version: VersionRank): Pick<HistoryRow, "record"> =>
-    recordFieldOf(versionAnnotationsOf(node, path, version));
+  const log = logAt(node.records, path);
+  const recordOf = (version: VersionRank): Pick<HistoryRow, "record" | "role"> => {
+    const role = roleAt(log, path, version);
+    return {
+      ...recordFieldOf(versionAnnotationsOf(node, path, version)),
+      ...(role !== "deploy" && { role }),
+    };
+  };
   return {
     path,
     keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,
@@ -96,7 +107,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
         ...recordOf(each.version),
       })),
     ],
-    ...pathRulesFieldOf(node, path),
+    ...pathRulesFieldOf(node, directory, path),
     ...(committed?.release && { live_ms: Math.max(0, Math.floor(node.now.mono - switchedAt)) }),
     refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
   };

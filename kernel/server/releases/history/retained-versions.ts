@@ -14,14 +14,15 @@
  * The version that an unfinished canary release would roll back to is exempt from all of these limits, even with
  * `keep-versions: 0`, because no other server may have it or be reachable.
  */
-import { getEntry, heldVersionAt } from "../../../reconciliation/catalog.ts";
+import { getEntry, heldVersionAt, headOf } from "../../../reconciliation/catalog.ts";
+import { isRollbackOf } from "../../../reconciliation/version-role.ts";
+import { wasPermanent } from "../../records/removal-rules.ts";
 import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
 import { canaryOf, isRollbackTarget, isUnverified } from "../canary/commit-gate.ts";
 import {
   compareVersions,
   type VersionRank,
   stateOf,
-  isRollbackOf,
   type Version,
   versionOf,
 } from "../../../reconciliation/version.ts";
@@ -106,13 +107,26 @@ export function retainAfterFailedCheck(node: NodeState, download: Download): voi
   if (!isRollback) retainUnreleased(node, download, { isRejected: true });
 }
 
-/** Retains the tree that a deletion has hidden under the name of `stage`. Returns false if it is not wanted. */
+/** Returns true if a version stays restorable after its path is removed. `auto-clean` leaves none. */
+export function outlivesRemoval(
+  node: NodeState,
+  { path, cause }: Pick<ImageRemoval, "path" | "cause">,
+  { version, isTakenBack }: Pick<RetainedVersion, "version" | "isTakenBack">,
+): boolean {
+  return cause === "path_expired"
+    ? !isTakenBack && wasPermanent(node, path, version)
+    : cause === "path_deleted";
+}
+
+/** Retains the tree that a removal has hidden under the name of `stage`. Returns false if it is not wanted. */
 export function retainDeleted(
   node: NodeState,
-  { path, directory, version }: ImageRemoval,
+  removal: ImageRemoval,
   stage: string,
   result: DiskResult,
 ): boolean {
+  const { path, directory, version } = removal;
+  if (!outlivesRemoval(node, removal, { version, isTakenBack: false })) return false;
   const isForeign = result.ok && result.value.kind === "done" && result.value.foreign !== undefined;
   const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
   if (isForeign || !isTreeKnown || heldVersionAt(node.catalog, path) === null) return false;
@@ -279,15 +293,17 @@ function isInRoot(directory: DirectoryConfig, root: RootName | null): boolean {
 
 type RetainedVersionAtPath = RetainedVersion & { readonly path: VPath };
 
-/** Returns the matching versions that may be dropped, in eviction order: rolled-back versions first, then the oldest. */
+/** Returns the matching versions that may be dropped, in eviction order: those of removed paths, rolled-back ones, then the oldest. */
 function listRetained(
   node: NodeState,
   matches: (retained: RetainedVersionAtPath) => boolean,
 ): readonly RetainedVersionAtPath[] {
+  const isServed = ({ path }: RetainedVersionAtPath): number =>
+    Number(headOf(getEntry(node.catalog, path)) !== null);
   return [...node.history.retained]
     .flatMap(([path, versions]) => versions.map((each): RetainedVersionAtPath => ({ path, ...each })))
     .filter((each) => matches(each) && !isRollbackTarget(node, each.path, each.version.image))
-    .toSorted((a, b) => compareRetained(b, a) || compareVPath(a.path, b.path));
+    .toSorted((a, b) => isServed(a) - isServed(b) || compareRetained(b, a) || compareVPath(a.path, b.path));
 }
 
 /** Orders retained versions by priority. The result is negative if `a` should be retained longer than `b`. */
@@ -325,9 +341,15 @@ function enforcePathLimit(node: NodeState, path: VPath, live: Version | null): v
   const withinLimit = all.filter(({ version }) => releases.includes(releaseIdOf(version)));
   const lastRolledBack = all.find(({ isTakenBack }) => isTakenBack);
   const deployedAt = (live?.first ?? live)?.timestamp ?? 0;
+  // However many expiring versions follow a permanent one, it must still be there when the last of them expires.
+  const lastPermanent =
+    max > 0 && live !== null && !wasPermanent(node, path, live)
+      ? all.find((each) => outlivesRemoval(node, { path, cause: "path_expired" }, each))
+      : undefined;
   // Keep the latest rolled-back version until a newer upload arrives, so that it can be released again.
   const shouldRetain = (each: RetainedVersion): boolean =>
     withinLimit.includes(each) ||
+    each === lastPermanent ||
     isRollbackTarget(node, path, each.version.image) ||
     (each === lastRolledBack && each.version.timestamp > deployedAt);
   dropRetainedVersions(node, path, (each) => !shouldRetain(each));

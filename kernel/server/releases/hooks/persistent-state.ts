@@ -227,9 +227,20 @@ export function storeHookReport(
   hooks.reports.set(path, [{ timestamp, image, report, rejectionReason }, ...others].slice(0, REPORTS_MAX));
 }
 
-/** Returns the hook results for an image, or null if no hook on this server has run for it. */
-export function hookReportOf({ hooks }: NodeState, path: VPath, image: ImageId): HookReport | null {
-  return hooks.reports.get(path)?.find((each) => each.image === image)?.report ?? null;
+/**
+ * Returns the hook results for an image, or null if no hook on this server has run for it.
+ *
+ * @param abortReason a rejection for another reason belongs to an earlier attempt at the same image, and is omitted
+ */
+export function hookReportOf(
+  { hooks }: NodeState,
+  path: VPath,
+  image: ImageId,
+  abortReason?: string,
+): HookReport | null {
+  const { report = null, rejectionReason = null } =
+    hooks.reports.get(path)?.find((each) => each.image === image) ?? {};
+  return rejectionReason === null || rejectionReason === (abortReason ?? rejectionReason) ? report : null;
 }
 
 /** Discards the hook report of a removed image, since no client waits for it. Reports of rejected versions are kept. */

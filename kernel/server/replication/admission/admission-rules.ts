@@ -11,11 +11,10 @@ import { unreachable } from "../../../core/base/assert.ts";
 import { type CatalogEntry, headOf, type PendingUpload } from "../../../reconciliation/catalog.ts";
 import { type ResolutionRules, resolveConflict } from "../../../reconciliation/conflict-resolution.ts";
 import { compareBytes } from "../../../core/base/text.ts";
+import { withProvenance, isRollbackOf } from "../../../reconciliation/version-role.ts";
 import {
   mergeVersions,
   provenanceOf,
-  withProvenance,
-  isRollbackOf,
   type Version,
   type UploadMode,
 } from "../../../reconciliation/version.ts";

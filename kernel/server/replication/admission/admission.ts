@@ -17,6 +17,7 @@
  * `docs/dev/architecture.md` describes these steps: validation, writing the upload record, and the acceptance response.
  */
 import { assert } from "../../../core/base/assert.ts";
+import { withProvenance } from "../../../reconciliation/version-role.ts";
 import { beginCanary, canaryFieldOf } from "../../releases/canary/commit-gate.ts";
 import {
   getEntry,
@@ -26,7 +27,7 @@ import {
 } from "../../../reconciliation/catalog.ts";
 import { checkImageName } from "../../../reconciliation/image-name.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
-import { withProvenance, stateOf, type Version } from "../../../reconciliation/version.ts";
+import { stateOf, type Version } from "../../../reconciliation/version.ts";
 import { requestCleanup } from "../../maintenance/gc/delete-queue.ts";
 import { directoryFor } from "../../../boundary/config.ts";
 import { startEarlyDownload } from "../downloads/downloads.ts";

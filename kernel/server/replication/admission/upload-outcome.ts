@@ -20,6 +20,8 @@ import {
   reportUnsignedOffer,
   reportUnstorableOffer,
 } from "../../monitoring/problems/image-problems.ts";
+import { recordRejection } from "../../records/policy-history.ts";
+import { explainRevokedApproval } from "../../records/revoked-approvals.ts";
 import { reservationStatusOf } from "./reservation.ts";
 import {
   cancelDownload,
@@ -34,7 +36,7 @@ import type { IncomingUpload, Upload } from "../../state/replication/admission.t
 import { markListingIncomplete, recordOfferDecided } from "../../state/replication/anti-entropy.ts";
 import { recordUnsignedVersion } from "../../state/replication/catch-up.ts";
 import { discardPushedIndex } from "../../state/replication/downloads.ts";
-import { isPolicyReason } from "../../../core/model/record-reasons.ts";
+import { isPolicyReason, needsApproval } from "../../../core/model/record-reasons.ts";
 import { checkRemovalSoon } from "../../state/replication/records.ts";
 import { recordUploader } from "../../state/replication/receipts.ts";
 import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
@@ -114,7 +116,15 @@ export function rejectUpload(
     reportUnsignedOffer(node, upload);
     recordUnsignedVersion(node.antiEntropy.catchUp, { path, version });
   }
-  if (origin.kind === "peer" && isPolicyReason(code)) reportForbiddenOffer(node, upload, code);
+  if (origin.kind === "peer" && isPolicyReason(code)) {
+    recordRejection(node, path, version.timestamp);
+    reportForbiddenOffer(
+      node,
+      upload,
+      code,
+      needsApproval(code) ? explainRevokedApproval(node, path, version) : null,
+    );
+  }
   // Retry a peer's offer and report a problem only if the rejection is temporary. A permanently rejected offer may be
   // forged, since its signatures may be unverified.
   if (origin.kind === "peer" && isTemporary) {

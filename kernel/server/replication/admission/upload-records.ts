@@ -9,7 +9,8 @@ import { bucketOf, isRemoval } from "../../../reconciliation/record-log.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
 import { isDurable, saveErrorOf, storeRecord } from "../../records/log-store.ts";
-import { judgeRemoval, judgeVersion, policyOf } from "../../records/policy.ts";
+import { policyOf, hasHadPolicy } from "../../records/policy-history.ts";
+import { judgeRemoval, judgeVersion } from "../../records/policy.ts";
 import { hasPassed, removalCauseOf } from "../../records/removal-rules.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { IncomingUpload } from "../../state/replication/admission.ts";
@@ -57,19 +58,24 @@ export function judgeUpload(
   const { path, origin, attached } = upload;
   const scope = { directory, path, from: origin.kind };
   const reason =
-    removalCauseOf(node, path, version.timestamp) ??
-    (policyOf(node, directory.key) &&
-      judgeVersion(
-        node,
-        scope,
-        version,
-        signaturesOf(upload, version).map(({ key }) => key),
-        attached,
-      ));
-  const expires = attached[0]?.statement.expires;
+    removalCauseOf(node, path, version) ??
+    (hasHadPolicy(node, directory.key)
+      ? judgeVersion(
+          node,
+          scope,
+          version,
+          signaturesOf(upload, version).map(({ key }) => key),
+          attached,
+        )
+      : null);
+  const removal = attached.find(({ statement }) => isRemoval(statement))?.statement;
   // No approval of the image permits a forbidden expiry, so the client must not be sent to get one.
-  if (expires === undefined || (reason !== null && !needsApproval(reason))) return reason;
-  return judgeRemoval(node, scope, attached) ?? reason ?? (hasPassed(node, expires) ? "path_expired" : null);
+  if (removal === undefined || (reason !== null && !needsApproval(reason))) return reason;
+  return (
+    judgeRemoval(node, scope, attached) ??
+    reason ??
+    (hasPassed(node, removal.expires ?? Infinity) ? "path_expired" : null)
+  );
 }
 
 function signaturesOf(

@@ -244,7 +244,7 @@ function causeOf(node: NodeState, report: PeerReport, missing: MissingVersion): 
 }
 
 function hasCommitted(node: NodeState, { path, version }: MissingVersion): boolean {
-  if (removalCauseOf(node, path, version.timestamp) !== null) return true; // There is nothing to wait for.
+  if (removalCauseOf(node, path, version) !== null) return true; // There is nothing to wait for.
   const committed = heldVersionAt(node.catalog, path);
   return committed !== null && (committed.image === version.image || compareVersions(committed, version) > 0);
 }
@@ -258,7 +258,7 @@ export function catchUpObstacleOf(node: NodeState, needsAllPaths = true): string
     return "other servers have versions that this server does not have yet";
   const isDeleted = (path: VPath): boolean => {
     const held = heldVersionAt(node.catalog, path);
-    return held !== null && removalCauseOf(node, path, held.timestamp) === "path_deleted";
+    return held !== null && removalCauseOf(node, path, held) === "path_deleted";
   };
   if (needsAllPaths && (node.records.reconciliation !== null || [...node.records.removable].some(isDeleted)))
     return "other servers have records that this server has not applied yet";

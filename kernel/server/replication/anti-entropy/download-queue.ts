@@ -133,7 +133,7 @@ export function offersOf(
   const isWanted = wantedFilter(node, peerEntries, decisions);
   const offers = decisions.flatMap((decision) => {
     const offer = offerOf(node, peerEntries, decision);
-    if (offer === null || removalCauseOf(node, offer.path, offer.version.timestamp) !== null) return [];
+    if (offer === null || removalCauseOf(node, offer.path, offer.version) !== null) return [];
     return offer.isSignatureOnly || isWanted(decision) ? [offer] : [];
   });
   return { decisions, offers };

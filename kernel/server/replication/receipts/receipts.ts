@@ -57,7 +57,7 @@ export function notifyAborted(
   reason: string,
   onlyWith?: Feature,
 ): void {
-  const hooks = hookReportOf(node, path, image);
+  const hooks = hookReportOf(node, path, image, reason);
   const problem = REASONS_WITH_DETAIL.includes(reason)
     ? node.problems.list.get(`download ${path}`)
     : undefined;

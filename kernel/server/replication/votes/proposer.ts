@@ -186,8 +186,7 @@ function outcomeOf(
   ]);
   const verdict = attempt === null ? "lost" : judgeAttempt(readings, attempt);
   // Voters remember a deleted version. If we named it, the client would keep offering its change on that base.
-  const isRemoved =
-    committed === null && newest !== null && removalCauseOf(node, path, newest.timestamp) !== null;
+  const isRemoved = committed === null && newest !== null && removalCauseOf(node, path, newest) !== null;
   return {
     kind: "read",
     verdict,

@@ -44,6 +44,17 @@ export type LogReconciliation = {
   covered: string[] | null;
 };
 
+export type RefusedRemoval = {
+  readonly time: number;
+  reason: string;
+  /** Null for a deletion. */
+  readonly expires: number | null;
+  /** True if a peer has removed the path. Until then, peers are queried with a backoff. */
+  isApplied: boolean;
+  queryAt: MonoMs;
+  queries: number;
+};
+
 export type RecordsState = {
   readonly directories: Map<string, DirectoryLog>;
   /** The digest of all logs. */
@@ -62,8 +73,12 @@ export type RecordsState = {
   readonly removable: Set<VPath>;
   /** True if `removable` must be examined before the next gossip round. */
   isRemovalDue: boolean;
-  /** By path, the latest deletion or expiry from a peer that we have refused, and that would remove the live version. */
-  readonly refusedRemovals: Map<VPath, { readonly time: number; readonly reason: string }>;
+  /** By path, the latest deletion or expiry that we have not applied, and that no live version has superseded. */
+  readonly refusedRemovals: Map<VPath, RefusedRemoval>;
+  /** The `PATH IMAGE` of peers' approvals whose key we do not accept. They are unverified, and only explain a rejection. */
+  readonly refusedApprovals: Map<string, true>;
+  /** The state for which the approvals of the live versions were last examined. Null after a change of keys or policy. */
+  approvalsCheckedFor: string | null;
   /** The clocks at start-up, which limit how far a later jump of the wall clock is believed. */
   readonly startedAt: Now;
 };
@@ -73,6 +88,7 @@ export type RecordSource =
   | { readonly kind: "peer"; readonly address: Address; readonly reconciliation: LogReconciliation | null };
 
 export type RecordsOperation =
+  | { readonly kind: "peer_history"; readonly address: Address; readonly refusal: RefusedRemoval }
   | { readonly kind: "save_log"; readonly key: string; readonly directory: DirectoryLog }
   | {
       readonly kind: "verify_records";
@@ -98,6 +114,8 @@ export function createRecordsState(now: Now): RecordsState {
     removable: new Set(),
     isRemovalDue: false,
     refusedRemovals: new Map(),
+    refusedApprovals: new Map(),
+    approvalsCheckedFor: null,
     startedAt: now,
   };
 }

@@ -85,7 +85,7 @@ test("reports nothing on a healthy cluster, using only the project file and its 
       "ok    config    the servers have the same peers, settings and deploy keys",
       "ok    target    the settings of the target production suit this cluster",
       "ok    hooks     no hook is missing or not executable",
-      "ok    data      nothing is deployed yet",
+      "ok    data      nothing is deployed",
       "ok    voters    none have been chosen yet; with two servers, conditional changes are unguarded",
       "ok    problems  the servers report no other problems",
       "All checks passed.",

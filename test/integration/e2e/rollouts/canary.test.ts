@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { WebSocket } from "ws";
 import { discoverSigningKeys } from "../../../../adapters/crypto/ssh-keys/key-discovery.ts";
-import { ROLLBACK_OFFSET_MS } from "../../../../kernel/reconciliation/version.ts";
+import { rollbackTimestampOf } from "../../../../kernel/reconciliation/version-role.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { uploadPayload } from "../../../../kernel/signatures/payload.ts";
 import type { HistoryPage } from "../../../../kernel/server/monitoring/status/status.ts";
@@ -99,8 +99,9 @@ test("rejects the pre-signed rollback once the rollout has completed", async () 
   const ended = await rig.sync(...syncArgs({ page: "complete" }, "--canary", "1,all"));
   expect(ended, ended.stderr).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
   const [present, old] = ((await rig.page(1, `/history${DEST}/`)) as HistoryPage).versions;
-  const timestamp =
-    Date.parse((present?.first ?? present?.signatures)?.[0]?.timestamp ?? "") + ROLLBACK_OFFSET_MS;
+  const timestamp = rollbackTimestampOf({
+    timestamp: Date.parse((present?.first ?? present?.signatures)?.[0]?.timestamp ?? ""),
+  });
   // Ed25519 is deterministic, so signing again reproduces the rollback signature that listings exposed.
   const [key] = (await discoverSigningKeys({ files: [rig.keyFile], variables: [] }, {})).keys;
   const upload = { path: DEST as VPath, image: old?.image as ImageId, timestamp, oldImage: null };

@@ -1,6 +1,6 @@
 /** The parity of a timestamp distinguishes a deployment from a signature that only restores an image. */
 import { expect, test } from "vitest";
-import { nextUploadTimestamp } from "../../../../kernel/reconciliation/version.ts";
+import { nextUploadTimestamp } from "../../../../kernel/reconciliation/version-role.ts";
 
 test.each([
   [100, 0, 100, 99],
@@ -10,6 +10,9 @@ test.each([
 ])(
   "at %i after a version of %i, signs a deployment for %i and a rollback for %i",
   (now, newest, ...times) => {
-    expect([nextUploadTimestamp(now, newest), nextUploadTimestamp(now, newest, true)]).toEqual(times);
+    expect([
+      nextUploadTimestamp(now, newest),
+      nextUploadTimestamp(now, newest, { role: "restore", known: "a" }),
+    ]).toEqual(times);
   },
 );

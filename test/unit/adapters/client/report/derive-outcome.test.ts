@@ -5,13 +5,13 @@ import { createLineReporter } from "../../../../../adapters/cli/output/plain/lin
 import type { SurveyedServer } from "../../../../../adapters/client/report/server-state.ts";
 import { createTerminalReporter } from "../../../../../adapters/cli/output/terminal/terminal-reporter.ts";
 import type { UploaderReport } from "../../../../../kernel/boundary/upload-events.ts";
-import { ROLLBACK_OFFSET_MS } from "../../../../../kernel/reconciliation/version.ts";
+import { rollbackTimestampOf } from "../../../../../kernel/reconciliation/version-role.ts";
 import { ACCEPTED, captureOutput, finished, IMAGE } from "../../cli/output/report-fixtures.ts";
 
 const SIGNED_MS = 1_000_000;
 const OLD = { image: "cd".repeat(32), timestamp: 1_000 };
 const OURS = { image: IMAGE, timestamp: SIGNED_MS };
-const RESTORED = { ...OLD, timestamp: SIGNED_MS + ROLLBACK_OFFSET_MS };
+const RESTORED = { ...OLD, timestamp: rollbackTimestampOf({ timestamp: SIGNED_MS }) };
 const NEWER = { image: "ef".repeat(32), timestamp: 2 * SIGNED_MS };
 const ROLLOUT = { timestamp: SIGNED_MS, canary: { steps: [["m1"]], retreat: RESTORED } };
 const DOWN = { answered: false };

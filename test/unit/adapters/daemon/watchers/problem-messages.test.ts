@@ -25,6 +25,8 @@ import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts
 import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
+import { getEntry } from "../../../../../kernel/reconciliation/catalog.ts";
+import { addRecord } from "../../../../../kernel/reconciliation/record-log.ts";
 import { noteRefusedRecord } from "../../../../../kernel/server/records/refused-removals.ts";
 import { EMPTY_HOOK_STATE } from "../../../../../kernel/core/wire/files/hook-file.ts";
 import {
@@ -361,6 +363,32 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
         code: "removal_begun",
       }),
     /the path is still being deleted .*; the server retries/,
+  ],
+  "approval of PATH": [
+    () => {
+      const rig = startNode({}, [STORED_IMAGE]);
+      const { node } = rig;
+      const everywhere = { ...DEFAULT_SETTINGS.everywhere, requiredSignatures: 2 };
+      node.config = { ...node.config, settings: { ...DEFAULT_SETTINGS, everywhere } };
+      const { image, timestamp: time } = getEntry(node.catalog, IMAGE_PATH).committed;
+      const signers = { version: node.auth.keys.master[0], approve: "e".repeat(64) };
+      const records = Object.entries(signers).map(([kind, key], at) => ({
+        key,
+        payload: new Uint8Array(),
+        signature: new Uint8Array(64).fill(at + 1),
+        statement: { kind, path: IMAGE_PATH, image, time, expires: time },
+      }));
+      const directory = node.records.directories.get("site");
+      for (const record of records) addRecord(directory.log, record);
+      directory.policy = {
+        requiredSignatures: 2,
+        environment: null,
+        since: 0,
+        revoked: [{ key: signers.approve, at: time + 1 }],
+      };
+      return advance(rig, 2);
+    },
+    /approved with a key that has been revoked.* would refuse it: .*ciruela approve -d .* --version [0-9a-f]{64}/,
   ],
   "deletion of PATH": [
     () => {

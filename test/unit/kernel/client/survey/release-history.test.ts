@@ -11,8 +11,7 @@ import {
 import {
   chooseRollbackTarget,
   chooseRolloutFallback,
-  findFallbackVersion,
-  findRollbackTarget,
+  chooseReturnTarget,
   findSkippedVersions,
   findUnfinishedRollback,
   findVersionToRerelease,
@@ -77,7 +76,7 @@ function summarise(...servers: readonly SurveyedServer[]) {
   const newest = newestReleaseIn(found);
   return {
     newest: newest?.image,
-    before: newest === null ? null : (findFallbackVersion(found, newest)?.image ?? null),
+    before: newest === null ? null : (chooseReturnTarget(found, "stop", newest)?.image ?? null),
     again: findVersionToRerelease(found)?.image ?? null,
   };
 }
@@ -159,9 +158,11 @@ test("a version whose `after` hook failed still counts as the predecessor, but i
   const failed = (each: ListedVersion): ListedVersion => ({ ...each, afterFailed: true });
   const choices = (...versions: readonly ListedVersion[]) => {
     const found = mergeReleaseHistories([server(1, versions)]);
-    const [compared, stop, rollback] = [findPredecessor, findFallbackVersion, findRollbackTarget].map(
-      (choose) => choose(found, BAD)?.image ?? null,
-    );
+    const [compared, stop, rollback] = [
+      findPredecessor(found, BAD),
+      chooseReturnTarget(found, "stop", BAD),
+      chooseReturnTarget(found, "rollback", BAD),
+    ].map((chosen) => chosen?.image ?? null);
     return { compared, stop, rollback };
   };
   expect(choices(failed(BAD), failed(TWO), ONE)).toEqual({ compared: "b", stop: "a", rollback: "a" });
@@ -185,7 +186,7 @@ test("a recent rollback that has not reached every server counts as unfinished, 
     signers: [],
     isRevoked: false,
   };
-  const rollback = version("a", 9 * SECOND_MS, { first });
+  const rollback = version("a", 9 * SECOND_MS + 1, { first });
   const found = { ...mergeReleaseHistories([server(1, [rollback, TWO])]), silent: [server(2, [])] };
   expect(findUnfinishedRollback(found, 10 * SECOND_MS)?.image).toBe("a");
   expect(findUnfinishedRollback(found, 10_000 * SECOND_MS)).toBeNull();
@@ -244,7 +245,7 @@ test("a rollback cancels the canary rollout of an earlier image, instead of comp
   const releases = { ...mergeReleaseHistories([server(1, [again, TWO])]), silent: [server(2, [])] };
   const target = chooseRollbackTarget(releases, releases.versions, 10 * SECOND_MS);
   expect(target?.image).toBe("b");
-  expect(target && planRollback(releases, target)).toMatchObject({
+  expect(target && planRollback(releases, target, 0)).toMatchObject({
     kind: "cancel",
     job: { signedAt: again.timestamp + 1 },
   });
@@ -318,4 +319,19 @@ test("a rollback restores the newest good version unconditionally if no server h
     kind: "restore",
     job: { oldImage: null },
   });
+});
+
+test("a rollback crosses a deletion only to restore the path, or to go on from that restoration", () => {
+  const targetOf = (deletions: number[], ...versions: ListedVersion[]) => {
+    const rules = { deletions, deletedAt: deletions.at(-1) };
+    const releases = { ...mergeReleaseHistories([{ ...server(1, []), versions, rules }]), silent: [] };
+    return chooseRollbackTarget(releases, releases.versions, Infinity)?.image ?? null;
+  };
+  const [older, deleted] = [version("a", 1_000), version("b", 2_000)];
+  const restored = version("b", 4_001, { isPresent: true, role: "restore", first: deleted });
+  expect(targetOf([3_000], deleted, older)).toBe("b");
+  expect(targetOf([3_000], restored, older)).toBe("a");
+  expect(targetOf([1_500, 3_000], restored, older)).toBeNull();
+  expect(targetOf([1_500, 3_000], { ...deleted, afterFailed: true }, older)).toBeNull();
+  expect(targetOf([3_000], version("c", 4_000, { isPresent: true }), deleted, older)).toBeNull();
 });

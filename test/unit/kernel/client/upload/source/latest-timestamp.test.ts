@@ -3,7 +3,7 @@
  * slow local clock does not get the upload rejected as outdated.
  */
 import { expect, test } from "vitest";
-import { ROLLBACK_OFFSET_MS } from "../../../../../../kernel/reconciliation/version.ts";
+import { rollbackTimestampOf } from "../../../../../../kernel/reconciliation/version-role.ts";
 import { chooseSigningTime } from "../../../../../../kernel/client/upload/source/query-latest-signature.ts";
 import type { MonoMs, UnixMs } from "../../../../../../kernel/core/model/ids.ts";
 import { parsePathParameters } from "../../../../../../kernel/boundary/status/status-page-parser.ts";
@@ -244,5 +244,7 @@ test("the signing timestamp of an upload never collides with the timestamp of an
     new UploaderTestBench(["a"], [], WALL_CLOCK_MS + later, null, 0).signedAt,
   ]);
   expect(new Set(timestamps).size).toBeGreaterThan(2);
-  expect(timestamps.filter((each) => timestamps.includes(each + ROLLBACK_OFFSET_MS))).toEqual([]);
+  expect(timestamps.filter((each) => timestamps.includes(rollbackTimestampOf({ timestamp: each })))).toEqual(
+    [],
+  );
 });

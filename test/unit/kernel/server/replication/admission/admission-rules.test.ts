@@ -11,11 +11,8 @@ import {
   decideAdmission,
   type AdmissionRules,
 } from "../../../../../../kernel/server/replication/admission/admission-rules.ts";
-import {
-  mergeVersions,
-  withProvenance,
-  type Version,
-} from "../../../../../../kernel/reconciliation/version.ts";
+import { mergeVersions, type Version } from "../../../../../../kernel/reconciliation/version.ts";
+import { withProvenance } from "../../../../../../kernel/reconciliation/version-role.ts";
 import type { Upload } from "../../../../../../kernel/server/state/replication/admission.ts";
 
 const NOW = 1000;

@@ -1,0 +1,51 @@
+/** The messages with which commands and their dry runs report a change to the expiry of a path. */
+import { type ExpiryWarning, findExpiryWarnings } from "../../../../kernel/client/survey/expiry-plan.ts";
+import type { ResignJob } from "../../../../kernel/client/survey/release-plan.ts";
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import type { VPath, ImageId } from "../../../../kernel/core/model/ids.ts";
+import { type Reporter, printWarning } from "../reporter.ts";
+import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
+import { printable, shortId } from "../text-formatting.ts";
+import { formatUtcTime } from "./record-messages.ts";
+
+export function printExpiryWarnings(
+  reporter: Reporter,
+  path: VPath,
+  warnings: readonly ExpiryWarning[],
+): void {
+  for (const warning of warnings)
+    printWarning(reporter, {
+      reason: warning.kind,
+      path,
+      message: `${printable(path)}: ${describeWarning(warning)}`,
+    });
+}
+
+/** Reports what signing a kept version again does to the expiry. A cancellation only returns to the previous state. */
+export function reportInheritedExpiry(
+  reporter: Reporter,
+  path: VPath,
+  servers: readonly SurveyedServer[],
+  image: ImageId,
+  { role, inheritedExpiry }: ResignJob,
+): void {
+  const periodMs = inheritedExpiry === undefined ? null : inheritedExpiry - Date.now();
+  if (role !== "cancel") printExpiryWarnings(reporter, path, findExpiryWarnings(servers, periodMs, image));
+  if (inheritedExpiry !== undefined)
+    reporter.note(
+      `note: this version was deployed with --expires, so ${printable(path)} will expire at ${formatUtcTime(inheritedExpiry)}`,
+    );
+}
+
+function describeWarning(warning: ExpiryWarning): string {
+  switch (warning.kind) {
+    case "permanent_replaced":
+      return `an expiring version replaces the permanent version ${shortId(warning.image)}, so the servers will remove the whole path; if that is a mistake, deploy without --expires, or run \`ciruela rollback\`, which needs \`keep-versions\` and works until seven days after the expiry`;
+    case "expiry_cancelled":
+      return `this change cancels the expiry at ${formatUtcTime(warning.expires)}, and makes the path permanent; to remove it, run \`ciruela delete\` or deploy it again with --expires`;
+    case "cleanup_before_expiry":
+      return `\`auto-clean\` may remove the path before it expires, from ${formatUtcTime(Date.now() + warning.keepRecentMs)} on; raise \`keep-recent\` on the servers, or shorten --expires`;
+    default:
+      return unreachable(warning);
+  }
+}
