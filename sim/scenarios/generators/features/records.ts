@@ -75,7 +75,7 @@ export const RECORD_FEATURES: FeatureTable = {
   },
   expiry: {
     weight: 3,
-    likes: ["hooks", "minority", "autoClean"],
+    likes: ["hooks", "minority", "autoClean", "versions"],
     faults: ["clock", "clock", "cut", "restart", "join", "era", "keep"],
     nodes: [1, 2, 3, 3, 3],
     settings: shortLog,
@@ -99,6 +99,18 @@ export const RECORD_FEATURES: FeatureTable = {
         2_000,
       ],
       (step) => withoutOne(step, [step.next(expiry(step)), pause(step), 2_000]),
+      // A deployment that expires is interrupted, or is repeated after a hook may have rejected it.
+      (step) => [step.next(expiry(step)), step.below(60), `crash ${step.client()} disk=kept`, 6_000],
+      (step) => withoutOne(step, [step.next(expiry(step)), pause(step), step.again(expiry(step)), 6_000]),
+      // The rollback of a failed rollout and a retry inherit an expiry.
+      (step) => [
+        step.next(`expires=${step.pick(8, 20)}s`),
+        pause(step),
+        step.broken(`${step.pick("", expiry(step))} ${canary(step)}`),
+        pause(step),
+        step.back(`back=${step.pick("previous", "retry")}`),
+        5_000,
+      ],
     ],
   },
   policies: {
@@ -138,6 +150,14 @@ export const RECORD_FEATURES: FeatureTable = {
         ...(step.oneIn(2) ? fault("join", step) : []),
       ],
       (step) => [...approvedUpload(step), step.back("environment=production"), pause(step)],
+      // The approver leaves, or the threshold changes, before a rollback.
+      (step) => [
+        ...approvedUpload(step, skew(step)),
+        step.pick("keys * second=no", `reload ${step.other} signatures=${step.pick(1, 3)}`),
+        pause(step),
+        step.back("back=previous environment=production", anywhere(step)),
+        pause(step),
+      ],
       (step) => [
         step.oneIn(2) ? step.sign("approve", "environment=production") : "",
         pause(step),

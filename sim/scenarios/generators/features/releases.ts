@@ -80,7 +80,18 @@ export const RELEASE_FEATURES: FeatureTable = {
       back("back=previous"),
       500,
     ],
-    operations: [rollback],
+    operations: [
+      rollback,
+      // An earlier image is deployed again or restored while a server is down. A rollback repeats only the latter.
+      ({ back, other, pick }) => [
+        `crash ${other} disk=kept`,
+        back(pick("confirm=1", "back=previous confirm=1")),
+        3_000,
+        back("back=previous"),
+        3_000,
+        `start ${other}`,
+      ],
+    ],
   },
   canary: {
     weight: 7,
