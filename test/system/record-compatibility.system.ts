@@ -109,8 +109,9 @@ class RecordCluster {
   async snapshot(paths: readonly string[]): Promise<JsonRow> {
     const snapshot: Record<string, unknown> = {};
     for (const path of paths) {
+      // A release lists a record of a later kind as an event, as its manual says.
       const log = (await this.run(`history -d ${path} --all --verify`)).filter(
-        ({ type }) => type === "event",
+        ({ type, action }) => type === "event" && (action !== "confirm" || this.client === COMPILED_ADAPTERS),
       );
       expect(new Set(log.map(({ signature }) => signature)), path).toEqual(new Set(["valid"]));
       const { versions } = (await this.rig.page(1, `/history${path}/`)) as JsonRow;
