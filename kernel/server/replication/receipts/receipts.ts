@@ -142,6 +142,8 @@ export function forwardRejection(
   const { machine, name: hostname } = peer;
   const hasRunHooks = HOOK_EVENTS.some((event) => hooks[event] !== null);
   for (const conn of clientsServing(node.receipts, image)) {
+    // The catalog does not have the signature of a retry until that has been verified and stored.
+    if (timestamp !== null && timestamp < lastUploadTimestamp(node.receipts, conn, path)) continue;
     if (!hasRunHooks && !connSupports(node.connections, conn, "disk-reports")) continue;
     if (!recordIfUnsent(node.receipts, conn, path, image, `refused ${machine}`)) continue;
     const receipt = { image, path, machine, hostname, forwarded: true } as const;
