@@ -1,4 +1,4 @@
-/** What a log says about one version: its role, its annotations, its expiry, and whether its client has confirmed it. */
+/** Looks up one version in a log: its role, its annotations, its expiry, and whether its client has confirmed it. */
 import type { ImageId, VPath } from "../core/model/ids.ts";
 import {
   type SignedRecord,

@@ -24,7 +24,7 @@ type RoleRules = {
   readonly message: boolean;
   /** The client signs the earlier version's expiry again. */
   readonly expiry: boolean;
-  /** Which earlier approval of the image counts: one whose key is still `accepted`, or any that the server has `recorded`. */
+  /** The earlier approval that permits the image: one whose key is still `accepted`, or any that the server has `recorded`. */
   readonly approval: "none" | "accepted" | "recorded";
 };
 

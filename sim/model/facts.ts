@@ -46,7 +46,7 @@ export type Statement = {
 };
 export type SignedStatement = Statement & Pick<Signature, "key" | "signedAt">;
 
-/** What a client has told its user about a version. */
+/** The result that a client has reported for a version. */
 export type Outcome = Version & Pick<Signature, "path" | "client"> & { readonly ok: boolean };
 
 /** A conditional change, such as `put-file` makes. Changes with the same `number` make the same edit. */

@@ -23,7 +23,7 @@ import { retainedAt } from "../state/releases/history.ts";
 import { logAt } from "../state/replication/records.ts";
 import { type PolicyScope, isAuthorised, wasRevokedAfter, policiesFor, policyOf } from "./policy-history.ts";
 
-/** Which keys count: those that the server accepts now, or also those that it accepted when the version was signed. */
+/** The keys that count: those that the server accepts now, or also those that it accepted when the version was signed. */
 type KeyStanding = "accepted" | "recorded";
 
 /** Returns true if an earlier deployment of the image permits a signature with this role. */

@@ -30,7 +30,7 @@ function findFaults(node: NodeState, directory: DirectoryConfig): readonly Polic
   const keys = new Set(uploadersOf(node, directory)).size;
   if (required > 1 && keys < required)
     faults.push({
-      cause: `required-signatures is ${required}, but the directory has ${keys} deploy ${keys === 1 ? "key" : "keys"}, so nobody can deploy a new version`,
+      cause: `required-signatures is ${required}, but the directory has ${keys} deploy ${keys === 1 ? "key" : "keys"}, so no new version can be deployed`,
       remedy: "add deploy keys, or lower required-signatures in server.yaml",
     });
   const older = peersServing(node.gossip.view, `/${directory.key}` as VPath).filter(

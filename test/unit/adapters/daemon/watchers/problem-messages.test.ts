@@ -233,7 +233,7 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
       rig.start();
       return advance(rig, 2);
     },
-    /required-signatures is 9, but .* nobody can deploy a new version: add deploy keys, or lower/,
+    /required-signatures is 9, but .* no new version can be deployed: add deploy keys, or lower/,
   ],
   "keep list of KEY": [
     () => {

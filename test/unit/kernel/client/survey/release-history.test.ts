@@ -321,7 +321,7 @@ test("a rollback restores the newest good version unconditionally if no server h
   });
 });
 
-test("a rollback crosses a deletion only to restore the path, or to go on from that restoration", () => {
+test("a rollback crosses a deletion only to restore the path, or to continue from that restoration", () => {
   const targetOf = (deletions: number[], ...versions: ListedVersion[]) => {
     const rules = { deletions, deletedAt: deletions.at(-1) };
     const releases = { ...mergeReleaseHistories([{ ...server(1, []), versions, rules }]), silent: [] };
