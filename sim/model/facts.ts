@@ -99,11 +99,14 @@ export type VoterState = {
   readonly token: string;
   readonly epoch: Epoch | null;
   readonly activeIn: string | null;
+  readonly accepted: { readonly epoch: Epoch } | null;
 };
 
 /** The start of a cluster: a first epoch, or a reset. */
 export type Founding = {
   readonly at: number;
+  /** When the first server accepted it. A server that loses its database after that may have forgotten its consent. */
+  readonly proposedAt: number;
   /** The servers that had to agree to it. */
   readonly servers: readonly string[];
   /** True if the guarantee of conditional changes does not span this cluster and the earlier ones. */

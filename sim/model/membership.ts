@@ -44,8 +44,10 @@ export function foundingOf(model: Model, host: string): Founding | undefined {
 /** Assigns a stored epoch to its cluster. Call it before the model applies the fact. */
 export function recordCluster(
   model: Model,
-  { host, state: { epoch } }: Fact<"votes_loaded" | "votes_stored">,
+  { host, state: { epoch, accepted } }: Fact<"votes_loaded" | "votes_stored">,
 ): void {
+  if (accepted !== null && !model.proposals.has(accepted.epoch.id))
+    model.proposals.set(accepted.epoch.id, model.env.now());
   if (epoch === null) return;
   const founding = model.foundings.get(epoch.id) ?? traceFounding(model, host, epoch);
   model.foundings.set(epoch.id, founding);
@@ -65,14 +67,14 @@ function traceFounding(model: Model, host: string, epoch: Epoch): Founding {
     servers.some(
       (name) =>
         foundingOf(model, name) === earlier ||
-        (earlier.servers.includes(name) && model.host(name).diskReplacedAt < earlier.at),
+        (earlier.servers.includes(name) && model.host(name).diskReplacedAt < earlier.proposedAt),
     );
   const isSeparate =
     hasCommand(model, host, "reset") ||
     (epoch.previous === null
       ? ![...model.foundings.values()].some(reaches)
       : mayReset(model, host, epoch.previous.members));
-  return { at, servers, isSeparate };
+  return { at, proposedAt: model.proposals.get(epoch.id) ?? at, servers, isSeparate };
 }
 
 /** Returns true if the holder of a master key has sent one of these `voters` commands to the server's cluster. */

@@ -116,6 +116,8 @@ export class Model {
   readonly servers: Map<string, NodeSpec> = new Map();
   /** By epoch ID, the start of its cluster. */
   readonly foundings: Map<string, Founding> = new Map();
+  /** By epoch ID, when a server first accepted its proposal. */
+  readonly proposals: Map<string, number> = new Map();
   readonly votersCommands: Fact<"voters_ordered">[] = [];
   readonly env: Environment;
   private readonly hosts = new Map<string, HostState>();
