@@ -110,6 +110,7 @@ export const LOG_EVENTS = {
   disk_failed: { level: "warn", members: ["what", "code", "detail"], optional: ["path"] },
   // Events about peers and clients.
   peer_address_confirmed: { level: "info", members: ["address", "from"] },
+  peer_left: { level: "info", members: ["address"] },
   peer_id_changed: { level: "info", members: ["address", "before", "machine"] },
   own_machine_id_heard: { level: "debug", members: ["from"] },
   listing_asked: { level: "debug", members: ["base", "address"] },

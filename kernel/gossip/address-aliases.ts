@@ -13,6 +13,7 @@
  */
 import { setNewest } from "../core/base/bounded-map.ts";
 import type { Effect } from "../boundary/effect.ts";
+import { supportsFeature } from "../core/features/feature.ts";
 import type { Address, Digest, MonoMs, VPath } from "../core/model/ids.ts";
 import { type Prng, nextUint32 } from "../core/base/prng.ts";
 import { compareText } from "../core/base/text.ts";
@@ -114,10 +115,17 @@ export function echoNonce(view: PeerTable, entry: PeerListEntry, nonce: string, 
   send(view, entry, { answers: [nonce] }, out);
 }
 
+/** Notifies the peers of a clean shutdown, which lets them distinguish it from a partition. */
+export function announceShutdown(view: PeerTable, out: Effect[]): void {
+  for (const entry of view.listed.values())
+    if (supportsFeature(entry.currentPeer ?? undefined, "membership"))
+      send(view, entry, { isStopping: true }, out);
+}
+
 function send(
   view: PeerTable,
   { address: to, currentPeer }: PeerListEntry,
-  extraFields: Partial<Pick<Packet, "yourConfig" | "ask" | "answers" | "config">>,
+  extraFields: Partial<Pick<Packet, "yourConfig" | "ask" | "answers" | "config" | "isStopping">>,
   out: Effect[],
 ): void {
   const yourConfig = currentPeer?.configDigest ?? null;

@@ -1,9 +1,9 @@
 /**
  * Resolves the names in the operator's peer list to addresses, and keeps them up to date.
  *
- * Each name is resolved separately: every minute, or every few seconds while it fails. An address stays valid until its
- * name resolves without it, and for ten more minutes. A DNS outage therefore removes no peer, and neither does a DNS
- * server that returns a different subset of addresses each time.
+ * Each name is resolved separately: every minute, more often if it stands for a fleet, and every few seconds while it
+ * fails. An address stays valid until its name resolves without it, and for ten more minutes. A DNS outage therefore
+ * removes no peer, and neither does a DNS server that returns a different subset of addresses each time.
  */
 import type { ListedPeer, NameResolutionError } from "../boundary/event.ts";
 import type { Address, MonoMs } from "../core/model/ids.ts";
@@ -52,6 +52,9 @@ export type PeerListUpdate = {
 };
 
 const REFRESH_INTERVAL_MS = 60_000;
+/** A restarted container is cut off until its peers have resolved its new address. */
+const FLEET_REFRESH_INTERVAL_MS = 10_000;
+const ADDRESSES_PER_HOST_MAX = 2; // IPv4 and IPv6
 const RETRY_INTERVAL_MS = 2_000; // retry quickly, because the DNS server may still be starting
 const REPORT_FAILURE_AFTER_MS = 10_000; // a name that fails for this long is reported to the operator
 const ADDRESS_GRACE_MS = 600_000; // grace period for a vanished address: its server may be restarting
@@ -112,7 +115,9 @@ export function recordResolution(
   const resolution = list.resolutions.get(text);
   if (resolution === undefined) return;
   resolution.isResolving = false;
-  resolution.dueAt = (now + (addresses.length > 0 ? REFRESH_INTERVAL_MS : RETRY_INTERVAL_MS)) as MonoMs;
+  const isFleet = Math.max(addresses.length, resolution.addresses.size) > ADDRESSES_PER_HOST_MAX;
+  const refreshMs = isFleet ? FLEET_REFRESH_INTERVAL_MS : REFRESH_INTERVAL_MS;
+  resolution.dueAt = (now + (addresses.length > 0 ? refreshMs : RETRY_INTERVAL_MS)) as MonoMs;
   if (addresses.length === 0) return;
   resolution.failingSince = null;
   resolution.droppedCount = mergeResolvedAddresses(

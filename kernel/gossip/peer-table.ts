@@ -64,6 +64,8 @@ export type PeerListEntry = {
   lastMachine: MachineId | null;
   /** When we last received a packet from this address. */
   lastSeenAt: MonoMs | null;
+  /** When the server at this address last announced its shutdown. */
+  stoppedAt: MonoMs | null;
   /**
    * The nonce that we sent to this address and expect it to echo, or null if there is none. `nonceSentAt` is when it
    * was sent.
@@ -250,6 +252,7 @@ function newPeerListEntry(address: Address, name: string): PeerListEntry {
     currentPeer: null,
     lastMachine: null,
     lastSeenAt: null,
+    stoppedAt: null,
     nonce: null,
     nonceSentAt: null,
     previousNonce: null,

@@ -68,6 +68,10 @@ export const PROBLEMS = {
     "A listed peer has another cluster ID, or `voters` in `server.yaml` has differed from the voter list for a minute.",
     "Remove servers of another cluster from `peers.txt`, or merge the clusters with `ciruela voters reset`. Give all servers the same `voters`, and start the servers that it names.",
   ],
+  "voter majority of KEY": [
+    "For a minute, so many voters have been missing that conditional changes are blocked, or that one more failure would block them.",
+    "Start the missing voters, or add a server that can take a seat. If most voters are permanently lost, run `ciruela voters reset`.",
+  ],
   "clocks of peers": [
     "This server's clock differs from most of its peers by more than a minute.",
     "Correct the clock, and keep it synchronised with chrony or systemd-timesyncd.",

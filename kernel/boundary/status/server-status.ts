@@ -141,7 +141,8 @@ export function asHostname(text: string | null): string | null {
 const DIRECTORY_PROBLEM = /^(?:upload-keys of|num-levels of|policy of|directory|images of) (.*)$/;
 const PATH_PROBLEM =
   /^(?:download|approval of|damage of|deletion of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
-const HARMLESS_PROBLEM = /^(?:keep list of|removal of|cleanup of|peer) |^(?:certificate|modes|page tokens)$/;
+const HARMLESS_PROBLEM =
+  /^(?:keep list of|removal of|cleanup of|voter majority of|peer) |^(?:certificate|modes|page tokens)$/;
 
 /**
  * Returns the problems that could explain why a server is missing an image, with those about the path itself first.

@@ -296,6 +296,7 @@ function advanceChange(
   if (machines.length === 0 || machines.length > VOTERS_MAX) return { code: "invalid_list" };
   state.isListAsWanted =
     view.isGuarded &&
+    !(action === "init" && view.isProvisional) &&
     machines.length === current.length &&
     machines.every((machine) => current.includes(machine)) &&
     (action !== "reset" || (state.commands > 0 && cluster !== state.signed?.cluster));

@@ -45,6 +45,7 @@ import {
   levelOf,
   parentOf,
 } from "../../core/model/ids.ts";
+import { recordPresence } from "../cluster/membership/departures.ts";
 import { mayBeAwaited, clientsServing } from "../state/replication/receipts.ts";
 import { ownDigest } from "../replication/anti-entropy/digests.ts";
 import { recordGossipedDigests } from "../replication/anti-entropy/catch-up.ts";
@@ -153,6 +154,7 @@ function handlePacket(node: NodeState, from: Address, bytes: Uint8Array): void {
   if (entry !== null && belongsToOtherMachine(entry, packet.machine)) return requestIdentity(node, entry);
   if (entry !== null && entry.currentPeer === null) handleMachineMoved(node, entry, packet.machine);
   const peer = entry === null ? null : recordPeerSeen(node.gossip.view, packet.machine, entry, node.now.mono);
+  if (entry !== null) recordPresence(node, entry, packet.isStopping === true);
   if (entry !== null && packet.ask !== undefined)
     echoNonce(node.gossip.view, entry, packet.ask, node.effects);
   if (entry !== null && packet.answers !== undefined) handleEchoedNonces(entry, packet.answers);

@@ -5,7 +5,9 @@
  * table, which routes its result back to the module that started it.
  */
 import { unreachable } from "../../core/base/assert.ts";
+import { announceShutdown } from "../../gossip/address-aliases.ts";
 import { createCatalog } from "../../reconciliation/catalog.ts";
+import { replacePeerList } from "../cluster/membership/departures.ts";
 import { handleCleanupResult } from "../maintenance/gc/delete-queue.ts";
 import { handleIndexGcResult } from "../maintenance/gc/index-gc.ts";
 import { handleSpareTrimmed } from "../maintenance/gc/tree-recycling.ts";
@@ -54,7 +56,6 @@ import { createServingState } from "../state/replication/serving.ts";
 import { createRuntimeState, type NodeState } from "../state/node-state.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { Event } from "../../boundary/event.ts";
-import { setPeerList } from "../../gossip/peer-table.ts";
 import type { Address, Now, OpId } from "../../core/model/ids.ts";
 import { handleConfigsPage } from "../cluster/membership/config-lists.ts";
 import { handleDatagram } from "./datagrams.ts";
@@ -334,7 +335,7 @@ function handle(node: NodeState, event: Event): void {
     case "files_kept":
       return setProblemAndRelog(node, event.files, event.why);
     case "peers_resolved":
-      setPeerList(node.gossip.view, event.peers);
+      replacePeerList(node, event.peers);
       updatePeerListProblems(node, event);
       setPeerListResolved(node.auth, event.isPartial !== true, event.unresolved ?? []);
       forgetUnlistedPeerVersions(node);
@@ -457,6 +458,7 @@ function finishStopIfSaved({ runtime, effects }: NodeState): void {
 function stop(node: NodeState): void {
   const { phase } = node.runtime;
   node.runtime.phase = "stopping";
+  if (phase === "running") announceShutdown(node.gossip.view, node.effects);
   for (const conn of node.connections.conns.keys()) node.effects.push({ kind: "close", conn });
   // Do not save the transfer counters if start-up has not loaded them yet, because that would reset them to zero.
   if (phase === "running" || node.directories.wasClean !== null) saveOnShutdown(node, phase === "running");

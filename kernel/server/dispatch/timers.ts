@@ -2,6 +2,7 @@
  * A server's timers: the gossip round, which drives all periodic work about once per second, and a faster sweep that
  * runs while requests, downloads or deletions are outstanding.
  */
+import { detectDepartures } from "../cluster/membership/departures.ts";
 import { collectIndexes } from "../maintenance/gc/index-gc.ts";
 import { beginRound, expireDeleted } from "../../gossip/state.ts";
 import { reportRevokedApprovals } from "../records/revoked-approvals.ts";
@@ -124,6 +125,7 @@ function runRound(node: NodeState): void {
   loadHookStates(node);
   savePeriodically(node);
   expireProblems(node);
+  detectDepartures(node);
   detectSilentPeers(node);
   detectStalls(node);
   fetchUnknownConfigs(node);

@@ -19,7 +19,7 @@ import {
 import { sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
 import { isRollbackOf } from "../../reconciliation/version-role.ts";
 import { type VersionRank, compareVersions, type Version } from "../../reconciliation/version.ts";
-import { isOwnPeerEntry } from "../cluster/membership/failure-detector.ts";
+import { isOwnPeerEntry } from "../cluster/membership/roster.ts";
 import { isClockTrusted } from "../state/maintenance/retention-clock.ts";
 import { isInKeepList, keepListProblemOf } from "../state/maintenance/retention.ts";
 import type { NodeState } from "../state/node-state.ts";

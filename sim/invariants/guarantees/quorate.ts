@@ -2,9 +2,10 @@
  * Quorate: conditional changes stay guarded and available while servers come and go.
  *
  * A live majority of the voters must suffice. That alone would let the servers choose a list that has none, so a list must
- * also never shrink by itself, and an automatic one must replace its dead members and grow with the cluster.
+ * shrink only when most of its members have delisted one of them. A healthy cluster must choose a list, and an automatic one
+ * must replace its dead members, and grow and shrink with the cluster.
  */
-import { type Epoch, type Fact, isSame } from "../../model/facts.ts";
+import { type Epoch, type Fact, isSame, type Member } from "../../model/facts.ts";
 import {
   AUTOMATIC_VOTERS_MAX,
   foundingOf,
@@ -20,6 +21,9 @@ import { Violation } from "../violation.ts";
 
 /** The time after the last fault in which servers reconnect and finish a change of the voters. */
 const RECOVERY_MICROS = 90 * SECOND;
+/** The longest time from a poll to the proposal that is based on it. */
+const ELECTION_MICROS = 60 * SECOND;
+const FOUNDERS_MIN = 3;
 const ADDRESS_GRACE_MICROS = 600 * SECOND;
 
 export function quorate({ model, world }: CheckedRun): Invariant {
@@ -113,10 +117,72 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       : null;
   }
 
+  /** Returns true if the list has lost only the members that most had delisted, and at most one more to stay odd. */
+  function followsDelisting({ id, members, previous }: Epoch): boolean {
+    const since = (model.proposals.get(id) ?? model.env.now()) - ELECTION_MICROS;
+    const hostsOf = ({ machine }: Member): readonly string[] =>
+      [...model.servers.keys()].filter((name) =>
+        model.configsSince(name, 0).some((each) => each.machine === machine),
+      );
+    const omits = (host: string, { machine }: Member): boolean =>
+      model
+        .configsSince(host, since)
+        .some(
+          ({ peers, hasUnresolvedName, hasDnsName }) =>
+            (hasUnresolvedName !== true || hasDnsName === true) &&
+            !peers.some(({ name }) =>
+              model.configsSince(name, since).every((each) => each.machine === machine && each.isServing),
+            ),
+        );
+    const seats = previous?.members ?? [];
+    const delisted = seats.filter(
+      (seat) =>
+        2 *
+          seats.filter((voter) => voter !== seat && hostsOf(voter).some((host) => omits(host, seat))).length >
+        seats.length,
+    );
+    return delisted.length > 0 && members.length >= seats.length - delisted.length - 1;
+  }
+
+  /** Checks a cluster in which every server is healthy and lists exactly the others. */
+  function findMisfittingList(host: string): Pending | null {
+    const [partners, epoch] = [partnersOf(host), epochOf(host)];
+    const isWhole = partners.every(
+      (name) =>
+        hasQuorum(name) &&
+        model.config(name).hasUnresolvedName !== true &&
+        model.config(name).peers.length === partners.length - 1 &&
+        partners.every((other) => listEachOther(model, name, other)),
+    );
+    if (partners.length < FOUNDERS_MIN || !isWhole || !hasTrueVotes() || wasPinned()) return null;
+    if (new Set(partners.map((name) => model.config(name).machine)).size < partners.length) return null;
+    const hasVersion = [...model.signatures.keys()].some(
+      (path) => path.startsWith(`/${SITE_KEY}/`) && model.replica(host, path).version !== null,
+    );
+    if (partners.every((name) => epochOf(name) === null))
+      return hasVersion
+        ? ["voters_stale", `${host} has a version and ${partners.length} healthy servers, but no voters`]
+        : null;
+    const isAutomatic =
+      epoch?.isManual === false &&
+      partners.every((name) => model.config(name).settings?.everywhere.voterCount !== 0);
+    return isAutomatic &&
+      epoch.members.length > partners.length &&
+      seatedAmong(partners, epoch).length === partners.length
+      ? [
+          "voters_stale",
+          `${host} keeps a list of ${epoch.members.length} for ${partners.length} listed servers`,
+        ]
+      : null;
+  }
+
   function checkNewList({ host, state: { epoch } }: Fact<"votes_stored">): void {
     if (epoch === null || model.foundings.has(epoch.id) || !hasTrueVotes()) return;
     const isOrdered = hasCommand(model, host, "init", "change", "reset");
-    const isShorter = !epoch.isForced && epoch.members.length < (epoch.previous?.members.length ?? 0);
+    const isShorter =
+      !epoch.isForced &&
+      epoch.members.length < (epoch.previous?.members.length ?? 0) &&
+      !followsDelisting(epoch);
     const isTakenOver = epoch.isManual && epochOf(host)?.isManual !== true;
     if (!isOrdered && !wasPinned() && (isShorter || isTakenOver))
       throw new Violation(
@@ -200,6 +266,9 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       healed = { at: model.env.now(), servers: healthy.map(({ name }) => name) };
     },
     findPending: (healthy) =>
-      healthy.reduce<Pending | null>((pending, { name }) => pending ?? findUnrepairedList(name), null),
+      healthy.reduce<Pending | null>(
+        (pending, { name }) => pending ?? findUnrepairedList(name) ?? findMisfittingList(name),
+        null,
+      ),
   };
 }

@@ -60,6 +60,7 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   disk_failed: "A file operation failed. See [disk codes](#disk-codes).",
   peer_address_confirmed:
     "The listed server at `address` also sends from `from`, so that address is now accepted.",
+  peer_left: "An address that DNS no longer returns has stopped counting as a server.",
   peer_id_changed: "The machine ID at this address has changed, for example after a reinstallation.",
   own_machine_id_heard:
     "A datagram carried this server's own machine ID. The sender is this server or a clone of it.",

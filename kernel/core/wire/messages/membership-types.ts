@@ -1,6 +1,6 @@
 /** The messages of the `membership` feature, and their encoding. `docs/dev/votes.md` describes how they are used. */
 import { VOTER_LIST_MODES, VOTERS_MAX } from "../../model/votes.ts";
-import { type Decoded, listOf, nullable, oneOf, type Struct, struct } from "../cbor/schema.ts";
+import { type Decoded, listOf, nullable, oneOf, type Struct, struct, withDefault } from "../cbor/schema.ts";
 import { flag, machine, path, shortText, signature, unsigned } from "../cbor/value-codecs.ts";
 import { ENTRIES_MAX } from "../limits.ts";
 import { address, epoch, id } from "../vote-codec.ts";
@@ -88,8 +88,10 @@ export const VOTERS_RESPONSE = {
   epoch: unsigned,
   epochId: nullable(id),
   mode: oneOf(VOTER_LIST_MODES),
-  /** False if there is no epoch, or only an older release's list of two. `init` is allowed exactly then. */
+  /** False if there is no epoch, or only an older release's list of two. */
   isGuarded: flag,
+  /** True if no change has used the list, so that `init` may still replace it. */
+  isProvisional: withDefault(flag, false),
   voters: listOf(polledServer, VOTERS_MAX),
   /** The other servers that were polled. */
   peers: listOf(polledServer, ENTRIES_MAX),

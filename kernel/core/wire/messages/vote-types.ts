@@ -43,6 +43,10 @@ const memberStatus = struct({
   /** The requested machines that the responder lists, and the paths of the requested versions that it holds. */
   listed: listOf(machine, STATUS_MACHINES_MAX),
   held: listOf(path, STATUS_VERSIONS_MAX),
+  /** True if no failed lookup explains an omission from `listed`. */
+  isListComplete: withDefault(flag, false),
+  /** True if the servers chose the responder's list themselves, and it has no record of a conditional change. */
+  isProvisional: withDefault(flag, false),
 });
 export type MemberStatus = Decoded<typeof memberStatus>;
 

@@ -156,6 +156,8 @@ const PACKET = struct({
    */
   ask: advisory(nonce),
   answers: advisory(where(validItemsOf(nonce), ({ length }) => length > 0)),
+  /** Set in the last packet before a clean shutdown. */
+  isStopping: advisory(flag),
   /**
    * Digest of the sender's config list, sent if the list is too long for a packet. The list is available at
    * `/configs/`.

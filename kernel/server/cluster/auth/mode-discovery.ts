@@ -13,7 +13,7 @@ import { peerEntryAt } from "../../../gossip/address-aliases.ts";
 import { scheduleRoundNow } from "../../../gossip/state.ts";
 import type { Address, MonoMs } from "../../../core/model/ids.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
-import { isOwnPeerEntry } from "../membership/failure-detector.ts";
+import { isOwnPeerEntry } from "../membership/roster.ts";
 import type { KeyedMode } from "../../../boundary/security-mode.ts";
 import { compareText } from "../../../core/base/text.ts";
 import { MODE_QUERY_INTERVAL_MS, queryPeerMode, recordModeFromPage } from "./peer-modes.ts";

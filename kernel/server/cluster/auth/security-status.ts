@@ -5,7 +5,7 @@
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { isOwnPeerEntry } from "../membership/failure-detector.ts";
+import { isOwnPeerEntry } from "../membership/roster.ts";
 import type { KeyId, SecurityMode } from "../../../boundary/security-mode.ts";
 import { compareText, fromHex, toBase64 } from "../../../core/base/text.ts";
 import { shortKeyId } from "../../state/cluster/auth-envelope.ts";

@@ -36,11 +36,11 @@ import type { Address, MonoMs } from "../../../core/model/ids.ts";
 import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { sample } from "../../../core/base/prng.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
-import { unseenServers } from "../../../core/model/multi-address-hosts.ts";
 import { compareText } from "../../../core/base/text.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { requestPage } from "../../state/network-effects.ts";
+import { addressesOfServers, serverAt, isOwnPeerEntry } from "./roster.ts";
 
 const PROBES_REQUIRED = 3;
 const PROBE_INTERVAL_MS = 5_000;
@@ -177,29 +177,6 @@ function diagnoseLocalFault(node: NodeState, silences: readonly ProbeState[]): L
   };
 }
 
-/** Returns the identity of the server at an address, or null if none has ever been seen there. */
-function serverAt(node: NodeState, entry: PeerListEntry): string | null {
-  if (isOwnPeerEntry(node, entry)) return node.config.machine;
-  return node.gossip.view.duplicateIds.get(entry.address) ?? entry.currentPeer?.machine ?? entry.lastMachine;
-}
-
-/**
- * Returns one address for each other server: the address where it was last seen, or a candidate address if it was never
- * seen.
- */
-export function addressesOfServers(node: NodeState): ReadonlySet<PeerListEntry> {
-  const identified = new Map<string, PeerListEntry>();
-  const entries = [...node.gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
-  const named = entries.map((entry) => {
-    const server = serverAt(node, entry);
-    if (server !== null && (entry.currentPeer !== null || !identified.has(server)))
-      identified.set(server, entry);
-    return { address: entry.address, name: entry.name, server, place: entry };
-  });
-  const unidentified = Array.from(unseenServers(named), ({ place: entry }) => entry);
-  return new Set([...identified.values(), ...unidentified].filter((entry) => !isOwnPeerEntry(node, entry)));
-}
-
 /** Starts TCP probes after a request failed to a peer whose datagrams still arrive. */
 export function handleTcpFailure(node: NodeState, address: Address): void {
   const entry = node.gossip.view.listed.get(address);
@@ -249,20 +226,6 @@ function newSilence(transport: ProbeState["of"], now: MonoMs, delayMs: number): 
     reported: null,
   };
   return { of: transport, since: now, nextProbeAt, ...initial };
-}
-
-export function isOwnPeerEntry({ gossip, membership, config }: NodeState, entry: PeerListEntry): boolean {
-  const { address, lastMachine, name } = entry;
-  if (gossip.view.duplicateIds.has(address)) return false;
-  if (
-    gossip.view.loggedOwnAddresses.has(address) ||
-    membership.ownAddresses.has(address) ||
-    lastMachine === config.machine
-  )
-    return true;
-  // Finally, treat an entry with our own host name as this server, because behind NAT we may be unable to reach our own
-  // address.
-  return lastMachine === null && name === config.hostname;
 }
 
 function isRecent({ config, now }: NodeState, at: MonoMs): boolean {
@@ -392,22 +355,6 @@ function isolationMessage(node: NodeState, seenAt: MonoMs | null): string {
   const since = seenAt === null ? "since start-up" : `since ${formatWallTime(node, seenAt)}`;
   const { port } = node.config;
   return `no UDP traffic has arrived from any other server ${since}: check that UDP port ${port} on this server is open in both directions, and that the other servers list it in their peers.txt`;
-}
-
-/**
- * Returns the sorted peers that were never seen, or that have been reported as a problem because their gossip stopped.
- * Clients wait for these, so the servers of other clusters are omitted.
- */
-export function silentPeerEntries(node: NodeState): readonly PeerListEntry[] {
-  const directories = [...node.votes.directories.values()].filter(({ hasDurableEpoch }) => hasDurableEpoch);
-  return [...addressesOfServers(node)]
-    .filter(({ address }) => !directories.some(({ foreign }) => foreign.has(address)))
-    .filter(
-      (entry) =>
-        lastSeenAtAddress(node.gossip.view, entry) === null ||
-        (entry.probes?.of === "udp" && entry.probes.reported !== null),
-    )
-    .toSorted((a, b) => compareText(a.address, b.address));
 }
 
 /** Converts a monotonic time to a wall-clock time in RFC 3339 format. */

@@ -10,7 +10,7 @@
 import { sendChallenge } from "../../../gossip/address-aliases.ts";
 import { lastSeenAtAddress, type PeerListEntry } from "../../../gossip/peer-table.ts";
 import type { Address, ConnId, MonoMs } from "../../../core/model/ids.ts";
-import { isOwnPeerEntry } from "../../cluster/membership/failure-detector.ts";
+import { isOwnPeerEntry } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { connectionTo, isConnOpen } from "../../../rpc/connections.ts";
 import type { ConnectivityFault, ConnectivityProbe, ProbeOperation } from "../../state/monitoring/stalls.ts";

@@ -19,7 +19,7 @@ import {
   parseVPath,
 } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { isOwnPeerEntry } from "../../cluster/membership/failure-detector.ts";
+import { isOwnPeerEntry } from "../../cluster/membership/roster.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { commitDelayFieldsOf, type Json, problemRows, progressOf } from "./status.ts";
 import { recordFieldOf } from "../../../boundary/status/record-pages.ts";

@@ -14,7 +14,7 @@ import type { VPath } from "../../../core/model/ids.ts";
 import type { PublicKey } from "../../../signatures/public-key.ts";
 import { lastSeenAtAddress } from "../../../gossip/peer-table.ts";
 import { uploadersOf } from "../../cluster/auth/read-authorisation.ts";
-import { addressesOfServers } from "../../cluster/membership/failure-detector.ts";
+import { addressesOfServers } from "../../cluster/membership/roster.ts";
 import { isBelowReserve } from "../../maintenance/gc/free-space-monitor.ts";
 import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
 import { authorisedKeysFor, everAcceptedKeysOf } from "../../cluster/auth/authorised-keys.ts";

@@ -8,12 +8,13 @@
  * https://prometheus.io/docs/instrumenting/exposition_formats/ (text format 0.0.4).
  */
 import { countByKind } from "../../../boundary/status/problem-catalog.ts";
+import { tallyVoters } from "../../replication/votes/majority-health.ts";
 import { outdatedPaths } from "../outdated-paths.ts";
 import type { Catalog } from "../../../reconciliation/catalog.ts";
 import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
 import { countServers } from "../../../gossip/peer-table.ts";
 import { keyOf } from "../../../core/model/ids.ts";
-import { silentPeerEntries } from "../../cluster/membership/failure-detector.ts";
+import { silentPeerEntries } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { isStalled } from "../stalls/stalled-downloads.ts";
 
@@ -39,6 +40,10 @@ export function metricsOf(node: NodeState): readonly Metric[] {
    * increase.
    */
   const bytesSinceStart = (kind: keyof typeof transfer): number => transfer[kind].bytes - before[kind].bytes;
+  const tallies = node.config.directories.map(({ key }) => ({
+    labels: { directory: `/${key}` },
+    ...tallyVoters(node, key),
+  }));
   return [
     gauge("ciruela_images", "Complete versions on this server, one per path.", catalog.committed),
     gauge("ciruela_downloads", "Versions that this server is downloading.", downloads.length),
@@ -96,6 +101,18 @@ export function metricsOf(node: NodeState): readonly Metric[] {
       "ciruela_paths_behind",
       "Paths for which this server knows of a newer version than the one it serves.",
       outdatedPathSamples(node),
+    ),
+    gauge(
+      "ciruela_voters",
+      "Voters of the base directory, or 0 if none have been chosen.",
+      tallies.map(({ labels, size }) => ({ labels, value: size })),
+    ),
+    gauge(
+      "ciruela_available_voters",
+      "Voters that this server can use. A server without a seat reports it only while they are no majority.",
+      tallies.flatMap(({ labels, size, missing }) =>
+        missing === null ? [] : [{ labels, value: size - missing.length }],
+      ),
     ),
   ];
 }

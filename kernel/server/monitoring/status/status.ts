@@ -26,7 +26,8 @@ import { countServers, lastSeenAtAddress, peersOf } from "../../../gossip/peer-t
 import { historyPage } from "../../releases/history/history-endpoint.ts";
 import { type VPath, compareVPath, keyOf, parseVPath } from "../../../core/model/ids.ts";
 import { deletedImages } from "../../cluster/membership/legacy-downloads.ts";
-import { silentPeerEntries, formatWallTime } from "../../cluster/membership/failure-detector.ts";
+import { formatWallTime } from "../../cluster/membership/failure-detector.ts";
+import { silentPeerEntries } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { logPage } from "../../records/log-endpoint.ts";
 import { logAt } from "../../state/replication/records.ts";

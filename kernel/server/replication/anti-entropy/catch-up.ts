@@ -20,7 +20,7 @@ import { type Address, compareVPath, type Digest, parentOf, type VPath } from ".
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import { advertisedHeadAt, heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
-import { addressesOfServers, isOwnPeerEntry } from "../../cluster/membership/failure-detector.ts";
+import { addressesOfServers, isOwnPeerEntry } from "../../cluster/membership/roster.ts";
 import { awaitedServers, canaryOf } from "../../releases/canary/commit-gate.ts";
 import { isRejectedByCheck } from "../../releases/hooks/persistent-state.ts";
 import type { NodeState } from "../../state/node-state.ts";

@@ -138,6 +138,7 @@ export function startPendingDownload(node: NodeState, path: VPath, directory: Di
 
 function setRunning(node: NodeState, download: Download): void {
   node.downloads.running.set(download.path, download);
+  node.votes.deployed.add(download.directory.key);
   setPathActivity(node.catalog, download.path, "fetching");
   prioritiseDownloads(node.downloads, node.now);
 }

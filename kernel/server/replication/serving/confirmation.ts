@@ -8,7 +8,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import { peersOf } from "../../../gossip/peer-table.ts";
-import { silentPeerEntries } from "../../cluster/membership/failure-detector.ts";
+import { silentPeerEntries } from "../../cluster/membership/roster.ts";
 import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
 import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
 

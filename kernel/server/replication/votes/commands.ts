@@ -25,7 +25,14 @@ import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
 import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
 import { type EpochChange, mayTakeSeat, seatOf, seatsFor } from "./epoch-plan.ts";
 import { isAmong } from "./lineage.ts";
-import { isAvailable, isMajority, type PollSummary, type ServerSummary } from "./poll-summary.ts";
+import {
+  isAvailable,
+  isMajority,
+  type PollSummary,
+  type ServerSummary,
+  isProvisional,
+  asSeenByClients,
+} from "./poll-summary.ts";
 import { randomVoteId } from "./rounds.ts";
 import { isSameList, isUnusedPair, voterListOf } from "./voter-list.ts";
 
@@ -93,7 +100,8 @@ export function answerInquiries(
       epochId: epoch?.id ?? null,
       mode,
       isGuarded: isGuarded(poll),
-      voters: poll.voters.map((voter) => rowOf(voter, command !== null)),
+      isProvisional: isProvisional(poll),
+      voters: poll.voters.map((voter) => rowOf(asSeenByClients(voter), command !== null)),
       peers: poll.peers.slice(0, ENTRIES_MAX).map((peer) => rowOf(peer, true)),
       refusal: result !== null && "code" in result ? result : null,
     });
@@ -142,7 +150,7 @@ function takeCommand(
 function planCommand(poll: PollSummary, { action, machines }: VotersCommand): EpochChange | VotersRefusal {
   const { epoch, voters, peers, duplicates, voterCount = 0 } = poll;
   if (machines.length === 0 || new Set(machines).size < machines.length) return refusal("invalid_list");
-  if (action === "init" && isGuarded(poll)) return refusal("already_initialised");
+  if (action === "init" && isGuarded(poll) && !isProvisional(poll)) return refusal("already_initialised");
   if (action === "change" && !isGuarded(poll)) return refusal("not_initialised");
   const servers: ServerSummary[] = [];
   for (const machine of machines) {

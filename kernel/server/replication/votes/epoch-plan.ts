@@ -11,7 +11,7 @@ import {
   type UnguardedReason,
 } from "../../../core/model/votes.ts";
 import type { RecordSource } from "../../state/replication/votes.ts";
-import { holdsSeat, isAmong } from "./lineage.ts";
+import { holdsSeat, isAmong, clusterOf } from "./lineage.ts";
 import {
   isAvailable,
   isMajority,
@@ -19,6 +19,7 @@ import {
   type ServerSummary,
   sourcesOf,
   type VoterSummary,
+  isProvisional,
 } from "./poll-summary.ts";
 import { isSameList, isUnusedPair, voterListOf } from "./voter-list.ts";
 
@@ -30,6 +31,8 @@ export type EpochChange = {
   readonly kind: "successor" | "forced" | "reset";
   readonly members: readonly Member[];
   readonly isManual: boolean;
+  /** The IDs of other clusters whose servers are to follow this epoch. */
+  readonly absorbs?: readonly string[];
 };
 
 export type EpochStep =
@@ -42,7 +45,7 @@ export type EpochStep =
 
 const NONE: EpochStep = { kind: "none" };
 
-/** `hasDemand` is true if a client is waiting. Without one, a cluster that has no epoch does not create the first. */
+/** `hasDemand` is true if a client is waiting or `founding.ts` has requested the poll. The first epoch needs it. */
 export function planEpochStep(
   poll: PollSummary,
   { hasDemand, isOfAllPeers }: { readonly hasDemand: boolean; readonly isOfAllPeers: boolean },
@@ -69,9 +72,11 @@ export function planEpochStep(
       sources: sources.flatMap(({ from, token }) => (from === null ? [] : [{ address: from, token }])),
     };
   if (isMajority(voters, isAvailable)) {
-    // Only members propose, so that a server that was removed cannot vote itself back in.
-    const members = own === undefined ? null : planSuccessor(poll);
-    return members === null ? NONE : { kind: "successor", members, isManual };
+    // A server that was removed must not vote itself back in.
+    if (own === undefined && !poll.isInvited) return NONE;
+    const absorbs = findUnusedClusters(poll);
+    const members = planSuccessor(poll) ?? (absorbs.length > 0 ? seatsFor(poll, voters) : null);
+    return members === null ? NONE : { kind: "successor", members, isManual, absorbs };
   }
   if (poll.forceVoters === epoch.number)
     return force(
@@ -134,6 +139,28 @@ function planSuccessor(poll: PollSummary): readonly Member[] | null {
     : null;
 }
 
+/**
+ * Returns the clusters that chose their voters before they were joined to ours, and have never used them. If neither
+ * side has, the smaller ID prevails.
+ */
+function findUnusedClusters(poll: PollSummary): readonly string[] {
+  const { epoch, peers } = poll;
+  if (epoch === null || epoch.cluster === null) return [];
+  const clusters = peers.flatMap(({ response }) => {
+    const [cluster, voters] = [response?.otherCluster, response?.wanted?.machines];
+    if (!cluster || !voters || epoch.replaces.includes(cluster)) return [];
+    const unused = peers.filter(
+      (each) =>
+        each.response?.otherCluster === cluster && each.response.isListed && each.status?.isProvisional,
+    );
+    const prevails = !isProvisional(poll) || clusterOf(epoch) < cluster;
+    return prevails && voters.length > 0 && voters.every((machine) => isAmong(unused, { machine }))
+      ? [cluster]
+      : [];
+  });
+  return [...new Set(clusters)];
+}
+
 function planPinnedList(poll: PollSummary): readonly ServerSummary[] | null {
   const { voters, configured } = poll;
   const list = voterListOf(configured);
@@ -144,7 +171,7 @@ function planPinnedList(poll: PollSummary): readonly ServerSummary[] | null {
   return isAgreed && isLive && !isSameList(list, voterListOf(voters)) ? configured : null;
 }
 
-/** Replaces one member that has gone, or else grows the list. */
+/** Replaces one member that has gone, or else grows the list. Without a spare, it drops the delisted members. */
 function planRepair(poll: PollSummary): readonly ServerSummary[] | null {
   const { voters, peers } = poll;
   const counts = voters.map(({ status }) => status?.voterCount ?? 0).toSorted((a, b) => b - a);
@@ -159,13 +186,33 @@ function planRepair(poll: PollSummary): readonly ServerSummary[] | null {
       isListedByMajority(peer, true),
   );
   const [spare] = spares;
-  if (target === 0 || spare === undefined) return null;
+  if (target === 0) return null;
+  if (spare === undefined) return planShrinking(poll);
   const hasGone = ({ response, state, isSilent }: VoterSummary): boolean =>
     response === null && (isSilent || state !== "unreachable");
   const leaver = voters.find(hasGone) ?? voters.find((voter) => isListedByMajority(voter, false));
   if (leaver !== undefined) return voters.map((voter) => (voter === leaver ? spare : voter));
   const size = roundDownToOdd(Math.min(target, voters.length + spares.length));
   return size > voters.length ? [...voters, ...spares].slice(0, size) : null;
+}
+
+function planShrinking(poll: PollSummary): readonly ServerSummary[] | null {
+  const { voters, listedCount, isResolved } = poll;
+  const leavers = voters.filter(({ machine }) =>
+    isMajority(
+      voters,
+      ({ status }) => status?.isListComplete === true && status.listed.every((each) => each !== machine),
+    ),
+  );
+  const stayers = voters.filter((voter) => !leavers.includes(voter));
+  // A listed server without a seat will replace a leaver once it has caught up.
+  const size = roundDownToOdd(Math.max(stayers.length, listedCount));
+  if (!isResolved || leavers.length === 0 || size < 1 || size > stayers.length) return null;
+  // DNS may omit a voter only because it is restarting, which must not make the cluster depend on one server.
+  if (size === 1 && leavers.some(({ response, hasEntry }) => response === null && hasEntry)) return null;
+  const isReady = (voter: VoterSummary): boolean => voter.state === "ready" && mayTakeSeat(poll, voter);
+  const kept = stayers.toSorted((a, b) => Number(isReady(b)) - Number(isReady(a))).slice(0, size);
+  return isMajority(kept, isReady) ? kept : null;
 }
 
 /** Returns true if the server has responded, lists us, and has our epoch. */

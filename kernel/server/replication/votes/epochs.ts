@@ -7,7 +7,7 @@
  * majority of its own previous list: two quick changes could then skip a list under which a change was decided.
  * `test/simulation/models/` shows both.
  *
- * A poll is triggered by a client, a changed configuration, a restarted peer, or `review.ts`.
+ * A poll is triggered by a client, a changed configuration, a restarted peer, `founding.ts` or `review.ts`.
  */
 import { randomBelow } from "../../../core/base/prng.ts";
 import { keyOf } from "../../../core/model/ids.ts";
@@ -24,9 +24,16 @@ import {
 } from "../../state/replication/votes.ts";
 import { answerInquiries, isOlderRelease } from "./commands.ts";
 import { type EpochChange, mayTakeSeat, obstacleIn, planEpochStep } from "./epoch-plan.ts";
+import { FOUNDERS_MIN } from "./founding.ts";
 import { clusterOf, isAmong } from "./lineage.ts";
 import type { LoadedVotes } from "./persistence.ts";
-import { isAvailable, missingMajorityIn, type PollSummary, summarisePoll } from "./poll-summary.ts";
+import {
+  isAvailable,
+  missingMajorityIn,
+  type PollSummary,
+  summarisePoll,
+  asSeenByClients,
+} from "./poll-summary.ts";
 import { inheritRecord, isActiveVoter } from "./register.ts";
 import { REVIEW_DELAY_MS, samplePeers } from "./review.ts";
 import { endRound, isRoundComplete, randomVoteId, responsesOf, startRound } from "./rounds.ts";
@@ -40,6 +47,7 @@ import {
   servingEntriesOf,
   targetsOf,
   voterListModeOf,
+  handoverTargetsOf,
 } from "./voter-list.ts";
 
 /** How long a poll waits for the remaining servers once a majority has responded. */
@@ -73,14 +81,14 @@ function pollWhenDue(node: NodeState, directory: LoadedVotes): void {
   if (epoch === null && node.votes.isResolving && directory.inquiries.length === 0) return;
   const isOfAllPeers =
     directory.pollsAllPeers ||
-    (epoch === null && directory.consultations.length > 0) ||
+    (epoch === null && (directory.isFounding || directory.consultations.length > 0)) ||
     directory.inquiries.some(({ request }) => request.withPeers || request.command !== null);
   const peers = isOfAllPeers ? servingEntriesOf(node, directory) : samplePeers(node, directory);
   const members = epoch?.members ?? [];
   const pinned = voterListModeOf(node, directory) === "pinned" ? configuredServersOf(node, directory) : [];
   const targets = [
     null,
-    ...targetsOf(node, directory, [...members, ...pinned]),
+    ...handoverTargetsOf(node, directory, [...members, ...pinned]),
     ...previousVotersOf(node, directory),
     ...peers.map(({ address }) => address),
     ...directory.foreign,
@@ -105,7 +113,7 @@ function previousVotersOf(node: NodeState, directory: LoadedVotes): readonly Vot
   const { epoch } = directory.stored;
   if (epoch === null || !isMemberOf(node, directory, epoch)) return [];
   if (isActiveVoter(directory) && !awaitsImages(node, directory)) return [];
-  const targets = targetsOf(node, directory, epoch.previous?.members ?? []);
+  const targets = handoverTargetsOf(node, directory, epoch.previous?.members ?? []);
   // After the reset of a clone, the unlisted ones are the servers from which it was copied.
   return epoch.isForced ? targets.filter((target) => listedAddress(node, target) !== null) : targets;
 }
@@ -124,7 +132,11 @@ function advancePoll(
     directory.pollsAllPeers ||= isOfAllPeers;
     return endTask(node, directory, RETRY_DELAY_MS);
   }
-  const hasDemand = directory.consultations.length > 0 && !node.votes.isResolving;
+  const isFounding =
+    directory.isFounding &&
+    poll.peers.filter(isAvailable).length >= FOUNDERS_MIN &&
+    !poll.peers.some(isOlderRelease);
+  const hasDemand = (isFounding || directory.consultations.length > 0) && !node.votes.isResolving;
   const planned = planEpochStep(poll, { hasDemand, isOfAllPeers });
   const obstacle = poll.epoch !== null || isOfAllPeers ? obstacleIn(poll) : null;
   const noMajority = planned.kind === "none" ? missingMajorityIn(node, directory, round) : null;
@@ -137,7 +149,9 @@ function advancePoll(
     isWorthWaiting(node, round)
   )
     return;
+  directory.isFounding &&= !isOfAllPeers;
   const laggards = poll.voters
+    .map(asSeenByClients)
     .filter((voter) => !isAvailable(voter) && voter.state !== "older_server")
     .map(({ seat }) => seat);
   directory.lastPoll = { startedAt: round.startedAt, obstacle, noMajority, laggards };
@@ -157,7 +171,11 @@ function isWorthWaiting(node: NodeState, { startedAt, replies }: Round): boolean
   return !isDue(node, startedAt + (isConnected ? node.config.limits.requestMs : DIAL_WAIT_MS));
 }
 
-function nextEpoch(node: NodeState, poll: PollSummary, { kind, members, isManual }: EpochChange): Epoch {
+function nextEpoch(
+  node: NodeState,
+  poll: PollSummary,
+  { kind, members, isManual, absorbs = [] }: EpochChange,
+): Epoch {
   const { epoch: current, mode, forceVoters } = poll;
   const servers = [...poll.voters, ...poll.peers].filter((server) => isAmong(members, server));
   const number = (current?.number ?? 0) + 1;
@@ -169,7 +187,7 @@ function nextEpoch(node: NodeState, poll: PollSummary, { kind, members, isManual
     previous: current && { id: current.id, members: current.members },
     isForced: kind !== "successor",
     cluster: current?.cluster ?? null,
-    replaces: current?.replaces ?? [],
+    replaces: [...absorbs, ...(current?.replaces ?? [])].slice(0, REPLACED_CLUSTERS_MAX),
     isManual,
   };
   const staysWithoutId =
@@ -198,7 +216,7 @@ function beginElection(
     ? [...poll.voters, ...poll.peers].flatMap((each) =>
         each.response !== null && mayTakeSeat(poll, each) ? [each.response.from] : [],
       )
-    : targetsOf(node, directory, poll.voters);
+    : handoverTargetsOf(node, directory, poll.voters);
   const quorum = isForced
     ? Math.max(epoch.members.length, electorate.length)
     : majorityOf(poll.voters.length);
@@ -209,7 +227,7 @@ function beginElection(
 
 /** Adopts an epoch that we have chosen. The next poll notifies the members, and every peer of a new cluster ID. */
 function concludeElection(node: NodeState, directory: LoadedVotes, epoch: Epoch): void {
-  directory.pollsAllPeers ||= epoch.cluster !== directory.stored.epoch?.cluster;
+  directory.pollsAllPeers ||= epoch.cluster !== directory.stored.epoch?.cluster || directory.foreign.size > 0;
   adoptEpoch(node, directory, epoch);
   schedulePollOfVoters(node.votes, directory, node.now.mono);
 }

@@ -13,6 +13,9 @@ export type EpochOrder = "older" | "same" | "newer" | "foreign";
 export function compareEpochs(theirs: Epoch | null, ours: Epoch | null, isMutual: boolean): EpochOrder {
   if (theirs?.id === ours?.id) return "same";
   if (theirs === null) return "older";
+  // Two clusters that absorbed each other at the same time must not swap their epochs for ever.
+  if (ours?.replaces.includes(clusterOf(theirs)) && theirs.replaces.includes(clusterOf(ours)))
+    return "foreign";
   if (ours === null || theirs.replaces.includes(clusterOf(ours))) return isMutual ? "newer" : "foreign";
   if (ours.replaces.includes(clusterOf(theirs))) return isMutual ? "older" : "foreign";
   if ((theirs.number - ours.number || compareText(theirs.id, ours.id)) > 0)

@@ -12,6 +12,7 @@ import {
 } from "../../../core/model/votes.ts";
 import type { PolledServer, ServerState } from "../../../core/wire/messages/membership-types.ts";
 import type { MemberStatus } from "../../../core/wire/messages/vote-types.ts";
+import { listedEntriesOf } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, Round, RoundReply } from "../../state/replication/votes.ts";
 import { holdsSeat, isAmong, isFirstEpoch } from "./lineage.ts";
@@ -20,12 +21,12 @@ import {
   configuredServersOf,
   distinct,
   listedAddress,
-  listedEntriesOf,
   machineAt,
   type NamedServer,
   targetOf,
   voterListModeOf,
   hasMorePeersThanSeats,
+  listedMachinesOf,
 } from "./voter-list.ts";
 
 const MANY_PEERS_SILENCE_FACTOR = 6;
@@ -35,7 +36,14 @@ export type ServerSummary = PolledServer & {
   /** Null if the server did not respond, or does not have the `membership` feature. */
   readonly status: MemberStatus | null;
 };
-export type VoterSummary = ServerSummary & { readonly seat: Member; readonly isSilent: boolean };
+export type VoterSummary = ServerSummary & {
+  readonly seat: Member;
+  readonly isSilent: boolean;
+  /** False if we may contact the voter only to take over its seat, and not for a client's change. */
+  readonly isUsable: boolean;
+  /** True if our peer list has an address of the voter, if only for its grace period. */
+  readonly hasEntry: boolean;
+};
 
 export type PollSummary = {
   readonly self: MachineId;
@@ -54,12 +62,15 @@ export type PollSummary = {
   readonly isResolved: boolean;
   /** True if we have accepted a proposal, which may have been chosen. */
   readonly hasAccepted: boolean;
+  readonly isInvited: boolean;
+  /** The number of servers that our peer list currently names, including those that have never responded. */
+  readonly listedCount: number;
   readonly duplicates: ReadonlySet<MachineId | null>;
 };
 
 export function summarisePoll(node: NodeState, directory: DirectoryVotes, round: Round): PollSummary {
   const { machine: self, hostname, settings } = node.config;
-  const { duplicateIds } = node.gossip.view;
+  const { duplicateIds, listed } = node.gossip.view;
   const { epoch } = round.request;
   const responses = responsesOf(round);
   const byMachine = new Map<MachineId | null, VoterResponse>(responses.map((each) => [each.machine, each]));
@@ -129,6 +140,8 @@ export function summarisePoll(node: NodeState, directory: DirectoryVotes, round:
       ...describeVoter(seat, epoch),
       seat,
       isSilent: isSilent(node, directory, seat, replacementDelayMsOf(node)),
+      isUsable: targetOf(node, directory, seat) !== undefined,
+      hasEntry: [...listed.values()].some((entry) => machineAt(node, directory, entry) === seat.machine),
     })) ?? [];
   const polled = [own, ...entries.filter(({ address }) => round.replies.has(address))].map(describePeer);
   const copies = [...round.replies.values()].flatMap((reply) =>
@@ -138,6 +151,10 @@ export function summarisePoll(node: NodeState, directory: DirectoryVotes, round:
   );
   const mode = voterListModeOf(node, directory);
   const { voterCount, forceVoters } = settingsOf(settings, directory.key);
+  const configured = distinct(configuredServersOf(node, directory).map(describePeer)).filter(
+    ({ state }) => mode === "pinned" || state !== "not_served",
+  );
+  const current = listedMachinesOf(node, directory);
   return {
     self,
     epoch,
@@ -147,9 +164,9 @@ export function summarisePoll(node: NodeState, directory: DirectoryVotes, round:
     responses,
     voters,
     peers: distinct(polled).filter((peer) => !isAmong(voters, peer) || peer.state === "other_cluster"),
-    configured: distinct(configuredServersOf(node, directory).map(describePeer)).filter(
-      ({ state }) => mode === "pinned" || state !== "not_served",
-    ),
+    configured,
+    isInvited: directory.isInvited,
+    listedCount: configured.filter(({ machine }) => current.has(machine)).length,
     isResolved: node.auth.isPeerListResolved,
     hasAccepted: (directory.stored?.accepted ?? null) !== null,
     duplicates: new Set([
@@ -194,6 +211,18 @@ export function isAvailable({ state }: PolledServer): boolean {
   return state === "ready" || state === "fetching";
 }
 
+export function asSeenByClients(voter: VoterSummary): VoterSummary {
+  return voter.isUsable ? voter : { ...voter, state: "not_listed", response: null };
+}
+
+/** Returns true if a majority of the voters shows that no operator has chosen the list, and no change has used it. */
+export function isProvisional({ voters }: PollSummary): boolean {
+  return (
+    isMajority(voters, isAvailable) &&
+    voters.every(({ response, status }) => response === null || status?.isProvisional === true)
+  );
+}
+
 export function isMajority<Server>(servers: readonly Server[], counts: (server: Server) => boolean): boolean {
   return servers.filter(counts).length >= majorityOf(servers.length);
 }
@@ -228,7 +257,7 @@ export function missingMajorityIn(
   const { epoch, voters, configured, responses } = summarisePoll(node, directory, round);
   const canJoin =
     epoch !== null && (round.request.operation.kind !== "status" || sourcesOf(epoch, responses) !== null);
-  const servers = epoch === null ? configured : voters;
+  const servers = epoch === null ? configured : voters.map(asSeenByClients);
   const absent = servers.filter(
     (each) =>
       !isAvailable(each) && !(canJoin && each.state === "joining" && each.response?.epochId === epoch.id),

@@ -17,6 +17,7 @@ import {
   VOTERS_MAX,
 } from "../../../core/model/votes.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
+import { listedEntriesOf, isWithdrawn, isSelfWithdrawn } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, VoteTarget } from "../../state/replication/votes.ts";
 import { holdsSeat } from "./lineage.ts";
@@ -53,11 +54,6 @@ export function configuredServersOf(node: NodeState, directory: DirectoryVotes):
     ...node.auth.unresolvedPeerNames.map((name) => ({ machine: null, name, address: null })),
     { machine: node.config.machine, name: node.config.hostname, address: null },
   ]);
-}
-
-/** Returns the entries of `peers.txt` in an order that does not depend on the file's. */
-export function listedEntriesOf({ gossip }: NodeState): readonly PeerListEntry[] {
-  return [...gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
 }
 
 /** Returns the entries of `peers.txt`, except servers that gossip shows not to serve the directory. */
@@ -154,33 +150,45 @@ export function wantedListOf(node: NodeState, directory: DirectoryVotes): VoterL
   return isPinned || list.size <= AUTOMATIC_VOTERS_MAX ? list : { machines: [], size: AUTOMATIC_VOTERS_MAX };
 }
 
-/** Returns the machines that `peers.txt` currently lists, and our own. */
+/** Returns the machines that `peers.txt` currently lists. Our own is among them unless it was removed. */
 export function listedMachinesOf(node: NodeState, directory: DirectoryVotes): ReadonlySet<MachineId | null> {
-  const entries = servingEntriesOf(node, directory).filter(({ isDelisted }) => !isDelisted);
-  return new Set([node.config.machine, ...entries.map((entry) => machineAt(node, directory, entry))]);
+  const entries = servingEntriesOf(node, directory).filter((entry) => !isWithdrawn(node, entry));
+  const own = isSelfWithdrawn(node) ? [] : [node.config.machine];
+  return new Set([...own, ...entries.map((entry) => machineAt(node, directory, entry))]);
 }
 
 /** Returns where to send a request for a member of an epoch, or undefined if we may use no address for it. */
 export function targetOf(
   node: NodeState,
   directory: DirectoryVotes,
-  { machine, address }: NamedServer,
+  member: NamedServer,
 ): VoteTarget | undefined {
+  const { machine, address } = member;
   const { peers, listed, duplicateIds } = node.gossip.view;
   if (machine === node.config.machine) return null;
   if (address !== null && duplicateIds.has(address)) return address;
   const peer = machine === null ? undefined : peers.get(machine);
   if (peer !== undefined) return peer.address;
   for (const [at, each] of directory.machines) if (each === machine && listed.has(at)) return at;
-  return address !== null && (listed.has(address) || mayContactUnlisted(node, directory))
-    ? address
-    : undefined;
+  const last = lastAddressOf(directory, member);
+  return last !== null && (listed.has(last) || mayContactUnlisted(node, directory)) ? last : undefined;
+}
+
+/** A voter may have moved since its seat was recorded. */
+function lastAddressOf(
+  { voterAddresses }: DirectoryVotes,
+  { machine, address }: NamedServer,
+): Address | null {
+  return voterAddresses.get(machine) ?? address;
 }
 
 /** Returns true if this server is known to be in the epoch's cluster, rather than a copy of one of its databases. */
-function mayContactUnlisted({ config, auth }: NodeState, { stored, isAttached }: DirectoryVotes): boolean {
-  const seat = { machine: config.machine, token: stored?.token ?? null };
-  return isAttached || (!auth.isPeerListResolved && holdsSeat(stored?.epoch?.members ?? [], seat));
+function mayContactUnlisted(node: NodeState, directory: DirectoryVotes): boolean {
+  return directory.isAttached || (!node.auth.isPeerListResolved && isSeated(node, directory));
+}
+
+function isSeated({ config }: NodeState, { stored }: DirectoryVotes): boolean {
+  return holdsSeat(stored?.epoch?.members ?? [], { machine: config.machine, token: stored?.token ?? null });
 }
 
 export function targetsOf(
@@ -189,6 +197,25 @@ export function targetsOf(
   members: readonly NamedServer[],
 ): readonly VoteTarget[] {
   return members.map((member) => targetOf(node, directory, member)).filter((target) => target !== undefined);
+}
+
+/**
+ * Like `targetsOf`, but for polls and elections. They also reach voters that we have delisted, without which those could
+ * not hand over their seats. A copy of a database holds no seat, and no voter polls it.
+ */
+export function handoverTargetsOf(
+  node: NodeState,
+  directory: DirectoryVotes,
+  members: readonly NamedServer[],
+): readonly VoteTarget[] {
+  const mayContactAll =
+    voterCountOf(node, directory) > 0 && (directory.isInvited || isSeated(node, directory));
+  return members.flatMap((member) => {
+    const target = targetOf(node, directory, member);
+    if (target !== undefined) return [target];
+    const address = lastAddressOf(directory, member);
+    return mayContactAll && address !== null ? [address] : [];
+  });
 }
 
 /** Returns the address if a client may be sent there. An unlisted one may belong to another cluster. */

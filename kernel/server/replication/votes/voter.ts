@@ -18,12 +18,25 @@ import {
   type VoteResult,
 } from "../../../core/wire/messages/vote-types.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
+import { isPeerListComplete } from "../../cluster/membership/roster.ts";
 import { logEvent, type NodeState } from "../../state/node-state.ts";
-import { schedulePollOfVoters, type VoterRequest } from "../../state/replication/votes.ts";
+import {
+  schedulePollOfVoters,
+  type VoterRequest,
+  type DirectoryVotes,
+} from "../../state/replication/votes.ts";
 import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
 import { type LoadedVotes, respondWhenDurable, respondWithError, updateVoterState } from "./persistence.ts";
 import { currentRecordOf, isActiveVoter, readPath, release, reserve } from "./register.ts";
-import { clusterOf, compareEpochs, type EpochOrder, holdsSeat, isAmong, isFirstEpoch } from "./lineage.ts";
+import {
+  clusterOf,
+  compareEpochs,
+  type EpochOrder,
+  holdsSeat,
+  isAmong,
+  isFirstEpoch,
+  seatsOf,
+} from "./lineage.ts";
 import { holdsVersion, isFetching, hasMissingImages } from "./unbacked-records.ts";
 import { hasMorePeersThanSeats, listedMachinesOf, voterCountOf, wantedListOf } from "./voter-list.ts";
 
@@ -41,7 +54,11 @@ export function answerVoteRequest(node: NodeState, directory: LoadedVotes, recei
   const order = isListed
     ? learnEpoch(node, directory, request.epoch, sender)
     : compareEpochs(request.epoch, directory.stored.epoch, false);
-  if (order === "newer" && !isListed)
+  const isInvitation =
+    !isListed && order !== "foreign" && isAmong(directory.stored.epoch?.members ?? [], sender);
+  const isFirstInvitation = isInvitation && !directory.isInvited;
+  directory.isInvited ||= isInvitation;
+  if (isFirstInvitation || (order === "newer" && !isListed))
     schedulePollOfVoters(node.votes, directory, node.now.mono + UNLISTED_POLL_DELAY_MS);
   const isCurrent = request.epoch?.id === directory.stored.epoch?.id;
   const result = isCurrent || isStatus ? perform(node, directory, request, isListed) : NO_RESULT;
@@ -151,6 +168,8 @@ function statusOf(
     voterCount: voterCountOf(node, directory),
     listed: machines.filter((machine) => listed.has(machine)),
     held: held.map(({ path }) => path),
+    isListComplete: isPeerListComplete(node),
+    isProvisional: directory.stored.epoch?.isManual !== true && directory.records.size === 0,
   };
   return { kind: "status", listedAs, member };
 }
@@ -195,7 +214,11 @@ export function learnEpoch(
 }
 
 /** Returns true for one of many servers that neither has nor had a seat, and lists every voter. */
-function isBystander(node: NodeState, directory: LoadedVotes, { members, previous }: Epoch): boolean {
+export function isBystander(
+  node: NodeState,
+  directory: DirectoryVotes,
+  { members, previous }: Epoch,
+): boolean {
   if (!hasMorePeersThanSeats(node)) return false;
   const listed = listedMachinesOf(node, directory);
   return (
@@ -211,8 +234,12 @@ export function adoptEpoch(node: NodeState, directory: LoadedVotes, chosen: Epoc
   updateVoterState(directory, { epoch, promised: null, accepted: null });
   directory.announcedOn.clear();
   directory.respondedAt.clear();
+  for (const machine of directory.voterAddresses.keys())
+    if (!isAmong(seatsOf(epoch), { machine })) directory.voterAddresses.delete(machine);
   directory.lastPoll = null;
   directory.unsettledSince = null;
+  directory.isInvited &&= cluster === before?.cluster;
+  if (epoch.isForced && isManual && before !== null) node.membership.resetAt = node.now.mono;
   directory.isAttached &&= cluster === before?.cluster;
   // Counts of the old epoch decide nothing in the new one, but no later base may be below them.
   for (const [path, activity] of directory.activity) {

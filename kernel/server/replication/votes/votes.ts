@@ -25,8 +25,10 @@ import {
 import { evaluateNextUpload } from "../admission/admission.ts";
 import { advanceInquiries, failInquiries } from "./commands.ts";
 import { advanceEpoch } from "./epochs.ts";
+import { foundWhenDue, reviewFoundings } from "./founding.ts";
 import { isAmong } from "./lineage.ts";
-import { reviewEpoch } from "./review.ts";
+import { reportMajority } from "./majority-health.ts";
+import { reviewEpoch, pingFellowVoters } from "./review.ts";
 import {
   handleVotesLoaded,
   handleVotesSaved,
@@ -38,7 +40,7 @@ import {
 } from "./persistence.ts";
 import { advanceConsultation, fail } from "./proposer.ts";
 import { ABSTENTIONS, endRound, NOT_SERVED, recordReply, sendDialledRequests } from "./rounds.ts";
-import { answerVoteRequest, learnEpoch } from "./voter.ts";
+import { answerVoteRequest, learnEpoch, isBystander } from "./voter.ts";
 import { peerAddressOf } from "../../state/network-effects.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
@@ -48,6 +50,7 @@ const TRIGGERED_POLL_DELAY_MS = 1_000;
 /** Runs the planner if it has new input, or if one of its timers is due. */
 export function advanceVotes(node: NodeState): void {
   const { votes } = node;
+  for (const key of votes.deployed) if (votes.deployed.delete(key)) foundWhenDue(node, key);
   if (votes.wakeAt !== null && node.now.mono >= votes.wakeAt) votes.isDirty = true;
   while (votes.isDirty) {
     votes.isDirty = false;
@@ -112,6 +115,8 @@ function isServed({ config }: NodeState, { key }: DirectoryVotes): boolean {
 
 /** Reviews each directory's epoch, and drops rounds that nobody waits for. Called once per gossip round. */
 export function reviewVoters(node: NodeState): void {
+  reviewFoundings(node);
+  pingFellowVoters(node);
   for (const directory of node.votes.directories.values()) {
     const owned = [directory.task?.round, ...directory.consultations.map(({ round }) => round)];
     for (const round of directory.rounds.values())
@@ -121,6 +126,7 @@ export function reviewVoters(node: NodeState): void {
       if (!node.connections.conns.has(conn)) directory.announcedOn.delete(conn);
     if (!isServed(node, directory)) setProblem(node, `voters of ${directory.key}`, null);
     else if (isLoaded(directory)) reviewEpoch(node, directory);
+    reportMajority(node, directory);
   }
 }
 
@@ -164,6 +170,7 @@ function examineResponse(
   const { epoch } = directory.stored;
   if (isListed) directory.machines.set(from, machine);
   if (epoch !== null && isAmong(epoch.members, response)) {
+    directory.voterAddresses.set(machine, from);
     directory.respondedAt.set(machine, node.now.mono);
     directory.isAttached ||= isMutual && activeIn !== null && machine !== node.config.machine;
   }
@@ -231,6 +238,8 @@ export function handlePeerListChange(
 
 export function handleVoterSettingsChange(node: NodeState): void {
   for (const directory of node.votes.directories.values()) {
+    const epoch = directory.stored?.epoch ?? null;
+    if (epoch !== null && isBystander(node, directory, epoch)) continue;
     schedulePollOfVoters(node.votes, directory, node.now.mono);
     restartReview(node, directory);
   }

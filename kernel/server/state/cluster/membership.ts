@@ -32,6 +32,24 @@ export type MembershipState = {
   lastPageAt: MonoMs;
   /** Recent downloads of 0.6.12 peers, keyed by address and path. */
   readonly legacyDownloads: Map<string, LegacyDownload>;
+  /** The addresses that are in their grace period. */
+  readonly delistings: Map<Address, Delisting>;
+  /** Until this time, DNS is taken to return a different subset of the servers in each response. */
+  rotatesUntil: number;
+  /** True if an earlier peer list named this server. */
+  wasSelfListed: boolean;
+  /** When this server last followed a `ciruela voters reset`. */
+  resetAt: number;
+};
+
+export type Delisting = {
+  readonly since: MonoMs;
+  /** The number of servers in the last peer list that had the address. */
+  readonly formerSize: number;
+  /** The pings since the last packet from the address, and when the first of them was sent. */
+  pings: number;
+  firstPingAt: MonoMs;
+  hasLeft: boolean;
 };
 
 /** The latest download that a 0.6.12 peer reported for a path. It may have ended since. */
@@ -131,5 +149,9 @@ export function createMembershipState(now: Now, incarnationId: string): Membersh
     explainedSilences: new Set(),
     lastPageAt: now.mono,
     legacyDownloads: new Map(),
+    delistings: new Map(),
+    rotatesUntil: 0,
+    wasSelfListed: false,
+    resetAt: -Infinity,
   };
 }

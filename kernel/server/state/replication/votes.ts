@@ -161,12 +161,20 @@ export type DirectoryVotes = {
   readonly announcedOn: Set<ConnId>;
   /** The machine that last responded at each listed address, which gossip may not have shown yet. */
   readonly machines: Map<Address, MachineId>;
+  /** The address at which each current or previous member last responded. */
+  readonly voterAddresses: Map<MachineId | null, Address>;
   /** When each member last responded. */
   readonly respondedAt: Map<MachineId, MonoMs>;
   /** The listed addresses at which a server of another cluster has responded. */
   readonly foreign: Set<Address>;
   /** True once an active voter that we list has confirmed that it lists us. */
   isAttached: boolean;
+  /** True once a voter that we do not list has polled us, because it may need us to take over its seat. */
+  isInvited: boolean;
+  /** True if the next poll of all peers may create the first epoch, although no client is waiting. */
+  isFounding: boolean;
+  /** Since when the missing voters have left no majority to spare. */
+  endangeredSince: MonoMs | null;
   task: EpochTask | null;
   pollAt: MonoMs | null;
   /** True if the next poll includes every peer. */
@@ -193,6 +201,10 @@ export type VotesState = {
   readonly directories: Map<string, DirectoryVotes>;
   /** True while the first lookup of an entry of `peers.txt` is running. */
   isResolving: boolean;
+  /** By directory without an epoch, when to try to create one, and the number of attempts so far. */
+  readonly foundings: Map<string, { at: number; attempts: number }>;
+  /** The directories in which a download has started since the planner last ran. */
+  readonly deployed: Set<string>;
   nextRound: number;
   /** True if the planner has new input. */
   isDirty: boolean;
@@ -205,7 +217,15 @@ export type VotesOperation =
   | { readonly kind: "verify_vote"; readonly key: string; readonly request: VoterRequest };
 
 export function createVotesState(): VotesState {
-  return { directories: new Map(), isResolving: true, nextRound: 1, isDirty: false, wakeAt: null };
+  return {
+    directories: new Map(),
+    foundings: new Map(),
+    deployed: new Set(),
+    isResolving: true,
+    nextRound: 1,
+    isDirty: false,
+    wakeAt: null,
+  };
 }
 
 export function noUnsavedVotes(): UnsavedVotes {
@@ -235,9 +255,13 @@ export function openDirectoryVotes(votes: VotesState, key: string): DirectoryVot
     announcements: new Map(),
     announcedOn: new Set(),
     machines: new Map(),
+    voterAddresses: new Map(),
     respondedAt: new Map(),
     foreign: new Set(),
     isAttached: false,
+    isInvited: false,
+    isFounding: false,
+    endangeredSince: null,
     task: null,
     pollAt: null,
     pollsAllPeers: false,

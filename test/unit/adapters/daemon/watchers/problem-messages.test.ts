@@ -256,38 +256,12 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
     /1 of 1 paths are missing from \/srv\/site: .*stop the server, mount it and start/,
   ],
   "voters of KEY": [
-    () => {
-      const rig = startNode({}, [], { voting: ["site"] });
-      const everywhere = { ...DEFAULT_SETTINGS.everywhere, voters: ["n1"] };
-      rig.node.config = { ...rig.node.config, settings: { ...DEFAULT_SETTINGS, everywhere } };
-      const token = "0".repeat(32);
-      const gone = ["e", "f", "d", "c", "b"].map((digit) => ({
-        machine: digit.repeat(32),
-        token,
-        name: digit,
-        address: null,
-      }));
-      const members = [{ machine: SELF, token, name: "self", address: null }, ...gone];
-      const epoch = {
-        number: 4,
-        id: token,
-        members,
-        previous: null,
-        isForced: false,
-        cluster: token,
-        replaces: [],
-        isManual: false,
-      };
-      const state = { token, epoch, activeIn: token, promised: null, accepted: null, identities: [] };
-      completeDiskRequest(rig, "load_votes", { ok: true, value: { kind: "votes", state, records: [] } });
-      for (let second = 0; second < 100; second++) {
-        if (rig.pending.some(({ request }) => request.kind === "save_votes"))
-          rig.disk("save_votes", { ok: true, value: { kind: "done" } });
-        advance(rig, 1, [1, 2]);
-      }
-      return rig;
-    },
+    startWithLostVoters,
     /the voters are still self, e, f, .* pins n1: give a majority .* `ciruela voters reset`/,
+  ],
+  "voter majority of KEY": [
+    startWithLostVoters,
+    /\/site are blocked .*1 of 6 voters available; missing: .* `ciruela voters reset`/,
   ],
   "clocks of peers": [
     () => {
@@ -447,3 +421,35 @@ test.each(Object.keys(PROBLEMS) as readonly ProblemKind[])(
     expect(message.startsWith(`${subject.slice(start.length)}: `), `${subject}: ${message}`).toBe(false);
   },
 );
+
+function startWithLostVoters() {
+  const rig = startNode({}, [], { voting: ["site"] });
+  const everywhere = { ...DEFAULT_SETTINGS.everywhere, voters: ["n1"] };
+  rig.node.config = { ...rig.node.config, settings: { ...DEFAULT_SETTINGS, everywhere } };
+  const token = "0".repeat(32);
+  const gone = ["e", "f", "d", "c", "b"].map((digit) => ({
+    machine: digit.repeat(32),
+    token,
+    name: digit,
+    address: null,
+  }));
+  const members = [{ machine: SELF, token, name: "self", address: null }, ...gone];
+  const epoch = {
+    number: 4,
+    id: token,
+    members,
+    previous: null,
+    isForced: false,
+    cluster: token,
+    replaces: [],
+    isManual: false,
+  };
+  const state = { token, epoch, activeIn: token, promised: null, accepted: null, identities: [] };
+  completeDiskRequest(rig, "load_votes", { ok: true, value: { kind: "votes", state, records: [] } });
+  for (let second = 0; second < 100; second++) {
+    if (rig.pending.some(({ request }) => request.kind === "save_votes"))
+      rig.disk("save_votes", { ok: true, value: { kind: "done" } });
+    advance(rig, 1, [1, 2]);
+  }
+  return rig;
+}

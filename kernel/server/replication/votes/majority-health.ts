@@ -1,0 +1,57 @@
+/** Reports voters that have no majority, or none to spare. `review.ts` keeps the poll behind these figures current. */
+import { compareText } from "../../../core/base/text.ts";
+import type { VPath } from "../../../core/model/ids.ts";
+import { type Member, majorityOf, type VoterListMode } from "../../../core/model/votes.ts";
+import { setProblem } from "../../state/monitoring/problems.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import type { DirectoryVotes } from "../../state/replication/votes.ts";
+import { isAmong } from "./lineage.ts";
+import { isUnusedPair, voterListModeOf } from "./voter-list.ts";
+
+/** A restart or an automatic replacement takes less time than this. */
+const REPORT_AFTER_MS = 60_000;
+
+export type VoterTally = {
+  readonly size: number;
+  /** Null on a server that does not monitor the voters, because it has no seat and reaches a majority. */
+  readonly missing: readonly Member[] | null;
+};
+
+export function tallyVoters(node: NodeState, key: string): VoterTally {
+  const directory = node.votes.directories.get(key);
+  const epoch = directory?.stored?.epoch ?? null;
+  if (directory === undefined || epoch === null || isUnusedPair(epoch, voterListModeOf(node, directory)))
+    return { size: 0, missing: null };
+  const { lastPoll } = directory;
+  const isMonitored =
+    lastPoll !== null && (lastPoll.noMajority !== null || isAmong(epoch.members, node.config));
+  return { size: epoch.members.length, missing: isMonitored ? lastPoll.laggards : null };
+}
+
+export function reportMajority(node: NodeState, directory: DirectoryVotes): void {
+  const { key } = directory;
+  const { mono } = node.now;
+  const { size, missing } = tallyVoters(node, key);
+  const available = size - (missing?.length ?? 0);
+  const isServed = node.directories.paths.has(`/${key}` as VPath);
+  const isEndangered = isServed && available < size && available <= majorityOf(size);
+  directory.endangeredSince = isEndangered ? (directory.endangeredSince ?? mono) : null;
+  if (missing === null || mono - (directory.endangeredSince ?? mono) < REPORT_AFTER_MS)
+    return setProblem(node, `voter majority of ${key}`, null);
+  const names = missing.map(({ hostname, name }) => hostname ?? name).toSorted(compareText);
+  const count = `${available} of ${size} voters available; missing: ${names.join(", ")}`;
+  const replacement = REPLACEMENT_REMEDIES[voterListModeOf(node, directory)];
+  setProblem(
+    node,
+    `voter majority of ${key}`,
+    available < majorityOf(size)
+      ? `conditional changes of /${key} are blocked on this server (${count}): start the missing voters and list them in peers.txt; if they are permanently lost, run \`ciruela voters reset\``
+      : `one more failure would block conditional changes of /${key} (${count}): start the missing voters, or ${replacement}`,
+  );
+}
+
+const REPLACEMENT_REMEDIES: Readonly<Record<VoterListMode, string>> = {
+  automatic: "replace them in peers.txt",
+  manual: "run `ciruela voters replace`",
+  pinned: "change `voters` in server.yaml",
+};
