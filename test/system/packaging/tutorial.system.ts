@@ -2,12 +2,15 @@
  * Follows `docs/tutorial.md` as printed. Each of the three servers boots systemd in its own namespaces and installs the
  * Debian package, and the workstation has a fourth network namespace. Only `ssh` is a stand-in, which enters a server's
  * namespaces. Requires root and the Debian packages `systemd`, `iproute2`, `adduser` and `debconf`.
+ *
+ * The resulting cluster then runs the restore procedures of `docs/cluster.md`.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { parseMarkdown } from "../../repo/docs/markdown-parser.ts";
 import {
   type ProcessResult,
   type RunningProcess,
@@ -37,7 +40,8 @@ function run(command: string): Promise<ProcessResult> {
 }
 
 async function succeed(command: string): Promise<void> {
-  expect(await run(command)).toMatchObject({ status: 0, stderr: "" });
+  const result = await run(command);
+  expect(result, result.stdout).toMatchObject({ status: 0, stderr: "" });
 }
 
 beforeAll(async () => {
@@ -97,4 +101,56 @@ test("each command prints the documented output, and the result is a closed clus
     expect(statusOf("http://10.77.0.2:24783/status/")).toBe("426\n");
     await expect.poll(() => statusOf("http://127.0.0.1:24783/caught-up"), { timeout: 60_000 }).toBe("200\n");
   }
+});
+
+test("the restore procedures recover a deleted path and a whole cluster, also on mount points", {
+  timeout: TIMEOUT_MS,
+}, async () => {
+  const manual = readFileSync("docs/cluster.md", "utf8");
+  const [backUp, recoverPath, stop, replaceData, replaceConfiguration, start] = parseMarkdown(
+    "docs/cluster.md",
+    manual.slice(manual.indexOf("## Back up and restore")),
+  ).code.flatMap(({ language, text }) => (language === "sh" ? [text] : []));
+  const [first, second, third] = machines as [SystemdSandbox, SystemdSandbox, SystemdSandbox];
+  const runSteps = (machine: SystemdSandbox, ...steps: readonly (string | undefined)[]): string =>
+    machine.run(["cd /root", ...steps].join("\n"));
+  const deploy = (name: string, file: string): Promise<void> =>
+    succeed(`mkdir -p ${file}; echo content > ${file}/${file}
+      ciruela sync --confirm all --replace ${file}:/site/${name} web1`);
+  const expectFiles = (files: string): Promise<void> =>
+    expect
+      .poll(() => machines.map((each) => each.run("cd /srv/ciruela/site; echo app/* docs/*").trim()), {
+        timeout: 60_000,
+      })
+      .toEqual(machines.map(() => files));
+  // The tutorial's check hook would reject the files of this test.
+  for (const machine of machines)
+    machine.run("sed -i /^directories:/d /etc/ciruela/server.yaml; systemctl restart ciruela-server");
+  for (const [machine, directories] of [
+    [first, "/etc/ciruela /var/lib/ciruela /srv/ciruela"],
+    [second, "/srv/ciruela/site"],
+  ] as const)
+    machine.run(`systemctl stop ciruela-server
+      for each in ${directories}; do mount --bind $each $each; mkdir -m 700 $each/lost+found; done
+      systemctl start ciruela-server`);
+  for (const name of ["app", "docs"]) await deploy(name, "good");
+  runSteps(third, backUp);
+  await succeed(`ssh root@web3 cat /root/backup.tar > backup.tar
+    for host in web1 web2; do ssh root@$host 'cat > /root/backup.tar' < backup.tar; done`);
+  await deploy("app", "bad");
+  await succeed("ciruela delete --yes -d /site/docs web1");
+
+  runSteps(third, stop, replaceData, start);
+  await expectFiles("app/bad docs/*");
+  await succeed(`${recoverPath}`);
+  await expectFiles("app/bad docs/good");
+
+  await succeed("ciruela delete --yes -d /site/docs web1");
+  for (const machine of machines) runSteps(machine, stop, replaceData);
+  runSteps(first, replaceConfiguration);
+  for (const machine of machines) runSteps(machine, start);
+  await succeed("ciruela patch -d /site/app --put good/good:/patched --confirm all -t 90s web1");
+  await expect.poll(() => run("ciruela doctor web1"), { timeout: 60_000 }).toMatchObject({ status: 0 });
+  await expectFiles("app/good app/patched docs/good");
+  expect(second.succeeds("test -d /srv/ciruela/site/lost+found")).toBe(true);
 });
