@@ -21,6 +21,7 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join, relative } from "node:path";
 import { gzipSync } from "node:zlib";
 import { layOut, librariesOf, licences } from "../layout.ts";
+import { DOCUMENTATION_PATHS } from "./documentation.ts";
 import { nodeEndOfLifeWarning } from "./node-end.ts";
 
 const SCRIPT_DIRECTORY = import.meta.dirname;
@@ -76,9 +77,8 @@ function buildPackage(directory: string): string {
     for (const path of SERVER_COMPLETIONS)
       symlinkSync(basename(path), join(root, path.replace(/ciruela(?=[^/]*$)/, "ciruela-server")));
     put(PYTHON_READER, readFileSync("readers/ciruela_reader.py"));
-    // Help texts and messages refer to pages in docs/, and those pages link to the top-level documents.
-    for (const page of ["CHANGELOG.md", "SECURITY.md", ...filesIn(".", "docs")])
-      put(`usr/share/doc/ciruela/${page}`, readFileSync(page));
+    for (const path of DOCUMENTATION_PATHS)
+      cpSync(path, join(root, "usr/share/doc/ciruela", path), { recursive: true });
     put("usr/share/doc/ciruela/copyright", licences(process.execPath));
     put("usr/share/doc/ciruela/NEWS.gz", gzipSync(readFileSync("CHANGELOG.md"), { level: 9 }));
     put("usr/share/doc/ciruela/changelog.gz", gzipSync(changelog(debianVersion(version)), { level: 9 }));

@@ -54,6 +54,7 @@ test("installs a running server with its configuration, manual pages and shell c
   for (const each of ["ciruela", "ciruela-sync", SERVICE])
     expect(machine.run(`man -w ${each}`)).toContain(each);
   expect(machine.run("cat /usr/share/doc/ciruela/docs/reference/cli.md")).toContain(SERVICE);
+  expect(machine.succeeds("test -s /usr/share/doc/ciruela/packaging/prometheus/alerts.yml")).toBe(true);
   for (const file of [
     "bash-completion/completions/ciruela-server",
     "fish/vendor_completions.d/ciruela-server.fish",
