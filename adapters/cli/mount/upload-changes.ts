@@ -1,4 +1,5 @@
 /** Reads a mount's uncommitted changes from its state directory, and uploads them. */
+import { existsSync } from "node:fs";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
@@ -55,6 +56,12 @@ export function failDamagedChanges(
   mountPoint: string,
   stateDirectory: MountStateDirectory,
 ): number {
+  if (!existsSync(stateDirectory.path))
+    return reporter.fail(
+      "local_disk",
+      `${quoted(stateDirectory.path)} is not accessible: check HOME, or set XDG_STATE_HOME to another directory`,
+      SYSEXIT.local,
+    );
   const remedy = "copy any files that you need from that directory, then run `ciruela mount discard`";
   const message = `${quoted(mountPoint)} has changes in ${quoted(stateDirectory.path)} that cannot be read: ${remedy}`;
   return reporter.fail("changes_kept", message, SYSEXIT.local);

@@ -7,6 +7,7 @@
  */
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
+import { tryOr } from "../../process/io/os-error.ts";
 import { join, relative, sep } from "node:path";
 import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { createPatternMatcher, type PatternList } from "../../../kernel/storage/source/exclusions.ts";
@@ -98,7 +99,7 @@ function relocate(
   outerPath: string,
 ): readonly string[] {
   if (!/\/./.test(pattern)) return []; // It already matches at any depth.
-  const parts = componentsOf(pattern.replace(/^~(?=\/)/, () => byteStringOfText(homedir())));
+  const parts = componentsOf(pattern.replace(/^~(?=\/)/, () => byteStringOfText(tryOr("~", homedir))));
   const anchored = (components: readonly string[]): string =>
     `${components[0] === "**" ? "" : "/"}${components.join("/")}${pattern.endsWith("/") ? "/" : ""}`;
   const fromAbove = basePaths.flatMap((path) =>

@@ -16,6 +16,7 @@ import {
 } from "../../config/config-problem.ts";
 import { readTextFile } from "../../config/text-file.ts";
 import { pathWithin } from "../../process/io/path-within.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 import { homeDirectoryOf } from "../../process/user-directories.ts";
 import { quoted } from "../report/text-formatting.ts";
 import { workingDirectory } from "../local/working-directory.ts";
@@ -175,6 +176,7 @@ function leavesProject(source: string, directory: string): boolean {
 }
 
 export function resolveIdentity(identity: string, directory: string): string {
-  if (/^~[/\\]/.test(identity)) return join(homeDirectoryOf(process.env) ?? homedir(), identity.slice(2));
+  if (/^~[/\\]/.test(identity))
+    return join(homeDirectoryOf(process.env) ?? tryOr("~", homedir), identity.slice(2));
   return isAbsolute(identity) ? identity : resolve(directory, identity);
 }

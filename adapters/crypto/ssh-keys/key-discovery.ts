@@ -76,7 +76,8 @@ async function findWithAgent(
     typeof listed === "string"
       ? [`SSH_AUTH_SOCK: cannot list the keys in ssh-agent (${listed}): ${remedy}`]
       : [];
-  const found = findPrivateKeys(choice, environment, { findInAgent, promptPassphrase });
+  const hasAgentKeys = keysInAgent.length > 0;
+  const found = findPrivateKeys(choice, environment, { findInAgent, hasAgentKeys, promptPassphrase });
   return { found, keysInAgent, agentErrors };
 }
 

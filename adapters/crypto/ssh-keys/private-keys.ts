@@ -2,7 +2,7 @@
  * Loads a client's Ed25519 private keys from OpenSSH key files and environment variables. The client signs with every
  * key that it finds.
  */
-import { existsSync } from "node:fs";
+import { existsSync, lstatSync } from "node:fs";
 import { join } from "node:path";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { utf16Problem } from "../../config/text-file.ts";
@@ -11,6 +11,7 @@ import { readKeyFile } from "./piped-keys.ts";
 import { type LockedKey, parsePrivateKeys } from "./private-key-parser.ts";
 import { parsePublicKeys } from "./public-keys.ts";
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 import { homeDirectoryOf } from "../../process/user-directories.ts";
 
@@ -40,6 +41,8 @@ export class KeysWrong extends Error {
 /** Ways to use an encrypted private key: through an ssh-agent, or by prompting for its passphrase. */
 export type KeyUnlockers = {
   readonly findInAgent: (key: PublicKey) => SigningKey | undefined;
+  /** True if the ssh-agent has keys that the caller can use when no other key is found. */
+  readonly hasAgentKeys?: boolean;
   /**
    * Prompts for a passphrase. Returns null if there is no terminal or askpass program. More `rounds` make each attempt
    * slower.
@@ -71,7 +74,8 @@ const OTHERS_MAY_READ = 0o077;
 
 /**
  * Loads the keys that the user named, all of which must exist. If none were named, loads any keys in the default
- * locations.
+ * locations. A default location in an inaccessible directory is an error only if there is no other key, because
+ * containers and `sudo` often leave `HOME` set to the directory of another user.
  */
 export function findPrivateKeys(
   choice: KeySelection,
@@ -129,9 +133,29 @@ export function findPrivateKeys(
   } else {
     const home = homeDirectoryOf(environment);
     addVariable(DEFAULT_KEY_VARIABLE, false);
-    if (home !== null) for (const file of DEFAULT_KEY_FILES) addFile(join(home, file), false);
+    const files = home === null ? [] : DEFAULT_KEY_FILES.map((file) => join(home, file));
+    const inaccessible = files.filter(isInInaccessibleDirectory);
+    for (const file of files) if (!inaccessible.includes(file)) addFile(file, false);
+    if (
+      inaccessible.length > 0 &&
+      found.size === 0 &&
+      problems.length === 0 &&
+      unlockers.hasAgentKeys !== true
+    )
+      problems.push(
+        `${inaccessible[0]}: its directory is not accessible: check HOME and the directory's permissions, or pass a key with -i or ${DEFAULT_KEY_VARIABLE}`,
+      );
   }
   return { keys: [...found.values()], problems, warnings };
+}
+
+function isInInaccessibleDirectory(file: string): boolean {
+  try {
+    lstatSync(file);
+    return false;
+  } catch (error) {
+    return errnoOf(error) !== "ENOENT";
+  }
 }
 
 /**

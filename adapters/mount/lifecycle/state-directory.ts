@@ -107,7 +107,7 @@ const NEW_SUFFIX = ".new";
  */
 function mountsDirectory(): string | null {
   const { XDG_STATE_HOME: stateHome = "" } = process.env;
-  const state = isAbsolute(stateHome) ? stateHome : join(homedir(), ".local", "state");
+  const state = isAbsolute(stateHome) ? stateHome : join(tryOr("", homedir), ".local", "state");
   return isAbsolute(state) ? join(state, "ciruela", "mounts") : null;
 }
 

@@ -399,5 +399,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     const refused = await rig.client(args, { XDG_STATE_HOME: rig.keyFile });
     expect(refused.status, refused.stderr).toBe(SYSEXIT.local);
     expect(refused.stderr).toContain("XDG_STATE_HOME");
+    const status = await rig.client(["mount", "status", at("stateless")], { HOME: rig.keyFile });
+    expect(status.stderr).toContain("is not accessible: check HOME");
   });
 });

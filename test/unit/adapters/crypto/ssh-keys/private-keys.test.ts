@@ -300,6 +300,19 @@ test("searches the default key locations in the order that --help lists, and rem
   expect(findPrivateKeys({ files: [], variables: [] }, {})).toEqual({ keys: [], problems: [], warnings: [] });
 });
 
+test("reports an inaccessible home directory only if there is no other key", () => {
+  // Unlike a directory without permissions, a regular file also stops root.
+  const environment = { HOME: writeKeyFile("file", "") };
+  const defaults = { files: [], variables: [] };
+  expect(findPrivateKeys(defaults, { ...environment, CIRUELA_KEY: VECTOR_1 })).toMatchObject({
+    keys: [{ publicKey: PUBLIC_1 }],
+    problems: [],
+  });
+  const agent = { findInAgent: () => undefined, promptPassphrase: () => null, hasAgentKeys: true };
+  expect(findPrivateKeys(defaults, environment, agent).problems).toEqual([]);
+  expect(findPrivateKeys(defaults, environment).problems).toEqual([expect.stringContaining("check HOME")]);
+});
+
 test("reports an error when a default key exists but is unusable", () => {
   const file = writeKeyFile(".ssh/id_ed25519", runSshKeygen("secret", "-t", "ed25519"));
   const { problems } = findPrivateKeys({ files: [], variables: [] }, { HOME: home, CIRUELA_KEY: "" });
