@@ -44,7 +44,7 @@ export default defineCommand({
     "ciruela delete -d /site/old --message 'Moved to /site/current' web1",
   ],
   remarks: [
-    "The client signs a deletion, and waits until every server that responds has removed the path. A server that is down removes it when it returns. An earlier signature cannot bring the path back, but a new deployment can.",
+    "The client signs a deletion, and waits until every server that responds has removed the path. A server that is down removes it when it returns, unless its release does not support deletion. An earlier signature cannot bring the path back, but a new deployment can.",
     "`ciruela rollback` restores a deleted path for seven days, if `keep-versions` in server.yaml is at least 1. In an append-only directory, deletion needs `allow-delete: true` in server.yaml. See docs/reference/records.md.",
   ],
   statuses: {
@@ -71,7 +71,9 @@ export default defineCommand({
     const { image, confirmed, unconfirmed } = result.value;
     const silent = unconfirmed.filter(({ answered }) => !answered);
     if (silent.length > 0)
-      reporter.note(`note: ${listServers(silent)} did not respond, and will apply the deletion on returning`);
+      reporter.note(
+        `note: ${listServers(silent)} did not respond: a returning server applies the deletion only if its release supports records, so check \`ciruela status\` then`,
+      );
     const servers = `${confirmed.length} of ${pluralise(confirmed.length + unconfirmed.length, "server")}`;
     reporter.data(
       image === null

@@ -23,6 +23,7 @@ import {
   noteFeatureDifferences,
   noteIncompleteServerList,
 } from "../../client/report/notices/server-descriptions.ts";
+import { describeMissedRemovals } from "../output/notices/missed-removals.ts";
 import { findStalledDownloads } from "../output/notices/stalled-downloads.ts";
 import { renderStatus, signerKey } from "../output/terminal/status-table.ts";
 import { formatUntrustedSigner } from "../../client/report/notices/version-origin.ts";
@@ -88,9 +89,12 @@ export default defineCommand({
       return failRead(command, reporter, command.path ?? "status", surveyed);
     }
     const servers = surveyed.value;
+    const { fetchClusterDetails, fetchLiveVersionFacts, fetchMissedRemovals } = await import(
+      "../workflows/cluster/fetch-status-details.ts"
+    );
+    const missedRemovals = await fetchMissedRemovals(servers, command.access);
     if (reporter.terminal === undefined) {
       const newest = latestSignatureTimes(servers);
-      const { fetchLiveVersionFacts } = await import("../workflows/cluster/fetch-status-details.ts");
       const { annotations, revoked } = await fetchLiveVersionFacts(servers, command.access);
       for (const server of servers) printServer(server, newest, annotations, reporter);
       // The lines on stdout have a fixed format, so the annotations go to stderr.
@@ -100,12 +104,13 @@ export default defineCommand({
         ? describeRemoval(servers)
         : null;
       if (removal !== null) reporter.note(`note: ${printable(command.path ?? "the path")} ${removal}`);
+      for (const { message, remedy } of describeMissedRemovals(missedRemovals, servers))
+        printWarning(reporter, { reason: "removal_missed", message: `${message}: ${remedy}` });
       warnAboutStalledDownloads(servers, reporter);
       warnAboutRevokedVersions(revoked, reporter);
     } else {
-      const { fetchClusterDetails } = await import("../workflows/cluster/fetch-status-details.ts");
       const details = await fetchClusterDetails(servers, command.access);
-      const facts = { ...details, servers, path: command.path, nowMs: Date.now() };
+      const facts = { ...details, servers, missedRemovals, path: command.path, nowMs: Date.now() };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }
     await printVoters(servers, command.path, command.access, reporter);

@@ -61,7 +61,8 @@ export async function deleteFromCluster(
   const where = printable(path);
   const ask = async (image: ImageId, { responding, silent }: PathServers): Promise<boolean> => {
     const holders = pluralise(responding.filter(({ holdings }) => holdings.length > 0).length, "server");
-    const later = silent.length === 0 ? "" : `, and later from the unreachable ${listServers(silent)}`;
+    const later =
+      silent.length === 0 ? "" : `, and later from the unreachable ${listServers(silent)} if supported there`;
     return isConfirmed?.(`${where} (version ${shortId(image)}) from ${holders}${later}`, image) ?? true;
   };
   const result = await runRecordRoutine(

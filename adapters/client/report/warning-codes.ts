@@ -28,6 +28,10 @@ export const WARNING_REASONS = {
     "`status` found a live version that was signed by a revoked key, and may be forged",
     "deploy a trusted copy, roll back, or retire a rotated key",
   ],
+  removal_missed: [
+    "`status` found a deleted or expired path on a server that does not support records",
+    "upgrade the servers that the message names",
+  ],
   sensitive_unchecked: [
     "the version to restore could not be read in time, so it was not fully checked for sensitive files",
     "review its files with `ciruela diff` or `ciruela ls`",

@@ -5,6 +5,7 @@ import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts"
 import { isRefusedDeletion, problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { pluralise } from "../../../plural.ts";
+import { describeMissedRemovals, type MissedRemoval } from "../notices/missed-removals.ts";
 import { findStalledDownloads } from "../notices/stalled-downloads.ts";
 import { printable, shortId } from "../../../client/report/text-formatting.ts";
 import {
@@ -55,6 +56,7 @@ export type StatusView = ClusterDetails & {
   /** The path given with `--dir`, or null to show all paths. */
   readonly path: VPath | null;
   readonly nowMs: number;
+  readonly missedRemovals?: readonly MissedRemoval[];
 };
 
 type ImageReplica = ServerHolding & { readonly server: SurveyedServer };
@@ -68,7 +70,7 @@ export function signerKey({ path, image }: Pick<ServerHolding, "path" | "image">
 }
 
 export function renderStatus(view: StatusView, terminalColumns: number): readonly string[] {
-  const { path, mode, nowMs } = view;
+  const { path, mode, nowMs, missedRemovals = [] } = view;
   const names = createServerNames(view.servers);
   // Hide servers that are not configured for the requested path, unless no server is.
   const configured = view.servers.filter(({ isConfigured }) => isConfigured !== false);
@@ -84,12 +86,20 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
       ...statusOfPath(each, group, servers, { ...view, reverted }, names),
     }));
   const rows = paths.flatMap((each) => each.rows);
+  const removed = new Set(missedRemovals.map((each) => each.path));
+  const warnings = [
+    ...describeMissedRemovals(missedRemovals, view.servers),
+    ...findStalledDownloads(responding),
+  ];
   const findings = [
     ...describeProblems(responding, names),
     ...(reverted === null ? [] : [describeRevertedRollout(reverted, names, nowMs)]),
-    ...describeOutdated(paths, names),
+    ...describeOutdated(
+      paths.filter((each) => !removed.has(each.path)),
+      names,
+    ),
     ...describeOverdueExpiries(copies, view),
-    ...findStalledDownloads(responding).map(({ message, remedy }) => `Warning: ${message}: ${remedy}.`),
+    ...warnings.map(({ message, remedy }) => `Warning: ${message}: ${remedy}.`),
     ...describeUnresponsiveServers(
       shown.filter(({ answered }) => !answered),
       names,

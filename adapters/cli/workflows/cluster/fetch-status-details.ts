@@ -27,6 +27,8 @@ import { groupBy } from "../../../client/report/format.ts";
 import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
 import { createStatusClient, type StatusClient } from "../../../client/connection/status-client.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
+import type { MissedRemoval } from "../../output/notices/missed-removals.ts";
+import { findMissedRemovals } from "./missed-removals.ts";
 import { assessVoters, type VoterHealth } from "./voter-health.ts";
 import { fetchPage } from "../doctor/examine-cluster.ts";
 import { mapConcurrently } from "../doctor/server-probes.ts";
@@ -59,6 +61,14 @@ export async function fetchClusterDetails(
     annotations: annotationsByVersion(versions),
     configured,
   };
+}
+
+export function fetchMissedRemovals(
+  servers: readonly SurveyedServerAccess[],
+  access: ClusterAccess,
+): Promise<readonly MissedRemoval[]> {
+  const pages = createStatusClient(access);
+  return findMissedRemovals(servers, (server, page) => fetchPage(server, page, pages));
 }
 
 /** Fetches the voter lists from a few servers, and then the state of each voter from that voter. */

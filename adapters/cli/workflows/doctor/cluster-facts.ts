@@ -7,6 +7,7 @@ import type { ServerStatus } from "../../../../kernel/boundary/status/server-sta
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
+import type { MissedRemoval } from "../../output/notices/missed-removals.ts";
 
 export type ExaminedServer = {
   /** The name under which the server is printed. It is unique in the cluster. */
@@ -51,4 +52,6 @@ export type ClusterFacts = {
   readonly blockedLinks: readonly BrokenLink[];
   /** The paths whose current version was signed by a key that the servers no longer accept. */
   readonly unauthorisedPaths: readonly VPath[];
+  /** The deleted or expired paths that older servers still serve. */
+  readonly missedRemovals: readonly MissedRemoval[];
 };

@@ -19,6 +19,7 @@ import type { SurveyedServerAccess } from "../../../client/connection/access-den
 import { createStatusClient, type StatusClient } from "../../../client/connection/status-client.ts";
 import { surveyWithRetry } from "../../../client/read/read-image.ts";
 import type { Proxy } from "../../../net/proxy/proxy-url.ts";
+import { findMissedRemovals } from "../cluster/missed-removals.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { findBlockedTcpLinks, findUnauthorisedPaths, mapConcurrently } from "./server-probes.ts";
 import { groupBy } from "../../../client/report/format.ts";
@@ -57,6 +58,9 @@ export async function examineCluster(
     servers,
     up,
     blockedLinks: await findBlockedTcpLinks(probed, pages.get),
+    missedRemovals: await findMissedRemovals(probes ? surveyed : [], (server, page) =>
+      fetchPage(server, page, pages),
+    ),
     unauthorisedPaths: await findUnauthorisedPaths(probed, ({ survey }, page) =>
       fetchPage(survey, page, pages),
     ),

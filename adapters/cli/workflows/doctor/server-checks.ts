@@ -3,6 +3,7 @@ import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { isRefusedDeletion } from "../../../../kernel/boundary/status/server-status.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
+import { describeMissedRemovals } from "../../output/notices/missed-removals.ts";
 import { findStalledDownloads } from "../../output/notices/stalled-downloads.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
@@ -94,7 +95,7 @@ export function checkReleases({ up }: ClusterFacts, ownRelease: string): CheckRe
 }
 
 /** Checks that every server has the newest version of each path. A download is not a fault unless it is blocked or stalled. */
-export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult {
+export function checkData({ up, unauthorisedPaths, missedRemovals }: ClusterFacts): CheckResult {
   const readable = up.filter(({ survey }) => survey.answered);
   if (readable.length === 0) return skipped("your keys may not read the deployed paths");
   const newest = new Map<VPath, { readonly image: string; readonly since: string }>();
@@ -104,6 +105,7 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
   for (const { survey, status } of readable)
     for (const problem of status?.problems ?? [])
       for (const { path } of survey.holdings) if (isRefusedDeletion(problem, path)) newest.delete(path);
+  for (const { path } of missedRemovals) newest.delete(path);
   const missingOn = (server: ExaminedServer): string | null => {
     const { survey, settings } = server;
     const held = new Set(survey.holdings.map(({ path }) => path));
@@ -128,7 +130,12 @@ export function checkData({ up, unauthorisedPaths }: ClusterFacts): CheckResult 
       "fix any other failure first; `ciruela status` shows the progress",
     ),
   );
-  for (const { message, remedy } of findStalledDownloads(readable.map(({ survey }) => survey)))
+  const surveys = readable.map(({ survey }) => survey);
+  for (const { servers, message, remedy } of describeMissedRemovals(missedRemovals, surveys)) {
+    const holders = readable.filter(({ survey }) => servers.includes(survey));
+    findings.push(warning(holders, message, remedy));
+  }
+  for (const { message, remedy } of findStalledDownloads(surveys))
     findings.push(warning([], message, remedy));
   if (unauthorisedPaths.length > 0)
     findings.push(

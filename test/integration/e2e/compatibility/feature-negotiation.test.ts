@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { FEATURES } from "../../../../kernel/core/features/feature.ts";
 import { build } from "../../../support/ensure-built.ts";
-import { until } from "../../../support/rig/child-processes.ts";
+import { collectOutput, until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
 
 const DISABLE_ALL_FEATURES = FEATURES.flatMap((feature) => ["--disable-feature", feature]);
@@ -83,4 +83,27 @@ test("`delete` names a server without records, and proceeds only if the user all
     stderr: expect.stringContaining("remove the path by hand on n2"),
   });
   expect(holders()).toEqual([2]);
+});
+
+test("`status` and `doctor` name the server that kept the deleted path, not the one that deleted it", async () => {
+  const results = await Promise.all([
+    rig.client(["status", "-d", "/site/deleted", rig.addressOf(1)]),
+    collectOutput(rig.spawnAtTerminal(["status", rig.addressOf(1)])),
+    rig.client(rig.signed("doctor", rig.addressOf(1))),
+  ]);
+  for (const { stdout, stderr } of results) {
+    const output = (stdout + stderr).replaceAll(/\s+/g, " ");
+    expect(output).toContain(
+      "n2 does not support records, and still serves the deleted or expired /site/deleted",
+    );
+    expect(output).not.toContain("newest version");
+  }
+});
+
+test("`delete` does not guarantee that a stopped server will apply the deletion", async () => {
+  await rig.stop(2);
+  expect(await rig.client(rig.signed("delete", "-d", "/site/deleted", rig.addressOf(1)))).toMatchObject({
+    status: 0,
+    stderr: expect.stringContaining("applies the deletion only if its release supports records"),
+  });
 });

@@ -84,6 +84,7 @@ function findingsOf(
     up,
     blockedLinks: [],
     unauthorisedPaths: [],
+    missedRemovals: [],
     ...more,
   };
   const client = {
@@ -228,7 +229,11 @@ test.each([
 
 test("names a server whose download is in progress, without a warning", () => {
   const resultFor = (faults: readonly Fault[]) =>
-    checkData({ up: createServers(faults), unauthorisedPaths: [] } as unknown as ClusterFacts);
+    checkData({
+      up: createServers(faults),
+      unauthorisedPaths: [],
+      missedRemovals: [],
+    } as unknown as ClusterFacts);
   expect(resultFor([])).toEqual({ findings: [], summary: "the servers agree on 1 path" });
   expect(resultFor([{}, {}, { state: "downloading", problems: { "download /site/other": "" } }])).toEqual({
     findings: [],
