@@ -67,6 +67,8 @@ spec:
     metadata:
       labels:
         app: ciruela
+      # A closed server requires HTTPS and a token, which annotations cannot supply. In closed mode, remove them, and give
+      # your scrape job the scheme, authorization and tls_config from "Alerts" in docs/monitoring.md.
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "24783"
@@ -120,10 +122,12 @@ spec:
             - { name: udp, containerPort: 24783, protocol: UDP }
           # A closed server accepts probes only on its loopback address. In closed mode, replace each httpGet with this, keeping its path:
           # exec: { command: ["/usr/lib/ciruela/node", "-e", "fetch('http://127.0.0.1:24783/livez').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"] }
+          # That command starts Node.js, which can exceed the default timeout of one second on a busy node.
           # The server does not respond until it has scanned its disks. This probe allows up to an hour.
           startupProbe:
             httpGet: { path: /livez, port: tcp }
             periodSeconds: 5
+            timeoutSeconds: 10
             failureThreshold: 720
           livenessProbe:
             httpGet: { path: /livez, port: tcp }
@@ -133,6 +137,7 @@ spec:
           # A pod is ready once it has the current data, so a rolling update waits for each server to catch up.
           readinessProbe:
             httpGet: { path: /caught-up, port: tcp }
+            timeoutSeconds: 10
           securityContext:
             runAsUser: 24783
             runAsGroup: 24783

@@ -4,6 +4,8 @@
 # Variable CIRUELA_KEY, protected, with the environment scope `production`: the private deploy key. Without that scope, GitLab also exports
 # the key to the build. On the servers, put its public key in a file that the base directory lists in `upload-keys`. A key in master.key
 # also works, but may deploy everywhere.
+# GitLab masks new variables by default, and cannot mask a value with spaces or line breaks. Store the key in Base64, which the client
+# decodes, with the type Variable rather than File: `base64 < id_ciruela | tr -d '\n'`
 # Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.

@@ -6,7 +6,7 @@ type KubernetesObject = {
   readonly kind: string;
   readonly metadata: { readonly name: string; readonly namespace: string };
 };
-type Probe = { readonly httpGet: { readonly path: string } };
+type Probe = { readonly httpGet: { readonly path: string }; readonly timeoutSeconds?: number };
 type StringMap = Readonly<Record<string, string>>;
 
 export type Container = {

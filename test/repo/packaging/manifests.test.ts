@@ -1,9 +1,11 @@
 /** Static checks of the Kubernetes manifests, CI pipeline examples and container files. */
+import { execSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
 import { loadAllCommands } from "../../../adapters/cli/args/command-line.ts";
 import { buildHelpModel } from "../../../adapters/cli/args/help-model.ts";
+import { findPrivateKeys } from "../../../adapters/crypto/ssh-keys/private-keys.ts";
 import { defineServerCommand } from "../../../adapters/daemon/config/command-line/server-options.ts";
 import { parseDirectoryFile } from "../../../adapters/daemon/config/directory-file.ts";
 import { parseServerFile } from "../../../adapters/daemon/config/server-file.ts";
@@ -39,6 +41,23 @@ test("the Kubernetes manifests parse, and their names, ports and probe paths are
       .toSorted(),
   ).toEqual(Object.keys(configMap.data).toSorted());
 });
+
+test("every Kubernetes probe leaves time to start Node.js on a busy node", () => {
+  const [server] = loadDaemonSet().spec.template.spec.containers;
+  for (const probe of [server.startupProbe, server.livenessProbe, server.readinessProbe])
+    expect(probe?.timeoutSeconds).toBeGreaterThanOrEqual(5);
+});
+
+test.each(["packaging/pipelines/gitlab-ci.yml", "docs/deploy.md"])(
+  "the command in %s encodes a key as one line that the client accepts",
+  (file) => {
+    const [, command = "false"] = /`(base64 .*?)`/.exec(readFileSync(file, "utf8")) ?? [];
+    const line = command.replace("id_ciruela", "test/support/vectors/keys/test1_ed25519");
+    const encoded = execSync(line, { encoding: "utf8" });
+    expect(encoded).toMatch(/^\S+$/);
+    expect(findPrivateKeys({ files: [], variables: [] }, { CIRUELA_KEY: encoded }).keys).toHaveLength(1);
+  },
+);
 
 test("the namespace admits pods with hostPath volumes", () => {
   const [namespace] = parseAllDocuments(readFileSync("packaging/kubernetes/ciruela.yaml", "utf8"));
