@@ -48,7 +48,7 @@ test("installs a running server with its configuration, manual pages and shell c
   expect(machine.run(`systemctl is-enabled ${SERVICE}; systemctl is-active ${SERVICE}`)).toBe(
     "enabled\nactive\n",
   );
-  expect(machine.run(`systemctl show --property StatusText ${SERVICE}`)).toBe("StatusText=0 images\n");
+  expect(machine.run(`systemctl show --property StatusText ${SERVICE}`)).toBe("StatusText=0 paths\n");
   expect(fetchEndpoint("/readyz")).toBe("200 ok\n\n");
   expect(machine.run("ciruela-server --check-config")).toContain("/srv/ciruela/site");
   for (const each of ["ciruela", "ciruela-sync", SERVICE])
