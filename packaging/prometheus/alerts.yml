@@ -44,7 +44,7 @@ groups:
       - alert: CiruelaProblem
         # In order: problems local to one server, their possible consequences, and problems that many servers report for one cause.
         expr: >-
-          ciruela_problems{kind!~"peer|network|download|removal|cleanup|key|connections|listing|machine_id|num_levels|hooks"} > 0
+          ciruela_problems{kind!~"peer|network|download|removal|cleanup|key|connections|listing|machine_id|num_levels|hooks|voter_majority"} > 0
           or (ciruela_problems{kind="network"} and on (job, instance) instance:ciruela_cut_off:bool)
           or (ciruela_problems{kind=~"removal|cleanup"} > 0 unless on (job, instance) instance:ciruela_hindered:bool)
           or (ciruela_problems{kind="download"} > 0
@@ -90,6 +90,39 @@ groups:
         annotations:
           summary: "Servers in {{ $labels.job }} cannot reach {{ $value }} of their listed peers"
           description: *page
+
+      # How many more voters can fail, according to the server that reaches the most, so that an isolated server does not decide.
+      - record: job_directory:ciruela_spare_voters:max
+        expr: max by (job, directory) (ciruela_available_voters - floor((ciruela_voters > 0) / 2) - 1)
+
+      # The two voter alerts accompany CiruelaServerDown, which does not show whether conditional changes still work.
+      - alert: CiruelaVotersBlocked
+        # If Prometheus scrapes no voter of the majority, an isolated server may be the only one that reports.
+        expr: >-
+          job_directory:ciruela_spare_voters:max < 0
+          and on (job, directory) (
+            (ciruela_available_voters unless on (job, instance) instance:ciruela_cut_off:bool)
+            or count by (job, directory) (ciruela_available_voters) > count by (job, directory) (ciruela_voters > 0) / 2
+          )
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Conditional changes of {{ $labels.directory }} in {{ $labels.job }} are blocked: no majority of the voters is available"
+          description: &voters >-
+            Start or replace the missing voters. To find them, run: ciruela voters list -d {{ $labels.directory }} HOST
+
+      - alert: CiruelaVotersAtRisk
+        # A complete list of one or two has no spare voter either, but that is a choice rather than a fault.
+        expr: >-
+          job_directory:ciruela_spare_voters:max == 0
+          unless on (job, directory) (ciruela_available_voters >= (ciruela_voters > 0))
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A voter of {{ $labels.directory }} in {{ $labels.job }} is missing, and one more failure would block conditional changes"
+          description: *voters
 
       - alert: CiruelaServerBehind
         # Servers with the same versions report the same timestamp. A server can be behind on one path even if its timestamp matches.

@@ -67,8 +67,8 @@ test("alert rules use only problem kinds that exist, and every kind can fire an 
   expect(kindsIn(all, "(?:=~?|!~)").filter((kind) => !kinds.includes(kind))).toEqual([]);
   const { expr = "" } = alertRules().find(({ alert }) => alert === "CiruelaProblem") ?? {};
   const excluded = kindsIn(expr, "!~");
-  // The CiruelaPeerSilent alert covers this kind.
-  expect(excluded.filter((kind) => !kindsIn(expr, "=~?").includes(kind))).toEqual(["peer"]);
+  // CiruelaPeerSilent and the voter alerts cover these kinds.
+  expect(excluded.filter((kind) => !kindsIn(expr, "=~?").includes(kind))).toEqual(["peer", "voter_majority"]);
 });
 
 function labelsOf({ samples }: Metric): readonly string[] {

@@ -71,6 +71,8 @@ type MetricOverrides = Readonly<Record<string, Readonly<Record<number, number>>>
 const problems = (kind: string): string => `ciruela_problems{kind="${kind}"}`;
 const BEHIND = 'ciruela_paths_behind{directory="/site"}';
 const CHANGE = 'ciruela_last_change_timestamp_seconds{directory="/site"}';
+/** Only some servers export this series. */
+const AVAILABLE = 'ciruela_available_voters{directory="/site"}';
 const HEALTHY_METRICS: Readonly<Record<string, number>> = {
   "up{}": 1,
   [CHANGE]: 200,
@@ -107,6 +109,7 @@ function runRuleTest(overrides: MetricOverrides, servers: readonly number[], exp
   const series = Object.keys({ ...HEALTHY_METRICS, ...overrides }).flatMap((name) =>
     servers
       .filter((server) => name === "up{}" || overrides["up{}"]?.[server] !== 0)
+      .filter((server) => name !== AVAILABLE || overrides[name]?.[server] !== undefined)
       .map((server) => ({
         series: name.replace("{", `{job="ciruela",instance="n${server}",`),
         values: `${overrides[name]?.[server] ?? HEALTHY_METRICS[name] ?? 0}+0x60`,
@@ -121,6 +124,18 @@ function runRuleTest(overrides: MetricOverrides, servers: readonly number[], exp
 const DAY = 86_400;
 const DOWN_ALERT = 'alertname="CiruelaServerDown",instance="n4"';
 const problemOf = (labels: string): string => `alertname="CiruelaProblem",${labels}`;
+
+const voterMetrics = (size: number, available: MetricOverrides[string]): MetricOverrides => ({
+  'ciruela_voters{directory="/site"}': allBut(0, size),
+  [AVAILABLE]: available,
+});
+const ISOLATED: MetricOverrides = {
+  ...silentPeerMetrics(7, 9),
+  [problems("network")]: { 7: 1 },
+  [problems("voter_majority")]: { 7: 1 },
+};
+const AT_RISK_ALERT = 'alertname="CiruelaVotersAtRisk"';
+const BLOCKED_ALERT = 'alertname="CiruelaVotersBlocked"';
 
 const CAUSES: readonly (readonly [
   string,
@@ -200,6 +215,26 @@ const CAUSES: readonly (readonly [
       },
     },
     ['alertname="CiruelaCertificateRenewal"'],
+  ],
+  ["a directory has no voters", voterMetrics(0, { 1: 0 }), []],
+  ["the only voter is available", voterMetrics(1, { 1: 1 }), []],
+  ["one of five voters is missing", voterMetrics(5, { 1: 4, 2: 4 }), []],
+  [
+    "one of three voters is down",
+    { ...DOWN, ...voterMetrics(3, { 1: 2, 2: 2 }) },
+    [DOWN_ALERT, AT_RISK_ALERT],
+  ],
+  ["two of four voters are missing", voterMetrics(4, { 1: 2, 2: 2 }), [BLOCKED_ALERT]],
+  ["every voter is missing", voterMetrics(3, allBut(0, 0)), [BLOCKED_ALERT]],
+  [
+    "one of three voters is isolated",
+    { ...ISOLATED, ...voterMetrics(3, { 1: 2, 2: 2, 7: 1 }) },
+    [DEAF_ALERT, AT_RISK_ALERT],
+  ],
+  [
+    "only an isolated server reports on the voters",
+    { ...ISOLATED, ...voterMetrics(3, { 7: 0 }) },
+    [DEAF_ALERT],
   ],
   ["a download has stalled", STALLED, ['alertname="CiruelaDownloadStalled",instance="n7"']],
   [
