@@ -159,6 +159,8 @@ export type UploaderReport =
       readonly why: UploadEndReason;
       /** The outcome of a conditional change. Absent for other uploads, and after an `unguarded` report. */
       readonly outcome?: ChangeOutcome;
+      /** The servers that were still missing, if `why` is `no_majority`. */
+      readonly noMajority?: MissingMajority;
       /** The version as it was signed. Absent if it was not sent to any server. */
       readonly offer?: { readonly timestamp: number; readonly canary?: CanaryPlan };
       readonly servers: readonly string[];

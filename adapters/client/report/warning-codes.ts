@@ -54,7 +54,7 @@ export const WARNING_REASONS = {
   ],
   no_majority: [
     "a conditional change is waiting, because the servers in `hosts` are missing: it needs a majority of the voters, or every listed server if there are no voters yet",
-    "start them, or follow the message, which names `ciruela voters init` or `reset`",
+    "start them, or follow the message, which names the line of `peers.txt` to correct, or `ciruela voters init` or `reset`",
   ],
   unguarded: [
     "a conditional change proceeds without the guarantee; `cause` is `older_server`, `two_voters`, `voters_disagree`, `duplicate_machine_id` or `no_majority`",

@@ -1,4 +1,5 @@
 /** Messages about the voters of a conditional change: a missing majority, and a change without the guarantee. */
+import { asHostname } from "../../../../kernel/boundary/status/server-status.ts";
 import {
   majorityOf,
   type MissingMajority,
@@ -6,7 +7,8 @@ import {
   type UnguardedReason,
 } from "../../../../kernel/core/model/votes.ts";
 import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
-import { printable, shellQuote } from "../text-formatting.ts";
+import { joinWithAnd } from "../format.ts";
+import { printable, quoted, shellQuote } from "../text-formatting.ts";
 import type { ReportOf } from "../report-types.ts";
 
 export type VoterReport = ReportOf<"unguarded" | "voters">;
@@ -88,15 +90,42 @@ function isUnlisted({ address, cause }: MissingVoter): boolean {
   return address === null && cause === "unreachable";
 }
 
+/** Names the lines of `peers.txt` that prevent the first voter list. Returns null if every server has responded. */
+export function formatPeerLineRemedy(
+  missing: readonly {
+    readonly name: string;
+    readonly address: string | null;
+    readonly cause?: MissingVoter["cause"];
+  }[],
+): string | null {
+  const silent = missing.filter(({ cause }) => cause !== "abstains");
+  if (silent.length === 0) return null;
+  const lines = [...new Set(silent.map(({ name }) => quoted(name)))].sort();
+  // A name may stand for the whole cluster, in which case its line must stay.
+  const records = new Set(
+    silent.flatMap(({ name, address }) => (address === null || asHostname(name) === null ? [] : address)),
+  );
+  const dns =
+    records.size === 0
+      ? ""
+      : ` (if a name has several addresses, remove only ${printable(joinWithAnd([...records]))} from DNS)`;
+  return `start the missing servers, or remove or correct the ${lines.length === 1 ? "line" : "lines"} ${joinWithAnd(lines)} in peers.txt on every server${dns}`;
+}
+
+/** Returns the remedy to append to the final error of a change that waited for the first voter list, or else "". */
+export function formatFirstListHint(finished: ReportOf<"finished"> | null): string {
+  const remedy = finished?.noMajority?.epoch === 0 ? formatPeerLineRemedy(finished.noMajority.missing) : null;
+  return remedy === null ? "" : `: ${remedy}`;
+}
+
 function remediesFor({ epoch, missing }: MissingMajority): readonly string[] {
   const unlisted = epoch === 0 ? [] : missing.filter(isUnlisted);
   const isDown = missing.some((voter) => voter.cause !== "abstains" && !unlisted.includes(voter));
   const remedies: string[] = [];
   if (epoch === 0)
     remedies.push(
-      isDown
-        ? "start the missing servers, or correct peers.txt"
-        : "run `ciruela doctor` to see whether the servers list each other and belong to one cluster",
+      formatPeerLineRemedy(missing) ??
+        "run `ciruela doctor` to see whether the servers list each other and belong to one cluster",
       "to choose the voters yourself, run `ciruela voters init` with the running servers",
     );
   else {

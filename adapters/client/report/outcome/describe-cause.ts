@@ -2,6 +2,7 @@
 import { blocksDownloads } from "../../../../kernel/boundary/status/server-status.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { formatServerName } from "../notices/server-descriptions.ts";
+import { formatFirstListHint } from "../notices/voter-messages.ts";
 import { UPLOAD_OUTCOME_TEXTS, uploadReasonMeaningOf } from "../reason-codes.ts";
 import {
   CANARY_FAILED,
@@ -36,8 +37,9 @@ export function describeCause(upload: UploadStatus, ending: "cancelled" | "super
       return upload.denial ?? "no server is reachable";
     case "source":
       return "the source changed during the upload";
-    case "may_not_read":
     case "no_majority":
+      return UPLOAD_OUTCOME_TEXTS[why] + formatFirstListHint(upload.finished);
+    case "may_not_read":
     case "canary_left":
       return UPLOAD_OUTCOME_TEXTS[why];
     default:

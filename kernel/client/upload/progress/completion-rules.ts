@@ -116,6 +116,7 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
     type: "finished",
     ...finished,
     ...(condition === null ? {} : { outcome: finalOutcomeOf(condition) }),
+    ...(finished.why === "no_majority" && condition?.noMajority ? { noMajority: condition.noMajority } : {}),
     ...(transfer.announced && transfer.signed !== null ? { offer: transfer.signed } : {}),
     servers: [...transfer.receipts.values()],
     known: countKnownServers(transfer),
