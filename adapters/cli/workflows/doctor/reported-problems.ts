@@ -34,6 +34,8 @@ export function findReportedProblems(
 ): readonly (readonly [CheckName, Finding])[] {
   const reports = up.flatMap((server) =>
     (server.status?.problems ?? [])
+      // The `voters` check assesses the majority itself, from the state of all servers.
+      .filter(({ about }) => !about.startsWith("voter majority of "))
       .filter((problem) => !isConsequence(problem, server, hasFailed))
       .map((problem) => ({ about: problem.about, ...splitRemedy(problem), server })),
   );

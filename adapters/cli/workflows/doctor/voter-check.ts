@@ -1,9 +1,20 @@
 /** The check of `ciruela doctor` that each base directory has one voter list, with a majority to spare. */
 import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts";
+import { keyOf } from "../../../../kernel/core/model/ids.ts";
+import { formatPeerLineRemedy } from "../../../client/report/notices/voter-messages.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import { assessVoters } from "../cluster/voter-health.ts";
 import type { ClusterFacts } from "./cluster-facts.ts";
-import { type CheckResult, failure, type Finding, groupsOf, namesOf, skipped, warning } from "./findings.ts";
+import {
+  type CheckResult,
+  failure,
+  type Finding,
+  groupsOf,
+  listOf,
+  namesOf,
+  skipped,
+  warning,
+} from "./findings.ts";
 
 export function checkVoters(facts: ClusterFacts): CheckResult {
   const { servers, up, path } = facts;
@@ -31,21 +42,47 @@ export function checkVoters(facts: ClusterFacts): CheckResult {
     const missing = risk.hosts.map((name) => ({ name }));
     return [(risk.reason === "voters_blocked" ? failure : warning)(missing, risk.message, risk.remedy)];
   });
+  const undecided = findUndecidedDirectories(facts).filter(
+    (key) => !all.some(({ list }) => list.path === `/${key}`),
+  );
+  const silent = findSilentLines(facts);
+  const isPair = undecided.length > 0 && up.length + silent.length === 2;
+  const outlook = isPair ? "; with two servers, conditional changes are unguarded" : "";
+  const remedy = isPair || undecided.length === 0 ? null : formatPeerLineRemedy(silent);
+  if (remedy !== null) {
+    const paths = listOf(undecided.map((key) => `/${key}`));
+    const causes = new Set(
+      silent.map(({ name, address }) => `${name} does not ${address === null ? "resolve" : "respond"}`),
+    );
+    const message = `\`edit\`, \`patch\` and \`put-file\` are blocked in ${paths}: choosing the first voters needs every server in peers.txt, but ${listOf([...causes])}`;
+    findings.push(warning(silent, message, remedy));
+  }
   return {
     findings,
-    summary:
-      all.map(({ summary }) => summary).join("; ") || `none have been chosen yet${formatOutlook(facts)}`,
+    summary: all.map(({ summary }) => summary).join("; ") || `none have been chosen yet${outlook}`,
   };
 }
 
-/** Explains why the first conditional change will not create an automatic list. */
-function formatOutlook({ servers, up }: ClusterFacts): string {
-  const isPinned = up.some(({ settings }) =>
-    [...settings.values()].some((each) => (each["voters"] ?? NOT_SET) !== NOT_SET),
-  );
-  if (isPinned) return "";
-  const listed = new Set(up.flatMap(({ peers }) => peers ?? []).map(({ addr }) => addr));
-  const down = servers.filter(({ isUp, survey }) => !isUp && listed.has(survey.address));
-  if (up.length + down.length === 2) return "; with two servers, conditional changes are unguarded";
-  return down.length === 0 ? "" : `; the first conditional change will wait for ${namesOf(down)}`;
+/** Returns the directories for which some server has no voter list, and would derive one from `peers.txt`. */
+function findUndecidedDirectories({ up, path }: ClusterFacts): readonly string[] {
+  const keys = up
+    .flatMap(({ diagnostics }) => Object.entries(diagnostics?.directories ?? {}))
+    .filter(([, { voters, settings }]) => voters === null && (settings["voters"] ?? NOT_SET) === NOT_SET)
+    .map(([key]) => key);
+  return [...new Set(keys)].filter((key) => path === null || key === keyOf(path));
+}
+
+/** Returns the entries of `peers.txt` whose server is down. The address is null if the name does not resolve. */
+function findSilentLines({
+  servers,
+  up,
+}: ClusterFacts): readonly { readonly name: string; readonly address: string | null }[] {
+  const lines = new Map(up.flatMap(({ peers }) => peers ?? []).map(({ addr, name }) => [addr, name]));
+  const down = servers.flatMap(({ isUp, survey: { address, denial } }) => {
+    const name = lines.get(address);
+    return isUp || denial !== null || name === undefined ? [] : [{ name, address }];
+  });
+  const unresolved = new Set(up.flatMap(({ status }) => status?.unresolved ?? []));
+  for (const { name } of down) unresolved.delete(name);
+  return [...down, ...Array.from(unresolved, (name) => ({ name, address: null }))];
 }

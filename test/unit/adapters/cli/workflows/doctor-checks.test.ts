@@ -358,11 +358,30 @@ test.each([
   );
 });
 
-test("says that the first conditional change will wait for a server that is down", () => {
+test("names the line of a server that is down while there are no voters", () => {
   const all = createServers([{ directory: { voters: null } }]);
   const servers = all.map((each) => ({ ...each, isUp: each.name !== "web3" }));
   const facts = { servers, up: all.slice(0, 2), path: null } as unknown as ClusterFacts;
-  expect(checkVoters(facts).summary).toMatch(/will wait for web3$/);
+  expect(checkVoters(facts).findings).toMatchObject([
+    {
+      status: "warning",
+      message: expect.stringMatching(/blocked in .flags and .site: .* web3 does not respond$/),
+      remedy: expect.stringMatching(/the line .web3. in peers.txt/),
+    },
+  ]);
+});
+
+test.each([
+  ["warns", "no voters", { voters: null }, [expect.stringContaining("wbe4 does not resolve")]],
+  ["does not warn", "pinned voters", { voters: null, settings: { voters: "web1" } }, []],
+])("%s about a line that does not resolve in a directory with %s", (_, __, directory, expected) => {
+  const up = createServers([{ directory }]).map((each) => ({ ...each, status: { unresolved: ["wbe4"] } }));
+  const { findings } = checkVoters({ servers: up, up, path: null } as unknown as ClusterFacts);
+  expect(findings.map(({ message }) => message)).toEqual(expected);
+});
+
+test("ignores the servers' own reports about the voter majority", () => {
+  expect(findingsOf(createServers([{ problems: { "voter majority of site": "at risk" } }]))).toEqual([]);
 });
 
 test("accepts a single server as its own voter", () => {
