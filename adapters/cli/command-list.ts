@@ -39,6 +39,10 @@ export const COMMAND_GROUPS: Readonly<Record<string, Readonly<Record<string, Com
   },
   "Other commands": {
     voters: ["Show or change the voters of a base directory.", () => import("./commands/voters.ts")],
+    "safe-to-remove": [
+      "Wait until old servers can be switched off.",
+      () => import("./commands/safe-to-remove.ts"),
+    ],
     completion: ["Print a shell completion script.", () => import("./commands/completion.ts")],
   },
   hidden: {

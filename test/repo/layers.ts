@@ -134,6 +134,7 @@ const KERNEL_INTERFACE = [
   "client/survey/release-history.ts",
   "client/survey/release-plan.ts",
   "client/survey/retry-rules.ts",
+  "client/survey/safe-removal.ts",
   "client/survey/survey.ts",
   "client/update/",
   "client/upload/replace-outcome.ts",

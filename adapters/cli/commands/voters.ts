@@ -54,7 +54,7 @@ export default defineCommand({
     "ciruela voters init -d /site web1 web2 web3",
   ],
   remarks: [
-    "A conditional change, such as `edit` or `patch`, needs a majority of the voters of its base directory. The servers choose and replace the voters automatically until you change the list with this command. After that, they do so only if `voter-count` is set in server.yaml.",
+    "A conditional change, such as `edit` or `patch`, needs a majority of the voters of its base directory. Three or more servers choose the voters at the directory's first version. They replace them, and grow or shrink the list with the cluster, until you change the list with this command. After that, they do so only if `voter-count` is set in server.yaml.",
     "`add`, `remove` and `replace` need a majority of the current voters. SERVER, OLD and NEW are host names, addresses, machine IDs or ID prefixes. A new voter must be running and in peers.txt.",
     "`init` creates the first list, and `reset` replaces a list whose majority is permanently lost. For both, the hosts are the new voters. `reset` can lose changes that only the lost voters had, and asks for confirmation in a terminal.",
     "Every subcommand except `list` needs a key from master.key. `remove` and `replace` return once the former voters can be switched off. See docs/reference/voters.md.",

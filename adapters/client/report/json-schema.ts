@@ -234,6 +234,7 @@ export const JSON_SCHEMAS = {
     remedy: "string or null",
     servers: "string[]",
   },
+  obstacle: { kind: "string", message: "string", remedy: "string", servers: "string[]" },
   voters: {
     path: "string",
     cluster_id: "string or null",

@@ -24,15 +24,17 @@ export function selectServers(
   const isNamed = (server: PolledServer): boolean =>
     [server.name, server.hostname].some((each) => each?.toLowerCase() === text) ||
     hasAddress(server, (address) => [address, hostOf(address)].includes(text) || addresses.includes(address));
-  const hasPrefix = ({ machine }: PolledServer): boolean =>
-    text.length >= ID_PREFIX_LENGTH_MIN && machine?.startsWith(text) === true;
   const { voters, peers } = view;
   const all = [...voters, ...peers];
   // A host name such as `db01` is also a valid ID prefix, so names take precedence.
-  if (!all.some(isNamed)) return all.filter(hasPrefix);
+  if (!all.some(isNamed)) return all.filter(({ machine }) => hasIdPrefix(machine, text));
   const groups =
     purpose === "remove" ? [voters, peers] : [peers.filter(responds), voters.filter(responds), peers, voters];
   return groups.map((group) => group.filter(isNamed)).find((matches) => matches.length > 0) ?? [];
+}
+
+export function hasIdPrefix(machine: string | null, text: string): boolean {
+  return text.length >= ID_PREFIX_LENGTH_MIN && machine?.startsWith(text) === true;
 }
 
 function responds({ machine, state }: PolledServer): boolean {

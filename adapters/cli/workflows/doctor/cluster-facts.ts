@@ -19,6 +19,8 @@ export type ExaminedServer = {
   readonly isEntryPoint: boolean;
   /** Null if the user may deploy, but may not read. */
   readonly status: ServerStatus | null;
+  /** True if the server sent its unfiltered status page, which needs read access to all of its directories. */
+  readonly mayReadAll: boolean;
   /** Null if the server's release has no such page. */
   readonly diagnostics: Diagnostics | null;
   /** The other servers in its `peers.txt`, or null if its release does not report them all. */

@@ -93,6 +93,7 @@ async function examineServer(
     isUp,
     isEntryPoint: entryPoint !== undefined,
     status: parsedStatus,
+    mayReadAll: setup.hasSecurity,
     diagnostics,
     peers: diagnostics?.peers ?? parseLegacyPeers(parsedStatus, await get("/peers/")),
     settings: new Map(settings),

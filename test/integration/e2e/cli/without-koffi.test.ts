@@ -103,6 +103,11 @@ test("voters signs a command", async () => {
   expect((await run("voters", "reset", "-d", DEST, host())).stdout).toContain("manual");
 });
 
+test("safe-to-remove refuses to remove the only server", async () => {
+  const result = await collectOutput(start(["safe-to-remove", "-t", "0s", host()]));
+  expect(result).toMatchObject({ status: 75, stderr: expect.stringContaining("none would remain") });
+});
+
 test("watch runs its command for the current version", async () => {
   const client = start(["watch", "-d", DEST, host(), "--", "cat", deployed("link")]);
   const ended = collectOutput(client);

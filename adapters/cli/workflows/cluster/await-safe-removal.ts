@@ -1,0 +1,111 @@
+/** Repeats a survey for `ciruela safe-to-remove`, and prints the kernel's verdict on each. */
+import { setTimeout } from "node:timers/promises";
+import { parsePathRules, type PathRules } from "../../../../kernel/boundary/status/record-pages.ts";
+import { historyPagePath } from "../../../../kernel/boundary/status/status-page-parser.ts";
+import {
+  assessRemoval,
+  type InspectedServer,
+  type RemovalProgress,
+  type RemovalVerdict,
+} from "../../../../kernel/client/survey/safe-removal.ts";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import { createStatusClient, type StatusClient } from "../../../client/connection/status-client.ts";
+import { jsonObject } from "../../../client/report/json-schema.ts";
+import type { Reporter } from "../../../client/report/reporter.ts";
+import type { ReadOptions } from "../../args/options.ts";
+import { describeObstacle } from "../../output/notices/removal-obstacles.ts";
+import { SYSEXIT } from "../../session/exit-status.ts";
+import type { ExaminedServer } from "../doctor/cluster-facts.ts";
+import { examineCluster, fetchPage } from "../doctor/examine-cluster.ts";
+import { listOf } from "../doctor/findings.ts";
+import { mapConcurrently } from "../doctor/server-probes.ts";
+
+type RemovalOptions = Pick<ReadOptions, "entryPoints" | "access" | "deadlineMs"> & {
+  readonly names: readonly string[];
+};
+/** The removal times that each server has reported, by machine ID. */
+type Removals = Map<string | null, Map<VPath, PathRules>>;
+
+const POLL_INTERVAL_MS = 2_000;
+/** Independent of `--deadline`, so that even the shortest one allows a complete survey. */
+const SURVEY_TIMEOUT_MS = 15_000;
+const LOOKUPS_PER_SURVEY_MAX = 200;
+/** The exit statuses of the obstacles that waiting does not clear. */
+const PERMANENT_OBSTACLES = [
+  ["may_not_read", SYSEXIT.refused],
+  ["older_server", SYSEXIT.unreachable],
+  ["unknown_server", SYSEXIT.usage],
+  ["ambiguous_server", SYSEXIT.usage],
+] as const;
+
+export async function awaitSafeRemoval(options: RemovalOptions, reporter: Reporter): Promise<number> {
+  const { names, access } = options;
+  const deadline = performance.now() + options.deadlineMs;
+  const pages = createStatusClient(access);
+  const named = await mapConcurrently(names, async (name) => ({
+    name,
+    addresses: options.entryPoints.includes(name) ? await pages.resolve(name) : [],
+  }));
+  const removals: Removals = new Map();
+  const printed = new Set<string>();
+  for (let progress: RemovalProgress = { named, baseline: null }; ; ) {
+    const entryPoints = [...options.entryPoints, ...progress.named.flatMap(({ addresses }) => addresses)];
+    const survey = { entryPoints, access, deadlineMs: SURVEY_TIMEOUT_MS };
+    const { servers, up } = await examineCluster(null, survey, false);
+    if (up.length === 0 && printed.size === 0) {
+      const advice = access.diagnostics.unreachableAdvice(
+        "check the names, and that the servers are running",
+      );
+      return reporter.fail("unreachable", `no server responded: ${advice}`, SYSEXIT.unreachable);
+    }
+    const verdict = await assessWithLookups(servers, progress, removals, pages);
+    const obstacles = verdict.obstacles.map(describeObstacle);
+    const [first] = obstacles;
+    if (first === undefined) break;
+    for (const [code, status] of PERMANENT_OBSTACLES) {
+      const found = obstacles.find(({ kind }) => kind === code);
+      if (found !== undefined) return reporter.fail(code, `${found.message}: ${found.remedy}`, status);
+    }
+    for (const each of obstacles.filter(({ message }) => !printed.has(message))) {
+      printed.add(each.message);
+      reporter.note(`Waiting: ${each.message}: ${each.remedy}.`, jsonObject("obstacle", each));
+    }
+    const leftMs = deadline - performance.now();
+    if (leftMs <= 0) {
+      const others = obstacles.length > 1 ? ` (and ${obstacles.length - 1} more)` : "";
+      const message = `it is not safe to remove ${listOf(names)}: ${first.message}${others}`;
+      return reporter.fail("deadline", message, SYSEXIT.again);
+    }
+    progress = verdict;
+    await setTimeout(Math.min(POLL_INTERVAL_MS, leftMs));
+  }
+  reporter.data(`It is safe to remove ${listOf(names)}.`, null);
+  return SYSEXIT.ok;
+}
+
+/** Fetches the history pages that a first verdict requests, adds them to `removals`, and returns a second verdict. */
+async function assessWithLookups(
+  servers: readonly ExaminedServer[],
+  progress: RemovalProgress,
+  removals: Removals,
+  pages: StatusClient,
+): Promise<RemovalVerdict> {
+  const inspect = ({ survey, name, status, diagnostics, mayReadAll }: ExaminedServer): InspectedServer => ({
+    ...survey,
+    name,
+    isRestricted: survey.denial !== null || (status !== null && !mayReadAll),
+    // Only the status page shows whether the other pages are complete.
+    diagnostics: status === null ? null : diagnostics,
+    unresolved: status?.unresolved ?? [],
+    removals: removals.get(survey.machine) ?? new Map(),
+  });
+  const { lookups } = assessRemoval(servers.map(inspect), progress);
+  await mapConcurrently(lookups.slice(0, LOOKUPS_PER_SURVEY_MAX), async ({ server, path }) => {
+    const survey = servers.find(({ name }) => name === server)?.survey;
+    if (survey === undefined) return;
+    const rules = parsePathRules((await fetchPage(survey, historyPagePath(path), pages)) ?? {});
+    const known = removals.get(survey.machine) ?? new Map<VPath, PathRules>();
+    if (rules !== null) removals.set(survey.machine, known.set(path, rules));
+  });
+  return assessRemoval(servers.map(inspect), progress);
+}

@@ -1,0 +1,105 @@
+/** Tests the verdict of `ciruela safe-to-remove` for a cluster in which web1 leaves, and web2 to web4 remain. */
+import { expect, test } from "vitest";
+import { parseDiagnostics } from "../../../../../kernel/boundary/status/diagnostics-page.ts";
+import { assessRemoval, type InspectedServer } from "../../../../../kernel/client/survey/safe-removal.ts";
+import type { ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
+
+type Difference = Partial<InspectedServer> & {
+  readonly page?: object;
+  readonly site?: object;
+  readonly voters?: object;
+};
+type Differences = Readonly<Record<number, Difference>>;
+
+const PATH = "/site/current" as VPath;
+const DOWN = { answered: false, diagnostics: null, holdings: [] };
+const peer = (n: number) => ({ name: `line${n}`, addr: `10.0.0.${n}:24783`, machine_id: `abcd${n}f` });
+const version = (time: number, state: "complete" | "downloading" = "complete"): Difference => ({
+  holdings: [{ path: PATH, image: `${time}` as ImageId, since: new Date(time).toISOString(), state }],
+});
+const removed = (times: object): Difference => ({
+  holdings: [],
+  removals: new Map([[PATH, { deletedAt: null, expiredAt: null, removedUntil: null, ...times }]]),
+});
+const most = (difference: Difference): Differences => ({ 3: difference, 4: difference });
+const all = (difference: Difference): Differences => ({ 2: difference, ...most(difference) });
+const start = (name = "web1") => ({ named: [{ name, addresses: [] }], baseline: null });
+
+function cluster(differences: Differences): readonly InspectedServer[] {
+  const members = [2, 3, 4].map(peer);
+  return [1, 2, 3, 4].map((n) => {
+    const { page, site, voters, ...rest } = { ...version(5), ...differences[n] };
+    const { addr, machine_id } = peer(n);
+    const hostname = `web${n}`;
+    const list = { cluster_id: "a", epoch: 2, is_voting: n > 1, members, ...voters };
+    const own = { hostname, machine_id, mode: "open", now: 0, peers: members };
+    return {
+      name: hostname,
+      hostname,
+      machine: machine_id,
+      addresses: [addr],
+      answered: true,
+      features: ["membership"],
+      isRestricted: false,
+      diagnostics: parseDiagnostics({ ...own, directories: { site: { voters: list, ...site } }, ...page }),
+      unresolved: [],
+      removals: new Map(),
+      ...rest,
+    } as InspectedServer;
+  });
+}
+
+test.each<[string, Differences]>([
+  ["the hand-over is complete", {}],
+  ["one remaining server is down", { 4: DOWN }],
+  ["one remaining server rejects the version", { 4: version(4) }],
+  ["the remaining servers have a newer version", all(version(6))],
+  ["the leaving server has an outdated voter list", { 1: { voters: { epoch: 1, members: [peer(1)] } } }],
+  ["the path was deleted", all(removed({ deletedAt: 6 }))],
+  ["auto-clean has removed the path", all(removed({ removedUntil: 5 }))],
+])("allows the removal when %s", (_, differences) => {
+  expect(assessRemoval(cluster(differences), start()).obstacles).toEqual([]);
+});
+
+test.each<[string, string, Differences]>([
+  ["unreachable", "the leaving server is down", { 1: DOWN }],
+  ["unreachable", "a diagnostics page is lost", { 2: { diagnostics: null } }],
+  ["unreachable", "the survey has skipped a server", { 2: { ...DOWN, isUntried: true } }],
+  ["unreachable,no_majority", "most remaining servers are down", most(DOWN)],
+  ["none_remaining", "no other server responds", all(DOWN)],
+  ["may_not_read", "a directory is hidden", { 1: { isRestricted: true } }],
+  ["older_server", "a server does not report voters", { 2: { features: [] } }],
+  ["listed", "one server lists it", { 2: { page: { peers: [peer(1)] } } }],
+  ["listed", "its line does not resolve", { 2: { unresolved: ["web1"] } }],
+  ["voter", "only it knows the newest list", { 1: { voters: { epoch: 3, members: [peer(1)] } } }],
+  ["no_majority", "most voters are joining", most({ voters: { is_voting: false } })],
+  ["no_majority", "most voters use an earlier list", most({ voters: { epoch: 1 } })],
+  ["missing_version", "most servers are behind", most(version(4))],
+  ["missing_version", "most servers are downloading", most(version(5, "downloading"))],
+  ["missing_version", "most servers have lost their volume", most({ site: { unavailable: ["/site"] } })],
+  ["missing_version", "the version is newer than a deletion", all(removed({ deletedAt: 4 }))],
+  ["not_served,no_majority", "only it has the directory", all({ page: { directories: {} } })],
+])("reports %s when %s", (expected, _, differences) => {
+  const { obstacles } = assessRemoval(cluster(differences), start());
+  expect(obstacles.map(({ kind }) => kind).join()).toBe(expected);
+});
+
+test.each([
+  ...["WEB1", "line1", "10.0.0.1", "10.0.0.1:24783", "abcd1"].map((name) => [name, "listed"]),
+  ["wbe1", "unknown_server"],
+  ["abcd", "ambiguous_server"],
+])("looks up the name %s, and reports %s", (name, kind) => {
+  const servers = cluster({ 2: { page: { peers: [peer(1)] } } });
+  expect(assessRemoval(servers, start(name)).obstacles).toMatchObject([{ kind }]);
+});
+
+test("remembers a server whose name disappears from peers.txt", () => {
+  const first = assessRemoval(cluster({ 2: { page: { peers: [peer(1)] } } }), start("line1"));
+  expect(assessRemoval(cluster({}), first).obstacles).toEqual([]);
+});
+
+test("terminates when most servers stay one deployment behind, unless the only copy would be lost", () => {
+  const first = assessRemoval(cluster(most(version(4))), start());
+  expect(assessRemoval(cluster({ 1: version(6), 2: version(6) }), first).obstacles).toEqual([]);
+  expect(assessRemoval(cluster({ 1: version(6) }), first).obstacles).toHaveLength(1);
+});
