@@ -28,8 +28,10 @@ export const INVARIANTS = {
   order_broken: "a conditional change that is signed after another one has succeeded is based on that one",
   change_hangs: "while a majority of the voters is reachable, some pending change ends within seconds",
   guard_dropped: "a server that knows the voters never falls back to an unguarded change",
-  voters_seized: "only an operator shortens a list of voters, or makes it manual",
-  voters_stale: "an automatic list of voters replaces its dead members, and grows with the cluster",
+  voters_seized:
+    "only a command or a delisting shortens a list of voters, and only a command makes it manual",
+  voters_stale:
+    "a healthy cluster has voters, and an automatic list replaces its dead members and follows the size of the cluster",
   handover_early: "a `voters` command succeeds only when the new voters have the records and their versions",
   wrong_cluster: "a command changes only the cluster that it names, and clusters keep their own voters",
   vote_forgotten:

@@ -110,7 +110,7 @@ export type MissingMajority = {
 };
 export const VOTER_ABSENCES = [
   "unreachable",
-  "never_seen", // the entry has not responded since the directory's first conditional change
+  "never_seen", // the entry has not been identified as a server
   "abstains", // the server responds, but cannot vote
 ] as const;
 export type MissingVoter = Pick<Member, "name" | "address"> & {

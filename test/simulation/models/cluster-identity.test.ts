@@ -4,7 +4,7 @@ import { runHistory } from "./cluster-identity.ts";
 const HISTORIES = Number(process.env.MODEL_HISTORIES ?? 500);
 
 describe("the model of cluster identity", () => {
-  it.each(["creation", "restore", "outsider"])(
+  it.each(["creation", "growth", "restore", "outsider"])(
     "violates no invariant in the scenario %s",
     { timeout: 600_000 },
     (scenario) => {
@@ -16,6 +16,7 @@ describe("the model of cluster identity", () => {
 
   it.each([
     ["majority_creates", "split", "creation", 9],
+    ["stale_line_skipped", "split", "growth", 267],
     ["acceptor_has_epoch", "split", "creation", 22],
     ["creation_not_agreed", "split", "creation", 114],
     ["version_without_epoch", "split", "creation", 2],

@@ -21,6 +21,7 @@ const listEachOther = (a, b) => a.peers.includes(b.id) && b.peers.includes(a.id)
  * Runs one history, and returns the names of the violated invariants. The scenarios are:
  *
  * - `creation`: any two peer lists share a server, and a server that has a changed version may get any list.
+ * - `growth`: four new servers list all five, and the first lists only itself until it gets the same list.
  * - `restore`: all servers list each other, and databases are restored from backups of any age.
  * - `outsider`: the sixth server runs, and its operator clones and resets it.
  */
@@ -34,10 +35,16 @@ export function runHistory(seed, scenario, bug = null) {
   const othersOf = (id) => PRODUCTION.filter((other) => other !== id);
   const someList = (id, least) => [id, ...sample(prng, othersOf(id), least + randomBelow(prng, 5 - least))];
   const servers = ids.map((id) => {
-    const peers = id === OUTSIDER ? [id] : someList(id, scenario === "restore" ? 4 : 2);
+    const isAlone = id === OUTSIDER || (id === 0 && scenario === "growth");
+    const peers = isAlone ? [id] : someList(id, scenario === "restore" || scenario === "growth" ? 4 : 2);
     return { id, token: ++serial, peers, ...EMPTY };
   });
-  const reaches = (a, b) => cutOff.includes(a.id) === cutOff.includes(b.id);
+  const contacted = new Set();
+  const isOnSameSide = (a, b) => cutOff.includes(a) === cutOff.includes(b);
+  function reaches(a, b) {
+    if (a.id !== b.id && isOnSameSide(a.id, b.id)) contacted.add(a.id).add(b.id);
+    return isOnSameSide(a.id, b.id);
+  }
   const seatsOf = (some) => some.map((id) => ({ id, token: servers[id].token }));
   const votersOf = (epoch) => servers.filter((server) => holdsSeat(server, epoch));
 
@@ -161,9 +168,19 @@ export function runHistory(seed, scenario, bug = null) {
     found(proposer, bug === "reset_polls_only_members" ? members : proposer.peers, members);
   }
 
+  /** The most cautious way to skip a stale line: one entry that no server has ever reached, among four equal lists. */
+  function withoutStaleLine({ id, peers }) {
+    const present = peers.filter((peer) => isOnSameSide(id, peer) || contacted.has(peer));
+    return present.length === 4 && present.every((peer) => servers[peer].peers.length === 5)
+      ? present
+      : peers;
+  }
+
   function change(entry) {
     const { epoch, has: base, peers } = entry;
-    if (epoch === null) return found(entry, peers, sample(prng, peers, peers.length < 3 ? 1 : pick([1, 3])));
+    const quorum = bug === "stale_line_skipped" ? withoutStaleLine(entry) : peers;
+    if (epoch === null)
+      return found(entry, quorum, sample(prng, quorum, peers.length < 3 ? 1 : pick([1, 3])));
     const time = base.time + 1 + randomBelow(prng, 6);
     const version = { time, changes: [...base.changes, ++serial], cluster: epoch.cluster };
     const members = epoch.members.map(({ id }) => id);
@@ -194,6 +211,9 @@ export function runHistory(seed, scenario, bug = null) {
   const disturb = {
     creation(server) {
       server.peers = someList(server.id, server.has === FIRST ? 2 : 0);
+    },
+    growth(server) {
+      server.peers = PRODUCTION;
     },
     restore(server) {
       backups.push(...servers.map((each) => ({ ...each })));

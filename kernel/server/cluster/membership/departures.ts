@@ -106,7 +106,7 @@ function isPartitionRuledOut(
   // The machine counts at another address.
   if (entry.lastMachine !== null && !others.includes(entry)) return true;
   // An operator has declared that the silent servers are lost.
-  if (node.membership.resetAt > (entry.lastSeenAt ?? -Infinity)) return true;
+  if (node.votes.resetAt > (entry.lastSeenAt ?? -Infinity)) return true;
   // A server that we have seen since this one fell silent is on our side.
   const present = others.filter((each) => isSeenAfter(each, firstPingAt)).length;
   const surplus = 2 * (present + 1) - (others.length + 1);

@@ -31,9 +31,10 @@ export function isSelfWithdrawn(node: NodeState): boolean {
   );
 }
 
-/** Returns false if a failed lookup or an empty source of peers may be the reason why a server is not listed. */
+/** Returns false if a failed lookup or a restart of Cantal may be the reason why a server is not listed. */
 export function isPeerListComplete({ auth, gossip }: NodeState): boolean {
-  return auth.isPeerListResolved && [...gossip.view.listed.values()].some(({ isDelisted }) => !isDelisted);
+  const entries = [...gossip.view.listed.values()];
+  return auth.isPeerListResolved && (entries.length === 0 || entries.some(({ isDelisted }) => !isDelisted));
 }
 
 /** Returns the identity of the server at an address, or null if none has ever been seen there. */

@@ -143,9 +143,14 @@ function advancePoll(
   const hasCommand = directory.inquiries.some(({ request }) =>
     request.command?.machines.some((machine) => !isAmong([...poll.responses, ...poll.voters], { machine })),
   );
+  // A distant spare may always be slower than the voters.
+  const awaitsSpare =
+    planned.kind === "none" &&
+    directory.consultations.length + directory.inquiries.length === 0 &&
+    poll.peers.some(({ address }) => round.replies.get(address)?.kind === "pending");
   if (
     !isComplete &&
-    ((noMajority !== null && obstacle === null) || hasCommand) &&
+    ((noMajority !== null && obstacle === null) || hasCommand || awaitsSpare) &&
     isWorthWaiting(node, round)
   )
     return;

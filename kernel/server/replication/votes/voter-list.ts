@@ -187,6 +187,11 @@ function mayContactUnlisted(node: NodeState, directory: DirectoryVotes): boolean
   return directory.isAttached || (!node.auth.isPeerListResolved && isSeated(node, directory));
 }
 
+/** Returns the address if a client may be sent there. An unlisted one may belong to another cluster. */
+export function listedAddress({ gossip }: NodeState, address: Address | null | undefined): Address | null {
+  return address !== null && address !== undefined && gossip.view.listed.has(address) ? address : null;
+}
+
 function isSeated({ config }: NodeState, { stored }: DirectoryVotes): boolean {
   return holdsSeat(stored?.epoch?.members ?? [], { machine: config.machine, token: stored?.token ?? null });
 }
@@ -216,11 +221,6 @@ export function handoverTargetsOf(
     const address = lastAddressOf(directory, member);
     return mayContactAll && address !== null ? [address] : [];
   });
-}
-
-/** Returns the address if a client may be sent there. An unlisted one may belong to another cluster. */
-export function listedAddress({ gossip }: NodeState, address: Address | null | undefined): Address | null {
-  return address !== null && address !== undefined && gossip.view.listed.has(address) ? address : null;
 }
 
 /** Returns true if the cluster is so large that most servers never vote, and two voters rarely gossip with each other. */

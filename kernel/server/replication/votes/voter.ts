@@ -239,7 +239,7 @@ export function adoptEpoch(node: NodeState, directory: LoadedVotes, chosen: Epoc
   directory.lastPoll = null;
   directory.unsettledSince = null;
   directory.isInvited &&= cluster === before?.cluster;
-  if (epoch.isForced && isManual && before !== null) node.membership.resetAt = node.now.mono;
+  if (epoch.isForced && isManual && before !== null) node.votes.resetAt = node.now.mono;
   directory.isAttached &&= cluster === before?.cluster;
   // Counts of the old epoch decide nothing in the new one, but no later base may be below them.
   for (const [path, activity] of directory.activity) {

@@ -38,8 +38,6 @@ export type MembershipState = {
   rotatesUntil: number;
   /** True if an earlier peer list named this server. */
   wasSelfListed: boolean;
-  /** When this server last followed a `ciruela voters reset`. */
-  resetAt: number;
 };
 
 export type Delisting = {
@@ -152,6 +150,5 @@ export function createMembershipState(now: Now, incarnationId: string): Membersh
     delistings: new Map(),
     rotatesUntil: 0,
     wasSelfListed: false,
-    resetAt: -Infinity,
   };
 }

@@ -205,6 +205,8 @@ export type VotesState = {
   readonly foundings: Map<string, { at: number; attempts: number }>;
   /** The directories in which a download has started since the planner last ran. */
   readonly deployed: Set<string>;
+  /** When this server last followed a `ciruela voters reset`. */
+  resetAt: number;
   nextRound: number;
   /** True if the planner has new input. */
   isDirty: boolean;
@@ -222,6 +224,7 @@ export function createVotesState(): VotesState {
     foundings: new Map(),
     deployed: new Set(),
     isResolving: true,
+    resetAt: -Infinity,
     nextRound: 1,
     isDirty: false,
     wakeAt: null,

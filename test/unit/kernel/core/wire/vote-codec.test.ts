@@ -81,6 +81,7 @@ const MESSAGES = [
       epochId: id,
       mode: "manual",
       isGuarded: true,
+      isProvisional: true,
       voters: [server],
       peers: [server],
       refusal: { code: "pinned", machine },
@@ -91,7 +92,15 @@ const MESSAGES = [
       result: {
         kind: "status",
         listedAs: [],
-        member: { hostname: "web1", isFetching: false, voterCount: 3, listed: [machine], held: [path] },
+        member: {
+          hostname: "web1",
+          isFetching: false,
+          voterCount: 3,
+          listed: [machine],
+          held: [path],
+          isListComplete: true,
+          isProvisional: true,
+        },
       },
     },
     { type: "Vote", ...status, result: { kind: "reservation", verdict: "wait" } },
@@ -153,7 +162,7 @@ test("the field names of messages and files are the released ones, although they
   ).toBe(
     "accepted action active_in address after arriving attempt ballot base cause challenge change cluster code " +
       "command counted epoch epoch_id first forgotten grant grants held hostname hosts id identities image " +
-      "is_fetching is_forced is_guarded is_held is_listed is_manual is_own is_unguarded key kind last listed " +
+      "is_fetching is_forced is_guarded is_held is_list_complete is_listed is_manual is_own is_provisional is_unguarded key kind last listed " +
       "listed_as machine machines member members missing mode name needs_images newer_epoch newest number old_image old_timestamp " +
       "operation other_cluster path peers previous promised proposal record records refusal reject_reason replaces " +
       "reserved result round sender signature signatures size state timestamp token verdict version versions vote " +
