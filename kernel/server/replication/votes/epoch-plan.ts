@@ -198,18 +198,22 @@ function planRepair(poll: PollSummary): readonly ServerSummary[] | null {
 
 function planShrinking(poll: PollSummary): readonly ServerSummary[] | null {
   const { voters, listedCount, isResolved } = poll;
-  const leavers = voters.filter(({ machine }) =>
-    isMajority(
-      voters,
-      ({ status }) => status?.isListComplete === true && status.listed.every((each) => each !== machine),
-    ),
+  // `listed` also omits a server that does not serve the directory, which may last only for a reload.
+  const leavers = voters.filter(
+    ({ machine, entries }) =>
+      entries.every(({ isDelisted }) => isDelisted) &&
+      isMajority(
+        voters,
+        ({ status }) => status?.isListComplete === true && status.listed.every((each) => each !== machine),
+      ),
   );
   const stayers = voters.filter((voter) => !leavers.includes(voter));
   // A listed server without a seat will replace a leaver once it has caught up.
   const size = roundDownToOdd(Math.max(stayers.length, listedCount));
   if (!isResolved || leavers.length === 0 || size < 1 || size > stayers.length) return null;
   // DNS may omit a voter only because it is restarting, which must not make the cluster depend on one server.
-  if (size === 1 && leavers.some(({ response, hasEntry }) => response === null && hasEntry)) return null;
+  if (size === 1 && leavers.some(({ response, entries }) => response === null && entries.length > 0))
+    return null;
   const isReady = (voter: VoterSummary): boolean => voter.state === "ready" && mayTakeSeat(poll, voter);
   const kept = stayers.toSorted((a, b) => Number(isReady(b)) - Number(isReady(a))).slice(0, size);
   return isMajority(kept, isReady) ? kept : null;

@@ -5,6 +5,7 @@
  * Gossip only chooses the moment, and `epoch-plan.ts` decides from a poll. The servers take turns in the order of their
  * machine IDs, so that they do not compete for ballots.
  */
+import type { Download } from "../../../block-scheduling/download-state.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { keyOf, type VPath } from "../../../core/model/ids.ts";
 import { mayServePath, exceedsGossipFanout } from "../../../gossip/peer-table.ts";
@@ -16,7 +17,9 @@ import { hasMorePeersThanSeats } from "./voter-list.ts";
 /** Fewer servers may be the start of a cluster that is set up one server at a time, which must end with one list. */
 export const FOUNDERS_MIN = 3;
 const TURN_MS = 2_000;
-const TURN_MS_MAX = 60_000;
+/** An attempt opens a connection to every server, so a turn is longer among many. */
+const TURN_MS_PER_PEER = 50;
+const BACKOFF_FACTOR_MAX = 32;
 /** A longer peer list is examined only every few gossip rounds. */
 const ADDRESSES_PER_ROUND = 20;
 
@@ -33,10 +36,11 @@ export function foundWhenDue(node: NodeState, key: string): void {
   const { votes, now } = node;
   const turn = votes.directories.get(key)?.stored?.epoch ? null : turnOf(node, key);
   if (turn === null) return void votes.foundings.delete(key);
-  const founding = votes.foundings.get(key) ?? { at: now.mono + turn * TURN_MS, attempts: 0 };
+  const turnMs = TURN_MS + TURN_MS_PER_PEER * node.gossip.view.peers.size;
+  const founding = votes.foundings.get(key) ?? { at: now.mono + turn * turnMs, attempts: 0 };
   votes.foundings.set(key, founding);
   if (now.mono < founding.at) return;
-  founding.at = now.mono + (turn + 1) * Math.min(TURN_MS_MAX, TURN_MS * 2 ** founding.attempts++);
+  founding.at = now.mono + (turn + 1) * turnMs * Math.min(BACKOFF_FACTOR_MAX, 2 ** founding.attempts++);
   const directory = openDirectoryVotes(votes, key);
   directory.isFounding = true;
   schedulePollOfVoters(votes, directory, now.mono);
@@ -53,11 +57,9 @@ function turnOf(node: NodeState, key: string): number | null {
   if (view.peers.size + 1 < FOUNDERS_MIN || !node.auth.isPeerListResolved || view.duplicateIds.size > 0)
     return null;
   // A connection to each of many servers would compete with the deployment.
-  if (
-    hasMorePeersThanSeats(node) &&
-    (node.downloads.running.size > 0 || now.mono - node.gossip.rounds.changedAt < TURN_MS)
-  )
-    return null;
+  const isDeploying = ({ directory, sourceLostSince }: Download): boolean =>
+    directory.key === key && sourceLostSince === null;
+  if (hasMorePeersThanSeats(node) && [...node.downloads.running.values()].some(isDeploying)) return null;
   const mayServe = mayServePath(`/${key}` as VPath);
   const others = [...addressesOfServers(node)].filter(
     ({ currentPeer }) => currentPeer === null || mayServe(currentPeer),

@@ -12,6 +12,7 @@ import {
 } from "../../../core/model/votes.ts";
 import type { PolledServer, ServerState } from "../../../core/wire/messages/membership-types.ts";
 import type { MemberStatus } from "../../../core/wire/messages/vote-types.ts";
+import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import { listedEntriesOf } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, Round, RoundReply } from "../../state/replication/votes.ts";
@@ -41,8 +42,8 @@ export type VoterSummary = ServerSummary & {
   readonly isSilent: boolean;
   /** False if we may contact the voter only to take over its seat, and not for a client's change. */
   readonly isUsable: boolean;
-  /** True if our peer list has an address of the voter, if only for its grace period. */
-  readonly hasEntry: boolean;
+  /** The addresses of the voter in our peer list, including those in their grace period. */
+  readonly entries: readonly PeerListEntry[];
 };
 
 export type PollSummary = {
@@ -141,7 +142,7 @@ export function summarisePoll(node: NodeState, directory: DirectoryVotes, round:
       seat,
       isSilent: isSilent(node, directory, seat, replacementDelayMsOf(node)),
       isUsable: targetOf(node, directory, seat) !== undefined,
-      hasEntry: [...listed.values()].some((entry) => machineAt(node, directory, entry) === seat.machine),
+      entries: [...listed.values()].filter((entry) => machineAt(node, directory, entry) === seat.machine),
     })) ?? [];
   const polled = [own, ...entries.filter(({ address }) => round.replies.has(address))].map(describePeer);
   const copies = [...round.replies.values()].flatMap((reply) =>
