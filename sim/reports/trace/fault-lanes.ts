@@ -26,7 +26,7 @@ const VERBS_BY_LANE: Readonly<Record<string, readonly string[]>> = {
   processors: ["starve"],
   clocks: ["clock"],
   disks: ["slow", "fail", "hang", "rot", "edit", "litter", "mount", "unmount", "remove", "save"],
-  members: ["config", "join", "leave", "peers"],
+  members: ["config", "join", "leave", "peers", "dns"],
   lies: ["betray"],
   "lost messages": [],
 };

@@ -7,10 +7,15 @@ import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
 import type { ChangeVerb, UploadVerb } from "../../scenarios/script/script.ts";
 import { type Content, contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
+import { DB_ROOT } from "../../world/network/addresses.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import { type ChangeObserver, changeProcess } from "./change-process.ts";
-import { type ChangingClients, type SimulatedCluster, addClientHost } from "../cluster/cluster-state.ts";
+import {
+  type ChangingClients,
+  type SimulatedCluster,
+  addClientHost,
+  currentAddressOf,
+} from "../cluster/cluster-state.ts";
 import type { Change } from "../../model/facts.ts";
 import type { Model } from "../../model/model.ts";
 import type { Process } from "../../world/hosts/host-types.ts";
@@ -111,7 +116,7 @@ export function startUpdateClient(
     source: SOURCE_ROOT,
     id: 0,
     upload: { ...upload, skew },
-    servers: to.map(addressOf),
+    servers: to.map((server) => currentAddressOf(cluster, server)),
     secret,
     oldImage: null,
     known: null,

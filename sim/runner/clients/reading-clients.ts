@@ -7,8 +7,13 @@ import { createReadChecker, type ReadChecker } from "../../invariants/protocol/r
 import { Violation } from "../../invariants/violation.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
-import { addClientHost, type ReadingClients, type SimulatedCluster } from "../cluster/cluster-state.ts";
+import { DB_ROOT } from "../../world/network/addresses.ts";
+import {
+  addClientHost,
+  currentAddressOf,
+  type ReadingClients,
+  type SimulatedCluster,
+} from "../cluster/cluster-state.ts";
 import type { ReaderSpec } from "../protocols/protocol-interface.ts";
 
 const TARGET_ROOT = "/home/target" as RootName;
@@ -30,7 +35,7 @@ export function createReadingClients(): ReadingClients {
       const spec: ReaderSpec = {
         name,
         read: verb,
-        to: verb.from.map(addressOf),
+        to: verb.from.map((server) => currentAddressOf(cluster, server)),
         db: DB_ROOT,
         target: TARGET_ROOT,
         keys:

@@ -16,7 +16,7 @@ import {
 import { parseListedVersions, type SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import type { Address, Now, VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
-import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
+import { DB_ROOT } from "../../world/network/addresses.ts";
 import { injectCacheFault } from "./cache-faults.ts";
 import { startSwitchingSource } from "./changing-source.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
@@ -34,7 +34,12 @@ import type { UploadVerb } from "../../scenarios/script/script.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
 import type { Host, Process } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { type SimulatedCluster, secretOf, addClientHost } from "../cluster/cluster-state.ts";
+import {
+  type SimulatedCluster,
+  secretOf,
+  addClientHost,
+  currentAddressOf,
+} from "../cluster/cluster-state.ts";
 import { surveyFirst } from "./survey-first.ts";
 import { readStatusPage } from "../observation/inspect-server.ts";
 
@@ -207,7 +212,7 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
     source: SOURCE_ROOT,
     id,
     upload: verb,
-    servers: verb.to.map(addressOf),
+    servers: verb.to.map((server) => currentAddressOf(cluster, server)),
     secret: secretOf(cluster.script, verb.key),
     oldImage,
     known: rollback?.image ?? null,

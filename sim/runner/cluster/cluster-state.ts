@@ -20,7 +20,7 @@ import type { FaultCoverage } from "../faults/fault-coverage.ts";
 import type { PhaseTriggers } from "../faults/phase-triggers.ts";
 import type { World } from "../../world/hosts/world.ts";
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
-import { DB_ROOT } from "../../world/network/addresses.ts";
+import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
 import type { CheckedRun, Pending } from "../../invariants/invariant.ts";
 import type { Version } from "../../model/facts.ts";
 import type { Content } from "../../world/disk/content/generated-trees.ts";
@@ -88,6 +88,8 @@ export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
   readonly diskSnapshots: Map<string, DiskImage>;
   /** Servers that have left the cluster. */
   readonly left: Set<string>;
+  /** Servers that the supervisor does not restart, because of a `stop` line. */
+  readonly stopped: Set<string>;
   /** The original peer file of each server whose peer file a fault has changed. */
   readonly peerFiles: Map<string, NodeSpec["peers"]>;
   /** By server: the peer file names whose DNS resolution the script has changed. */
@@ -114,6 +116,11 @@ export function healthyServers({ nodes, left, model, script, world }: SimulatedC
   return [...nodes.keys()]
     .filter((name) => !left.has(name) && !model.isImpaired(name, "byzantine") && isCore(script, name))
     .flatMap((name) => world.host(name) ?? []);
+}
+
+/** Returns the address of a server, which need not exist yet. */
+export function currentAddressOf({ nodes }: SimulatedCluster, name: string): Address {
+  return nodes.get(name)?.address ?? addressOf(name);
 }
 
 /** Sets the configuration with which a server starts. It does not notify a running process. */

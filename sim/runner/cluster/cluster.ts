@@ -116,7 +116,7 @@ export function createCluster(
       stopped(host) {
         if (!nodes.has(host.name)) return readers.stopped(cluster, host);
         world.timeline.after(RESTART_DELAY_MICROS, () => {
-          if (!cluster.left.has(host.name)) host.start();
+          if (!cluster.left.has(host.name) && !cluster.stopped.has(host.name)) host.start();
         });
       },
     },
@@ -172,6 +172,7 @@ export function createCluster(
     faults: new Map(),
     diskSnapshots: new Map(),
     left: new Set(),
+    stopped: new Set(),
     peerFiles: new Map(),
     dnsCaches: new Map(),
     peerNames: new Map(),

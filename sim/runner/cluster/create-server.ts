@@ -20,7 +20,7 @@ import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { resolvePeers } from "./peer-resolution.ts";
 import { withKeyRule } from "./config-changes.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
-import { configure, type SimulatedCluster } from "./cluster-state.ts";
+import { configure, currentAddressOf, type SimulatedCluster } from "./cluster-state.ts";
 import { getOrCreate } from "../../invariants/tables.ts";
 import { scriptedSecurityOf } from "../faults/security-changes.ts";
 
@@ -57,7 +57,7 @@ export function addNode(
     isServing: true,
     clean: rules,
     keepList: rules?.list === true ? "" : null,
-    peers: peerFileOf(name, peers),
+    peers: peerFileOf(cluster, name, peers),
     ...(script.cluster.hasDnsName === true ? { hasDnsName: true } : {}),
     keys: [...cluster.commonKeys].reduce<readonly SigningKeyRule[]>(
       (rules, [key, rule]) => withKeyRule(rules, key, rule),
@@ -149,10 +149,20 @@ function configOf({ lines }: Script, name: string): VerbOf<"config"> | undefined
   return lines.flatMap(({ verb }) => (verb.kind === "config" && verb.host === name ? verb : []))[0];
 }
 
-export function peerFileOf(name: string, peers: readonly string[]): NodeSpec["peers"] {
+export function peerFileOf(
+  cluster: SimulatedCluster,
+  name: string,
+  peers: readonly string[],
+): NodeSpec["peers"] {
   return peers
     .filter((peer) => peer !== name)
-    .map((peer) => getOrCreate(peerEntries, peer, () => ({ name: peer, address: addressOf(peer) })));
+    .map((peer) => {
+      const [entry, address] = [
+        getOrCreate(peerEntries, peer, () => ({ name: peer, address: addressOf(peer) })),
+        currentAddressOf(cluster, peer),
+      ];
+      return entry.address === address ? entry : { name: peer, address };
+    });
 }
 
 /** Shares peer entries between peer files, because a run may have a thousand files of a thousand entries each. */

@@ -11,7 +11,13 @@ import type { SimulatedCluster } from "./cluster-state.ts";
 export const UNRESOLVABLE_NAME = "n9999";
 
 export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, host: string): Event {
-  const { peers, address: ownAddress, isOld, hasUnresolvedName = false } = model.config(host);
+  const {
+    peers,
+    address: ownAddress,
+    listedAddress = ownAddress,
+    isOld,
+    hasUnresolvedName = false,
+  } = model.config(host);
   const failure = (name: string) =>
     ({
       troubles: [{ name, what: "the name does not resolve" }],
@@ -25,7 +31,7 @@ export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, hos
     (model.env.now() / MILLISECOND) as MonoMs,
   ];
   // An emulated 0.6.12 would not recognise itself in its own status page.
-  const own = isOld === true ? [] : [ownAddress];
+  const own = isOld === true || listedAddress === null ? [] : [listedAddress];
   if (peers.length > 0 || !hasUnresolvedName)
     mergeResolvedAddresses(cache, [...own, ...peers.map(({ address }) => address)], now, Infinity);
   return {

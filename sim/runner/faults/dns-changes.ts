@@ -17,7 +17,7 @@ import { addressOf } from "../../world/network/addresses.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { NameResolution } from "../../scenarios/script/operator-verbs.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
-import type { SimulatedCluster, PeerNames } from "../cluster/cluster-state.ts";
+import { currentAddressOf, type SimulatedCluster, type PeerNames } from "../cluster/cluster-state.ts";
 import { recordPeers } from "../cluster/config-changes.ts";
 
 const RESOLVE_INTERVAL_MICROS = 2 * SECOND;
@@ -59,7 +59,7 @@ function tick(cluster: SimulatedCluster, host: Host, names: PeerNames): void {
   if (cluster.healed) return;
   for (const { text } of dueNames(list, host.clock.now().mono))
     world.timeline.after(RESOLVE_LATENCY_MICROS, () => {
-      const addresses = addressesOf(text, resolutions.get(text) ?? "one");
+      const addresses = addressesOf(cluster, text, resolutions.get(text) ?? "one");
       recordResolution(list, text, addresses, host.clock.now().mono);
       notifyResolvedPeers(cluster, host, names);
     });
@@ -75,9 +75,14 @@ function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, { list }: Pe
   host.feed({ kind: "peers_resolved", ...update });
 }
 
-function addressesOf(name: string, resolution: NameResolution): readonly Address[] {
+function addressesOf(
+  cluster: SimulatedCluster,
+  name: string,
+  resolution: NameResolution,
+): readonly Address[] {
   if (resolution === "none") return [];
-  return resolution === "one" ? [addressOf(name)] : [addressOf(name), ipv6AddressOf(name)];
+  const address = currentAddressOf(cluster, name);
+  return resolution === "one" ? [address] : [address, ipv6AddressOf(name)];
 }
 
 function ipv6AddressOf(name: string): Address {

@@ -6,6 +6,7 @@
 import { setPeers } from "../cluster/config-changes.ts";
 import { leaveCluster, stepClock } from "./perform-action.ts";
 import { FAULT_FREE_LINK, type NetworkEndpoint, TRAFFIC_KINDS } from "../../world/network/network.ts";
+import { refreshAddresses, withCurrentAddresses } from "./address-changes.ts";
 import { healSecurity } from "./security-changes.ts";
 import { restoreFreeSpace } from "./operator-actions.ts";
 import { unmountVolumes } from "./volume-mounts.ts";
@@ -26,6 +27,7 @@ export function healCluster(cluster: SimulatedCluster): void {
   for (const name of cluster.faults.keys()) if (shouldHeal(name)) cluster.faults.delete(name);
   for (const host of clonesIn(cluster)) leaveCluster(cluster, host);
   healPeerFiles(cluster, shouldHeal);
+  for (const name of nodes.keys()) if (shouldHeal(name)) refreshAddresses(cluster, name);
   healSecurity(cluster);
   for (const name of [...nodes.keys(), ...others]) {
     const host = world.host(name);
@@ -42,6 +44,7 @@ export function healCluster(cluster: SimulatedCluster): void {
     if (!nodes.has(name) || cluster.left.has(name)) continue;
     const error = host.clock.errorMs();
     if (Math.abs(error) > CLOCK_ERROR_MS_MAX) stepClock(cluster, host, -error);
+    cluster.stopped.delete(name);
     host.start();
   }
 }
@@ -71,7 +74,10 @@ function healLinks({ world, script }: SimulatedCluster, shouldHeal: (name: strin
 function healPeerFiles(cluster: SimulatedCluster, shouldHeal: (name: string) => boolean): void {
   const { left } = cluster;
   for (const [name, peers] of cluster.peerFiles) {
-    const remaining = peers.filter((peer) => !left.has(peer.name));
+    const remaining = withCurrentAddresses(
+      cluster,
+      peers.filter((peer) => !left.has(peer.name)),
+    );
     if (shouldHeal(name)) setPeers(cluster, name, remaining);
   }
 }

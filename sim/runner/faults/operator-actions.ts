@@ -139,7 +139,7 @@ function withSettings(settings: ServerSettings, verb: VerbOf<"reload">): ServerS
 
 /** Returns an alternative address for a host, which no peer file lists. */
 function otherAddress({ station: { address } }: Host, nth: number): Address {
-  return address.replace(/^10\.0\./, `10.${200 + nth}.`) as Address;
+  return address.replace(/^10\.\d+\./, `10.${200 + nth}.`) as Address;
 }
 
 /** Changes a signing key on all servers, including those that join later. */

@@ -9,6 +9,7 @@ import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts
 import { makeByzantine } from "./byzantine-server.ts";
 import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
+import { changeAddress, setDnsResponse } from "./address-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
 import { startRecordCommand } from "../clients/record-commands.ts";
 import { startDeployment } from "../clients/deploying-clients.ts";
@@ -100,7 +101,11 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       break;
   }
   if (
-    (verb.kind === "crash" || verb.kind === "start" || verb.kind === "keep" || verb.kind === "starve") &&
+    (verb.kind === "crash" ||
+      verb.kind === "start" ||
+      verb.kind === "keep" ||
+      verb.kind === "dns" ||
+      verb.kind === "starve") &&
     verb.host === "*"
   )
     return applyToAllServers(cluster, verb);
@@ -127,17 +132,23 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       cluster.diskSnapshots.set(host.name, host.disk.snapshot());
       return nodes.has(host.name);
     case "start":
+      cluster.stopped.delete(verb.host);
       // Only servers can be started. A client that has exited stays down.
       if (!nodes.has(verb.host) || cluster.left.has(verb.host) || host.state() !== "down") return false;
       if (verb.machine !== null) changeMachineId(cluster, host, verb.machine);
+      if (verb.address !== undefined) changeAddress(cluster, host, verb.address);
       host.start();
       return true;
+    case "dns":
+      coverage.hit("peers", host);
+      return setDnsResponse(cluster, host.name, verb.peers);
     case "leave":
       return leaveCluster(cluster, host);
     case "peers":
       recordHit();
-      if (verb.isLasting === true) cluster.peerFiles.set(verb.host, peerFileOf(verb.host, verb.peers));
-      return setPeers(cluster, verb.host, peerFileOf(verb.host, verb.peers));
+      if (verb.isLasting === true)
+        cluster.peerFiles.set(verb.host, peerFileOf(cluster, verb.host, verb.peers));
+      return setPeers(cluster, verb.host, peerFileOf(cluster, verb.host, verb.peers));
     case "keep":
       if (!setKeepList(cluster, host.name, verb)) return false;
       recordHit();
@@ -151,9 +162,11 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       if (host.state() !== "paused") return false;
       host.resume();
       return true;
+    case "stop":
     case "restart":
       if (host.state() !== "running" || !nodes.has(host.name)) return false;
-      recordHit();
+      coverage.hit("restart", host);
+      if (verb.kind === "stop") cluster.stopped.add(host.name);
       host.feed({ kind: "stop" });
       return true;
     case "stall":
@@ -212,7 +225,7 @@ export function stepClock({ monitor }: SimulatedCluster, host: Host, ms: number)
 
 function applyToAllServers(
   cluster: SimulatedCluster,
-  verb: VerbOf<"crash" | "start" | "keep" | "starve">,
+  verb: VerbOf<"crash" | "start" | "keep" | "dns" | "starve">,
 ): boolean {
   const results = Array.from(cluster.nodes.keys(), (name) => {
     const host = cluster.world.host(name);
@@ -289,10 +302,11 @@ function join(cluster: SimulatedCluster, verb: VerbOf<"join">): boolean {
   }
   if (!left.delete(verb.host)) return false;
   for (const { name, peers } of nodes.values()) {
-    if (name === verb.host) setPeers(cluster, name, peerFileOf(name, verb.peers));
-    else setPeers(cluster, name, [...peers, ...peerFileOf(name, [verb.host])]);
+    if (name === verb.host) setPeers(cluster, name, peerFileOf(cluster, name, verb.peers));
+    else setPeers(cluster, name, [...peers, ...peerFileOf(cluster, name, [verb.host])]);
   }
   cluster.coverage.hit("rejoin", known);
+  cluster.stopped.delete(verb.host);
   known.start();
   return true;
 }

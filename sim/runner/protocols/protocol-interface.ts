@@ -46,6 +46,8 @@ export type NodeSpec = {
   readonly peers: readonly { readonly name: string; readonly address: Address }[];
   /** True if the peer file is one DNS name for this server and its peers. */
   readonly hasDnsName?: boolean;
+  /** The address that the name returns for this server itself, or null for none. The default is `address`. */
+  readonly listedAddress?: Address | null;
   /** True if the peer file also has a name that does not resolve. */
   readonly hasUnresolvedName?: boolean;
   /** The signing keys that may upload, or that could until they expired. */

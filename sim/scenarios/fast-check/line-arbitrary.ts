@@ -86,7 +86,7 @@ export const FIELD_HOSTS: Readonly<Record<string, (scene: Scene) => readonly str
   "link.to": serversAndUploader,
   "reset.to": serversAndUploader,
   "rate.host": serversAndUploader,
-  "start.host": hostsAfter("crash"),
+  "start.host": hostsAfter("crash", "stop"),
   "resume.host": hostsAfter("pause"),
   "unmount.host": hostsAfter("mount"),
   "join.host": (scene) => {

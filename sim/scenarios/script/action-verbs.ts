@@ -466,7 +466,20 @@ export const ACTIONS = {
     diskAfterCrash,
   ),
   save: defineGrammar("takes a snapshot of the server's disk", hostArg),
-  start: defineGrammar("starts the server process", hostOrAllArg, machine),
+  start: defineGrammar(
+    "starts the server process",
+    hostOrAllArg,
+    machine,
+    optionalOption(
+      "address",
+      integerWord(1, 9),
+      "start at another address, which `dns` or the end of the faults publishes",
+    ),
+  ),
+  stop: defineGrammar(
+    "stops the server cleanly; it stays down until `start`, or for good after `leave`",
+    hostArg,
+  ),
   restart: defineGrammar("stops the server cleanly and starts it again", hostArg),
   pause: defineGrammar("suspends the process", hostArg),
   resume: defineGrammar("resumes the process", hostArg),
@@ -482,6 +495,11 @@ export const ACTIONS = {
     hostArg,
     peers,
     flagOption("lasting as isLasting", "the file stays when the faults end"),
+  ),
+  dns: defineGrammar(
+    "the server permanently resolves the current addresses of exactly these servers, which need not include itself",
+    hostOrAllArg,
+    peers,
   ),
   disable: defineGrammar(
     "disables these features on a server or client from its next start",

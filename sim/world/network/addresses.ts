@@ -24,6 +24,11 @@ function newAddress(name: string): Address {
   return `10.${net}.${Math.floor(number / 250)}.${(number % 250) + 1}:${PORT}` as Address;
 }
 
+/** Returns the address of a server after `start address=N`. */
+export function movedAddressOf(name: string, nth: number): Address {
+  return addressOf(name).replace(/^10\.0\./, `10.${nth}.`) as Address;
+}
+
 export function ipOf(address: string): string {
   return address.slice(0, address.lastIndexOf(":"));
 }

@@ -67,7 +67,7 @@ export type NetworkHandler = {
 /** The attachment of one host to the simulated network. */
 export type NetworkEndpoint = {
   readonly name: string;
-  readonly address: Address;
+  address: Address;
   /** Source address of outgoing datagrams. It may differ from `address` on a host with several addresses. */
   sourceAddress: Address;
   /** True if the host accepts connections, which clients do not. */
@@ -212,6 +212,8 @@ export type Network = {
   endpointAt(address: Address): NetworkEndpoint | undefined;
   /** Makes an endpoint reachable at an additional address. */
   addAddress(endpoint: NetworkEndpoint, address: Address): void;
+  /** Gives an endpoint a new main address. Traffic to the previous one is dropped. */
+  moveEndpoint(endpoint: NetworkEndpoint, address: Address): void;
   /** Returns the number of attached endpoints. */
   size(): number;
   setState(endpoint: NetworkEndpoint, state: EndpointState): void;
@@ -453,6 +455,11 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
     },
     endpointAt: (address) => byAddress.get(address),
     addAddress: (endpoint, address) => void byAddress.set(address, endpoint),
+    moveEndpoint(endpoint, address) {
+      byAddress.delete(endpoint.address);
+      byAddress.set(address, endpoint);
+      endpoint.address = endpoint.sourceAddress = address;
+    },
     size: () => byName.size,
     setState(endpoint, state) {
       endpoint.state = state;
