@@ -1,15 +1,63 @@
 /**
  * Durable: a server confirms only a version that it has, and a power cut loses neither that version nor the record of an
- * accepted upload. A client counts only servers that have had its version.
+ * accepted upload. A client counts only servers that have had its version, and reports no majority on the minority
+ * side of a partition, even if DNS hides the other side.
  */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { type Fact, imageOf, isOlder, newestOf } from "../../model/facts.ts";
 import { serves } from "../../model/configuration.ts";
-import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
+import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
+import { hasCommand } from "../../model/membership.ts";
+import { SECOND } from "../../world/hosts/timeline.ts";
+import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
-export function durable({ model }: CheckedRun): Invariant {
+/** How long a process is documented to remember an address that DNS no longer returns. */
+const ADDRESS_GRACE_MICROS = 600 * SECOND;
+
+export function durable({ model, world }: CheckedRun): Invariant {
+  /** By server: the peers that DNS has dropped while they were on the other side of a partition, and when. */
+  const hiddenPeers = new Map<string, Map<string, number>>();
+  const listedPeers = new Map<string, NodeSpec["peers"]>();
+
+  function isCutOff(host: string, peer: string): boolean {
+    const [own, other] = [world.host(host)?.station, world.host(peer)?.station];
+    return own !== undefined && other?.state === "up" && !world.network.reaches(other, own, "datagrams");
+  }
+
+  /** A side that is a majority may go on as the whole cluster, because it cannot distinguish the others from dead servers. */
+  function trackHiddenPeers({ name: host, peers }: NodeSpec): void {
+    const hidden = getOrCreate(hiddenPeers, host, () => new Map<string, number>());
+    const [before, after] = [
+      (listedPeers.get(host) ?? []).map(({ name }) => name),
+      peers.map(({ name }) => name),
+    ];
+    listedPeers.set(host, peers);
+    for (const peer of before)
+      if (!after.includes(peer) && isCutOff(host, peer)) hidden.set(peer, model.env.now());
+    const servers = [...new Set([host, ...before, ...after, ...hidden.keys()])];
+    if (2 * servers.filter((peer) => isCutOff(host, peer)).length < servers.length) hidden.clear();
+  }
+
+  function checkMajority({ name, upload: { to } }: ClientSpec, holders: ReadonlySet<string>): void {
+    const otherSides = to.map((host) =>
+      [...(hiddenPeers.get(host) ?? [])].filter(
+        ([peer, since]) =>
+          model.env.now() - since < ADDRESS_GRACE_MICROS &&
+          !holders.has(peer) &&
+          isCutOff(host, peer) &&
+          !hasCommand(model, host, "reset"),
+      ),
+    );
+    const missing = Math.min(...otherSides.map(({ length }) => length));
+    if (missing >= holders.size)
+      throw new Violation(
+        "false_success",
+        `${name} reported a majority with ${holders.size} servers, but ${missing} others are running behind a partition`,
+      );
+  }
+
   function checkPowerCut({ host, path, tree, version }: Fact<"tree_changed">): void {
     const { confirmed, admitted } = model.replica(host, path);
     // A commit that failed after its switch leaves a newer tree, whose record the next upload overwrites.
@@ -52,9 +100,10 @@ export function durable({ model }: CheckedRun): Invariant {
   }
 
   function checkSuccess(
-    { name, upload: { confirm = 1 } }: ClientSpec,
+    client: ClientSpec,
     { path, image, servers }: Extract<UploaderReport, { type: "finished" }>,
   ): void {
+    const [{ name }, { confirm = 1 }] = [client, client.upload];
     const [signature = null] = model.signaturesOf(path, image);
     const holders = new Set(
       [...model.servers.keys()].filter(
@@ -76,10 +125,15 @@ export function durable({ model }: CheckedRun): Invariant {
         "false_success",
         `${name} succeeded, but only ${holders.size} of ${required} servers have had its upload`,
       );
+    if (confirm === "majority") checkMajority(client, holders);
   }
 
   return {
     onFact(fact) {
+      if (fact.kind === "configured" && fact.config.hasDnsName === true && fact.config.isOld !== true)
+        trackHiddenPeers(fact.config);
+      // A new process knows only the addresses that DNS returns to it.
+      if (fact.kind === "started") hiddenPeers.delete(fact.host);
       if (fact.kind === "tree_changed" && fact.by === "power_cut") checkPowerCut(fact);
       if (fact.kind === "started")
         for (const path of model.host(fact.host).replicas.keys()) checkRecord(fact.host, path);
