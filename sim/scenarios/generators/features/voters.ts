@@ -53,6 +53,77 @@ const replace: Transition = ({ server, others, newServer, pick }, members) => {
   ];
 };
 
+const publish = (hosts: Iterable<string>, members: Iterable<string>): Sequence =>
+  Array.from(hosts, (host) => `dns ${host} peers=${[...members].join()}`);
+
+/** Delists servers, and then stops or kills them. An impatient operator does not wait for the hand-over. */
+function retire(step: Step, members: Set<string>, removed: readonly string[]): Sequence {
+  const { next, pick, oneIn } = step;
+  const all = [...members];
+  for (const name of removed) members.delete(name);
+  return [
+    ...publish(all, members),
+    edit(step, pick(...all)),
+    pick(1_000, REPAIR_MS, REPAIR_MS * removed.length),
+    ...(oneIn(3) ? [] : [...removed.map((name) => `stop ${name}`), 500]),
+    ...removed.map((name) => `leave ${name}`),
+    next("confirm=majority", { path: `${step.path}3`, to: pick(...members) }),
+  ];
+}
+
+function addServers({ servers, newServer, pick }: Step, members: Set<string>, count: number): Sequence {
+  const added = Array.from({ length: count }, newServer);
+  for (const name of added) members.add(name);
+  return [
+    ...added.map((name) => `join ${name} peers=${[...members].join()}`),
+    ...publish(servers, members),
+    pick(300, 4_000, REPAIR_MS),
+  ];
+}
+
+const scaleIn: Transition = (step, members) => [
+  ...addServers(step, members, members.size < 5 ? step.pick(0, 2, 2) : 0),
+  ...retire(step, members, step.shuffled([...members]).slice(0, step.pick(1, 2, 2))),
+];
+
+const switchBlueGreen: Transition = (step, members) => [
+  ...addServers(step, members, 3),
+  ...retire(step, members, step.servers),
+];
+
+const readdressInTurn: Transition = (step) => {
+  const { servers, pick, below } = step;
+  return servers.flatMap((host) => [
+    pick(`stop ${host}`, `stop ${host}`, `crash ${host} disk=kept`),
+    500,
+    `start ${host} address=${1 + below(9)}`,
+    edit(step, pick(...servers)),
+    below(3_000),
+    ...publish(servers, servers),
+    pick(0, 1_000, 6_000),
+  ]);
+};
+
+/** DNS with health checks shows each side of a partition only its own servers. */
+const partitionWithDns: Transition = (step) => {
+  const { servers, path, next, client, shuffled, below } = step;
+  const side = shuffled(servers).slice(1 + below(servers.length - 1));
+  const rest = servers.filter((name) => !side.includes(name));
+  const upload = next("confirm=majority", { path: `${path}3`, to: step.pick(...side) });
+  return [
+    `split ${side.join()},${client()} ${rest.join()}`,
+    below(3_000),
+    ...publish(side, side),
+    ...publish(rest, rest),
+    8_000,
+    upload,
+    edit(step, step.server),
+    step.duration(),
+    "heal",
+    ...publish(servers, servers),
+  ];
+};
+
 const shortenPeerFile: Transition = (step) => {
   const { server, other, servers, pick, duration } = step;
   return [
@@ -199,6 +270,10 @@ function transitionsFor(size: number): readonly Transition[] {
   const usual = [
     replace,
     replace,
+    scaleIn,
+    switchBlueGreen,
+    readdressInTurn,
+    partitionWithDns,
     shortenPeerFile,
     restartWithoutDns,
     restoreBackup,
