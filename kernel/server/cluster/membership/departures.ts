@@ -12,7 +12,7 @@ import { sendPing } from "../../../gossip/address-aliases.ts";
 import { setPeerList, type PeerListEntry, forgetPeer } from "../../../gossip/peer-table.ts";
 import type { Delisting } from "../../state/cluster/membership.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
-import { addressesOfServers, isOwnPeerEntry, isWithdrawn } from "./roster.ts";
+import { addressesOfServers, isOwnPeerEntry } from "./roster.ts";
 
 const PINGS_REQUIRED = 4;
 const PINGS_PER_ROUND_MAX = 32;
@@ -21,6 +21,8 @@ const PING_AFTER_MS = 2_000;
 const IN_FLIGHT_MS = 1_000;
 /** A name counts as returning changing subsets for this long after it has returned a running server again. */
 const ROTATION_MS = 180_000;
+/** DNS with health checks may take this long to return a server again after it has recovered. */
+const RELISTING_MS = 60_000;
 
 /** Replaces the peer list, and starts to track the addresses that it has lost. */
 export function replacePeerList(node: NodeState, peers: readonly ListedPeer[]): void {
@@ -62,7 +64,11 @@ export function recordPresence(
 ): void {
   if (isStopping) entry.stoppedAt = now.mono;
   const delisting = membership.delistings.get(entry.address);
-  if (delisting !== undefined) Object.assign(delisting, { pings: 0, hasLeft: false });
+  if (delisting === undefined) return;
+  // The name probably dropped this server because it was unreachable, and not because an operator withdrew it.
+  if (delisting.pings >= PINGS_REQUIRED)
+    membership.rotatesUntil = Math.max(membership.rotatesUntil, now.mono + RELISTING_MS);
+  Object.assign(delisting, { pings: 0, hasLeft: false });
 }
 
 /** Pings the delisted servers that are silent, and removes those that have left. Called once per gossip round. */
@@ -115,7 +121,7 @@ function isPartitionRuledOut(
   if (entry.lastSeenAt === null) return formerSize > 0 && present + Number(hasOwnEntry(node)) >= formerSize;
   // A partition neither stops a server cleanly nor lets it outlive its delisting. If most voters do that without handing
   // over their seats, the cluster has an outage.
-  const isDeliberate = hasStopped(entry) || (isWithdrawn(node, entry) && isSeenAfter(entry, since));
+  const isDeliberate = hasStopped(entry) || isSeenAfter(entry, Math.max(since, node.membership.rotatesUntil));
   return isDeliberate && (surplus === 0 || !isVoter(node, entry));
 }
 
