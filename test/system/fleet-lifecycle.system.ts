@@ -1,6 +1,6 @@
 /**
  * Takes a closed cluster behind one name through 3, 7 and 3 servers, a rolling restart with new addresses, and the
- * replacement of every server. Deployments and edits run throughout, and nobody changes the voters.
+ * replacement of every server. Deployments and edits run throughout, and no operator changes the voters.
  * Requires root and the Debian packages `iproute2` and `util-linux`.
  */
 import { readdirSync, readFileSync } from "node:fs";

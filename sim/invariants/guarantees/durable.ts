@@ -26,7 +26,7 @@ export function durable({ model, world }: CheckedRun): Invariant {
     return own !== undefined && other?.state === "up" && !world.network.reaches(other, own, "datagrams");
   }
 
-  /** A side that is a majority may go on as the whole cluster, because it cannot distinguish the others from dead servers. */
+  /** A side that is a majority may continue as the whole cluster, because it cannot distinguish the others from dead servers. */
   function trackHiddenPeers({ name: host, peers }: NodeSpec): void {
     const hidden = getOrCreate(hiddenPeers, host, () => new Map<string, number>());
     const [before, after] = [

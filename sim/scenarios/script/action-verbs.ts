@@ -477,7 +477,7 @@ export const ACTIONS = {
     ),
   ),
   stop: defineGrammar(
-    "stops the server cleanly; it stays down until `start`, or for good after `leave`",
+    "stops the server cleanly; it stays down until `start`, or permanently after `leave`",
     hostArg,
   ),
   restart: defineGrammar("stops the server cleanly and starts it again", hostArg),
