@@ -43,7 +43,7 @@ export function replacePeerList(node: NodeState, peers: readonly ListedPeer[]): 
       isSeenAfter(entry, delisting.since) &&
       !hasStopped(entry)
     )
-      membership.rotatesUntil = now.mono + ROTATION_MS;
+      membership.unsteadyUntil = now.mono + ROTATION_MS;
   }
   for (const { address, isDelisted } of gossip.view.listed.values())
     if (isDelisted && !delistings.has(address))
@@ -67,7 +67,7 @@ export function recordPresence(
   if (delisting === undefined) return;
   // The name probably dropped this server because it was unreachable, and not because an operator withdrew it.
   if (delisting.pings >= PINGS_REQUIRED)
-    membership.rotatesUntil = Math.max(membership.rotatesUntil, now.mono + RELISTING_MS);
+    membership.unsteadyUntil = Math.max(membership.unsteadyUntil, now.mono + RELISTING_MS);
   Object.assign(delisting, { pings: 0, hasLeft: false });
 }
 
@@ -121,7 +121,8 @@ function isPartitionRuledOut(
   if (entry.lastSeenAt === null) return formerSize > 0 && present + Number(hasOwnEntry(node)) >= formerSize;
   // A partition neither stops a server cleanly nor lets it outlive its delisting. If most voters do that without handing
   // over their seats, the cluster has an outage.
-  const isDeliberate = hasStopped(entry) || isSeenAfter(entry, Math.max(since, node.membership.rotatesUntil));
+  const isDeliberate =
+    hasStopped(entry) || isSeenAfter(entry, Math.max(since, node.membership.unsteadyUntil));
   return isDeliberate && (surplus === 0 || !isVoter(node, entry));
 }
 

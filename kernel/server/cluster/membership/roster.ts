@@ -19,7 +19,7 @@ export function listedEntriesOf({ gossip, membership }: NodeState): readonly Pee
 
 /** Returns true if the operator has removed the address. A name that returns changing subsets does not show that. */
 export function isWithdrawn({ membership, now }: NodeState, { isDelisted }: PeerListEntry): boolean {
-  return isDelisted && now.mono >= membership.rotatesUntil;
+  return isDelisted && now.mono >= membership.unsteadyUntil;
 }
 
 /** Returns true if the peer list once named this server, and no longer does. A list may also name only the others. */

@@ -34,8 +34,8 @@ export type MembershipState = {
   readonly legacyDownloads: Map<string, LegacyDownload>;
   /** The addresses that are in their grace period. */
   readonly delistings: Map<Address, Delisting>;
-  /** Until this time, DNS is taken to return a different subset of the servers in each response. */
-  rotatesUntil: number;
+  /** Until this time, DNS may omit running servers: it returns changing subsets, or lags behind a recovery. */
+  unsteadyUntil: number;
   /** True if an earlier peer list named this server. */
   wasSelfListed: boolean;
 };
@@ -148,7 +148,7 @@ export function createMembershipState(now: Now, incarnationId: string): Membersh
     lastPageAt: now.mono,
     legacyDownloads: new Map(),
     delistings: new Map(),
-    rotatesUntil: 0,
+    unsteadyUntil: 0,
     wasSelfListed: false,
   };
 }
