@@ -156,7 +156,13 @@ async function printVoters(
   const { terminal } = reporter;
   for (const { list, summary, risk } of await fetchVoterHealth(servers, path, access)) {
     if (terminal === undefined) reporter.note(`note: voters of ${summary}`, jsonObject("voters", list));
-    else terminal.conclude([`Voters of ${summary}.`]);
+    // A healthy automatic list needs no attention, and would displace the verdict from the last line.
+    else if (
+      list.mode !== "automatic" ||
+      list.voters.some(({ state }) => state !== "voting") ||
+      risk !== null
+    )
+      terminal.conclude([`Voters of ${summary}.`]);
     if (risk === null) continue;
     const message = `${risk.message}: ${risk.remedy}`;
     if (terminal === undefined) printWarning(reporter, { ...risk, message, path: list.path });
