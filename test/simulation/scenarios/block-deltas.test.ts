@@ -66,6 +66,6 @@ test.each([
     runUpdate(cluster, `${link}at 12s upload c2 /site/a #541 ${tree} to ${servers}`, `#540 ${tree}`, seed)
       .clientBytes;
   // Single runs with the slow link range from 1.0 to 1.4 times the bytes for one server.
-  const runs = [1, 2, 3].map((seed) => send("cluster 3", "n1 n2 n3", seed));
+  const runs = [1, 2, 3, 4, 5].map((seed) => send("cluster 3", "n1 n2 n3", seed));
   expect(runs.reduce((sum, bytes) => sum + bytes) / runs.length).toBeLessThan(1.3 * send("cluster 1", "n1"));
 });

@@ -285,8 +285,9 @@ describe("delays and slow links", () => {
       result.received.find(
         ({ host, event }) => host === "n2" && event.kind === "disk_done" && event.result.ok,
       )?.time ?? 0;
-    const baseline = runOf(UPLOAD, "at 4s heal");
-    const slow = runOf("when n2 committing hang n2 sync for=2s", UPLOAD, "at 4s heal");
+    // Without voters, the only writes are those of the download.
+    const baseline = runOf("disable n2 votes", UPLOAD, "at 4s heal");
+    const slow = runOf("disable n2 votes", "when n2 committing hang n2 sync for=2s", UPLOAD, "at 4s heal");
     expect(slow.outcome.faults).toMatchObject({ hang: 1 });
     expect(slow.outcome.cells).toHaveProperty("hang committing");
     // The first disk request is startup recovery, which the hang does not affect.

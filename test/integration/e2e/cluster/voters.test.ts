@@ -137,6 +137,7 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
       if (mode === "closed") configureClosedMode(own.configOf(server));
     }
     await own.startAll(ALL.length);
+    expect(await run("voters", "add", "n2", 1)).toMatchObject({ status: 77, reason: "not_initialised" });
     const source = writeFileTree(own.path("source"), { first: "first" });
     expect(
       await own.sync("--replace", `${source}:/site/current`, "--confirm", "4", own.addressOf(1)),
@@ -166,8 +167,8 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
   }
   const change = (file: string) => run("put-file", "-s", own.path("source", "first"), "-f", file, 1);
 
-  test("creates a list, and refuses another first list, an unknown name and a key that is no master key", async () => {
-    expect(await run("voters", "add", "n2", 1)).toMatchObject({ status: 77, reason: "not_initialised" });
+  test("replaces an unused list, and refuses another first list, an unknown name and a key that is no master key", async () => {
+    await until("the servers have chosen voters", () => own.logOf(1).includes('"voters_changed"'));
     expect(await run("voters", "init", 1, 2)).toMatchObject({
       status: 0,
       names: ["n1", "n2"],

@@ -100,7 +100,7 @@ test.concurrent("a project records its Git commit, and -d overrides its destinat
 });
 
 test.concurrent("a preview expires on every server", async () => {
-  await succeed(sync("/site/preview", "preview", "--expires", "3s"));
+  await succeed(sync("/site/preview", "preview", "--expires", "8s"));
   await until("the preview has expired", () => pagesOf("/site/preview").every((page) => page === null));
   expect(await logOf("/site/preview")).toMatchObject([{ record: { expires: expect.any(String) } }]);
   expect((await run("status", "-d", "/site/preview", "--concise")).stdout).toContain(
