@@ -87,6 +87,8 @@ export type VoterState = {
   readonly activeIn: string | null;
   /** True from the activation until the server has every image that its records name and another server has. */
   readonly needsImages: boolean;
+  /** True if the server's own peer list has named it during `epoch`, so that an omission means its removal. */
+  readonly wasSelfListed: boolean;
   readonly promised: Ballot | null;
   readonly accepted: EpochProposal | null;
 };

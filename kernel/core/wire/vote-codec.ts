@@ -63,6 +63,7 @@ const STATE_FIELDS = {
   token: id,
   epoch: nullable(epoch),
   activeIn: nullable(id),
+  wasSelfListed: withDefault(flag, false),
   needsImages: withDefault(flag, false),
   promised: nullable(ballot),
   accepted: nullable(proposal),

@@ -97,6 +97,7 @@ export function* loadVotes(
       epoch,
       activeIn: null,
       needsImages: false,
+      wasSelfListed: false,
       promised: null,
       accepted: null,
     };

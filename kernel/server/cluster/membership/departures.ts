@@ -12,7 +12,7 @@ import { sendPing } from "../../../gossip/address-aliases.ts";
 import { setPeerList, type PeerListEntry, forgetPeer } from "../../../gossip/peer-table.ts";
 import type { Delisting } from "../../state/cluster/membership.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
-import { addressesOfServers, isOwnPeerEntry } from "./roster.ts";
+import { addressesOfServers, isOwnPeerEntry, isSelfListed } from "./roster.ts";
 
 const PINGS_REQUIRED = 4;
 const PINGS_PER_ROUND_MAX = 32;
@@ -28,10 +28,8 @@ const RELISTING_MS = 60_000;
 export function replacePeerList(node: NodeState, peers: readonly ListedPeer[]): void {
   const { membership, gossip, now } = node;
   const { delistings } = membership;
-  const isSelfListed = hasOwnEntry(node);
   const formerSize =
-    Number(isSelfListed) + [...addressesOfServers(node)].filter((each) => !each.isDelisted).length;
-  membership.wasSelfListed ||= isSelfListed;
+    Number(isSelfListed(node)) + [...addressesOfServers(node)].filter((each) => !each.isDelisted).length;
   setPeerList(gossip.view, peers);
   for (const [address, delisting] of delistings) {
     const entry = gossip.view.listed.get(address);
@@ -118,7 +116,7 @@ function isPartitionRuledOut(
   const surplus = 2 * (present + 1) - (others.length + 1);
   if (surplus > 0) return true;
   // We started with an outdated response, and as many servers as it named have responded at other addresses.
-  if (entry.lastSeenAt === null) return formerSize > 0 && present + Number(hasOwnEntry(node)) >= formerSize;
+  if (entry.lastSeenAt === null) return formerSize > 0 && present + Number(isSelfListed(node)) >= formerSize;
   // A partition neither stops a server cleanly nor lets it outlive its delisting. If most voters do that without handing
   // over their seats, the cluster has an outage.
   const isDeliberate =
@@ -132,10 +130,6 @@ function isSeenAfter({ lastSeenAt }: PeerListEntry, at: number): boolean {
 
 function hasStopped(entry: PeerListEntry): boolean {
   return entry.stoppedAt !== null && !isSeenAfter(entry, entry.stoppedAt);
-}
-
-function hasOwnEntry(node: NodeState): boolean {
-  return [...node.gossip.view.listed.values()].some((each) => !each.isDelisted && isOwnPeerEntry(node, each));
 }
 
 function isVoter({ votes }: NodeState, { lastMachine }: PeerListEntry): boolean {

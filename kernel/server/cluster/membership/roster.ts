@@ -22,12 +22,10 @@ export function isWithdrawn({ membership, now }: NodeState, { isDelisted }: Peer
   return isDelisted && now.mono >= membership.unsteadyUntil;
 }
 
-/** Returns true if the peer list once named this server, and no longer does. A list may also name only the others. */
-export function isSelfWithdrawn(node: NodeState): boolean {
-  return (
-    node.membership.wasSelfListed &&
-    isPeerListComplete(node) &&
-    listedEntriesOf(node).every((entry) => isWithdrawn(node, entry) || !isOwnPeerEntry(node, entry))
+/** Returns true if the peer list names this server. A list may also name only the others. */
+export function isSelfListed(node: NodeState): boolean {
+  return [...node.gossip.view.listed.values()].some(
+    (entry) => !isWithdrawn(node, entry) && isOwnPeerEntry(node, entry),
   );
 }
 

@@ -214,7 +214,11 @@ function planShrinking(poll: PollSummary): readonly ServerSummary[] | null {
   // DNS may omit a voter only because it is restarting, which must not make the cluster depend on one server.
   if (size === 1 && leavers.some(({ response, entries }) => response === null && entries.length > 0))
     return null;
-  const isReady = (voter: VoterSummary): boolean => voter.state === "ready" && mayTakeSeat(poll, voter);
+  // A voter that still lists a leaver would give it a seat again.
+  const isReady = (voter: VoterSummary): boolean =>
+    voter.state === "ready" &&
+    mayTakeSeat(poll, voter) &&
+    voter.status?.listed.every((machine) => !isAmong(leavers, { machine })) === true;
   const kept = stayers.toSorted((a, b) => Number(isReady(b)) - Number(isReady(a))).slice(0, size);
   return isMajority(kept, isReady) ? kept : null;
 }

@@ -94,6 +94,7 @@ function pollWhenDue(node: NodeState, directory: LoadedVotes): void {
     ...directory.foreign,
   ];
   const machines = [
+    ...(directory.isInvited ? [node.config.machine] : []),
     ...members.map(({ machine }) => machine),
     ...peers.map((entry) => machineAt(node, directory, entry)),
   ];

@@ -8,13 +8,13 @@ import type { MonoMs } from "../../../core/model/ids.ts";
 import { type Epoch, VOTERS_MAX } from "../../../core/model/votes.ts";
 import { sendPing } from "../../../gossip/address-aliases.ts";
 import { type PeerListEntry, exceedsGossipFanout } from "../../../gossip/peer-table.ts";
-import { isWithdrawn } from "../../cluster/membership/roster.ts";
+import { isWithdrawn, isSelfListed } from "../../cluster/membership/roster.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { schedulePollOfVoters } from "../../state/replication/votes.ts";
 import { roundDownToOdd } from "./epoch-plan.ts";
 import { isAmong } from "./lineage.ts";
-import type { LoadedVotes } from "./persistence.ts";
+import { type LoadedVotes, updateVoterState } from "./persistence.ts";
 import { isSilent, isMajority } from "./poll-summary.ts";
 import { awaitsImages, isObsolete } from "./unbacked-records.ts";
 import {
@@ -39,6 +39,10 @@ export function reviewEpoch(node: NodeState, directory: LoadedVotes): void {
   const { epoch } = directory.stored;
   const { mono } = node.now;
   if (epoch === null || directory.task !== null || mono < directory.reviewAt) return;
+  if (!directory.stored.wasSelfListed && isAmong(epoch.members, node.config) && isSelfListed(node)) {
+    updateVoterState(directory, { wasSelfListed: true });
+    node.votes.isDirty = true;
+  }
   const pinned =
     voterListModeOf(node, directory) === "pinned" ? configuredServersOf(node, directory) : epoch.members;
   const differs = !isSameList(voterListOf(pinned), voterListOf(epoch.members));

@@ -17,7 +17,12 @@ import {
   VOTERS_MAX,
 } from "../../../core/model/votes.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
-import { listedEntriesOf, isWithdrawn, isSelfWithdrawn } from "../../cluster/membership/roster.ts";
+import {
+  listedEntriesOf,
+  isWithdrawn,
+  isPeerListComplete,
+  isSelfListed,
+} from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes, VoteTarget } from "../../state/replication/votes.ts";
 import { holdsSeat } from "./lineage.ts";
@@ -153,7 +158,9 @@ export function wantedListOf(node: NodeState, directory: DirectoryVotes): VoterL
 /** Returns the machines that `peers.txt` currently lists. Our own is among them unless it was removed. */
 export function listedMachinesOf(node: NodeState, directory: DirectoryVotes): ReadonlySet<MachineId | null> {
   const entries = servingEntriesOf(node, directory).filter((entry) => !isWithdrawn(node, entry));
-  const own = isSelfWithdrawn(node) ? [] : [node.config.machine];
+  const isRemoved =
+    directory.stored?.wasSelfListed === true && isPeerListComplete(node) && !isSelfListed(node);
+  const own = isRemoved ? [] : [node.config.machine];
   return new Set([...own, ...entries.map((entry) => machineAt(node, directory, entry))]);
 }
 

@@ -9,16 +9,18 @@ import { directoryFor } from "../../../boundary/config.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { unreachable } from "../../../core/base/assert.ts";
 import { compareText, fromHex } from "../../../core/base/text.ts";
-import { compareVPath, keyOf, type MachineId } from "../../../core/model/ids.ts";
+import { compareVPath, keyOf, type MachineId, type ConnId, hostOf } from "../../../core/model/ids.ts";
 import { type Ballot, type Epoch } from "../../../core/model/votes.ts";
 import {
   RECORDS_PER_COPY,
   type VoteOperation,
   type VoteRequest,
   type VoteResult,
+  type PathReading,
 } from "../../../core/wire/messages/vote-types.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
-import { isPeerListComplete } from "../../cluster/membership/roster.ts";
+import { isPeerListComplete, isSelfListed } from "../../cluster/membership/roster.ts";
+import { peerAddressOf, requestPage } from "../../state/network-effects.ts";
 import { logEvent, type NodeState } from "../../state/node-state.ts";
 import {
   schedulePollOfVoters,
@@ -62,6 +64,8 @@ export function answerVoteRequest(node: NodeState, directory: LoadedVotes, recei
     schedulePollOfVoters(node.votes, directory, node.now.mono + UNLISTED_POLL_DELAY_MS);
   const isCurrent = request.epoch?.id === directory.stored.epoch?.id;
   const result = isCurrent || isStatus ? perform(node, directory, request, isListed) : NO_RESULT;
+  if (result.kind === "reading" && "requester" in from)
+    fetchGrantedVersion(node, from.requester.conn, result);
   const { token, epoch, activeIn } = directory.stored;
   respondWhenDurable(node, directory, from, {
     machine: node.config.machine,
@@ -78,6 +82,19 @@ export function answerVoteRequest(node: NodeState, directory: LoadedVotes, recei
 
 /** Limits the rate at which an unlisted host can make us poll the voters. */
 const UNLISTED_POLL_DELAY_MS = 1_000;
+
+/** An entry server that has delisted us sends no gossip, so we would never count the version that we have granted. */
+function fetchGrantedVersion(node: NodeState, conn: ConnId, { record, arriving }: PathReading): void {
+  const sender = peerAddressOf(node, conn);
+  const isMissing = record.grants.some(({ version }) => version.timestamp > (record.base?.timestamp ?? 0));
+  if (sender === null || arriving !== null || !isMissing) return;
+  for (const { address, lastSeenAt } of node.gossip.view.listed.values())
+    if (
+      hostOf(address) === hostOf(sender) &&
+      node.now.mono - (lastSeenAt ?? 0) > node.config.limits.quietAfterMs
+    )
+      requestPage(node, { kind: "page", address }, "/base-dirs/");
+}
 
 function verifyReservation(
   node: NodeState,
@@ -231,7 +248,7 @@ export function adoptEpoch(node: NodeState, directory: LoadedVotes, chosen: Epoc
   const before = directory.stored.epoch;
   const { cluster, replaces, isManual } = chosen.cluster === null ? (before ?? chosen) : chosen;
   const epoch = { ...chosen, cluster, replaces, isManual };
-  updateVoterState(directory, { epoch, promised: null, accepted: null });
+  updateVoterState(directory, { epoch, wasSelfListed: isSelfListed(node), promised: null, accepted: null });
   directory.announcedOn.clear();
   directory.respondedAt.clear();
   for (const machine of directory.voterAddresses.keys())

@@ -36,8 +36,6 @@ export type MembershipState = {
   readonly delistings: Map<Address, Delisting>;
   /** Until this time, DNS may omit running servers: it returns changing subsets, or lags behind a recovery. */
   unsteadyUntil: number;
-  /** True if an earlier peer list named this server. */
-  wasSelfListed: boolean;
 };
 
 export type Delisting = {
@@ -149,6 +147,5 @@ export function createMembershipState(now: Now, incarnationId: string): Membersh
     legacyDownloads: new Map(),
     delistings: new Map(),
     unsteadyUntil: 0,
-    wasSelfListed: false,
   };
 }

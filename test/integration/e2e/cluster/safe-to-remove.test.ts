@@ -1,6 +1,7 @@
 /** Retires one of two servers of a closed cluster with `ciruela safe-to-remove`. */
 import { expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
+import { until } from "../../../support/rig/child-processes.ts";
 import { configureClosedMode } from "../../../support/rig/closed-mode.ts";
 import { ClusterRig, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 
@@ -40,4 +41,29 @@ test("succeeds only once a running server is delisted and has no seat", { timeou
 
   await rig.stop(1);
   expect(await check()).toEqual([75, "unreachable"]);
+});
+
+test("the only voter hands over its seat although it was down when it was delisted", async () => {
+  await build();
+  const rig = await ClusterRig.create("127.0.187");
+  onTestFinished(() => rig.close());
+  const start = (server, peers) => {
+    rig.configure(server, peers);
+    configureClosedMode(rig.configOf(server));
+    return rig.start(server);
+  };
+  const run = async (...words) => expect(await rig.client(rig.signed(...words))).toMatchObject({ status: 0 });
+  const [old, kept] = [rig.addressOf(1), rig.addressOf(2)];
+  const source = writeFileTree(rig.path("source"), { file: "content" });
+  const put = (name, host) => run("put-file", "-d", "/site/a", "-s", `${source}/file`, "-f", name, host);
+  await start(1, [1]);
+  await run("sync", `--replace=${source}:/site/a`, old);
+  await put("/before", old);
+  await start(2, [1, 2]);
+  await until("the new server has the version", () => rig.logOf(2).includes('"download_done"'));
+  await Promise.all([rig.stop(1), rig.stop(2)]);
+  await Promise.all([start(1, [2]), start(2, [2])]);
+  await run("safe-to-remove", "-t", "40s", old, kept);
+  await rig.stop(1);
+  await put("/after", kept);
 });

@@ -147,6 +147,7 @@ test("the field names of messages and files are the released ones, although they
     epoch,
     activeIn: id,
     needsImages: false,
+    wasSelfListed: false,
     promised: ballot,
     accepted: null,
   };
@@ -166,6 +167,6 @@ test("the field names of messages and files are the released ones, although they
       "listed_as machine machines member members missing mode name needs_images newer_epoch newest number old_image old_timestamp " +
       "operation other_cluster path peers previous promised proposal record records refusal reject_reason replaces " +
       "reserved result round sender signature signatures size state timestamp token verdict version versions vote " +
-      "voter_count voters wait_ms wanted with_peers",
+      "voter_count voters wait_ms wanted was_self_listed with_peers",
   );
 });
