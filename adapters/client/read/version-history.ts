@@ -242,7 +242,7 @@ export async function readVersionIndex(
 }
 
 export const KEEP_VERSIONS_ADVICE =
-  "a path has earlier versions only after a second deployment, and `keep-versions` in server.yaml sets how many are kept";
+  "a server has earlier versions of a path only after it has received a second deployment, and `keep-versions` in server.yaml sets how many are kept";
 
 export function historyError(
   { path, access }: HistorySource,

@@ -33,7 +33,7 @@ function textsOf(obstacle: RemovalObstacle, servers: string): readonly [message:
     case "unreachable":
       return [
         `no response from ${servers}, whose versions and voters are therefore unknown`,
-        "start each server, and check that this machine can reach it",
+        "start each server, and check that this machine can reach it; for a server that is lost, delist it and run `ciruela doctor` instead",
       ];
     case "none_remaining":
       return [
@@ -50,7 +50,7 @@ function textsOf(obstacle: RemovalObstacle, servers: string): readonly [message:
     case "no_majority":
       return [
         `the voters of /${obstacle.key} have no majority without ${servers}`,
-        "start the missing voters, or wait for them to join; `ciruela voters list` shows their states",
+        "wait for them to join, or start them if they are down; `ciruela voters list` shows their states",
       ];
     case "not_served":
       return [

@@ -66,8 +66,12 @@ export async function awaitSafeRemoval(options: RemovalOptions, reporter: Report
       const found = obstacles.find(({ kind }) => kind === code);
       if (found !== undefined) return reporter.fail(code, `${found.message}: ${found.remedy}`, status);
     }
-    for (const each of obstacles.filter(({ message }) => !printed.has(message))) {
-      printed.add(each.message);
+    for (const obstacle of verdict.obstacles) {
+      // An obstacle is not new merely because some of its servers have cleared it.
+      const key = JSON.stringify(obstacle.kind === "unreachable" ? obstacle : { ...obstacle, servers: [] });
+      if (printed.has(key)) continue;
+      printed.add(key);
+      const each = describeObstacle(obstacle);
       reporter.note(`Waiting: ${each.message}: ${each.remedy}.`, jsonObject("obstacle", each));
     }
     const leftMs = deadline - performance.now();
@@ -79,6 +83,9 @@ export async function awaitSafeRemoval(options: RemovalOptions, reporter: Report
     progress = verdict;
     await setTimeout(Math.min(POLL_INTERVAL_MS, leftMs));
   }
+  reporter.note(
+    "Note: only live versions were checked. A server cannot roll back to a version from before it joined.",
+  );
   reporter.data(`It is safe to remove ${listOf(names)}.`, null);
   return SYSEXIT.ok;
 }

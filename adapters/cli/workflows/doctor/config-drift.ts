@@ -63,12 +63,19 @@ function findUnlistedServers(up: readonly ExaminedServer[]): readonly Finding[] 
       receivers: links.map(({ receiver }) => receiver),
     }),
   );
+  const hasFleetName = up.some(({ diagnostics }) => {
+    const names = diagnostics?.peers.map(({ name }) => name) ?? [];
+    return new Set(names).size < names.length;
+  });
+  const remedy = hasFleetName
+    ? "add each server to the DNS name in peers.txt, which takes up to a minute, or stop it if it is retiring"
+    : "use the same peers.txt on every server";
   const keyOfReceivers = ({ receivers }: (typeof bySender)[number]) =>
     receivers.map(({ name }) => name).join();
   return groupsOf(bySender, keyOfReceivers).map(([, senders]) => {
     const receivers = senders[0]?.receivers ?? [];
     const message = `peers.txt on ${namesOf(receivers)} does not list ${namesOf(senders)}`;
-    return failure(receivers, message, "use the same peers.txt on every server");
+    return failure(receivers, message, remedy);
   });
 }
 

@@ -170,13 +170,20 @@ export function voterRiskOf(
       hosts,
     };
   const addition = `use three voters, which ${command("add", "SERVER HOST")} adds one at a time`;
-  const growth =
-    serverCount > 2 ? addition : `add a third server${mode === "automatic" ? "" : `, and ${addition}`}`;
+  // A command would make an automatic list manual.
+  const isAutomatic = mode === "automatic";
+  const growth = isAutomatic
+    ? serverCount > 2
+      ? "list three servers in every peers.txt, and check `voter-count`"
+      : "add a third server"
+    : serverCount > 2
+      ? addition
+      : `add a third server, and ${addition}`;
+  const replacement = isAutomatic ? "replace them in peers.txt" : `run ${command("replace", "OLD NEW HOST")}`;
   return {
     reason: "voters_at_risk",
     message: `one more failure would block conditional changes of ${printable(path)} (${count})`,
-    remedy:
-      hosts.length === 0 ? growth : `start the missing voters, or run ${command("replace", "OLD NEW HOST")}`,
+    remedy: hosts.length === 0 ? growth : `start the missing voters, or ${replacement}`,
     hosts,
   };
 }

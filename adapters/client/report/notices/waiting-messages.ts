@@ -83,7 +83,9 @@ export function formatMembershipChange(
     change === "left"
       ? "is no longer in the peer list of any server; no longer waiting for it"
       : "has joined the cluster; waiting for it too";
-  return `${printable(clusterLabelOf(cluster))}: ${name} ${description}`;
+  const label = printable(clusterLabelOf(cluster));
+  // One DNS name may stand for every server.
+  return `${label}: ${name === label ? (server.address ?? name) : name} ${description}`;
 }
 
 /**

@@ -338,7 +338,7 @@ test(
 
     n3 is unreachable. Check that it is running and that port PORT is open.
     Voters of /site: n1, n2 and n3 (automatic).
-    Warning: one more failure would block conditional changes of /site (2 of 3 voters available; missing: n3): start the missing voters, or run \`ciruela voters replace -d /site OLD NEW HOST\`.
+    Warning: one more failure would block conditional changes of /site (2 of 3 voters available; missing: n3): start the missing voters, or replace them in peers.txt.
     "
   `);
     expect(table.text.split("\n").slice(0, 2).join("\n")).toMatchInlineSnapshot(`
@@ -367,7 +367,7 @@ test(
     ]);
     expect([previous.status, unknown.status, plain.status]).toEqual([3, 3, 3]);
     expect(previous.text).toBe(
-      "Error: /site/single: no previous version was kept: deploy the version that you want with `ciruela sync`; a path has earlier versions only after a second deployment, and `keep-versions` in server.yaml sets how many are kept\n",
+      "Error: /site/single: no previous version was kept: deploy the version that you want with `ciruela sync`; a server has earlier versions of a path only after it has received a second deployment, and `keep-versions` in server.yaml sets how many are kept\n",
     );
     expect(unknown.text).toBe(
       'Error: /site/single: version "0000" is not in the history of this path: list the versions with `ciruela history`\n',
