@@ -18,7 +18,7 @@ import type { Address, Digest, MonoMs, VPath } from "../core/model/ids.ts";
 import { type Prng, nextUint32 } from "../core/base/prng.ts";
 import { compareText } from "../core/base/text.ts";
 import { type Packet, encodePacket } from "../core/wire/packets/packet-codec.ts";
-import type { PeerListEntry, PeerTable } from "./peer-table.ts";
+import { type PeerListEntry, type PeerTable, peersOf } from "./peer-table.ts";
 
 const CHALLENGE_INTERVAL_MS = 1_500; // minimum interval between challenges to one address
 const NONCE_ECHO_MS = 15_000; // how long we keep echoing a nonce that we received
@@ -117,9 +117,11 @@ export function echoNonce(view: PeerTable, entry: PeerListEntry, nonce: string, 
 
 /** Notifies the peers of a clean shutdown, which lets them distinguish it from a partition. */
 export function announceShutdown(view: PeerTable, out: Effect[]): void {
-  for (const entry of view.listed.values())
-    if (supportsFeature(entry.currentPeer ?? undefined, "membership"))
+  for (const peer of peersOf(view)) {
+    const entry = view.listed.get(peer.address);
+    if (entry !== undefined && supportsFeature(peer, "membership"))
       send(view, entry, { isStopping: true }, out);
+  }
 }
 
 function send(

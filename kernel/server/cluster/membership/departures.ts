@@ -8,6 +8,7 @@
  * prove nothing: if they sufficed, the minority would take itself for the whole cluster.
  */
 import type { ListedPeer } from "../../../boundary/event.ts";
+import { compareText } from "../../../core/base/text.ts";
 import { sendPing } from "../../../gossip/address-aliases.ts";
 import { setPeerList, type PeerListEntry, forgetPeer } from "../../../gossip/peer-table.ts";
 import type { Delisting } from "../../state/cluster/membership.ts";
@@ -78,7 +79,7 @@ export function detectDepartures(node: NodeState): void {
   } = node;
   let pingsLeft = PINGS_PER_ROUND_MAX;
   let servers: readonly PeerListEntry[] | undefined;
-  for (const [address, delisting] of membership.delistings) {
+  for (const [address, delisting] of [...membership.delistings].toSorted(([a], [b]) => compareText(a, b))) {
     const entry = view.listed.get(address);
     if (entry === undefined || delisting.hasLeft || isOwnPeerEntry(node, entry)) continue;
     if (delisting.pings === 0) delisting.firstPingAt = now.mono;

@@ -19,7 +19,7 @@ import {
   type PathReading,
 } from "../../../core/wire/messages/vote-types.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
-import { isPeerListComplete, isSelfListed } from "../../cluster/membership/roster.ts";
+import { isPeerListComplete, isSelfListed, listedEntriesOf } from "../../cluster/membership/roster.ts";
 import { peerAddressOf, requestPage } from "../../state/network-effects.ts";
 import { logEvent, type NodeState } from "../../state/node-state.ts";
 import {
@@ -88,7 +88,7 @@ function fetchGrantedVersion(node: NodeState, conn: ConnId, { record, arriving }
   const sender = peerAddressOf(node, conn);
   const isMissing = record.grants.some(({ version }) => version.timestamp > (record.base?.timestamp ?? 0));
   if (sender === null || arriving !== null || !isMissing) return;
-  for (const { address, lastSeenAt } of node.gossip.view.listed.values())
+  for (const { address, lastSeenAt } of listedEntriesOf(node))
     if (
       hostOf(address) === hostOf(sender) &&
       node.now.mono - (lastSeenAt ?? 0) > node.config.limits.quietAfterMs
