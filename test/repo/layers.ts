@@ -126,6 +126,7 @@ const ADAPTER_LAYERS = [
 const KERNEL_INTERFACE = [
   "api.ts",
   "boundary/",
+  "client/deployment/",
   "client/read/reader.ts",
   "client/records/",
   "client/survey/audit.ts",

@@ -1,5 +1,5 @@
-/** Runs the final signature of a canary rollout (`kernel/client/update/finalise-canary.ts`), and reports a failure. */
-import { finalisationJobsOf, finaliseRollout } from "../../../kernel/client/update/finalise-canary.ts";
+/** Runs the final signature of a canary rollout (`kernel/client/deployment/finalise-canary.ts`), and reports a failure. */
+import { finalisationJobsOf, finaliseRollout } from "../../../kernel/client/deployment/finalise-canary.ts";
 import { AgentRefused, type SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { printable } from "../report/text-formatting.ts";

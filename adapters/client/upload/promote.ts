@@ -4,7 +4,7 @@
  */
 import { findOriginalRecord, readLog } from "../../../kernel/client/records/read-log.ts";
 import type { CanaryStep } from "../../../kernel/client/survey/canary-groups.ts";
-import { preparedTreeOf } from "../../../kernel/client/update/retain-plan.ts";
+import { preparedTreeOf } from "../../../kernel/client/deployment/retain/retain-plan.ts";
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";

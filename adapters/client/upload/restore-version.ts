@@ -10,8 +10,8 @@ import {
   planRetainedRollback,
   classifyRestore,
   type RetainedRollback,
-} from "../../../kernel/client/update/retain-base.ts";
-import { hasSameFile, preparedTreeOf } from "../../../kernel/client/update/retain-plan.ts";
+} from "../../../kernel/client/deployment/retain/retain-base.ts";
+import { hasSameFile, preparedTreeOf } from "../../../kernel/client/deployment/retain/retain-plan.ts";
 import type { PreparedTree, UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { findFile, firstBlockOf, pathOf } from "../../../kernel/core/index/accessors.ts";
@@ -19,7 +19,7 @@ import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import { selectEntries } from "../../../kernel/core/index/trees/select.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
-import { ROLLBACK_WAIT_MS } from "../../../kernel/client/update/retain.ts";
+import { ROLLBACK_WAIT_MS } from "../../../kernel/client/deployment/retain/two-steps.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { createTemporaryDirectory, isWriteError, runWithCleanup } from "../local/temporary-directory.ts";

@@ -3,7 +3,7 @@
  * deployed version, so only its progress and warnings are shown, unless it fails.
  */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import type { RetainStep } from "../../../kernel/client/update/retain.ts";
+import type { RetainStep } from "../../../kernel/client/deployment/retain/two-steps.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { isPolicyReason } from "../../../kernel/core/model/record-reasons.ts";
 import { formatInterimFailure } from "../report/notices/retain-messages.ts";

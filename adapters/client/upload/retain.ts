@@ -1,7 +1,10 @@
-/** Runs the kernel's deployment with `retain` (`kernel/client/update/retain.ts`) against real clusters. */
+/** Runs the kernel's deployment with `retain` (`kernel/client/deployment/retain/two-steps.ts`) against real clusters. */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import { deployWithRetention, type RetainSettings } from "../../../kernel/client/update/retain.ts";
-import { preparedTreeOf } from "../../../kernel/client/update/retain-plan.ts";
+import {
+  deployWithRetention,
+  type RetainSettings,
+} from "../../../kernel/client/deployment/retain/two-steps.ts";
+import { preparedTreeOf } from "../../../kernel/client/deployment/retain/retain-plan.ts";
 import type { PreparedTree, UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";

@@ -14,10 +14,16 @@ import {
   planRolloutFallback,
 } from "../../../kernel/client/survey/release-plan.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
-import { finalisationJobsOf, finaliseRollout } from "../../../kernel/client/update/finalise-canary.ts";
-import { deployWithRetention, type RetainSettings } from "../../../kernel/client/update/retain.ts";
-import { classifyRestore, planRetainedRollback } from "../../../kernel/client/update/retain-base.ts";
-import { hasSameFile, preparedTreeOf } from "../../../kernel/client/update/retain-plan.ts";
+import { finalisationJobsOf, finaliseRollout } from "../../../kernel/client/deployment/finalise-canary.ts";
+import {
+  deployWithRetention,
+  type RetainSettings,
+} from "../../../kernel/client/deployment/retain/two-steps.ts";
+import {
+  classifyRestore,
+  planRetainedRollback,
+} from "../../../kernel/client/deployment/retain/retain-base.ts";
+import { hasSameFile, preparedTreeOf } from "../../../kernel/client/deployment/retain/retain-plan.ts";
 import { runTask, sleep, type UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import {
   UPLOADER_DEFAULTS,

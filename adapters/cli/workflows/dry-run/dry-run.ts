@@ -46,7 +46,7 @@ import { predictDeployment } from "../doctor/predict-deployment.ts";
 import type { CanaryStep } from "../../../../kernel/client/survey/canary-groups.ts";
 import type { ReadResult } from "../../../../kernel/client/read/reader.ts";
 import { ownTreeOf } from "../../../../kernel/core/index/retain-manifest.ts";
-import { planDeployment } from "../../../../kernel/client/update/retain-base.ts";
+import { planRetainedImages } from "../../../../kernel/client/deployment/retain/retain-base.ts";
 import { keyOf } from "../../../../kernel/core/model/ids.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import type { RetainOptions } from "../../../client/upload/retain.ts";
@@ -239,7 +239,7 @@ async function planImage(
   if (retention === null || mode !== "replace") return build;
   const base = current.ok && !retention.dropsRetained ? current : null;
   const responding = servers.filter(({ answered }) => answered);
-  const { plan, notices } = planDeployment(
+  const { plan, notices } = planRetainedImages(
     { ...retention, isDerived: false },
     ownTreeOf(build),
     base,

@@ -1,6 +1,6 @@
 /** The warnings and errors of a deployment with `retain`. */
-import type { RetainNotice, RetainResult } from "../../../../kernel/client/update/retain.ts";
-import type { UnusableCause } from "../../../../kernel/client/update/retain-base.ts";
+import type { RetainNotice, RetainResult } from "../../../../kernel/client/deployment/retain/two-steps.ts";
+import type { UnusableCause } from "../../../../kernel/client/deployment/retain/retain-base.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";

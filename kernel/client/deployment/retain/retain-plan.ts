@@ -10,12 +10,12 @@
 import { blake2b } from "@noble/hashes/blake2.js";
 import { sha512_256 } from "@noble/hashes/sha2.js";
 import ignore from "ignore";
-import { type ByteString, textOfByteString, toHex } from "../../core/base/text.ts";
-import { entryOf, findLeaf, firstBlockOf, pathOf, sameContent } from "../../core/index/accessors.ts";
-import type { IndexBody } from "../../core/index/builder.ts";
-import { printIndexWithoutFooter } from "../../core/index/format/print.ts";
-import type { ImageId } from "../../core/model/ids.ts";
-import { KIND_DIRECTORY } from "../../core/index/packed.ts";
+import { type ByteString, textOfByteString, toHex } from "../../../core/base/text.ts";
+import { entryOf, findLeaf, firstBlockOf, pathOf, sameContent } from "../../../core/index/accessors.ts";
+import type { IndexBody } from "../../../core/index/builder.ts";
+import { printIndexWithoutFooter } from "../../../core/index/format/print.ts";
+import type { ImageId } from "../../../core/model/ids.ts";
+import { KIND_DIRECTORY } from "../../../core/index/packed.ts";
 import {
   isInManifest,
   manifestTreeOf,
@@ -24,11 +24,11 @@ import {
   type RetainedFiles,
   type RetainManifest,
   type RetainPolicy,
-} from "../../core/index/retain-manifest.ts";
-import { obstacleAt, overlay } from "../../core/index/trees/overlay.ts";
-import { isSameTree } from "../../core/index/trees/same-tree.ts";
-import { selectEntries } from "../../core/index/trees/select.ts";
-import type { PreparedTree, SourceBlockRange } from "../upload/uploader.ts";
+} from "../../../core/index/retain-manifest.ts";
+import { obstacleAt, overlay } from "../../../core/index/trees/overlay.ts";
+import { isSameTree } from "../../../core/index/trees/same-tree.ts";
+import { selectEntries } from "../../../core/index/trees/select.ts";
+import type { PreparedTree, SourceBlockRange } from "../../upload/uploader.ts";
 
 export type RetainInput = {
   /** The current version, or null if nothing is to be retained from it. */

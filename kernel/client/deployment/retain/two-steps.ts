@@ -8,17 +8,17 @@
  * Both uploads are conditional changes, so concurrent deployments build on each other. Each step is decided from what the
  * servers serve, so the same command also completes the work of a client that died between the steps.
  */
-import type { IndexBody } from "../../core/index/builder.ts";
-import { ownTreeOf, type RetainPolicy } from "../../core/index/retain-manifest.ts";
-import type { ImageId, MonoMs } from "../../core/model/ids.ts";
-import { annotationsOf, type DeploymentFields } from "../../core/model/record.ts";
-import { inheritedExpiryOf } from "../survey/expiry-plan.ts";
-import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
-import { servedImageOf } from "../survey/release-history.ts";
-import type { SurveyedServer } from "../survey/survey.ts";
-import { isConflict } from "../upload/replace-outcome.ts";
-import type { UploaderConfig, UploadJob } from "../upload/uploader.ts";
-import { type BaseVersion, type FailedRead, isRollingOut, readNextBase } from "./read-base.ts";
+import type { IndexBody } from "../../../core/index/builder.ts";
+import { ownTreeOf, type RetainPolicy } from "../../../core/index/retain-manifest.ts";
+import type { ImageId, MonoMs } from "../../../core/model/ids.ts";
+import { annotationsOf, type DeploymentFields } from "../../../core/model/record.ts";
+import { inheritedExpiryOf } from "../../survey/expiry-plan.ts";
+import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../../survey/release-plan.ts";
+import { servedImageOf } from "../../survey/release-history.ts";
+import type { SurveyedServer } from "../../survey/survey.ts";
+import { isConflict } from "../../upload/replace-outcome.ts";
+import type { UploaderConfig, UploadJob } from "../../upload/uploader.ts";
+import { type BaseVersion, type FailedRead, isRollingOut, readNextBase } from "../../update/read-base.ts";
 import {
   type ReplacedVersion,
   replacedVersionOf,
@@ -27,10 +27,17 @@ import {
   type ReplaceSource,
   replaceAnyVersion,
   replaceVersion,
-} from "./replace.ts";
-import { hasRejectedRelease, planDeployment, type PlanNotice, requiresApproval } from "./retain-base.ts";
+} from "../../update/replace.ts";
+import { hasRejectedRelease, planRetainedImages, type PlanNotice, requiresApproval } from "./retain-base.ts";
 import { imageIdOf, type RetainPlan } from "./retain-plan.ts";
-import { awaitTask, currentTime, runTask, sleep, startTask, type UpdateRoutine } from "./routine.ts";
+import {
+  awaitTask,
+  currentTime,
+  runTask,
+  sleep,
+  startTask,
+  type UpdateRoutine,
+} from "../../update/routine.ts";
 
 /** How many times a deployment starts again because other changes came first. */
 const REDOS_MAX = 100;
@@ -180,7 +187,7 @@ function* advance<Exit>(run: Deployment<Exit>): UpdateRoutine<Progress<Exit>> {
   const { image } = base.index;
   const now = settings.startedAt + (yield* currentTime()) - run.start;
   run.baseExpiry = inheritedExpiryOf("assets", servers, image, now);
-  const { plan, notices, cause } = planDeployment(settings, build, base, servers, now);
+  const { plan, notices, cause } = planRetainedImages(settings, build, base, servers, now);
   if (cause === "unverified" && isRollingOut(servers, image)) return { kind: "wait", servers: [] };
   const exit = cause !== null || approved.has(image) ? null : yield* run.strategy.checkBase(base);
   if (exit !== null) return { kind: "exit", exit };
@@ -323,7 +330,7 @@ function* switchServers<Exit>(
 function* replaceEverything<Exit>(run: Deployment<Exit>): UpdateRoutine<RetainResult<Exit>> {
   const { settings, build } = run;
   const { oldImage, entryPoints } = settings;
-  const { plan, notices } = planDeployment(settings, build, null, [], settings.startedAt);
+  const { plan, notices } = planRetainedImages(settings, build, null, [], settings.startedAt);
   for (const notice of notices) notifyOnce(run, notice);
   const replaced = { image: oldImage, arriving: null, entryPoints };
   return { kind: "uploaded", step: "next", result: yield* upload(run, "next", plan.next, replaced, false) };

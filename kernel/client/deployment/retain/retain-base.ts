@@ -1,21 +1,21 @@
 /** Judges, from a survey, whether and since when the files of the current version can be retained. */
-import type { IndexBody } from "../../core/index/builder.ts";
-import type { PackedIndex } from "../../core/index/packed.ts";
-import { ownTreeOf, readManifest, type RetainPolicy } from "../../core/index/retain-manifest.ts";
-import type { ImageId } from "../../core/model/ids.ts";
-import { releaseIdOf } from "../../core/model/release.ts";
-import type { VersionRank } from "../../reconciliation/version.ts";
+import type { IndexBody } from "../../../core/index/builder.ts";
+import type { PackedIndex } from "../../../core/index/packed.ts";
+import { ownTreeOf, readManifest, type RetainPolicy } from "../../../core/index/retain-manifest.ts";
+import type { ImageId } from "../../../core/model/ids.ts";
+import { releaseIdOf } from "../../../core/model/release.ts";
+import type { VersionRank } from "../../../reconciliation/version.ts";
 import {
   mergeReleaseHistories,
   servedImageOf,
   type ReleaseView,
   type VersionSummary,
-} from "../survey/release-history.ts";
-import type { SurveyedServer, ListedVersion } from "../survey/survey.ts";
-import type { ByteString } from "../../core/base/text.ts";
-import type { IndexOrigin } from "../read/reader.ts";
-import type { UploadJob } from "../upload/uploader.ts";
-import { isInRollout } from "../survey/release-plan.ts";
+} from "../../survey/release-history.ts";
+import type { SurveyedServer, ListedVersion } from "../../survey/survey.ts";
+import type { ByteString } from "../../../core/base/text.ts";
+import type { IndexOrigin } from "../../read/reader.ts";
+import type { UploadJob } from "../../upload/uploader.ts";
+import { isInRollout } from "../../survey/release-plan.ts";
 import { canStandIn, planRetention, type RetainInput, type RetainPlan } from "./retain-plan.ts";
 
 export type UnusableCause = "revoked" | "unverified" | "format";
@@ -31,7 +31,7 @@ export type PlanNotice =
  *
  * @param servers the servers that responded
  */
-export function planDeployment(
+export function planRetainedImages(
   { policy, isDerived }: Pick<RetainInput, "policy" | "isDerived">,
   build: IndexBody,
   base: { readonly index: PackedIndex; readonly origin: Pick<IndexOrigin, "timestamp"> } | null,
@@ -172,7 +172,7 @@ export function planRetainedRollback(
   const manifest = (dropsRetained ? null : readManifest(live.index)) ?? readManifest(kept);
   if (manifest === null) return null;
   const [build, policy] = [ownTreeOf(kept), { patterns: manifest.patterns, periodMs: manifest.periodMs }];
-  const { plan } = planDeployment(
+  const { plan } = planRetainedImages(
     { policy, isDerived: true },
     build,
     dropsRetained ? null : live,

@@ -5,7 +5,7 @@ import {
   canStandIn,
   createAssetMatcher,
   planRetention,
-} from "../../../../../kernel/client/update/retain-plan.ts";
+} from "../../../../../kernel/client/deployment/retain/retain-plan.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { pathOf, sizeOf } from "../../../../../kernel/core/index/accessors.ts";
 import {

@@ -10,7 +10,14 @@ import { finalTimestampOf, ROLES } from "../../reconciliation/version-role.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
 import { isConflict } from "../upload/replace-outcome.ts";
 import type { UploaderState, UploadJob } from "../upload/uploader.ts";
-import { currentTime, hasEnded, startTask, stopUpload, type UpdateRoutine, waitUntil } from "./routine.ts";
+import {
+  currentTime,
+  hasEnded,
+  startTask,
+  stopUpload,
+  type UpdateRoutine,
+  waitUntil,
+} from "../update/routine.ts";
 
 /**
  * How long to wait for other servers once one has accepted the signature. That server has stored it and will propagate

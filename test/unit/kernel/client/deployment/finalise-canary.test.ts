@@ -3,7 +3,7 @@
  * not be sent until every step has finished.
  */
 import { expect, test } from "vitest";
-import { finalisationJobsOf } from "../../../../../kernel/client/update/finalise-canary.ts";
+import { finalisationJobsOf } from "../../../../../kernel/client/deployment/finalise-canary.ts";
 import type { ImageId, MachineId } from "../../../../../kernel/core/model/ids.ts";
 import { UploaderTestBench, IMAGE, PATH } from "../upload/uploader-test-bench.ts";
 
