@@ -45,6 +45,12 @@ const ROLLBACK_OFFSET_MS = 1;
 /** The final signature of a rollout outranks its pre-signed rollback, and a reversal of that. */
 const FINAL_OFFSET_MS = 3;
 
+/**
+ * A command with several signatures dates the first one at least this long after the version that it has found. Each step and each
+ * tied vote adds a few milliseconds, so timestamps within half of this gap may belong to a command that started earlier.
+ */
+export const ORDER_GAP_MS = 40;
+
 /** Returns the role that a record states, or null. */
 export function statedRoleOf(action: string | undefined): VersionRole | null {
   return VERSION_ROLES.find((role) => ROLES[role].action === action) ?? null;

@@ -4,10 +4,11 @@
  * The source may contain colons, so the destination starts at the last `:/`. Destinations that a 0.6.12 server cannot
  * handle (too few components, `..`, a trailing slash) are rejected here, with an example of a valid argument.
  */
+import type { DirectoryUpload } from "../../../kernel/client/deployment/request.ts";
 import { parseImageId } from "../../../kernel/core/model/ids.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
-import type { UploadJob, UploadMode } from "../../../kernel/client/upload/uploader.ts";
+import type { UploadMode } from "../../../kernel/client/upload/uploader.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import { examplePath, parseDestination } from "../../client/input/paths.ts";
 import { URL_SCHEME } from "./hosts.ts";
@@ -21,7 +22,7 @@ const FLAG_BY_UPLOAD_MODE: Readonly<Record<UploadMode, string>> = {
 
 const OLD_ID_PATTERN = /:([0-9A-Fa-f]{64})$/;
 
-export function parseUploadArgument(mode: UploadMode, text: string): Result<UploadJob, "destination"> {
+export function parseUploadArgument(mode: UploadMode, text: string): Result<DirectoryUpload, "destination"> {
   const flag = FLAG_BY_UPLOAD_MODE[mode];
   const invalid = (problem: string, suggestion: string) =>
     errorResult("destination", `${flag} ${quoted(text)}: ${problem}; for example: ${suggestion}`);

@@ -21,7 +21,7 @@ import {
   type OptionValues,
 } from "../args/options.ts";
 import { printable } from "../../client/report/text-formatting.ts";
-import { groupByFailureCause } from "../../client/connection/access-denials.ts";
+import { groupByFailureCause, withDenials } from "../../client/connection/access-denials.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { formatSignedBy, formatSignature } from "../../client/read/version-history.ts";
 import { formatChangeTotals } from "../output/entry-changes.ts";
@@ -89,7 +89,7 @@ async function history(
     if (reporter.terminal === undefined) printVersion(path, entry, reporter);
   });
   if (!found.ok) return failVersionLookup(reporter, found);
-  const { entries, silent, arriving, responding } = found.value;
+  const [{ entries, arriving, responding }, silent] = [found.value, withDenials(found.value.silent)];
   const removal = entries.some(({ isPresent }) => isPresent) ? null : describeRemovalOn(command, responding);
   if (reporter.terminal === undefined) {
     for (const [cause, affected] of groupByFailureCause(silent))

@@ -11,6 +11,7 @@ import { Option } from "commander";
 import { applyChange, type PreparedChange } from "../../../kernel/client/update/change.ts";
 import type { BaseVersion } from "../../../kernel/client/update/read-base.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
+import { adoptWrittenFiles } from "../../../kernel/core/index/retain-manifest.ts";
 import { differencesBetween } from "../../../kernel/core/index/trees/difference.ts";
 import { applyEdits, type EditResult } from "../../../kernel/core/index/trees/edit.ts";
 import { overlay } from "../../../kernel/core/index/trees/overlay.ts";
@@ -349,7 +350,7 @@ async function dryRun(
 ): Promise<number> {
   const staged = await scanDirectoryIndex(directory);
   if (!staged.ok) return reporter.fail("source", staged.detail, SYSEXIT.local);
-  const patchedIndex = await buildIndex(overlay(base, staged.value));
+  const patchedIndex = await buildIndex(adoptWrittenFiles(overlay(base, staged.value), index, staged.value));
   printDifferences(differencesBetween(index, patchedIndex), reporter);
   if (reporter.terminal !== undefined) {
     const change = `from ${shortId(index.image)} to ${shortId(patchedIndex.image)}`;

@@ -2,13 +2,13 @@
 import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { ClusterAccess } from "../../client/connection/cluster-access.ts";
+import type { PromotionSource } from "../../client/deployment/command.ts";
 import { validateHost } from "../../client/input/hosts.ts";
 import { parseDestination, parseImagePath } from "../../client/input/paths.ts";
 import { retainPolicyOf } from "../../client/input/retain.ts";
 import { applyTarget } from "../../client/project/apply-target.ts";
 import { PROJECT_FILE_NAME, type SelectedTarget } from "../../client/project/target.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
-import type { PromotionSource } from "../../client/upload/promote.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
@@ -24,11 +24,13 @@ import {
   RETAIN_OPTIONS,
   trustedKeysOption,
   WITHOUT_MAJORITY_OPTION,
+  ALLOW_EMPTY_OPTION,
 } from "../args/options.ts";
 import { type CommandContext, defineCommand, type ParsedCommand } from "../command.ts";
-import { failRelease } from "../output/failures.ts";
+import { promptOf } from "../session/editor-and-prompts.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { setUpReadAccess, withSigningKeys } from "../session/load-credentials.ts";
+import { runPathCommand } from "../workflows/path-command.ts";
 
 const READ_TIMEOUT_MS = 60_000;
 
@@ -50,6 +52,7 @@ const OPTIONS = {
     "create the destination, and fail if it already has a different version; an append-only directory requires this",
   ),
   dryRun: flag("--dry-run", "show what would change at the destination, and deploy nothing"),
+  allowEmpty: ALLOW_EMPTY_OPTION,
   canary: CANARY_OPTION,
   ...RETAIN_OPTIONS,
   ...EXPIRY_OPTIONS,
@@ -75,14 +78,14 @@ export default defineCommand({
   ],
   remarks: [
     "The client verifies the signature of the source's version, and signs the same image for the destination with your key. The new version keeps the message and the metadata, and gets the metadata key `promoted_from`. The client downloads only the blocks that the destination is missing.",
-    "HOST, --cluster and --proxy apply to the destination. A source that is a target uses that target's settings. If the destination has `retain`, the new image also has the retained files, and therefore another ID.",
+    "HOST, --cluster and --proxy apply to the destination. A source that is a target uses that target's settings. The new image has another ID if the destination has `retain`, or if the client leaves out files that the source retains or the destination excludes.",
   ],
   statuses: {
     ...LEGACY_STATUSES,
     [EXIT.ok]: "enough servers have the version, as for `sync`; with `--dry-run`, both clusters responded",
     [EXIT.destination]: "a path is invalid",
     [EXIT.upload]:
-      "the source has no such version, its signature is invalid, revoked or untrusted, a server rejected the version, no server responded, or the deadline passed",
+      "the source has no such version, it is empty (see `--allow-empty`), its signature is invalid, revoked or untrusted, a server rejected the version, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
@@ -150,12 +153,11 @@ async function run(
 ): Promise<number> {
   const source = await openSource(command, context, keys);
   if (typeof source === "number") return source;
-  const promote = command.dryRun
-    ? (await import("../workflows/dry-run/preview-promotion.ts")).previewPromotion
-    : (await import("../../client/upload/promote.ts")).promote;
-  const result = await promote(source, command, keys, context.reporter);
-  if (!result.ok) return failRelease(context.reporter, command.path, result);
-  return result.value.succeeded ? EXIT.ok : EXIT.upload;
+  return runPathCommand(
+    { ...command, intent: "promote", origin: source, prompt: promptOf(command) },
+    context.reporter,
+    keys,
+  );
 }
 
 /** Resolves `--from`, and sets up the connections to its cluster. Returns an exit status on failure. */

@@ -2,13 +2,9 @@
  * `ciruela rollback`: makes an earlier version current again by re-signing it. If a newer version is still being
  * deployed, the command rolls back from that version.
  */
-import { okResult } from "../../../kernel/core/base/result.ts";
-import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
-import type { Reporter } from "../../client/report/reporter.ts";
-import { printable } from "../../client/report/text-formatting.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
@@ -20,13 +16,7 @@ import {
   type OptionValues,
   parseImageIdPrefix,
 } from "../args/options.ts";
-import { changeTotalsOf, readChanges, changesBetween } from "../../client/read/version-diff.ts";
-import { announcePlan } from "../../client/upload/re-sign-version.ts";
-import { formatChangeTotals, printEntryChanges } from "../output/entry-changes.ts";
-import { printDryRun } from "../output/release-preview.ts";
-import { failRelease } from "../output/failures.ts";
-import { prepareRollback } from "../../client/upload/plan-rollback.ts";
-import { restoreVersion, planRestore } from "../../client/upload/restore-version.ts";
+import { runPathCommand } from "../workflows/path-command.ts";
 
 const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
@@ -65,43 +55,11 @@ export default defineCommand({
   uploads: true,
   exits: EXIT_BY_ERROR,
   parse,
-  run: withSigningKeys(rollback),
+  run: withSigningKeys<RollbackCommand>((command, reporter, keys) =>
+    runPathCommand({ ...command, intent: "rollback" }, reporter, keys),
+  ),
 });
 
 function parse({ dir }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
   return combineResults({ path: parseDirOption(dir), clusters: parseSingleCluster(hosts) });
-}
-
-async function rollback(
-  command: RollbackCommand,
-  reporter: Reporter,
-  keys: readonly SigningKey[],
-): Promise<number> {
-  const { path } = command;
-  const prepared = await prepareRollback(command, keys, reporter);
-  if (!prepared.ok) return failRelease(reporter, path, prepared);
-  const plan = prepared.value;
-  const { target, from, job } = plan;
-  if (job === null) {
-    reporter.note(plan.message);
-    return EXIT.ok;
-  }
-  if (!command.dryRun) {
-    announcePlan(reporter, plan);
-    return (await restoreVersion(command, plan.state, target, job, reporter, keys)) ? EXIT.ok : EXIT.upload;
-  }
-  const restore = await planRestore(command, plan.state, target, job);
-  const changes =
-    restore.kind === "deploy"
-      ? okResult(changesBetween(restore.live.index, restore.next))
-      : await readChanges(command, from ?? target, target);
-  if (!changes.ok) return failRelease(reporter, path, changes);
-  const required = Math.max(1, ...plan.state.responding.map(({ rules }) => rules?.requiredSignatures ?? 1));
-  if (required > keys.length && (target.isRejected === true || target.isTakenBack || target.isRevoked))
-    reporter.note(
-      `note: ${printable(path)} needs ${required} keys, and a dry run does not check the approvals: a version that was rejected, cancelled or deployed by a revoked key may need a new one`,
-    );
-  printEntryChanges(changes.value, reporter);
-  const totals = from === null ? null : formatChangeTotals(changeTotalsOf(changes.value));
-  return printDryRun(reporter, plan, { path, image: target.image, old_image: plan.newest }, totals);
 }

@@ -1,5 +1,6 @@
 /** `ciruela sync`: deploys local directories to one or more clusters. */
-import type { UploaderState, UploadJob } from "../../../kernel/client/upload/uploader.ts";
+import type { DirectoryUpload } from "../../../kernel/client/deployment/request.ts";
+import type { UploaderState } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath, MachineId } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
@@ -134,7 +135,7 @@ function parse(
   hosts: readonly string[],
   target: SelectedTarget | null,
 ) {
-  const uploads = new Map<VPath, UploadJob>();
+  const uploads = new Map<VPath, DirectoryUpload>();
   for (const mode of UPLOAD_MODES)
     for (const text of values[mode]) {
       const upload = parseUploadArgument(mode, text);
@@ -187,10 +188,19 @@ function parse(
 }
 
 async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {
-  const { deploy } = await import("../../client/upload/deploy.ts");
-  const result = await deploy({ ...command, prompt: promptOf(command) }, keys, reporter);
+  const { deploy } = await import("../../client/deployment/deploy.ts");
+  const { withGitMetadata } = await import("../../client/deployment/deployment-record.ts");
+  const record = await withGitMetadata(command, command.git);
+  const result = record.ok
+    ? await deploy(
+        { ...command, intent: "deploy", record: record.value, prompt: promptOf(command) },
+        keys,
+        reporter,
+      )
+    : record;
   if (!result.ok) return reporter.fail(result.code, result.detail, planExitStatusOf(result.code));
-  const hint = sameClusterHint(result.value.transfers ?? []);
+  if (result.value.kind !== "uploaded") return EXIT.ok;
+  const hint = sameClusterHint(result.value.transfers);
   if (hint !== null) reporter.note(`note: ${hint}`);
   return uploadExitStatusOf(result.value);
 }

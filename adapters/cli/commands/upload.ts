@@ -2,7 +2,8 @@
  * `ciruela upload`: uploads one directory to several `HOST:/PATH` destinations. Deprecated since 0.6.12 in favour of
  * `ciruela sync`.
  */
-import type { ClusterJob, UploadJob, UploadMode } from "../../../kernel/client/upload/uploader.ts";
+import type { DirectoryUpload } from "../../../kernel/client/deployment/request.ts";
+import type { ClusterJob, UploadMode } from "../../../kernel/client/upload/uploader.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
@@ -55,16 +56,19 @@ export default defineCommand({
   locateHosts: (_, words) => ({ hosts: words.filter((word) => word !== "--"), needsTargetOption: true }),
   parse,
   run: withSigningKeys(async (command: ParsedCommand<typeof OPTIONS, typeof parse>, reporter, keys) => {
-    const { uploadSources } = await import("../../client/upload/upload-sources.ts");
+    const { deploy } = await import("../../client/deployment/deploy.ts");
     const statuses: number[] = [];
     for (const { job, clusters } of command.parts) {
-      const result = await uploadSources(
-        [job],
-        { ...command, clusters, prompt: promptOf(command) },
+      const result = await deploy(
+        { ...command, intent: "deploy", uploads: [job], clusters, prompt: promptOf(command) },
         keys,
         reporter,
       );
-      statuses.push(result.sourceFailed ? EXIT.usage : result.succeeded ? EXIT.ok : EXIT.destination);
+      if (!result.ok) statuses.push(reporter.fail(result.code, result.detail, EXIT.destination));
+      else if (result.value.kind === "uploaded")
+        statuses.push(
+          result.value.sourceFailed ? EXIT.usage : result.value.succeeded ? EXIT.ok : EXIT.destination,
+        );
     }
     return Math.max(...statuses);
   }),
@@ -86,7 +90,7 @@ function parse(values: OptionValues<typeof OPTIONS>, args: readonly string[], ta
   }
   if (hosts.size === 0)
     return errorResult("usage", "no destination given: add HOST:/PATH at the end of the command");
-  const parts: { readonly job: UploadJob; readonly clusters: readonly ClusterJob[] }[] = [];
+  const parts: { readonly job: DirectoryUpload; readonly clusters: readonly ClusterJob[] }[] = [];
   for (const [text, names] of hosts) {
     const path = parseDestination(text);
     if (!path.ok) return errorResult("usage", `${path.detail}; for example: HOST:${path.code}`);

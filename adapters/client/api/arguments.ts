@@ -114,6 +114,7 @@ const RULES = {
   } satisfies Record<keyof api.DeployOptions, Rule>,
   promote: {
     ...DEPLOYMENT,
+    allowEmpty: BOOLEAN,
     source: [isPlainObject, "a cluster that connect has returned"],
     version: VERSION,
   } satisfies Record<keyof api.PromoteOptions, Rule>,

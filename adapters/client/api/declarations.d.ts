@@ -179,7 +179,10 @@ export interface RollbackOptions extends WriteOptions {
 export interface PromoteOptions
   extends WriteOptions,
     ExpiryOptions,
-    Pick<DeployOptions, "mode" | "canary" | "retain" | "retainForMs" | "dropRetained" | "withoutMajority"> {
+    Pick<
+      DeployOptions,
+      "mode" | "canary" | "retain" | "retainForMs" | "dropRetained" | "withoutMajority" | "allowEmpty"
+    > {
   /** The cluster that has the path `from`, as returned by `connect`. The default is this one. */
   readonly source?: Cluster | undefined;
   /** The image ID or ID prefix of a kept version. The default is the current version. */

@@ -1,4 +1,5 @@
 /** The library's calls that only read. */
+import { filterTrustedVersions } from "../../../kernel/client/deployment/history.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { ReadResult, ReadTarget } from "../../../kernel/client/read/reader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
@@ -8,7 +9,6 @@ import { CHANGE_LABELS, diffVersions } from "../read/version-diff.ts";
 import {
   explainUntrustedVersion,
   fetchVersionHistory,
-  filterTrustedVersions,
   findVersionByPrefix,
   historyError,
   readVersionIndex,

@@ -1,24 +1,23 @@
 /** The library's calls that deploy. */
 import { writeFileSync } from "node:fs";
+import type { RetainOptions, DeploymentOptions } from "../../../kernel/client/deployment/request.ts";
+import { assert } from "../../../kernel/core/base/assert.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type VPath, parseImageId } from "../../../kernel/core/model/ids.ts";
 import { isConfirmedNewest } from "../../../kernel/client/update/read-base.ts";
+import type { DeploymentCommand } from "../deployment/command.ts";
+import { deploy } from "../deployment/deploy.ts";
+import { withGitMetadata } from "../deployment/deployment-record.ts";
 import { canaryStepsOf } from "../input/canary-steps.ts";
 import { changeFile, describeStagingError } from "../update/change-file.ts";
 import { createPathStager } from "../local/staged-paths.ts";
 import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-directory.ts";
-import { deploy } from "../upload/deploy.ts";
 import { parseDestination } from "../input/paths.ts";
-import { prepareRollback } from "../upload/plan-rollback.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { textOfPath } from "../report/text-formatting.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
 import { findRetainPatternMistake, retainPolicyOf } from "../input/retain.ts";
-import type { ExpiryOptions } from "../upload/deployment-record.ts";
-import { promote } from "../upload/promote.ts";
-import type { RetainOptions } from "../upload/retain.ts";
-import { restoreVersion } from "../upload/restore-version.ts";
 import { Call } from "./call.ts";
 import { CiruelaError } from "./error.ts";
 import {
@@ -55,12 +54,11 @@ export async function deploySource(
   if (isStaged && options.exclude !== undefined)
     throw usageError("exclude applies only to a directory: leave those entries out of files");
   const retention = retentionOf(call, options);
-  const keys = call.signingKeys();
   const settings = {
     ...call.uploadSettings,
     ...expiryOf(options),
     retention,
-    git: options.git !== false && !isStaged,
+    record: unwrap(await withGitMetadata(call.uploadSettings, options.git !== false && !isStaged)),
     allowEmpty,
     withoutMajority,
     isStaged,
@@ -69,7 +67,7 @@ export async function deploySource(
     executable: [...(project?.executable ?? []), ...patternsArgument(options.executable)],
     canary: canary === undefined ? null : canaryStepsOf(canary),
   };
-  const upload = async (directory: string): Promise<api.Deployment> => {
+  const upload = (directory: string): Promise<api.Deployment> => {
     if (isStaged) call.stagedDirectory = directory;
     const job = {
       isExclusive: true, // Two programs that derive the same content from `oldImage` must not both succeed.
@@ -79,11 +77,7 @@ export async function deploySource(
       mode,
       oldImage: parseImageId(oldImage?.toLowerCase() ?? ""),
     };
-    const { succeeded, isUnswitched } = unwrap(
-      await deploy({ ...settings, uploads: [job] }, keys, call.reporter),
-    );
-    if (!succeeded) throw await call.uploadError(isUnswitched === true ? "not_applied" : undefined);
-    return call.deployment(path);
+    return runCommand(call, path, { ...settings, intent: "deploy", uploads: [job] });
   };
   return isStaged ? withStagedFiles(content, upload) : upload(content);
 }
@@ -98,7 +92,10 @@ function retentionOf({ settings: { project } }: Call, options: api.DeployOptions
   return policy && { policy, dropsRetained: options.dropRetained === true };
 }
 
-function expiryOf({ expiresMs, allowOlderServers }: api.ExpiryOptions): ExpiryOptions {
+function expiryOf({
+  expiresMs,
+  allowOlderServers,
+}: api.ExpiryOptions): Pick<DeploymentOptions, "expiresMs" | "allowOlderServers"> {
   return { expiresMs: expiresMs ?? null, allowOlderServers: allowOlderServers === true };
 }
 
@@ -120,11 +117,27 @@ export async function promoteVersion(
     retention: retentionOf(call, options),
   };
   const origin = { ...source.settings, path: from, label: from, version: version?.toLowerCase() ?? null };
-  const { succeeded, isUnswitched } = unwrap(
-    await promote(origin, command, call.signingKeys(), call.reporter),
+  return runCommand(call, to, {
+    ...command,
+    intent: "promote",
+    origin,
+    allowEmpty: options.allowEmpty === true,
+  });
+}
+
+async function runCommand(call: Call, path: VPath, command: DeploymentCommand): Promise<api.Deployment> {
+  const outcome = unwrap(
+    await deploy(
+      { ...command, onRelease: () => void (call.mayHaveSent = true) },
+      call.signingKeys(),
+      call.reporter,
+    ),
   );
-  if (!succeeded) throw await call.uploadError(isUnswitched === true ? "not_applied" : undefined);
-  return call.deployment(to);
+  if (outcome.kind === "unchanged") return unchanged(path, outcome.image);
+  assert(outcome.kind === "uploaded", "the library makes no dry run");
+  if (!outcome.succeeded)
+    throw await call.uploadError(outcome.isUnswitched === true ? "not_applied" : undefined);
+  return call.deployment(path);
 }
 
 /** Writes files to a private temporary directory, which exists while `use` runs. */
@@ -197,14 +210,12 @@ export async function rollBack(
   path: VPath,
   { to }: api.RollbackOptions,
 ): Promise<api.Deployment> {
-  const keys = call.signingKeys();
-  const settings = { ...call.uploadSettings, path, to: to?.toLowerCase() ?? null, dryRun: false };
-  const { state, target, job } = unwrap(await prepareRollback(settings, keys, call.reporter));
-  if (job === null) return unchanged(path, target.image);
-  call.mayHaveSent = true;
-  if (!(await restoreVersion(settings, state, target, job, call.reporter, keys)))
-    throw await call.uploadError();
-  return call.deployment(path);
+  return runCommand(call, path, {
+    ...call.uploadSettings,
+    intent: "rollback",
+    path,
+    to: to?.toLowerCase() ?? null,
+  });
 }
 
 /** Returns the result of a call that had nothing to deploy, because `image` is already current. */

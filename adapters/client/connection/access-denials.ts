@@ -93,3 +93,8 @@ export function groupByFailureCause(
 ): ReadonlyMap<string, readonly SurveyedServerAccess[]> {
   return groupBy(silent, ({ denial }) => (denial === null ? "does not respond" : describeDenial(denial)));
 }
+
+/** Restores the type of annotated servers that have passed through a routine of the kernel. */
+export function withDenials(servers: readonly SurveyedServer[]): readonly SurveyedServerAccess[] {
+  return servers as readonly SurveyedServerAccess[];
+}

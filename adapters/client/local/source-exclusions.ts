@@ -83,6 +83,14 @@ export function loadExclusionRules(
   return okResult({ files, overrides: overrides.filter(({ patterns }) => patterns.length > 0) });
 }
 
+/** Returns the exclusions of a target, for a version that has no local source. */
+export function destinationRulesOf(project: UploadSettings["project"]): ExclusionRules {
+  return {
+    files: [],
+    overrides: project?.exclude.length ? [listOf(project.exclude.map(byteStringOfText), "")] : [],
+  };
+}
+
 /** Returns the path of `source` inside `directory`, as written or after resolving symbolic links, or else null. */
 function innerPath(directory: string, source: string): string | null {
   try {
@@ -111,11 +119,13 @@ export function readIgnoreFile(file: string): Result<readonly ByteString[] | nul
  * Returns a wrapper for the storage port that adds the rules to every walk, and reports on its result.
  *
  * @param publishes false if the command only compares the source
+ * @param applied receives the rules of each source
  */
 export function excludingStorage(
   options: ExclusionOptions,
   reporter: Reporter,
   publishes = true,
+  applied?: Map<string | null, ExclusionRules>,
 ): (disk: Storage) => Storage {
   const report = createExclusionReporter(options, reporter, publishes);
   return (disk) => ({
@@ -127,6 +137,7 @@ export function excludingStorage(
       disk.run({ ...request, rules: rules.value }, (result) => {
         if (result.ok && result.value.kind === "tree" && result.value.exclusions !== undefined) {
           const { tree, exclusions } = result.value;
+          applied?.set(source, exclusions.rules);
           const [listing, suspects] = [listingOf(tree), suspectEntriesOf(tree)];
           report({ source, prefix: "", ...exclusions, listing, suspects, hasFiles: fileCount(tree) > 0 });
         }

@@ -1,23 +1,26 @@
 /** Lists the versions of a path, with what changed in each and how many servers have it. */
+import {
+  type HistoryVersion,
+  type SignatureInfo,
+  type VersionHistory,
+  filterTrustedVersions,
+} from "../../../kernel/client/deployment/history.ts";
 import { findPredecessor } from "../../../kernel/client/survey/release-history.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { type Result, okResult } from "../../../kernel/core/base/result.ts";
 import { ownTreeOf } from "../../../kernel/core/index/retain-manifest.ts";
 import { finalTimestampOf } from "../../../kernel/reconciliation/version-role.ts";
+import { withDenials } from "../connection/access-denials.ts";
 import type { ReadSettings } from "../settings.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import {
-  type HistoryVersion,
-  type SignatureInfo,
-  type VersionHistory,
   type HistoryErrorCode,
   asDeployed,
   explainUntrustedVersion,
   fetchVersionHistory,
-  filterTrustedVersions,
   readVersionIndex,
 } from "./version-history.ts";
 import { type ChangeTotals, changeTotalsOf, changesBetween } from "./version-diff.ts";
@@ -98,6 +101,6 @@ function countServers(
   { isPresent, shownBy, holders }: HistoryVersion,
   { servers, historyServerCount, silent }: VersionHistory,
 ): VersionEntry["servers"] {
-  const unreachable = silent.filter(({ isUnlisted }) => isUnlisted !== true).length;
+  const unreachable = withDenials(silent).filter(({ isUnlisted }) => isUnlisted !== true).length;
   return isPresent ? [shownBy, servers + unreachable] : [holders.length, historyServerCount + unreachable];
 }

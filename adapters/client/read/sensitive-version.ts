@@ -4,19 +4,20 @@
  * The check must not hold up an emergency rollback, so it skips whatever it cannot read quickly, with a warning.
  */
 import { writeFileSync } from "node:fs";
+import type { HistoryVersion } from "../../../kernel/client/deployment/history.ts";
+import type { ReadResult } from "../../../kernel/client/read/state.ts";
 import { findFile, firstBlockOf } from "../../../kernel/core/index/accessors.ts";
+import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
+import type { PlaceContext } from "../deployment/command.ts";
 import { jsonObject } from "../report/json-schema.ts";
-import type { Reporter } from "../report/reporter.ts";
 import { printable, quoted, shortId, textOfPath } from "../report/text-formatting.ts";
 import { findSensitiveEntries, type SourceEntry, suspectEntriesOf } from "../local/sensitive-files.ts";
 import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-directory.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
 import { createPathStager } from "../local/staged-paths.ts";
-import type { UploadSettings } from "../settings.ts";
 import { type ReadSource, readSourceOf } from "./read-image.ts";
-import { type HistoryVersion, readVersionIndex } from "./version-history.ts";
 
 const READ_TIMEOUT_MS = 3_000;
 const DOWNLOADS_MAX = 1_000;
@@ -24,11 +25,12 @@ const NAMES_SHOWN_MAX = 5;
 const NO_RULES = { files: [], overrides: [] };
 
 export async function warnAboutSensitiveFiles(
-  command: UploadSettings & { readonly path: VPath; readonly dryRun: boolean },
+  { command: { dryRun }, settings, reporter }: PlaceContext,
   version: HistoryVersion,
-  reporter: Reporter,
+  read: ReadResult,
+  published: IndexBody | null,
 ): Promise<void> {
-  const { path, dryRun } = command;
+  const { path } = settings;
   const name = `version ${shortId(version.image)} of ${printable(path)}`;
   const warn = (reason: "sensitive_file" | "sensitive_unchecked", message: string): void =>
     reporter.note(
@@ -37,10 +39,9 @@ export async function warnAboutSensitiveFiles(
     );
   const warnUnchecked = (): void =>
     warn("sensitive_unchecked", `could not check all of ${name} for sensitive files, such as private keys`);
-  const from = readSourceOf(command, READ_TIMEOUT_MS);
-  const read = await readVersionIndex({ path, ...from }, version);
+  const from = readSourceOf(settings, READ_TIMEOUT_MS);
   if (!read.ok) return warnUnchecked();
-  const suspects = [...suspectEntriesOf(read.index)];
+  const suspects = [...suspectEntriesOf(published ?? read.index)];
   if (suspects.length === 0) return;
   const temporary = createTemporaryDirectory("ciruela-check-");
   if (!temporary.ok) return warnUnchecked();

@@ -1,4 +1,5 @@
 /** Computes the differences between two versions, entry by entry and as totals. */
+import { type HistoryVersion, filterTrustedVersions } from "../../../kernel/client/deployment/history.ts";
 import { type TreeDifference, differencesBetween } from "../../../kernel/core/index/trees/difference.ts";
 import { findFile, sizeOf, findDirectory, findLeaf } from "../../../kernel/core/index/accessors.ts";
 import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
@@ -14,12 +15,10 @@ import type { ReadSettings } from "../settings.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
 import {
   type HistoryErrorCode,
-  type HistoryVersion,
   KEEP_VERSIONS_ADVICE,
   asDeployed,
   explainUntrustedVersion,
   fetchVersionHistory,
-  filterTrustedVersions,
   findVersionByPrefix,
   historyError,
   incompleteHistoryError,

@@ -1,13 +1,19 @@
 /** Collects the version history of a path from the `/history/PATH/` endpoint of every server in a cluster. */
-import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
-import { type ErrorResult, type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
-import { type ListedSigning, readableAddressesOf } from "../../../kernel/client/survey/survey.ts";
 import {
-  isHistoryIncomplete,
-  type ClusterReleases,
-  type ClusterVersion,
-  mergeReleaseHistories,
-} from "../../../kernel/client/survey/release-history.ts";
+  type VersionSigner,
+  type VersionHistory,
+  signingsOf,
+  buildHistory,
+  type HistoryRefusal,
+  type HistoryVersion,
+  findVersion,
+  type SignatureInfo,
+} from "../../../kernel/client/deployment/history.ts";
+import { splitServers } from "../../../kernel/client/records/commands.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { type ErrorResult, type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { readableAddressesOf } from "../../../kernel/client/survey/survey.ts";
+import { isHistoryIncomplete, mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
 import { classifyFailedRead } from "../../../kernel/client/survey/retry-rules.ts";
 import type { ReadTarget } from "../../../kernel/client/read/reader.ts";
 import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
@@ -17,38 +23,13 @@ import { noteRelayedResponses } from "../report/notices/relayed-responses.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
 import { printable, quoted } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
-import { isReadAccessDenied, type SurveyedServerAccess } from "../connection/access-denials.ts";
+import { isReadAccessDenied, withDenials } from "../connection/access-denials.ts";
 import { surveyCluster, surveyWithRetry, readImage } from "./read-image.ts";
-import { type VersionSigner, identifySigner, describeSigner } from "../trust/identify-signer.ts";
+import { identifySigner, describeSigner } from "../trust/identify-signer.ts";
 import { NO_TRUST, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
 import type { ReadSettings } from "../settings.ts";
 import { isCausedByUserKey } from "../connection/diagnostics.ts";
 import { readErrorTextOf } from "./read-errors.ts";
-
-/** A signature's key and its time, in milliseconds since the Unix epoch. */
-export type SignatureInfo = VersionSigner & { readonly timestamp: number };
-
-/** A version in a path's history, with its most recent signature. */
-export type HistoryVersion = SignatureInfo &
-  Omit<ClusterVersion, keyof ListedSigning | "first" | "source"> & {
-    /** If the image is derived, the deployment of its release by the author. */
-    readonly source?: HistoryVersion;
-    /** The original signature, if the version has been re-signed since. */
-    readonly first: SignatureInfo | null;
-    /** Addresses from which to read the index: directly reachable servers that have it, or else their relays. */
-    readonly sources: readonly Address[];
-  };
-
-export type VersionHistory = Omit<ClusterReleases, "versions" | "responding"> & {
-  /** The versions of the path, newest first. */
-  readonly versions: readonly HistoryVersion[];
-  /** The number of servers that responded, excluding those known not to be configured for the path. */
-  readonly servers: number;
-  /** The number of servers that report their retained versions, which 0.6.12 servers do not. */
-  readonly historyServerCount: number;
-  readonly responding: readonly SurveyedServerAccess[];
-  readonly silent: readonly SurveyedServerAccess[];
-};
 
 export type HistoryErrorCode =
   | "unreachable"
@@ -66,55 +47,44 @@ type HistorySource = Pick<ReadSettings, "access"> & {
   readonly selector?: string;
 };
 
-/**
- * Fetches a path's history from all servers. Versions with untrusted signers are included, because trust does not
- * affect which one is current.
- */
+/** Fetches a path's history from all servers, and verifies its signatures. */
 export async function fetchVersionHistory(
   path: VPath,
   options: Pick<ReadSettings, "access" | "entryPoints" | "deadlineMs">,
   trust: TrustPolicy,
   reporter: Reporter,
 ): Promise<Result<VersionHistory, HistoryErrorCode>> {
-  const source = { path, access: options.access };
-  const all = await surveyWithRetry(path, options);
-  if (isReadAccessDenied(all)) return historyError(source, "may_not_read");
-  const servers = all.filter(({ answered }) => answered);
-  const silent = all.filter(({ answered, isConfigured }) => !answered && isConfigured !== false);
-  if (servers.length === 0)
-    return historyError(source, "unreachable", `no response from ${options.entryPoints.join(" ")}`);
-  noteRelayedResponses(servers, reporter);
-  const found = mergeReleaseHistories(servers);
-  const configured = servers.filter(({ isConfigured }) => isConfigured !== false);
-  const historyServerCount = configured.filter((each) => each.versions !== null).length;
-  if (found.versions.length === 0 && found.arriving === null)
-    return incompleteHistoryError(source, { historyServerCount, silent }) ?? noHistoryError(source, servers);
-  const resolve = async (version: ClusterVersion): Promise<HistoryVersion> => {
-    const { first, source, revokedAuthor: _, ...facts } = version;
-    return {
-      ...facts,
-      ...(source && { source: await resolve(source) }),
-      ...(await resolveSignature(version, trust)),
-      first: first === null ? null : await resolveSignature(first, trust),
-      sources: readableAddressesOf(servers.filter(({ address }) => facts.holders.includes(address))),
-    };
-  };
-  const versions: HistoryVersion[] = [];
-  for (const version of found.versions) versions.push(await resolve(version));
-  const [newest] = versions;
-  if (newest !== undefined && filterTrustedVersions(versions, trust).length === 0)
-    return historyError(source, "not_signed", explainUntrustedVersion(newest, trust));
-  return okResult({
-    ...found,
-    versions,
-    servers: configured.length,
-    historyServerCount,
-    responding: configured,
-    silent,
-  });
+  const servers = await surveyWithRetry(path, options);
+  const { responding } = splitServers(servers);
+  noteRelayedResponses(responding, reporter);
+  const releases = mergeReleaseHistories(responding);
+  const signers = await Promise.all(signingsOf(releases.versions).map((each) => identifySigner(each, trust)));
+  const history = buildHistory(servers, releases, signers, trust.mustBeSigned);
+  return "kind" in history
+    ? describeHistoryRefusal({ ...options, path }, history, trust, reporter)
+    : okResult(history);
 }
 
-function noHistoryError(source: HistorySource, servers: readonly SurveyedServerAccess[]): HistoryError {
+export async function describeHistoryRefusal(
+  source: HistorySource & Pick<ReadSettings, "entryPoints">,
+  refusal: HistoryRefusal,
+  trust: TrustPolicy,
+  reporter: Reporter,
+): Promise<HistoryError> {
+  if (refusal.kind === "none_trusted")
+    return historyError(source, "not_signed", explainUntrustedVersion(refusal.newest, trust));
+  if (refusal.kind !== "no_history")
+    return refusal.kind === "ambiguous"
+      ? historyError(source, "ambiguous", `${quoted(refusal.prefix)} matches more than one image ID`)
+      : unlistedVersionError(refusal.history, refusal.prefix, source, reporter);
+  const { history, servers } = refusal;
+  if (isReadAccessDenied(withDenials(servers))) return historyError(source, "may_not_read");
+  if (!servers.some(({ answered }) => answered))
+    return historyError(source, "unreachable", `no response from ${source.entryPoints.join(" ")}`);
+  return incompleteHistoryError(source, history) ?? noHistoryError(source, history.responding);
+}
+
+function noHistoryError(source: HistorySource, servers: VersionHistory["responding"]): HistoryError {
   const [removal, path] = [describeRemoval(servers), printable(source.path)];
   return removal === null
     ? historyError(source, "no_history")
@@ -133,19 +103,9 @@ export function incompleteHistoryError(
   { historyServerCount, silent }: Pick<VersionHistory, "historyServerCount" | "silent">,
 ): HistoryError | null {
   // Exclude servers that rejected the user's keys, because retrying will not help with them.
-  const waitingFor = silent.filter(({ denial }) => !isCausedByUserKey(denial));
+  const waitingFor = withDenials(silent).filter(({ denial }) => !isCausedByUserKey(denial));
   if (!isHistoryIncomplete(historyServerCount, waitingFor.length)) return null;
   return historyError(source, "servers_silent", `no response from ${formatServerNames(waitingFor)}`);
-}
-
-/** Returns the versions that `--trusted-keys` allows, or all versions if that option is absent. */
-export function filterTrustedVersions(
-  versions: readonly HistoryVersion[],
-  { mustBeSigned }: TrustPolicy,
-): readonly HistoryVersion[] {
-  return versions.filter(
-    ({ trust, source }) => !mustBeSigned || (trust === "trusted" && (source?.trust ?? trust) === trust),
-  );
 }
 
 /** Explains why `--trusted-keys` excludes a version. */
@@ -161,30 +121,24 @@ export function asDeployed(version: HistoryVersion): HistoryVersion {
   return source === undefined || isPresent ? version : { ...source, afterFailed, isTakenBack };
 }
 
-/** Like `findReleaseByPrefix`, but returns the author's own image if `text` names that one. */
 export async function findVersionByPrefix(
-  ...args: Parameters<typeof findReleaseByPrefix>
-): ReturnType<typeof findReleaseByPrefix> {
-  const found = await findReleaseByPrefix(...args);
-  return found.ok && found.value.source?.image.startsWith(args[1]) === true
-    ? okResult(found.value.source)
-    : found;
+  history: VersionHistory,
+  prefix: string,
+  source: HistorySource & Pick<ReadSettings, "entryPoints">,
+  reporter: Reporter,
+): Promise<Result<HistoryVersion, HistoryErrorCode>> {
+  const found = findVersion(history, prefix);
+  return "kind" in found ? describeHistoryRefusal(source, found, NO_TRUST, reporter) : okResult(found);
 }
 
-/** Finds the one entry of the history with an image ID that starts with `text`. If there is none, the error names a path that has it. */
-export async function findReleaseByPrefix(
+/** The error names a path that has the version, if there is one. */
+async function unlistedVersionError(
   all: VersionHistory,
   text: string,
   source: HistorySource,
   reporter: Reporter,
-): Promise<Result<HistoryVersion, HistoryErrorCode>> {
+): Promise<HistoryError> {
   const { path, access } = source;
-  const [one, other] = all.versions.filter(({ image, aliases = [] }) =>
-    [image, ...aliases].some((id) => id.startsWith(text)),
-  );
-  if (other !== undefined)
-    return historyError(source, "ambiguous", `${quoted(text)} matches more than one image ID`);
-  if (one !== undefined) return okResult(one);
   const entryPoints = readableAddressesOf(all.responding);
   const servers = await surveyCluster(null, { access, entryPoints, deadlineMs: OTHER_PATHS_TIMEOUT_MS });
   const elsewhere = servers
@@ -203,10 +157,6 @@ export async function findReleaseByPrefix(
     );
   const remedy = "check the path, or copy the version with `ciruela promote`";
   return noSuchVersionError(source, reporter, `${detail}, but is deployed at ${elsewhere.path}`, remedy);
-}
-
-async function resolveSignature(signing: ListedSigning, trust: TrustPolicy): Promise<SignatureInfo> {
-  return { timestamp: signing.timestamp, ...(await identifySigner(signing, trust)) };
 }
 
 /** Formats a signature's time and key, such as `2026-12-21T18:00:00.000Z by deploy@build`. */

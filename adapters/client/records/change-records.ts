@@ -1,23 +1,18 @@
-/** Deletes a path, approves images, and checks that a cluster can let a deployment expire. */
+/** Deletes a path, and approves images. */
 import {
   approveImages,
   deletePath,
   type PathServers,
-  planExpiry,
   type RecordOutcome,
-  type RecordFailure,
 } from "../../../kernel/client/records/commands.ts";
-import { findExpiryWarnings } from "../../../kernel/client/survey/expiry-plan.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../../../kernel/client/survey/release-plan.ts";
-import { type UpdateRoutine, runTask } from "../../../kernel/client/update/routine.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { pluralise } from "../../plural.ts";
 import { surveyCluster } from "../read/read-image.ts";
-import { printExpiryWarnings } from "../report/notices/expiry-messages.ts";
 import { formatApproveCommand } from "../report/notices/record-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
@@ -33,7 +28,7 @@ import {
   runRecordRoutine,
 } from "./record-tasks.ts";
 
-const OLDER_SERVERS_EFFECT =
+export const OLDER_SERVERS_EFFECT =
   ", and would keep serving the path, so nothing was changed: upgrade first, or add --allow-older-servers";
 
 type RecordResult<Value> =
@@ -169,27 +164,6 @@ export async function approveOnCluster(
       message: `${printable(path)}: the approval was ${describeRefusals(result.refusals)}`,
     });
   return okResult({ ...result, expires: result.time + validMs });
-}
-
-/** Returns the time at which a deployment to this cluster expires, in Unix milliseconds. */
-export async function findExpiryTime(
-  command: RecordCommand,
-  periodMs: number,
-  allowsOlderServers: boolean,
-  reporter: Reporter,
-): Promise<RecordResult<number>> {
-  function* plan(): UpdateRoutine<number | RecordFailure> {
-    const [{ entryPoints }, startedAt] = [command, Date.now()];
-    const servers = yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_TIMEOUT_MS });
-    const planned = planExpiry(servers, startedAt, periodMs, allowsOlderServers);
-    if (typeof planned === "number")
-      printExpiryWarnings(reporter, command.path, findExpiryWarnings(servers, periodMs));
-    return planned;
-  }
-  const result = await runRecordRoutine(command, plan());
-  return typeof result === "number"
-    ? okResult(result)
-    : describeRecordFailure(command, result, OLDER_SERVERS_EFFECT);
 }
 
 export function listServers(servers: readonly SurveyedServer[]): string {

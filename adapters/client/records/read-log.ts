@@ -1,9 +1,9 @@
 /** Lists the events in the log of a path or a directory, and verifies their signatures. */
+import type { NamedKey } from "../../../kernel/client/deployment/history.ts";
 import { eventsOf, type LogEvent, readLog } from "../../../kernel/client/records/read-log.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { okResult } from "../../../kernel/core/base/result.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
-import type { NamedKey } from "../report/notices/version-origin.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
 import {
   describeRecordFailure,

@@ -354,6 +354,7 @@ export const JSON_SCHEMAS = {
     "reason?": "string",
     "message?": "string",
   },
+  retained: { cluster: "string", path: "string", added: "string[]", dropped: "string[]", total: "number" },
   excluded: { source: "string", path: "string" },
   "dry_run of rollback": { path: "string", image: "string", old_image: "string" },
   "dry_run of delete": { path: "string", image: "string" },

@@ -69,7 +69,8 @@ function phrasesOf(
       };
     }
     case "stop": {
-      const rollout = `the rollout of ${shortId(operation.from)}`;
+      const rollout =
+        operation.from === image ? "the unfinished deployment" : `the rollout of ${shortId(operation.from)}`;
       return {
         verb: `stop ${rollout} and keep ${path} at ${target}`,
         doing: `Stopping ${rollout} and keeping ${path} at ${target}`,

@@ -108,6 +108,10 @@ export const WARNING_REASONS = {
     "the source or the restored version includes `.git`, a `.env` file, a private key or a misnamed `.ciruelaignore`",
     "exclude it, or add a negated pattern such as `!.env` if it is meant to be published",
   ],
+  excluded_file: [
+    "a stored version has files that the destination excludes; `promote` leaves them out, and a rollback publishes them",
+    "exclude them from the source of a promotion too, or remove them with `ciruela patch --remove`",
+  ],
   dangling_link: [
     "a symbolic link leaves the source, or points to an excluded path",
     "replace it with a copy, or name it in a negated pattern such as `!uploads` if the servers have its target",
@@ -161,7 +165,7 @@ export const WARNING_REASONS = {
     "raise `keep-recent` on the servers, or shorten `--expires`",
   ],
   assets_deleted: [
-    "`sync` deleted scripts or style sheets with hashed names, which open pages may still request",
+    "a deployment without `retain` deleted retained files, or scripts or style sheets with hashed names, which open pages may still request",
     "add `--retain`, or `retain` in ciruela.yaml",
   ],
   retain_unmatched: [

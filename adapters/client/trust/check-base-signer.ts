@@ -8,6 +8,7 @@
  */
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
+import type { VersionSigner } from "../../../kernel/client/deployment/history.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { ListedVersion } from "../../../kernel/client/survey/survey.ts";
 import { type ImageId, keyOf } from "../../../kernel/core/model/ids.ts";
@@ -18,7 +19,7 @@ import { READ_REASONS, formatReasonText } from "../report/reason-codes.ts";
 import { printable, quoted, shortId } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { Prompt } from "../settings.ts";
-import { type VersionSigner, identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
+import { identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
 import { NO_TRUST, type TrustPolicy, type SignerLookup, warnAboutTrustedKeysFile } from "./trusted-keys.ts";
 
 export type BaseSignerCheck = {

@@ -1,5 +1,10 @@
 /** Identifies the key that signed a version, among the user's trusted keys and the key that a server reports. */
 import {
+  type NamedKey,
+  type VersionSigner,
+  UNKNOWN_SIGNER,
+} from "../../../kernel/client/deployment/history.ts";
+import {
   signatureChecksFor,
   type IndexOrigin,
   type SignerMatches,
@@ -14,39 +19,15 @@ import {
 } from "../../../kernel/client/survey/survey.ts";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import { historyPagePath } from "../../../kernel/boundary/status/status-page-parser.ts";
-import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { parsePublicKeys, printFingerprint } from "../../crypto/ssh-keys/public-keys.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
-import type { NamedKey } from "../report/notices/version-origin.ts";
 import { quoted, shortId } from "../report/text-formatting.ts";
 import { createStatusClient } from "../connection/status-client.ts";
 import { NO_TRUST, type TrustPolicy, type SignerLookup, trustScopeOf } from "./trusted-keys.ts";
 
-export type VersionSigner = {
-  /** The signing key, or null if it is neither trusted nor reported by a server. */
-  readonly key: PublicKey | null;
-  /** The key's comment in the server's key files. */
-  readonly comment: string | null;
-  /** Whether the user trusts the key. "expired" means that the key signed after its `expiry-time`. */
-  readonly trust: "trusted" | "expired" | "none";
-  /** Every key whose signature was verified, including `key`. */
-  readonly signers: readonly NamedKey[];
-  /** True if the servers no longer accept any of the version's signatures, or those of its author. */
-  readonly isRevoked: boolean;
-  /** The revoked key that deployed the version, if `key` only restored it. */
-  readonly revokedAuthor?: VersionSigner;
-};
-
 /** The timestamp and signatures that a server lists for a version. */
 export type VersionSignatures = Pick<IndexOrigin, "timestamp" | "signatures">;
 
-export const UNKNOWN_SIGNER: VersionSigner = {
-  key: null,
-  comment: null,
-  trust: "none",
-  signers: [],
-  isRevoked: false,
-};
 /** Maximum number of the user's hosts to query for the signing key. */
 const QUERIED_HOSTS_MAX = 3;
 const COMMENT_LENGTH_MAX = 100;

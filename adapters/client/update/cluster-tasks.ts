@@ -4,8 +4,8 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { createStatusClient } from "../connection/status-client.ts";
 import { readImage, surveyCluster, withEntryPoints } from "../read/read-image.ts";
-import type { TrustPolicy } from "../trust/trusted-keys.ts";
-import { runUpload, type UploadRunResult } from "../upload/run-upload.ts";
+import { type TrustPolicy, NO_TRUST } from "../trust/trusted-keys.ts";
+import { runUpload } from "../upload/run-upload.ts";
 import type { UploadSettings } from "../settings.ts";
 import { ClusterAccess } from "../connection/cluster-access.ts";
 import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
@@ -17,8 +17,6 @@ export type UploadTaskOptions = {
   readonly connections?: number;
   /** Wraps the storage port, for an upload whose files do not all come from the local disk. */
   readonly storage?: (disk: Storage) => Storage;
-  /** Receives the final state of each upload. */
-  readonly onEnded?: (run: UploadRunResult) => void;
 };
 
 /** Returns the hosts of the first cluster, which is the one that a change reads its base version from. */
@@ -43,8 +41,13 @@ export function queryPerformers(
 ): StepPerformers {
   return {
     ...statusPerformers(access),
-    read: ({ wanted, ...from }) =>
-      readImage(path, wanted, { ...from, access, features, keepsIndex: true }, trust()),
+    read: ({ wanted, acceptsAnySigner, ...from }) =>
+      readImage(
+        path,
+        wanted,
+        { ...from, access, features, keepsIndex: true },
+        acceptsAnySigner ? NO_TRUST : trust(),
+      ),
     survey: (from) =>
       surveyCluster(path, { ...from, access, deadlineMs: access.withTunnelTime(from.deadlineMs) }),
   };
@@ -52,13 +55,11 @@ export function queryPerformers(
 
 export function uploadPerformer(
   options: UploadSettings,
-  { keys, progressMs, onEnded, ...overrides }: UploadTaskOptions,
+  { keys, progressMs, ...overrides }: UploadTaskOptions,
 ): TaskPerformer<"upload"> {
   return async ({ job, entryPoints, rules, onReport }, stop) => {
     const target = withEntryPoints({ ...options, ...rules }, entryPoints);
-    const run = await runUpload([job], target, progressMs, keys, onReport, { ...overrides, stop });
-    onEnded?.(run);
-    const { succeeded, sourceFailed, transfers } = run;
-    return { succeeded, sourceFailed, index: transfers?.[0]?.source.index ?? null };
+    const run = await runUpload([job], target, progressMs, keys, onReport, { ...overrides, ...rules, stop });
+    return { ...run, index: run.transfers[0]?.source.index ?? null };
   };
 }

@@ -23,14 +23,11 @@ import type { TrustPolicy } from "../trust/trusted-keys.ts";
 import type { UploadSettings } from "../settings.ts";
 import { formatDeployedThenReplaced } from "../report/notices/upload-messages.ts";
 import { entryPointsOf, queryPerformers, uploadPerformer, type UploadTaskOptions } from "./cluster-tasks.ts";
-import type { StepPerformers } from "./run-routine.ts";
+import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
 
 type ReplaceCommand = UploadSettings & { readonly path: VPath };
 
-export type ReplaceSessionOptions = Pick<
-  UploadTaskOptions,
-  "keys" | "connections" | "storage" | "onEnded"
-> & {
+export type ReplaceSessionOptions = Pick<UploadTaskOptions, "keys" | "connections" | "storage"> & {
   readonly reporter: Reporter;
   /** Returns the keys that may have signed the current version. It is called only when a version is read. */
   readonly trust: () => TrustPolicy;
@@ -41,7 +38,7 @@ export type ReplaceSessionOptions = Pick<
 };
 
 export type ReplaceSession = {
-  readonly performers: StepPerformers;
+  readonly performers: StepPerformers & { readonly upload: TaskPerformer<"upload"> };
   /** Prints the final report of the latest upload, which is withheld until the outcome is known. */
   reportFinished(result: ReplaceResult): void;
   /** Prints the final report, followed by any notes that explain the outcome. It warns if the result is `base`. */

@@ -4,7 +4,7 @@
  * The hint needs the index of the replaced version. It is read during the upload, only if the source itself has such
  * files, and the deployment never waits for it.
  */
-import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
+import type { DirectoryUpload } from "../../../kernel/client/deployment/request.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import { baseNameOf, findLeaf, pathOf } from "../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
@@ -41,7 +41,7 @@ export type RetainHint = {
 };
 
 export function createRetainHint(
-  jobs: readonly UploadJob[],
+  jobs: readonly DirectoryUpload[],
   settings: UploadSettings,
   reporter: Reporter,
 ): RetainHint {
@@ -49,7 +49,7 @@ export function createRetainHint(
   let isReading = false;
   let found = null as (TreePair & { readonly path: VPath }) | null;
 
-  async function compare(job: UploadJob, tree: IndexBody): Promise<void> {
+  async function compare(job: DirectoryUpload, tree: IndexBody): Promise<void> {
     const { readImage, readSourceOf } = await import("../read/read-image.ts");
     const { NO_TRUST } = await import("../trust/trusted-keys.ts");
     const from = { ...readSourceOf(settings, READ_TIMEOUT_MS), asksOthers: false };

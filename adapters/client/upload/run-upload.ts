@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { availableParallelism } from "node:os";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import type { UploadsResult } from "../../../kernel/client/update/routine.ts";
 import {
   createUploader,
   step,
@@ -24,15 +25,7 @@ import { formatApproveCommand } from "../report/notices/record-messages.ts";
 
 const STATUS_TIMEOUT_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
 
-export type UploadRunResult = {
-  readonly succeeded: boolean;
-  /** True if a source could not be read, either during the scan or later, when servers requested its blocks. */
-  readonly sourceFailed: boolean;
-  /** True if a deployment with `retain` has failed before its last step, whatever became of its interim image. */
-  readonly isUnswitched?: boolean;
-  /** The final state of each upload. Absent if no upload was started. */
-  readonly transfers?: Readonly<UploaderState["transfers"]>;
-};
+export type UploadRunResult = Omit<UploadsResult, "transfers">;
 
 function withApproveCommand(
   report: UploaderReport,
@@ -63,7 +56,7 @@ export async function runUpload(
     /** Wraps the storage port, to apply exclusions or to supply files that are not on the local disk. */
     readonly storage?: (disk: Storage) => Storage;
   } = {},
-): Promise<UploadRunResult> {
+): Promise<UploadsResult> {
   const { runClientMachine } = await import("../connection/client-driver.ts");
   const { createSourceStorage } = await import("../local/source-storage.ts");
   const jobs: UploadJob[] = [];

@@ -24,6 +24,9 @@ import {
  * it.
  */
 const PROPAGATION_WAIT_MS = 1_000;
+/** The signature gets this much time even if the rollout has used up the command's deadline. */
+const TIMEOUT_MS_MIN = 5_000;
+const TIMEOUT_MS_MAX = 30_000;
 
 /**
  * Returns the re-signing job for each finished rollout. These jobs have no canary plan, so every server would activate
@@ -32,7 +35,7 @@ const PROPAGATION_WAIT_MS = 1_000;
  */
 export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
   return transfers.flatMap(
-    ({ job: { path, record, inheritedExpiry }, source, signed, receipts, finished }) => {
+    ({ job: { path, record, inheritedExpiry, fallbacks }, source, signed, receipts, finished }) => {
       const plan = signed?.canary;
       const image = source.index?.image;
       if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
@@ -48,6 +51,7 @@ export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"
           mode: "replace",
           oldImage: image,
           ...timestamps,
+          ...(fallbacks && { fallbacks }),
           role: "finalise",
           inheritedExpiry: ROLES.finalise.expiry ? (record?.expires ?? inheritedExpiry) : undefined,
           record: annotationsOf({ environment: record?.environment }),
@@ -61,11 +65,18 @@ export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"
  * Uploads one job of `finalisationJobsOf`. Returns true if the pre-signed rollback is no longer valid, because a server
  * has accepted the new signature or already has a newer version.
  */
-export function* finaliseRollout(job: UploadJob, entryPoints: readonly string[]): UpdateRoutine<boolean> {
+export function* finaliseRollout(
+  job: UploadJob,
+  entryPoints: readonly string[],
+  remainingMs: number,
+): UpdateRoutine<boolean> {
+  const deadlineMs = Math.min(TIMEOUT_MS_MAX, Math.max(TIMEOUT_MS_MIN, remainingMs));
   const seen = { isAccepted: false, isReplaced: false };
   const upload = yield* startTask("upload", {
     job,
     entryPoints,
+    // Servers already have the image, so their receipts arrive at once, and must not lead to an early success.
+    rules: { confirm: null, earlyMs: deadlineMs, deadlineMs },
     onReport(report) {
       seen.isAccepted ||= report.type === "accepted";
       seen.isReplaced ||= report.type === "rejected" && isConflict(report.reason);

@@ -80,11 +80,17 @@ export function* surveyPath(entryPoints: readonly string[]): UpdateRoutine<PathS
 
 function pathServersOf(all: readonly SurveyedServer[]): PathServers | RecordFailure {
   if (!all.some(({ answered }) => answered)) return { kind: "unreachable", servers: all };
+  const { responding, silent } = splitServers(all);
+  if (responding.length > 0) return { responding, silent };
+  return silent.length === 0 ? { kind: "no_config" } : { kind: "unreachable", servers: silent };
+}
+
+export function splitServers(all: readonly SurveyedServer[]): PathServers {
   const configured = all.filter(({ isConfigured }) => isConfigured !== false);
-  const responding = configured.filter(({ answered }) => answered);
-  if (responding.length === 0)
-    return configured.length === 0 ? { kind: "no_config" } : { kind: "unreachable", servers: configured };
-  return { responding, silent: configured.filter(({ answered }) => !answered) };
+  return {
+    responding: configured.filter(({ answered }) => answered),
+    silent: configured.filter(({ answered }) => !answered),
+  };
 }
 
 export function supportsRecords({ features }: SurveyedServer): boolean {

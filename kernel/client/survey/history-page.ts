@@ -24,6 +24,8 @@ export type ListedVersion = ListedSigning & {
   readonly isTakenBack: boolean;
   /** True if the `after` hook failed for this version. */
   readonly afterFailed: boolean;
+  /** Set if the `after` hook has not finished. Older servers report that only on their status page. */
+  readonly isAfterPending?: true;
   /** Set if the `check` hook rejected the version. */
   readonly isRejected?: true;
   /** True if the server has not seen the version pass its canary rollout. Absent on older servers. */
@@ -103,6 +105,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         isPresent,
         isTakenBack: taken_back === true,
         afterFailed: after_failed === true,
+        ...(row["after_pending"] === true && { isAfterPending: true }),
         ...(rejected === true ? { isRejected: true } : {}),
         ...(canarySteps.length > 0 ? { canarySteps } : {}),
         first: Array.isArray(first) ? signingOf(first, "first_") : null,

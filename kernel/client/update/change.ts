@@ -5,6 +5,8 @@
  *
  * A change is redone only if it is known to be missing from the winning version, so that it is never applied twice.
  */
+import type { IndexBody } from "../../core/index/builder.ts";
+import { adoptWrittenFiles } from "../../core/index/retain-manifest.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import type { ListedVersion } from "../survey/history-page.ts";
 import { type BaseReadOptions, type BaseVersion, type FailedRead, readNextBase } from "./read-base.ts";
@@ -16,7 +18,7 @@ import {
   replaceVersion,
 } from "./replace.ts";
 import { findRefusedBase } from "./revoked-base.ts";
-import { currentTime, type UpdateRoutine } from "./routine.ts";
+import { currentTime, type UpdateRoutine, remainingTime, outsideDeadline } from "./routine.ts";
 
 export type ChangeSettings = ReplaceSettings &
   BaseReadOptions & {
@@ -75,23 +77,35 @@ export function* applyChange<Exit>(
   const isExclusive = settings.oldImage !== null || settings.dependsOnBase === true;
   let previous = null as SupersededAttempt | null;
   let redosLeft = settings.redo;
-  const redoDeadline = (yield* currentTime()) + (settings.redoMs ?? Infinity);
+  const start = yield* currentTime();
+  const [command, redoDeadline] = [
+    { deadline: start + settings.deadlineMs },
+    start + (settings.redoMs ?? Infinity),
+  ];
+  function* remaining(): UpdateRoutine<ChangeSettings> {
+    return { ...settings, deadlineMs: Math.min(settings.deadlineMs, yield* remainingTime(command.deadline)) };
+  }
   for (;;) {
-    const base: BaseVersion | FailedRead = yield* readNextBase(settings, previous?.base ?? null);
+    const base: BaseVersion | FailedRead = yield* readNextBase(yield* remaining(), previous?.base ?? null);
     if (!base.ok) return { kind: "unreadable", error: base };
     const { image } = base.index;
     if (!image.startsWith(settings.oldImage ?? "")) return { kind: "mismatch", current: image };
     const revoked = yield* findRefusedBase(settings.path, base, settings.oldImage);
     if (revoked !== null) return { kind: "revoked", base: revoked };
-    const prepared: PreparedChange<Exit> = yield* strategy.prepare(base, previous);
+    const prepared: PreparedChange<Exit> = yield* outsideDeadline(command, strategy.prepare(base, previous));
     if (prepared.kind === "exit") return prepared;
     if (prepared.kind === "retry") continue;
     const replaced = { ...replacedVersionOf(base), tree: base.index };
     const options = { redosLeft, ...(isExclusive ? { isExclusive } : {}) };
-    const result: ReplaceResult = yield* replaceVersion(settings, prepared.source, replaced, options);
+    const result: ReplaceResult = yield* replaceVersion(
+      yield* remaining(),
+      withAdoptedFiles(prepared.source, base.index),
+      replaced,
+      options,
+    );
     const { outcome } = result;
     const isIncluded: boolean = previous?.isIncluded === true || ("by" in outcome && outcome.isIn === true);
-    const isLate = (yield* currentTime()) >= redoDeadline;
+    const isLate = (yield* currentTime()) >= Math.min(redoDeadline, command.deadline);
     // Once the change is in effect, a failure must not suggest that it should be repeated.
     if (
       isIncluded &&
@@ -102,8 +116,17 @@ export function* applyChange<Exit>(
     if (!("by" in outcome) || isLate) return { kind: "uploaded", base: image, result };
     previous = { base, result, winner: outcome.by, isIncluded };
     if (outcome.kind === "redo") strategy.beforeRedo(previous);
-    else if (strategy.confirmRedo === undefined || !(yield* strategy.confirmRedo(previous)))
+    else if (
+      strategy.confirmRedo === undefined ||
+      !(yield* outsideDeadline(command, strategy.confirmRedo(previous)))
+    )
       return { kind: "uploaded", base: image, result };
     redosLeft -= 1;
   }
+}
+
+/** Covers the files that a change has renamed or copied. The uploader adopts those that it finds in the source. */
+function withAdoptedFiles(change: ReplaceSource, current: IndexBody): ReplaceSource {
+  const base = change.base && adoptWrittenFiles(change.base, current);
+  return base === undefined || base === change.base ? change : { source: change.source, base };
 }

@@ -10,6 +10,7 @@
 import type { ByteString } from "../../core/base/text.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
+import { adoptWrittenFiles } from "../../core/index/retain-manifest.ts";
 import { isSameTree } from "../../core/index/trees/same-tree.ts";
 import { mergeTrees, type SentTree } from "../../core/index/trees/three-way-merge.ts";
 import type { ImageId } from "../../core/model/ids.ts";
@@ -196,6 +197,8 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       // conditional replace must expect that version.
       replaced = { ...replacedVersionOf(current), index: standing === "minority" ? mounted : index };
     }
+    const adopted = adoptWrittenFiles(next.tree, replaced.index);
+    if (adopted !== next.tree) next = yield* changes.seal(adopted);
     const { image } = next;
     const attempt = { id: changes.newAttemptId(), image, after };
     log.add(image, attempt); // Log the attempt before anything is sent.

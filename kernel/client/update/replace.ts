@@ -27,6 +27,7 @@ import {
   type UpdateRoutine,
   waitUntil,
   type UploadRequest,
+  type UploadResult,
 } from "./routine.ts";
 import { awaitRaceResult, type RaceResult } from "./unguarded-race.ts";
 
@@ -52,6 +53,8 @@ export type ReplaceOptions = Pick<
   | "withoutMajority"
   | "record"
   | "nextImage"
+  | "startedAt"
+  | "fallbacks"
 > & {
   /** How many more times the change may be reapplied on top of a competing version. */
   readonly redosLeft: number;
@@ -86,6 +89,7 @@ export type ReplaceResult = {
   /** The reason codes of rejections, aborted downloads and client errors. */
   readonly refusals: readonly string[];
   readonly sourceFailed: boolean;
+  readonly transfers?: UploadResult["transfers"];
   /** The incomplete newer version that made the servers reject the upload, if any. */
   readonly blockedBy: ImageId | null;
 };
@@ -122,7 +126,7 @@ export function* replaceVersion(
       ...(newest === undefined ? {} : { newest }),
     },
     entryPoints,
-    rules,
+    rules: { deadlineMs, ...rules },
     onReport(report) {
       recordReplaceReport(attempt, report);
       if (report.type === "unguarded") onUnguarded?.();
@@ -153,19 +157,21 @@ export function* replaceVersion(
       : finished,
     refusals,
     sourceFailed: uploaded.sourceFailed,
+    transfers: uploaded.transfers,
     blockedBy: outcome.kind === "failed" && areAllConflicts(refusals) ? arriving : null,
   };
 }
 
 /** Uploads a replace without a condition, as a plain `sync` does. Its outcome is that of the uploader. */
 export function* replaceAnyVersion(
-  { path, entryPoints }: ReplaceSettings,
-  source: ReplaceSource & Pick<UploadJob, "canary" | "record" | "role" | "inheritedExpiry">,
+  { path, entryPoints, deadlineMs }: ReplaceSettings,
+  source: Omit<UploadJob, "path" | "mode" | "oldImage">,
 ): UpdateRoutine<ReplaceResult> {
   let finished = null as FinishedReport | null;
-  const { succeeded, sourceFailed, index } = yield* runTask("upload", {
+  const { succeeded, sourceFailed, index, transfers } = yield* runTask("upload", {
     job: { ...source, path, mode: "replace", oldImage: null },
     entryPoints,
+    rules: { deadlineMs },
     onReport: (report) => void (finished = report.type === "finished" ? report : finished),
   });
   const outcome = { kind: succeeded ? "made" : "failed" } as const;
@@ -176,6 +182,7 @@ export function* replaceAnyVersion(
     finished,
     refusals: [],
     sourceFailed,
+    transfers,
     blockedBy: null,
   };
 }

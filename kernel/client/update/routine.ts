@@ -16,12 +16,24 @@ import type { Address, ImageId, MonoMs, VPath } from "../../core/model/ids.ts";
 import type { SignedPayload } from "../../core/model/record.ts";
 import type { ReaderConfig, ReadResult } from "../read/reader.ts";
 import type { SurveyConfig, SurveyedServer } from "../survey/survey.ts";
+import type { ClusterJob, UploaderState } from "../upload/state.ts";
 import type { UploaderConfig, UploadJob } from "../upload/uploader.ts";
 
-/** The request and the result of each kind of task. All of them concern the path that is being changed. */
+/** The request and the result of each kind of task. Unless stated otherwise, they concern the path that is being changed. */
 export type UpdateTasks = {
   readonly read: {
-    readonly request: ClusterRequest & Pick<ReaderConfig, "wanted" | "wantsNewest" | "attempt">;
+    readonly request: ClusterRequest &
+      Pick<ReaderConfig, "wanted" | "wantsNewest" | "attempt"> & { readonly acceptsAnySigner?: true };
+    readonly result: ReadResult;
+  };
+  /** Reads the index of a listed version from the servers that keep it. */
+  readonly index: {
+    readonly request: {
+      readonly version: { readonly image: ImageId } & Readonly<
+        Record<"holders" | "sources", readonly Address[]>
+      >;
+      readonly deadlineMs: number;
+    };
     readonly result: ReadResult;
   };
   readonly survey: {
@@ -41,6 +53,21 @@ export type UpdateTasks = {
     readonly result: { readonly reason: string | null } | null;
   };
   readonly upload: { readonly request: UploadRequest; readonly result: UploadResult };
+  /** Runs one uploader for any number of paths and clusters. Its reports go straight to the user. */
+  readonly uploads: {
+    readonly request: Pick<UploaderConfig, "clusters" | "deadlineMs"> & {
+      readonly jobs: readonly UploadJob[];
+    };
+    readonly result: UploadsResult;
+  };
+  /** Runs a routine whose tasks concern another path or cluster. */
+  readonly branch: {
+    readonly request: {
+      readonly place: { readonly path: VPath; readonly cluster: ClusterJob };
+      readonly routine: UpdateRoutine<void>;
+    };
+    readonly result: null;
+  };
 };
 
 export type Submission = {
@@ -62,19 +89,30 @@ export type UploadRequest = {
   readonly entryPoints: readonly string[];
   /** Replaces the user's success rules and deadline for this upload. */
   readonly rules?:
-    | Pick<UploaderConfig, "confirm" | "earlyMs" | "earlyHosts" | "earlyShare" | "deadlineMs">
+    | Partial<
+        Pick<
+          UploaderConfig,
+          "confirm" | "earlyMs" | "earlyHosts" | "earlyShare" | "deadlineMs" | "connections"
+        >
+      >
     | undefined;
   /** Receives every report of the uploader. The interpreter then resumes a waiting routine. */
   readonly onReport: (report: UploaderReport) => void;
 };
 
-export type UploadResult = {
+export type UploadsResult = {
   readonly succeeded: boolean;
   /** True if a source could not be read, either during the scan or later, when servers requested its blocks. */
   readonly sourceFailed: boolean;
-  /** The index of the uploaded image, or null if the scan did not finish. */
-  readonly index: PackedIndex | null;
+  /** The final state of each upload, by cluster and then by job. */
+  readonly transfers: Readonly<UploaderState["transfers"]>;
 };
+
+export type UploadResult = Omit<UploadsResult, "transfers"> &
+  Partial<UploadsResult> & {
+    /** The index of the uploaded image, or null if the scan did not finish. */
+    readonly index: PackedIndex | null;
+  };
 
 export type TaskKind = keyof UpdateTasks;
 
@@ -116,6 +154,24 @@ export type UpdateRoutine<Result> = Generator<UpdateStep, Result, MonoMs>;
 
 export function* currentTime(): UpdateRoutine<MonoMs> {
   return yield { kind: "now" };
+}
+
+/** A step that starts at the deadline gets this much time, so that it can still report why it fails. */
+const LAST_STEP_MS = 1_000;
+
+export function* remainingTime(deadline: number): UpdateRoutine<number> {
+  return Math.max(LAST_STEP_MS, Math.ceil(deadline - (yield* currentTime())));
+}
+
+/** Postpones a command's deadline by the duration of local work, such as a scan, a prompt or an editor. */
+export function* outsideDeadline<Result>(
+  command: { deadline: number },
+  work: UpdateRoutine<Result>,
+): UpdateRoutine<Result> {
+  const start = yield* currentTime();
+  const result = yield* work;
+  command.deadline += (yield* currentTime()) - start;
+  return result;
 }
 
 export function* notify(notice: UpdateNotice): UpdateRoutine<void> {

@@ -79,6 +79,10 @@ export type UploadJob = {
    * undoes.
    */
   readonly signedAt?: number;
+  /** The start of the command, in Unix milliseconds. It replaces the current time as the earliest timestamp. */
+  readonly startedAt?: number;
+  /** Servers that have responded to the command. They become entry points once a connection has failed. */
+  readonly fallbacks?: readonly Address[];
   /** Why the version is signed. The default is `deploy`. */
   readonly role?: VersionRole;
   /** The expiry that the role inherits, in Unix milliseconds. */
@@ -267,6 +271,8 @@ export type UploadTransfer = {
    * key, or 0 if there is none.
    */
   verifiedTimestamp: number;
+  /** True if a server has reported that its version was deployed with `retain`. */
+  replacesRetained: boolean;
   signed: {
     readonly timestamp: number;
     readonly signatures: readonly Uint8Array[];

@@ -215,6 +215,7 @@ function newTransfer(
         ? createConditionState(job.oldImage, job.attempt, prng)
         : null,
     verifiedTimestamp: 0,
+    replacesRetained: false,
     signed: null,
     successRecord: null,
     isLogged: false,
@@ -383,6 +384,8 @@ function plan(state: UploaderState): void {
   for (const transfer of activeTransfers(state)) {
     reportOutcome(state, transfer);
     if (transfer.finished !== null) continue;
+    if (state.links.failures.size > 0)
+      for (const address of transfer.job.fallbacks ?? []) transfer.cluster.initial.add(address);
     connectTransfer(state, transfer);
     announceTransfer(state, transfer);
     assignShares(state, transfer);

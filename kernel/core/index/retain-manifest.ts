@@ -14,10 +14,19 @@
  * files of any depth. The format and the hash are stored in images, and must not change. Unknown entries are ignored.
  */
 import { type ByteString, bytesOf, byteStringOfText, compareText, textOfByteString } from "../base/text.ts";
-import { baseNameOf, entryOfDirectory, findDirectory, findLeaf, pathOf } from "./accessors.ts";
+import {
+  baseNameOf,
+  entryOfDirectory,
+  findDirectory,
+  findLeaf,
+  pathOf,
+  entryOf,
+  sameContent,
+} from "./accessors.ts";
 import { addDirectory, addFile, build, createBuilder, type IndexBody } from "./builder.ts";
 import { NAME_BYTES_MAX } from "./limits.ts";
 import { KIND_DIRECTORY } from "./packed.ts";
+import { overlay } from "./trees/overlay.ts";
 import { selectEntries } from "./trees/select.ts";
 
 export const MANIFEST_DIRECTORY = "/.ciruela-retain";
@@ -181,4 +190,30 @@ export function ownTreeOf(index: IndexBody, manifest = readManifest(index)): Ind
     const path = pathOf(index, entry);
     return !foreign.has(path) && !isInManifest(path);
   });
+}
+
+/**
+ * Makes the retained files that a change has written files of the build, so that they do not expire under a live page.
+ *
+ * @param written files that count as written even if `before` has the same content
+ */
+export function adoptWrittenFiles(tree: IndexBody, before: IndexBody, written?: IndexBody): IndexBody {
+  const manifest = readManifest(tree);
+  const isUntouched = (path: ByteString): boolean =>
+    hasSameFile(tree, before, path) && !(written && findLeaf(written, path) >= 0);
+  const files = new Map([...(manifest?.files ?? [])].filter(([path]) => isUntouched(path)));
+  if (manifest === null || files.size === manifest.files.size) return tree;
+  const rest = selectEntries(tree, (entry) => !isInManifest(pathOf(tree, entry)));
+  return overlay(rest, manifestTreeOf({ ...manifest, files, isDerived: false }, tree));
+}
+
+/** Returns true if both trees have a file with the same content at the path, or a link with the same target. */
+export function hasSameFile(a: IndexBody, b: IndexBody, path: ByteString): boolean {
+  const [at, other] = [findLeaf(a, path), findLeaf(b, path)];
+  if (at < 0 || other < 0) return false;
+  const targetOf = (tree: IndexBody, entry: number): string | null => {
+    const found = entryOf(tree, entry);
+    return found.kind === "link" ? found.target : null;
+  };
+  return targetOf(a, at) === targetOf(b, other) && sameContent(a, at, b, other);
 }

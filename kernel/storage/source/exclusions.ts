@@ -217,3 +217,19 @@ export function parseIgnoreFile(bytes: Uint8Array): readonly ByteString[] | stri
   // In a file with line feeds, a lone carriage return is part of a pattern, as in the macOS file name "Icon\r".
   return text.replace(/^\xef\xbb\xbf/, "").split(text.includes("\n") ? /\r?\n/ : "\r") as ByteString[];
 }
+
+/** Returns a test for a file that no walk has visited. It is excluded if it or one of its parents is. */
+export function createExclusionTest(
+  rules: ExclusionRules,
+  precompose?: Precompose,
+): (file: ByteString) => boolean {
+  const exclusions = createExclusions(rules, precompose);
+  return (file) => {
+    for (let start = 1, end = 0; end >= 0 && start < file.length; start = end + 1) {
+      end = file.indexOf("/", start);
+      const filter = exclusions.filterIn(file.slice(0, start) as ByteString);
+      if (filter?.(file.slice(start, end < 0 ? undefined : end), end >= 0) === "excluded") return true;
+    }
+    return false;
+  };
+}

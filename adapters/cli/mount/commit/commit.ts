@@ -3,6 +3,7 @@
  * blocks are read and sent.
  */
 import { join } from "node:path";
+import { GUARDS } from "../../../../kernel/client/deployment/guards.ts";
 import { blocksOf } from "../../../../kernel/core/index/builder.ts";
 import { BLOCKS_MAX, ENTRIES_MAX } from "../../../../kernel/core/index/limits.ts";
 import { BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
@@ -69,7 +70,8 @@ export async function commitChanges(
     const message = `${quoted(directory)}: ${formatReasonText(SOURCE_REASONS.index_too_large)}`;
     return fail({ code: "index_too_large", message, status: SYSEXIT.data });
   }
-  const loss = options.allowEmpty ? null : detectEmptiedTree(index, draft);
+  const loss =
+    options.allowEmpty || GUARDS.change.empty !== "refuse" ? null : detectEmptiedTree(index, draft);
   if (loss !== null) {
     const remedy = `add --allow-empty to upload it anyway, or run \`ciruela mount discard\` to restore the files`;
     const message = `${emptiedTreeMessage(directory, options.path, loss)}: nothing was uploaded; ${remedy}`;

@@ -2,6 +2,7 @@
  * Fetches the information that `ciruela status` shows besides the survey: the security mode, the signer of each
  * version, the base directories of each server, and the voters. A failed request only leaves its part empty.
  */
+import type { VersionSigner } from "../../../../kernel/client/deployment/history.ts";
 import {
   isAuthorUnknown,
   type ListedVersion,
@@ -32,7 +33,7 @@ import { findMissedRemovals } from "./missed-removals.ts";
 import { assessVoters, type VoterHealth } from "./voter-health.ts";
 import { fetchPage } from "../doctor/examine-cluster.ts";
 import { mapConcurrently } from "../doctor/server-probes.ts";
-import { identifySigner, type VersionSigner } from "../../../client/trust/identify-signer.ts";
+import { identifySigner } from "../../../client/trust/identify-signer.ts";
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 import { ClusterAccess } from "../../../client/connection/cluster-access.ts";
 

@@ -2,7 +2,11 @@
  * Implements `--dry-run` for `sync` and `promote`: shows what would be uploaded, how much of it is new, which version each server
  * has, and which files would be added, changed and removed.
  */
-import { findExpiryWarnings } from "../../../../kernel/client/survey/expiry-plan.ts";
+import type { DirectoryUpload, DeploymentOptions } from "../../../../kernel/client/deployment/request.ts";
+import { filesOf } from "../../../../kernel/client/deployment/retain/retain-plan.ts";
+import { previewBuild } from "../../../../kernel/client/deployment/run.ts";
+import { okResult, type Result } from "../../../../kernel/core/base/result.ts";
+import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/core/index/packed.ts";
 import {
   fileCount,
@@ -12,20 +16,24 @@ import {
   pathOf,
   sizeOf,
 } from "../../../../kernel/core/index/accessors.ts";
-import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../../kernel/client/upload/uploader.ts";
-import { printExpiryWarnings } from "../../../client/report/notices/expiry-messages.ts";
+import { type ClusterJob, SOURCE_EMPTY } from "../../../../kernel/client/upload/uploader.ts";
+import { readManifest } from "../../../../kernel/core/index/retain-manifest.ts";
+import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
+import type { DeploymentCommand } from "../../../client/deployment/command.ts";
+import { describeRefusal } from "../../../client/deployment/refusals.ts";
+import { DeploymentSession } from "../../../client/deployment/session.ts";
 import { formatUtcTime } from "../../../client/report/notices/record-messages.ts";
+import type { ClientErrorCode } from "../../../client/report/reason-codes.ts";
 import { discoverSigningKeys, findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
 import { readPipes } from "../../../crypto/ssh-keys/piped-keys.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
 import { scanDirectoryIndex, buildIndex } from "../../../client/local/local-index.ts";
-import { excludingStorage, type ExclusionOptions } from "../../../client/local/source-exclusions.ts";
+import { type ExclusionOptions } from "../../../client/local/source-exclusions.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
-import { readSourceOf, readImage, surveyCluster } from "../../../client/read/read-image.ts";
+import { readSourceOf } from "../../../client/read/read-image.ts";
 import { changesBetween, changeTotalsOf, type EntryChange } from "../../../client/read/version-diff.ts";
-import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
 import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
 import { formatBytes, quoted, printable } from "../../../client/report/text-formatting.ts";
@@ -41,57 +49,67 @@ import { entryChangeToJson, formatChangeTotals, formatEntryChange } from "../../
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 import { describeDenial } from "../../../client/connection/diagnostics.ts";
 import type { ClusterFacts } from "../doctor/cluster-facts.ts";
-import { planCanaryRollout } from "../../../client/upload/canary.ts";
 import { predictDeployment } from "../doctor/predict-deployment.ts";
-import type { CanaryStep } from "../../../../kernel/client/survey/canary-groups.ts";
-import type { ReadResult } from "../../../../kernel/client/read/reader.ts";
-import { ownTreeOf } from "../../../../kernel/core/index/retain-manifest.ts";
-import { planRetainedImages } from "../../../../kernel/client/deployment/retain/retain-base.ts";
-import { keyOf } from "../../../../kernel/core/model/ids.ts";
+import { keyOf, type MachineId } from "../../../../kernel/core/model/ids.ts";
 import type { ClusterOptions } from "../../args/options.ts";
-import type { RetainOptions } from "../../../client/upload/retain.ts";
-import type { SurveyedServer } from "../../../client/report/server-state.ts";
-import { printRetainNotice } from "../../../client/report/notices/retain-messages.ts";
 import { suggestRetain } from "../../../client/upload/retain-hint.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
-type PreviewSettings = ClusterOptions & {
-  readonly expiresMs?: number | null;
-  readonly allowEmpty: boolean;
-  readonly canary: readonly CanaryStep[] | null;
-  readonly retention: RetainOptions | null;
-};
+type PreviewSettings = ClusterOptions & DeploymentOptions;
 type SyncCommand = PreviewSettings &
   ExclusionOptions &
-  ExecutableOptions & { readonly uploads: readonly UploadJob[] };
+  ExecutableOptions & { readonly uploads: readonly DirectoryUpload[] };
 
 /** `keys` is empty unless every key could be loaded without a passphrase. */
 type UserKeys = { readonly keys: readonly SigningKey[]; readonly isUnusable: boolean };
+type Preview = UserKeys & { readonly session: DeploymentSession };
 
 /** Previews every upload without sending it, and returns an exit status with the same meaning as for a real upload. */
 export async function previewSync(command: SyncCommand, reporter: Reporter): Promise<number> {
   const userKeys = await loadKeys(command, reporter);
   const marker = await planUploadExecutables(command.uploads, command, reporter);
   if (!marker.ok) return reporter.fail(marker.code, marker.detail, EXIT.upload);
+  const session = new DeploymentSession({ ...command, intent: "deploy" }, userKeys.keys, reporter);
   let status: number = EXIT.ok;
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {
     let sourceIndex = indexes.get(job.source);
     if (sourceIndex === undefined) {
-      const scanned = await scanDirectoryIndex(job.source, reporter, excludingStorage(command, reporter));
+      const scanned = await scanDirectoryIndex(job.source, reporter, session.storage);
       if (!scanned.ok) return reporter.fail("source", scanned.detail, EXIT.destination);
       sourceIndex = await markIndex(marker.value, job.source, scanned.value);
       indexes.set(job.source, sourceIndex);
     }
     for (const cluster of command.clusters) {
-      if (await previewUpload(command, job, cluster, sourceIndex, userKeys, reporter)) continue;
+      if (await previewUpload(command, job, cluster, sourceIndex, { ...userKeys, session }, reporter))
+        continue;
       const uploadName = formatUploadName({ cluster: cluster.name, path: job.path });
       const advice = command.access.diagnostics.unreachableAdvice("check the host and port");
       status = reporter.fail("unreachable", `${uploadName}: no server responded: ${advice}`, EXIT.upload);
     }
   }
   return status;
+}
+
+export async function previewPromotion(
+  command: Extract<DeploymentCommand, { intent: "promote" }> & ClusterOptions,
+  build: IndexBody,
+  keys: readonly SigningKey[],
+  reporter: Reporter,
+): Promise<number> {
+  const { path, mode, origin } = command;
+  const upload = { source: origin.label as RootName, path, mode, oldImage: null };
+  const preview = { keys, isUnusable: false, session: new DeploymentSession(command, keys, reporter) };
+  for (const cluster of command.clusters)
+    if (!(await previewUpload(command, upload, cluster, await buildIndex(build), preview, reporter)))
+      return reporter.fail(
+        "unreachable",
+        `no response from ${cluster.entryPoints.join(" ")}: check the host and port`,
+        EXIT.upload,
+        { path },
+      );
+  return EXIT.ok;
 }
 
 /** Warns about key problems that would make the real upload fail. A dry run needs no key, so it continues. */
@@ -110,12 +128,12 @@ async function loadKeys(
 }
 
 /** Prints the preview of one upload to one cluster. Returns false if no server responded. */
-export async function previewUpload(
+async function previewUpload(
   command: PreviewSettings,
-  job: UploadJob,
+  job: DirectoryUpload,
   cluster: ClusterJob,
   build: PackedIndex,
-  { keys, isUnusable }: UserKeys,
+  { keys, isUnusable, session }: Preview,
   reporter: Reporter,
 ): Promise<boolean> {
   const { path, source, mode } = job;
@@ -123,17 +141,30 @@ export async function previewUpload(
   const from = readSourceOf(command, READ_TIMEOUT_MS, cluster);
   const facts = await examineCluster(path, from, false);
   const servers = facts.servers.map(({ survey }) => survey);
-  const currentRead = await readImage(path, { kind: "index" }, from, NO_TRUST);
+  const target = { path, cluster, upload: job };
+  const planned = await session.run(
+    (request, host) => previewBuild(request, host, target, build),
+    ({ kind }) => kind !== "rollout", // That notice describes a rollout that is starting.
+  );
+  const { current: currentRead, next } = planned;
   const old = currentRead.ok ? currentRead.index : null;
-  const index = await planImage(command, { ...job, cluster: name }, build, currentRead, servers, reporter);
-  if (command.retention === null && mode === "replace" && old !== null)
+  const index = next === build ? build : await buildIndex(next);
+  const plan =
+    "refusal" in planned.job
+      ? await describeRefusal(await session.contextOf(target), planned.job.refusal)
+      : okResult(planned.job.canary?.steps.flat() ?? []);
+  if (!command.retention && mode === "replace" && old !== null && readManifest(old) === null)
     suggestRetain(reporter, path, { older: old, newer: build }, "would delete");
   const counts = countEntries(build);
   const newBytes = countNewBytes(index, old);
   const changed = old === null ? null : changesBetween(old, index).length;
   const uploadName = formatUploadName({ cluster: name, path });
   const needsAllowEmpty =
-    mode === "replace" && !command.allowEmpty && fileCount(build) === 0 && old !== null && fileCount(old) > 0;
+    mode === "replace" &&
+    !command.allowEmpty &&
+    filesOf(build).length === 0 &&
+    old !== null &&
+    fileCount(old) > 0;
   // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
   const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
   const isKnown = currentRead.ok || currentRead.code === "nothing_there";
@@ -144,16 +175,14 @@ export async function previewUpload(
   const obstacle = isKnown ? findObstacle(job, index, old) : null;
   const code = mode === "append" ? "already_exists" : "replace_doesnt_match_index";
   const conflict = obstacle === null || mode === "append_weak" ? null : { code, detail: obstacle };
-  const failure = (await predictFailure(command, job, facts, keys, reporter)) ?? conflict;
+  const failure = predictFailure(command, job, facts, keys, plan) ?? conflict;
   if (failure !== null) {
     const message = `the upload would fail: ${failure.detail}`;
     printWarning(reporter, { reason: "would_fail", cause: failure.code, message, cluster: name, path });
   }
   const { expiresMs = null } = command;
-  if (expiresMs !== null && failure === null && obstacle === null) {
-    printExpiryWarnings(reporter, path, findExpiryWarnings(await surveyCluster(path, from), expiresMs));
+  if (expiresMs !== null && failure === null && obstacle === null)
     reporter.note(`note: ${printable(path)} would expire at ${formatUtcTime(Date.now() + expiresMs)}`);
-  }
   const required = Math.max(
     1,
     ...facts.up.map(({ settings }) => Number(settings.get(keyOf(path))?.["required-signatures"]) || 1),
@@ -227,66 +256,40 @@ export async function previewUpload(
   return hasResponded;
 }
 
-/** Returns the image that the upload would deploy. With `retain`, it has more files than the build. */
-async function planImage(
-  { retention }: PreviewSettings,
-  { mode, path, cluster }: UploadJob & { readonly cluster: string },
-  build: PackedIndex,
-  current: ReadResult,
-  servers: readonly SurveyedServer[],
-  reporter: Reporter,
-): Promise<PackedIndex> {
-  if (retention === null || mode !== "replace") return build;
-  const base = current.ok && !retention.dropsRetained ? current : null;
-  const responding = servers.filter(({ answered }) => answered);
-  const { plan, notices } = planRetainedImages(
-    { ...retention, isDerived: false },
-    ownTreeOf(build),
-    base,
-    responding,
-    Date.now(),
-  );
-  for (const notice of notices) printRetainNotice(reporter, { cluster, path }, notice);
-  return buildIndex(plan.next);
-}
-
 /** The reason code and the message with which the upload would fail. */
 type PredictedFailure = { readonly code: string; readonly detail: string };
 
 /**
- * Predicts why an upload would fail, with the checks of `doctor` and the canary planner.
+ * Predicts why an upload would fail, with the checks of `doctor` and the planner.
  *
+ * @param plan the machine IDs of the canaries, or the refusal
  * @param keys the user's keys, or none if they are unknown
  */
-async function predictFailure(
+function predictFailure(
   command: PreviewSettings,
-  job: UploadJob,
+  job: DirectoryUpload,
   cluster: ClusterFacts,
   keys: readonly SigningKey[],
-  reporter: Reporter,
-): Promise<PredictedFailure | null> {
-  // The planner's notes describe a rollout that is starting.
-  const silent = { ...reporter, note() {} };
-  const plan =
-    command.canary && (await planCanaryRollout({ ...command, uploads: [job] }, command.canary, keys, silent));
+  plan: Result<readonly MachineId[], ClientErrorCode>,
+): PredictedFailure | null {
   const prediction = predictDeployment(cluster, {
     keys: keys.length > 0 ? keys : null,
     replaces: job.mode === "replace",
     confirm: command.confirm,
     expires: (command.expiresMs ?? null) !== null,
     environment: command.record?.environment ?? null,
-    canaryMachines: plan?.ok === true ? plan.value.flatMap(({ canary }) => canary?.steps.flat() ?? []) : [],
+    canaryMachines: plan.ok ? plan.value : [],
     // A conditional change and `--append-weak` do not wait for servers that are down.
     early: job.oldImage === null && job.mode !== "append_weak" ? command : { earlyHosts: 1, earlyShare: 0 },
   });
   for (const { code, message, remedy } of Object.values(prediction).flatMap(({ findings }) => findings))
     if (code !== undefined && cluster.up.length > 0) return { code, detail: `${message}: ${remedy}` };
-  return plan === null || plan.ok || plan.code === "unreachable" ? null : plan;
+  return plan.ok || plan.code === "unreachable" ? null : plan;
 }
 
 /** Explains why the servers would keep their current version, or returns null if the upload may replace it. */
 function findObstacle(
-  { mode, oldImage }: UploadJob,
+  { mode, oldImage }: DirectoryUpload,
   index: PackedIndex,
   old: PackedIndex | null,
 ): string | null {

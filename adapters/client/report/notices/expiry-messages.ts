@@ -1,10 +1,8 @@
 /** The messages with which commands and their dry runs report a change to the expiry of a path. */
-import { type ExpiryWarning, findExpiryWarnings } from "../../../../kernel/client/survey/expiry-plan.ts";
-import type { ResignJob } from "../../../../kernel/client/survey/release-plan.ts";
+import { type ExpiryWarning } from "../../../../kernel/client/survey/expiry-plan.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
-import type { VPath, ImageId } from "../../../../kernel/core/model/ids.ts";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { type Reporter, printWarning } from "../reporter.ts";
-import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import { printable, shortId } from "../text-formatting.ts";
 import { formatUtcTime } from "./record-messages.ts";
 
@@ -19,22 +17,6 @@ export function printExpiryWarnings(
       path,
       message: `${printable(path)}: ${describeWarning(warning)}`,
     });
-}
-
-/** Reports what signing a kept version again does to the expiry. A cancellation only returns to the previous state. */
-export function reportInheritedExpiry(
-  reporter: Reporter,
-  path: VPath,
-  servers: readonly SurveyedServer[],
-  image: ImageId,
-  { role, inheritedExpiry }: ResignJob,
-): void {
-  const periodMs = inheritedExpiry === undefined ? null : inheritedExpiry - Date.now();
-  if (role !== "cancel") printExpiryWarnings(reporter, path, findExpiryWarnings(servers, periodMs, image));
-  if (inheritedExpiry !== undefined)
-    reporter.note(
-      `note: this version was deployed with --expires, so ${printable(path)} will expire at ${formatUtcTime(inheritedExpiry)}`,
-    );
 }
 
 function describeWarning(warning: ExpiryWarning): string {

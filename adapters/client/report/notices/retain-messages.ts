@@ -1,5 +1,5 @@
 /** The warnings and errors of a deployment with `retain`. */
-import type { RetainNotice, RetainResult } from "../../../../kernel/client/deployment/retain/two-steps.ts";
+import type { RetainNotice, RetainResult } from "../../../../kernel/client/deployment/outcome.ts";
 import type { UnusableCause } from "../../../../kernel/client/deployment/retain/retain-base.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
@@ -7,9 +7,10 @@ import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import type { ConnectionDiagnostics } from "../../connection/diagnostics.ts";
 import { formatReadError } from "../../read/read-errors.ts";
+import { jsonObject } from "../json-schema.ts";
 import type { ClientErrorCode } from "../reason-codes.ts";
 import { printWarning, type Reporter, displayId } from "../reporter.ts";
-import { printable, quoted, textOfPath } from "../text-formatting.ts";
+import { printable, quoted, textOfPath, shortId } from "../text-formatting.ts";
 import { formatServerNames } from "./server-descriptions.ts";
 
 const NAMES_MAX = 3;
@@ -54,6 +55,28 @@ export function printRetainNotice(
         "not_retained",
         `the new assets are missing on ${formatServerNames(notice.servers)}, and requests for them fail there until this version arrives: check \`ciruela status\``,
       );
+    case "retained": {
+      const { added, dropped, total } = notice;
+      // A name without a hash is more likely to have been deleted on purpose, so those come first.
+      const isHashed = (file: ByteString): number =>
+        Number(/\.(?:m?js|css)$|[.-](?=[\w-]*[\dA-Z])[\w-]{8,}\.\w+$/.test(file));
+      const sampleOf = (files: readonly ByteString[]): string =>
+        formatFileSample(files.toSorted((a, b) => isHashed(a) - isHashed(b)));
+      const parts = [
+        added.length > 0 &&
+          `keeps serving ${pluralise(added.length, "file")} that this build does not have (${sampleOf(added)})`,
+        dropped.length > 0 && `has dropped ${pluralise(dropped.length, "file")} (${sampleOf(dropped)})`,
+      ].filter(Boolean);
+      const object = jsonObject("retained", {
+        ...where,
+        added: added.map(textOfPath),
+        dropped: dropped.map(textOfPath),
+        total,
+      });
+      return parts.length === 0
+        ? undefined
+        : reporter.note(`${path}: \`retain\` ${parts.join(", and ")}.`, object);
+    }
     case "awaiting_servers":
       if (notice.servers.length === 0) return;
       return reporter.note(
@@ -74,12 +97,15 @@ export function formatInterimFailure(path: VPath, isRejectedByCheck: boolean): s
 
 export function describeRetainFailure(
   name: string,
-  result: Exclude<RetainResult<string>, { kind: "uploaded" | "resign_instead" }>,
+  result: Exclude<RetainResult, { kind: "uploaded" | "untrusted" | "resign_instead" }>,
   diagnostics: ConnectionDiagnostics,
 ): readonly [code: ClientErrorCode, message: string] {
   switch (result.kind) {
-    case "exit":
-      return ["not_signed", result.exit];
+    case "overtaken":
+      return [
+        "superseded",
+        `${name}: this build was not deployed, because a command that started later has changed the path to ${shortId(result.current ?? "")}: deploy again only if this build should replace that`,
+      ];
     case "mismatch":
       return [
         "superseded",
@@ -101,8 +127,8 @@ export function describeRetainFailure(
     case "deadline": {
       const cause =
         result.servers.length === 0
-          ? "other deployments kept changing the path: deploy again"
-          : `${formatServerNames(result.servers)} did not serve the new assets: fix or stop that server, or add --confirm majority`;
+          ? "the first step took too long, or other deployments kept changing the path: deploy again"
+          : `${formatServerNames(result.servers)} did not serve the new assets: fix or stop that server, or use --confirm majority with an --early-timeout that is shorter than the deadline`;
       return ["deadline", `${name}: no server has switched before the deadline, because ${cause}`];
     }
     default:

@@ -1,16 +1,11 @@
 /** Formats the origin of a version, as text and as JSON: which server sent its index, and which key signed it. */
+import type { NamedKey } from "../../../../kernel/client/deployment/history.ts";
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
 import type { IndexOrigin, ReadResult } from "../../../../kernel/client/read/reader.ts";
-import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { printFingerprint, printPublicKey } from "../../../crypto/ssh-keys/public-keys.ts";
 import { joinNames, keyName } from "../format.ts";
 import { printable } from "../text-formatting.ts";
 
-export type NamedKey = {
-  readonly key: PublicKey;
-  readonly comment: string | null;
-  readonly isRevoked: boolean;
-};
 export type VersionSigners = {
   readonly signers: readonly NamedKey[];
   readonly isRevoked: boolean;

@@ -1,7 +1,7 @@
 /** Judges, from a survey, whether and since when the files of the current version can be retained. */
 import type { IndexBody } from "../../../core/index/builder.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
-import { ownTreeOf, readManifest, type RetainPolicy } from "../../../core/index/retain-manifest.ts";
+import { ownTreeOf, readManifest } from "../../../core/index/retain-manifest.ts";
 import type { ImageId } from "../../../core/model/ids.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
@@ -16,9 +16,11 @@ import type { ByteString } from "../../../core/base/text.ts";
 import type { IndexOrigin } from "../../read/reader.ts";
 import type { UploadJob } from "../../upload/uploader.ts";
 import { isInRollout } from "../../survey/release-plan.ts";
-import { canStandIn, planRetention, type RetainInput, type RetainPlan } from "./retain-plan.ts";
+import { canStandIn, planRetention, type RetainInput, type RetainPlan, filesOf } from "./retain-plan.ts";
 
 export type UnusableCause = "revoked" | "unverified" | "format";
+
+export type ImageSettings = Pick<RetainInput, "policy" | "isDerived" | "isExcluded" | "restored">;
 
 export type PlanNotice =
   | { readonly kind: "names_reused"; readonly names: readonly ByteString[] }
@@ -32,7 +34,7 @@ export type PlanNotice =
  * @param servers the servers that responded
  */
 export function planRetainedImages(
-  { policy, isDerived }: Pick<RetainInput, "policy" | "isDerived">,
+  settings: ImageSettings,
   build: IndexBody,
   base: { readonly index: PackedIndex; readonly origin: Pick<IndexOrigin, "timestamp"> } | null,
   servers: readonly SurveyedServer[],
@@ -52,11 +54,11 @@ export function planRetainedImages(
     usable !== null && requiresApproval(servers)
       ? reproducibleTimesOf(usable.index.image, usable.origin.timestamp ?? now, servers)
       : { liveSince, now };
-  const plan = planRetention({ base: usable?.index ?? null, build, policy, ...times, isDerived });
+  const plan = planRetention({ ...settings, base: usable?.index ?? null, build, ...times });
   const notices: PlanNotice[] = [];
   if (base !== null && cause !== null)
     notices.push({ kind: "base_unusable", cause, image: base.index.image });
-  if (plan.assetCount === 0 && !isDerived) notices.push({ kind: "no_assets" });
+  if (plan.assetCount === 0 && !settings.isDerived) notices.push({ kind: "no_assets" });
   if (plan.reusedNames.length > 0) notices.push({ kind: "names_reused", names: plan.reusedNames });
   return { plan, notices, cause };
 }
@@ -146,40 +148,31 @@ export function classifyRestore<Version extends VersionSummary & Pick<ListedVers
     : { kind: "compare", current };
 }
 
-/** The build and the settings with which to deploy it, and the image that they would produce now. */
-export type RetainedRollback = {
-  readonly build: IndexBody;
-  readonly policy: RetainPolicy;
-  readonly dropsRetained: boolean;
-  readonly next: IndexBody;
-};
+/** The settings with which to deploy a kept build, and the image that they would produce now. */
+export type RetainedRollback = ImageSettings & { readonly dropsRetained: boolean; readonly next: IndexBody };
 
 /**
  * Decides how to roll back from `live` to `kept`. Returns null if signing `kept` again neither loses a retained file nor
- * brings back a dropped one.
+ * brings back a dropped one, and `approval` if it does, but no other image has been approved.
  *
- * @param isTrusted false if the user must not sign the files of `live`
+ * `isTrusted` is false if the user must not sign the files of `live`.
  */
 export function planRetainedRollback(
   live: { readonly index: PackedIndex; readonly origin: Pick<IndexOrigin, "timestamp"> },
   kept: PackedIndex,
   servers: readonly SurveyedServer[],
   now: number,
-  isTrusted = true,
-): RetainedRollback | null {
-  if (requiresApproval(servers)) return null; // Only the kept image has been approved.
+  { isTrusted, ...exclusions }: Pick<RetainInput, "isExcluded"> & { readonly isTrusted: boolean },
+): RetainedRollback | "approval" | null {
   const dropsRetained = !isTrusted || findUnusableCause(live.index, kept, servers) !== null;
-  const manifest = (dropsRetained ? null : readManifest(live.index)) ?? readManifest(kept);
+  const current = dropsRetained ? null : readManifest(live.index);
+  const manifest = current ?? readManifest(kept);
   if (manifest === null) return null;
-  const [build, policy] = [ownTreeOf(kept), { patterns: manifest.patterns, periodMs: manifest.periodMs }];
-  const { plan } = planRetainedImages(
-    { policy, isDerived: true },
-    build,
-    dropsRetained ? null : live,
-    servers,
-    now,
-  );
-  return plan.isSameBuild || canStandIn(kept, plan, live.index)
-    ? null
-    : { build, policy, dropsRetained, next: plan.next };
+  const policy = { patterns: manifest.patterns, periodMs: manifest.periodMs };
+  // A deployment without `retain` has removed the retained files as a side effect, so undoing it restores them.
+  const settings = { ...exclusions, policy, isDerived: true, restored: current === null ? kept : undefined };
+  const { plan } = planRetainedImages(settings, ownTreeOf(kept), dropsRetained ? null : live, servers, now);
+  if (plan.isSameBuild || canStandIn(kept, plan, live.index)) return null;
+  if (!requiresApproval(servers)) return { ...settings, dropsRetained, next: plan.next };
+  return !plan.addsAssets && filesOf(kept).join("\0") === filesOf(plan.next).join("\0") ? null : "approval";
 }

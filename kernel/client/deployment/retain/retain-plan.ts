@@ -11,7 +11,7 @@ import { blake2b } from "@noble/hashes/blake2.js";
 import { sha512_256 } from "@noble/hashes/sha2.js";
 import ignore from "ignore";
 import { type ByteString, textOfByteString, toHex } from "../../../core/base/text.ts";
-import { entryOf, findLeaf, firstBlockOf, pathOf, sameContent } from "../../../core/index/accessors.ts";
+import { findLeaf, firstBlockOf, pathOf } from "../../../core/index/accessors.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
 import { printIndexWithoutFooter } from "../../../core/index/format/print.ts";
 import type { ImageId } from "../../../core/model/ids.ts";
@@ -24,6 +24,7 @@ import {
   type RetainedFiles,
   type RetainManifest,
   type RetainPolicy,
+  hasSameFile,
 } from "../../../core/index/retain-manifest.ts";
 import { obstacleAt, overlay } from "../../../core/index/trees/overlay.ts";
 import { isSameTree } from "../../../core/index/trees/same-tree.ts";
@@ -41,6 +42,10 @@ export type RetainInput = {
   readonly now: number;
   /** True if the build comes from a kept version, as in a rollback. */
   readonly isDerived: boolean;
+  /** An excluded file is not retained. */
+  readonly isExcluded?: (path: ByteString) => boolean;
+  /** A kept version whose retained files return with its build. */
+  readonly restored?: IndexBody | undefined;
 };
 
 export type RetainPlan = {
@@ -56,21 +61,28 @@ export type RetainPlan = {
   readonly assetCount: number;
 };
 
-/** Returns a test for the files that match the patterns. A pattern that matches a directory covers all its files. */
-export function createAssetMatcher(patterns: readonly string[]): (path: ByteString) => boolean {
+/** Returns a test that gives undefined if no pattern matches a file. A pattern that matches a directory covers all its files. */
+function createPatternTest(
+  patterns: readonly string[],
+): (path: ByteString) => "asset" | "negated" | undefined {
   // Each pattern has its own matcher, because gitignore cannot negate a file in a directory that an earlier one matched.
   const matchers = patterns.map((pattern) => ({
-    isNegated: pattern.startsWith("!"),
+    verdict: pattern.startsWith("!") ? ("negated" as const) : ("asset" as const),
     files: ignore({ ignorecase: false, allowRelativePaths: true }).add(pattern.replace(/^!/, "")),
   }));
   return (path) => {
     const relative = (textOfByteString(path) ?? path).slice(1);
-    return matchers.findLast(({ files }) => files.ignores(relative))?.isNegated === false;
+    return matchers.findLast(({ files }) => files.ignores(relative))?.verdict;
   };
 }
 
+export function createAssetMatcher(patterns: readonly string[]): (path: ByteString) => boolean {
+  const test = createPatternTest(patterns);
+  return (path) => test(path) === "asset";
+}
+
 export function planRetention(input: RetainInput): RetainPlan {
-  const { base, build, policy, liveSince, now, isDerived } = input;
+  const { base, build, policy, liveSince, now, isDerived, isExcluded, restored } = input;
   const isAsset = createAssetMatcher(policy.patterns);
   const assets = filesOf(build).filter(isAsset);
   const common = { interim: null, addsAssets: false, reusedNames: [], assetCount: assets.length };
@@ -86,23 +98,31 @@ export function planRetention(input: RetainInput): RetainPlan {
 
   const before = readManifest(base);
   const own = ownTreeOf(base, before);
+  const test = createPatternTest(policy.patterns);
+  const mayRetain = (path: ByteString): boolean => isExcluded?.(path) !== true && test(path) !== "negated";
+  const returning = [...((restored && readManifest(restored)?.files) ?? [])].filter(([path]) =>
+    isVacant(base, path),
+  );
+  const sources = restored === undefined ? [base] : [base, restored];
   const unexpired = new Map(
-    Array.from(before?.files ?? [], ([path, since]) => [path, since ?? liveSince] as const).filter(
-      ([, since]) => now < since + policy.periodMs,
-    ),
+    [...(before?.files ?? []), ...returning]
+      .map(([path, since]) => [path, since ?? liveSince] as const)
+      .filter(([path, since]) => now < since + policy.periodMs && mayRetain(path)),
   );
   if (isSameTree(own, build)) {
     const isUnchanged =
       before !== null && isSamePolicy(before, policy) && before.files.size === unexpired.size;
-    const next = isUnchanged ? base : compose(build, [base], manifestOf(unexpired));
+    const next = isUnchanged ? base : compose(build, sources, manifestOf(unexpired));
     return { ...common, next, isSameBuild: true };
   }
 
   // The base's own patterns still apply to its files, so that a change of the patterns breaks no page.
   const wasAsset = createAssetMatcher(before?.patterns ?? []);
-  const outgoing = filesOf(own).filter((path) => isVacant(build, path) && (isAsset(path) || wasAsset(path)));
+  const outgoing = filesOf(own).filter(
+    (path) => isVacant(build, path) && (isAsset(path) || wasAsset(path)) && mayRetain(path),
+  );
   const carried = [...unexpired].filter(([path]) => isVacant(build, path));
-  const next = compose(build, [base], manifestOf(new Map([...carried, ...outgoing.map(asLatest)])));
+  const next = compose(build, sources, manifestOf(new Map([...carried, ...outgoing.map(asLatest)])));
 
   // The interim image must not change the live build, so an own file of the base keeps its content until the switch.
   const incoming = assets.filter((path) => isVacant(own, path));
@@ -117,7 +137,7 @@ export function planRetention(input: RetainInput): RetainPlan {
   return {
     ...common,
     interim: needsInterim
-      ? compose(own, [newAssets, base], manifestOf(files, { outgoing, isDerived: true }))
+      ? compose(own, [newAssets, ...sources], manifestOf(files, { outgoing, isDerived: true }))
       : null,
     addsAssets,
     next,
@@ -182,17 +202,6 @@ export function filesOf(tree: IndexBody): readonly ByteString[] {
 /** Returns true if a file can be added at the path without replacing any entry. */
 function isVacant(tree: IndexBody, path: ByteString): boolean {
   return findLeaf(tree, path) < 0 && obstacleAt(tree, path) === null;
-}
-
-/** Returns true if both trees have a file with the same content at the path, or a link with the same target. */
-export function hasSameFile(a: IndexBody, b: IndexBody, path: ByteString): boolean {
-  const [at, other] = [findLeaf(a, path), findLeaf(b, path)];
-  if (at < 0 || other < 0) return false;
-  const targetOf = (tree: IndexBody, entry: number): string | null => {
-    const found = entryOf(tree, entry);
-    return found.kind === "link" ? found.target : null;
-  };
-  return targetOf(a, at) === targetOf(b, other) && sameContent(a, at, b, other);
 }
 
 function isSamePolicy(a: RetainPolicy, b: RetainPolicy): boolean {

@@ -5,31 +5,51 @@
  *         ^                        |                                                          |
  *         '------------------------'-------------- another change came first ----------------'
  *
- * Both uploads are conditional changes, so concurrent deployments build on each other. Each step is decided from what the
- * servers serve, so the same command also completes the work of a client that died between the steps.
+ * Both uploads are conditional changes, so a deployment builds on one that started earlier. Each step is decided from what
+ * the servers serve, so the same command also completes the work of a client that died between the steps.
+ *
+ * Both are also dated at the start of the command. Timestamps therefore order deployments as they do without `retain`, and
+ * a deployment that finds a later one gives way.
  */
+import { findLeaf } from "../../../core/index/accessors.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
-import { ownTreeOf, type RetainPolicy } from "../../../core/index/retain-manifest.ts";
+import { ownTreeOf, readManifest } from "../../../core/index/retain-manifest.ts";
 import type { ImageId, MonoMs } from "../../../core/model/ids.ts";
-import { annotationsOf, type DeploymentFields } from "../../../core/model/record.ts";
+import { annotationsOf } from "../../../core/model/record.ts";
+import { ORDER_GAP_MS } from "../../../reconciliation/version-role.ts";
+import { splitServers } from "../../records/commands.ts";
 import { inheritedExpiryOf } from "../../survey/expiry-plan.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../../survey/release-plan.ts";
-import { servedImageOf } from "../../survey/release-history.ts";
+import { servedImageOf, mergeReleaseHistories } from "../../survey/release-history.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { isConflict } from "../../upload/replace-outcome.ts";
-import type { UploaderConfig, UploadJob } from "../../upload/uploader.ts";
-import { type BaseVersion, type FailedRead, isRollingOut, readNextBase } from "../../update/read-base.ts";
+import type { UploadJob } from "../../upload/uploader.ts";
+import {
+  type BaseVersion,
+  type FailedRead,
+  isRollingOut,
+  readNextBase,
+  newestTimestampOf,
+} from "../../update/read-base.ts";
 import {
   type ReplacedVersion,
   replacedVersionOf,
   type ReplaceResult,
   type ReplaceSettings,
-  type ReplaceSource,
   replaceAnyVersion,
   replaceVersion,
 } from "../../update/replace.ts";
-import { hasRejectedRelease, planRetainedImages, type PlanNotice, requiresApproval } from "./retain-base.ts";
-import { imageIdOf, type RetainPlan } from "./retain-plan.ts";
+import { checkSigner } from "../checks.ts";
+import { latestTimestampIn, fallbacksOf } from "../observe.ts";
+import type { PathView, Place, RetainNotice, RetainResult, RetainStep } from "../outcome.ts";
+import { type DeploymentRun, wallTime } from "../request.ts";
+import {
+  hasRejectedRelease,
+  planRetainedImages,
+  requiresApproval,
+  type ImageSettings,
+} from "./retain-base.ts";
+import { imageIdOf, type RetainPlan, preparedTreeOf } from "./retain-plan.ts";
 import {
   awaitTask,
   currentTime,
@@ -37,6 +57,8 @@ import {
   sleep,
   startTask,
   type UpdateRoutine,
+  remainingTime,
+  type UploadRequest,
 } from "../../update/routine.ts";
 
 /** How many times a deployment starts again because other changes came first. */
@@ -48,73 +70,34 @@ const WAIT_NOTICE_DELAY_MS = 3_000;
 const FIRST_VERSION_WAIT_MS = 5_000;
 /** A rollback is an emergency tool, so it waits only this long for an index, or for a server that is behind. */
 export const ROLLBACK_WAIT_MS = 5_000;
-const ROLLBACK_INTERIM_RULES = {
-  confirm: null,
-  earlyMs: ROLLBACK_WAIT_MS,
-  earlyHosts: 1,
-  earlyShare: 0,
-  deadlineMs: 60_000,
+const ROLLBACK_INTERIM_RULES = { confirm: null, earlyMs: ROLLBACK_WAIT_MS, earlyHosts: 1, earlyShare: 0 };
+const ROLLBACK_INTERIM_MS = 60_000;
+/** How long the command's own survey stands in for that of the first round. */
+const VIEW_AGE_MS_MAX = 2_000;
+
+export type RetainSettings = ImageSettings & {
+  readonly place: Place;
+  /** The upload that would deploy the build without `retain`. */
+  readonly job: UploadJob;
+  /** The files of the job's source. Those that it has retained itself, as a directory from `ciruela get` has, are not deployed. */
+  readonly build: IndexBody;
+  /** If true, nothing is retained from the current version, and the build is deployed in one step. */
+  readonly dropsRetained: boolean;
+  readonly view: PathView | undefined;
 };
-
-export type RetainSettings = ReplaceSettings &
-  Pick<UploaderConfig, "confirm" | "earlyMs"> &
-  Pick<UploadJob, "role" | "inheritedExpiry"> & {
-    readonly policy: RetainPolicy;
-    /** If true, nothing is retained from the current version, and the build is deployed in one step. */
-    readonly dropsRetained: boolean;
-    /** True if the build comes from a kept version, as in a rollback. */
-    readonly isDerived: boolean;
-    /** The only image that may be replaced, or null. */
-    readonly oldImage: ImageId | null;
-    /** With `oldImage`: an equal image that another client has deployed is a conflict, not a success. */
-    readonly isExclusive?: boolean;
-    /** The steps of a canary rollout, and its fallback if the current version is not used as the base. */
-    readonly canary: UploadJob["canary"];
-    /** The record of the last step. */
-    readonly record?: DeploymentFields;
-    /** True if the user accepts success on a minority of the servers. */
-    readonly withoutMajority: boolean;
-    /** The Unix time in milliseconds at which the routine starts. */
-    readonly startedAt: number;
-  };
-
-export type RetainStep = "interim" | "next";
-
-export type RetainNotice =
-  | PlanNotice
-  | { readonly kind: "awaiting_servers" | "servers_skipped"; readonly servers: readonly SurveyedServer[] };
-
-/** The caller's part of a deployment. `Exit` is its own reason for ending without an upload. */
-export type RetainStrategy<Exit> = {
-  /** Decides whether the user may sign the files of a version. Returns null if so. */
-  checkBase(base: BaseVersion): UpdateRoutine<Exit | null>;
-  /** Returns the upload of a planned image. It is called just before that upload starts. */
-  sourceOf(tree: IndexBody, step: RetainStep): ReplaceSource;
-  notify(notice: RetainNotice): void;
-};
-
-export type RetainResult<Exit> =
-  | { readonly kind: "unreadable"; readonly error: FailedRead }
-  | { readonly kind: "mismatch"; readonly current: ImageId | null }
-  | { readonly kind: "exit"; readonly exit: Exit }
-  /** No server has switched. `servers` are those that did not serve the build's assets in time, if that was the cause. */
-  | { readonly kind: "deadline"; readonly servers: readonly SurveyedServer[] }
-  /** No server has switched, because the `check` hook of these servers has rejected the interim image. */
-  | { readonly kind: "rejected"; readonly servers: readonly SurveyedServer[] }
-  /**
-   * The assets of a derived build could not be deployed first, and no other deployment has won. The caller signs the kept
-   * image again instead, without a condition, because some servers may have the interim image by now.
-   */
-  | { readonly kind: "resign_instead" }
-  /** The last upload. If it is the interim image, it has failed, and no server has switched. */
-  | { readonly kind: "uploaded"; readonly step: RetainStep; readonly result: ReplaceResult };
 
 /** The state of a running deployment. */
-type Deployment<Exit> = {
+type Deployment = {
   readonly settings: RetainSettings;
   readonly build: IndexBody;
-  readonly strategy: RetainStrategy<Exit>;
-  readonly start: MonoMs;
+  readonly command: DeploymentRun;
+  /** The latest survey that any server has responded to. */
+  view: PathView | undefined;
+  /** The latest timestamp of the path when the command started, and that of our own signatures. Null until it is known. */
+  precededBy: number | null;
+  signedAt: number;
+  /** The first version that we have planned on. */
+  original: IndexBody | null;
   /** The images that we have uploaded, or whose signer has been checked. */
   readonly approved: Set<ImageId | null>;
   readonly notified: Set<RetainNotice["kind"]>;
@@ -128,46 +111,49 @@ type Deployment<Exit> = {
 };
 
 /** The result of one round. `again` reads the base at once, and `wait` after a pause. */
-type Progress<Exit> =
-  | RetainResult<Exit>
+type Progress =
+  | RetainResult
   | { readonly kind: "again" | "wait"; readonly servers: readonly SurveyedServer[] };
 
-export function* deployWithRetention<Exit>(
+export function* deployWithRetention(
+  command: DeploymentRun,
   settings: RetainSettings,
-  scanned: IndexBody,
-  strategy: RetainStrategy<Exit>,
-): UpdateRoutine<RetainResult<Exit>> {
-  const ended = yield* runSteps(settings, scanned, strategy);
-  const isFinal =
-    ended.kind === "mismatch" ||
-    (ended.kind === "uploaded" && (ended.step === "next" || "by" in ended.result.outcome));
-  return settings.isDerived && !isFinal ? { kind: "resign_instead" } : ended;
-}
-
-function* runSteps<Exit>(
-  settings: RetainSettings,
-  scanned: IndexBody,
-  strategy: RetainStrategy<Exit>,
-): UpdateRoutine<RetainResult<Exit>> {
-  const run: Deployment<Exit> = {
+): UpdateRoutine<RetainResult> {
+  const view = settings.view?.responding.length === 0 ? undefined : settings.view;
+  const run: Deployment = {
     settings,
-    build: ownTreeOf(scanned), // A directory that `ciruela get` wrote has a manifest of its own.
-    strategy,
-    start: yield* currentTime(),
+    command,
+    view,
+    build: ownTreeOf(settings.build),
+    precededBy: view === undefined ? null : latestTimestampIn(view),
+    signedAt: 0,
+    original: null,
     approved: new Set(),
     notified: new Set(),
-    redosLeft: settings.oldImage === null ? REDOS_MAX : 0,
+    redosLeft: settings.job.oldImage === null ? REDOS_MAX : 0,
     baseExpiry: undefined,
     interim: null,
     superseded: null,
   };
-  if (settings.dropsRetained) return yield* replaceEverything(run);
+  const ended = yield* runSteps(run);
+  const isFinal =
+    "current" in ended ||
+    (ended.kind === "uploaded" && (ended.step === "next" || "by" in ended.result.outcome));
+  if (!settings.isDerived || isFinal) return ended;
+  return { kind: "resign_instead", newest: Math.max(run.precededBy ?? 0, run.signedAt) };
+}
+
+function* runSteps(run: Deployment): UpdateRoutine<RetainResult> {
+  const { command, settings } = run;
+  let servers: readonly SurveyedServer[] = [];
   for (let pollMs = POLL_MS; ; ) {
-    const progress = yield* advance(run);
-    if (progress.kind !== "again" && progress.kind !== "wait") return progress as RetainResult<Exit>;
-    const { servers } = progress;
-    const elapsedMs = (yield* currentTime()) - run.start;
-    if (elapsedMs >= settings.deadlineMs) return { kind: "deadline", servers };
+    if ((yield* currentTime()) >= command.deadline && run.view !== undefined)
+      return { kind: "deadline", servers };
+    const progress = yield* settings.dropsRetained ? replaceEverything(run) : advance(run);
+    if (progress.kind !== "again" && progress.kind !== "wait") return progress as RetainResult;
+    ({ servers } = progress);
+    const elapsedMs = (yield* currentTime()) - command.start;
+    if (command.start + elapsedMs >= command.deadline) return { kind: "deadline", servers };
     if (progress.kind === "again") continue;
     if (elapsedMs >= WAIT_NOTICE_DELAY_MS) notifyOnce(run, { kind: "awaiting_servers", servers });
     yield* sleep(pollMs);
@@ -176,21 +162,27 @@ function* runSteps<Exit>(
 }
 
 /** Reads the current version, and takes the next step on top of it. */
-function* advance<Exit>(run: Deployment<Exit>): UpdateRoutine<Progress<Exit>> {
+function* advance(run: Deployment): UpdateRoutine<Progress> {
   const { settings, build, approved } = run;
   const { base, servers } = yield* observe(run);
   if (!base.ok && base.code !== "nothing_there") return { kind: "unreadable", error: base };
   const current = base.ok ? base.index.image : null;
-  if (settings.oldImage !== null && current !== settings.oldImage && !approved.has(current))
+  const { oldImage } = settings.job;
+  if (oldImage !== null && current !== oldImage && !approved.has(current))
     return { kind: "mismatch", current };
+  run.precededBy ??= base.ok ? newestTimestampOf(base.origin) : null;
   if (!base.ok) return yield* deployFirstVersion(run, servers);
   const { image } = base.index;
-  const now = settings.startedAt + (yield* currentTime()) - run.start;
+  const now = yield* wallTime(run.command);
   run.baseExpiry = inheritedExpiryOf("assets", servers, image, now);
   const { plan, notices, cause } = planRetainedImages(settings, build, base, servers, now);
+  if (!plan.isSameBuild && isOvertaken(run, base, servers)) return { kind: "overtaken", current };
   if (cause === "unverified" && isRollingOut(servers, image)) return { kind: "wait", servers: [] };
-  const exit = cause !== null || approved.has(image) ? null : yield* run.strategy.checkBase(base);
-  if (exit !== null) return { kind: "exit", exit };
+  if (cause === null && !approved.has(image)) {
+    const version = { ...(yield* run.command.host.identifyBase(settings.place, base)), image };
+    if (checkSigner(run.command, settings.place, version) !== null) return { kind: "untrusted", version };
+  }
+  run.original ??= base.index;
   approved.add(image);
   for (const notice of notices) notifyOnce(run, notice);
   if (cause !== null) return yield* replaceEverything(run);
@@ -210,39 +202,65 @@ function* advance<Exit>(run: Deployment<Exit>): UpdateRoutine<Progress<Exit>> {
   );
 }
 
+/** Returns true if a command that started later than ours has signed the current version. */
+function isOvertaken(
+  run: Deployment,
+  { index, origin }: BaseVersion,
+  servers: readonly SurveyedServer[],
+): boolean {
+  const [timestamp, listed] = [
+    origin.timestamp ?? 0,
+    mergeReleaseHistories(servers).versions.find(({ image }) => image === index.image),
+  ];
+  const role = listed?.timestamp === timestamp ? listed.role : undefined;
+  // Another job with the same build signs the same interim image.
+  if (run.approved.has(index.image) && (timestamp <= run.signedAt || role === "assets")) return false;
+  const place = Math.max(run.command.request.startedAt, (run.precededBy ?? 0) + ORDER_GAP_MS);
+  const mayBeTie = readManifest(index) !== null && role !== "cancel" && role !== "restore";
+  return timestamp > place + (mayBeTie ? ORDER_GAP_MS / 2 : 0);
+}
+
 /** A server that is installing a version can have the files in place before it reports them. */
 function isInstalling({ holdings }: SurveyedServer): boolean {
   return holdings.some(({ state }) => state === "downloading");
 }
 
 /** Deploys the build in one step, unless the path turns out to have a version, or is about to get one. */
-function* deployFirstVersion<Exit>(
-  run: Deployment<Exit>,
-  servers: readonly SurveyedServer[],
-): UpdateRoutine<Progress<Exit>> {
+function* deployFirstVersion(run: Deployment, servers: readonly SurveyedServer[]): UpdateRoutine<Progress> {
   // An entry point that has just joined the cluster does not have the path yet.
   const empty = servers.filter((server) => servedImageOf(server) === null);
   if (empty.length < servers.length) return { kind: "wait", servers: empty };
   const installing = servers.filter(isInstalling);
   if (installing.length > 0) {
-    if ((yield* currentTime()) - run.start < FIRST_VERSION_WAIT_MS) return { kind: "wait", servers: [] };
+    if ((yield* currentTime()) - run.command.start < FIRST_VERSION_WAIT_MS)
+      return { kind: "wait", servers: [] };
     notifyOnce(run, { kind: "servers_skipped", servers: installing });
   }
   return yield* replaceEverything(run);
 }
 
 /** Returns the current version, and the responding servers that are configured for its path. */
-function* observe<Exit>(
-  run: Deployment<Exit>,
+function* observe(
+  run: Deployment,
 ): UpdateRoutine<{ readonly base: BaseVersion | FailedRead; readonly servers: readonly SurveyedServer[] }> {
-  const request = { entryPoints: run.settings.entryPoints, deadlineMs: ROLLOUT_SURVEY_TIMEOUT_MS };
+  const target = yield* targetOf(run);
+  const entryPoints = [...new Set([...target.entryPoints, ...(run.view ? fallbacksOf(run.view) : [])])];
+  const request = { entryPoints, deadlineMs: Math.min(ROLLOUT_SURVEY_TIMEOUT_MS, target.deadlineMs) };
+  const isRecent = (yield* currentTime()) - (run.view?.surveyedAt ?? -Infinity) < VIEW_AGE_MS_MAX;
   // The history pages suffice if every server has one, and serves the base. That halves the requests.
-  const survey = yield* startTask("survey", { ...request, holdings: false });
-  const base = yield* readNextBase(run.settings, run.superseded);
+  const survey = isRecent ? null : yield* startTask("survey", { ...request, holdings: false });
+  const read = yield* readNextBase({ ...target, entryPoints }, run.superseded);
+  const base =
+    read.ok && read.entryPoints.join() === entryPoints.join()
+      ? { ...read, entryPoints: target.entryPoints }
+      : read;
   run.superseded = null;
-  const relevant = (all: readonly SurveyedServer[]): readonly SurveyedServer[] =>
-    all.filter(({ answered, isConfigured }) => answered && isConfigured !== false);
-  const servers = relevant(yield* awaitTask(survey));
+  function relevant(all: readonly SurveyedServer[]): readonly SurveyedServer[] {
+    const view = { servers: all, ...splitServers(all), surveyedAt: null };
+    if (view.responding.length > 0) run.view = view;
+    return view.responding;
+  }
+  const servers = relevant(survey === null ? (run.view?.servers ?? []) : yield* awaitTask(survey));
   // The read may have waited for a download or a rollout, and the survey then describes an earlier state.
   const isCurrent = (server: SurveyedServer): boolean =>
     base.ok && servedImageOf(server) === base.index.image && server.versions?.[0]?.isUnverified !== true;
@@ -250,16 +268,47 @@ function* observe<Exit>(
   return { base, servers: isFresh ? servers : relevant(yield* runTask("survey", request)) };
 }
 
+/** Returns the hosts and the time for the next step. It avoids the hosts that the user has named if one may be down. */
+function* targetOf({ command, settings: { place }, view }: Deployment): UpdateRoutine<ReplaceSettings> {
+  return {
+    path: place.path,
+    entryPoints: view !== undefined && view.silent.length > 0 ? fallbacksOf(view) : place.cluster.entryPoints,
+    deadlineMs: yield* remainingTime(command.deadline),
+    mustConfirm: command.request.confirm !== null,
+    hasOtherClusters: false,
+  };
+}
+
+/** The interim image waits only for reachable servers. The user's own rules still decide whether the command succeeds. */
+function interimRulesOf(
+  { command, settings, view }: Deployment,
+  remainingMs: number,
+): NonNullable<UploadRequest["rules"]> {
+  if (settings.isDerived)
+    return { ...ROLLBACK_INTERIM_RULES, deadlineMs: Math.min(ROLLBACK_INTERIM_MS, remainingMs / 2) };
+  if (view === undefined || view.silent.length === 0) return {};
+  const { confirm, earlyHosts, earlyShare } = command.request;
+  const [reachable, total] = [view.responding.length, view.responding.length + view.silent.length];
+  const needed = {
+    all: total,
+    majority: (total + 1) / 2,
+    early: Math.max(earlyHosts, (total * earlyShare) / 1_000),
+  };
+  return reachable < (typeof confirm === "number" ? confirm : needed[confirm ?? "early"])
+    ? { confirm: reachable }
+    : {};
+}
+
 /**
  * Uploads the interim image, and switches at once if every server in `serving` has confirmed it. Without new assets, it
  * uploads the base again, which makes a lagging server retry that version or report why it cannot.
  */
-function* publishAssets<Exit>(
-  run: Deployment<Exit>,
+function* publishAssets(
+  run: Deployment,
   plan: RetainPlan,
   base: BaseVersion,
   serving: readonly SurveyedServer[],
-): UpdateRoutine<Progress<Exit>> {
+): UpdateRoutine<Progress> {
   const replaced = replacedVersionOf(base);
   const nextImage = requiresApproval(serving) ? { nextImage: imageIdOf(plan.next) } : {};
   const result = yield* upload(run, "interim", plan.interim ?? base.index, { ...replaced, ...nextImage });
@@ -271,7 +320,7 @@ function* publishAssets<Exit>(
   if (!isLive || image === null) return { kind: "uploaded", step: "interim", result };
   run.interim = { result, endedAt: yield* currentTime() };
   const unconfirmed = serving.filter(({ machine }) => !holders.has(machine));
-  if (serving.length === 0 || unconfirmed.length > 0) {
+  if (serving.length === 0 || unconfirmed.length > 0 || run.interim.endedAt >= run.command.deadline) {
     run.superseded = image === base.index.image ? null : base;
     return { kind: "again", servers: unconfirmed };
   }
@@ -280,11 +329,11 @@ function* publishAssets<Exit>(
 }
 
 /** Decides about the servers that do not serve the build's assets yet. Returns null if the others may switch. */
-function* awaitLaggingServers<Exit>(
-  run: Deployment<Exit>,
+function* awaitLaggingServers(
+  run: Deployment,
   { index, origin }: BaseVersion,
   lagging: readonly SurveyedServer[],
-): UpdateRoutine<Progress<Exit> | null> {
+): UpdateRoutine<Progress | null> {
   if (lagging.length === 0 || run.interim === null) return null;
   const { result, endedAt } = run.interim;
   const refusals = result.finished?.missing?.filter(
@@ -301,42 +350,58 @@ function* awaitLaggingServers<Exit>(
     ({ refused }) => refused?.image === index.image && refused.timestamp === origin.timestamp,
   );
   if (rejecting.length > 0) return { kind: "rejected", servers: rejecting };
-  const isSkipping = (yield* currentTime()) - endedAt >= laggingWaitMsOf(run.settings);
+  const isSkipping = (yield* currentTime()) - endedAt >= laggingWaitMsOf(run);
   if (awaited.length > 0 && !isSkipping) return { kind: "wait", servers: awaited };
   notifyOnce(run, { kind: "servers_skipped", servers: lagging });
   return null;
 }
 
 /** Returns how long to wait, after the interim upload, for a reachable server before the others switch without it. */
-function laggingWaitMsOf({ isDerived, confirm, earlyMs }: RetainSettings): number {
-  if (isDerived) return 0; // The interim upload has already waited.
+function laggingWaitMsOf({ settings, command }: Deployment): number {
+  const { confirm, earlyMs } = command.request;
+  if (settings.isDerived) return 0; // The interim upload has already waited.
   // With `--confirm N` or `majority`, the user has chosen not to depend on every server.
   return confirm === null || confirm === "all" ? Infinity : earlyMs;
 }
 
-function* switchServers<Exit>(
-  run: Deployment<Exit>,
+function* switchServers(
+  run: Deployment,
   plan: RetainPlan,
   base: BaseVersion,
   replaced: ReplacedVersion,
-): UpdateRoutine<Progress<Exit>> {
+): UpdateRoutine<Progress> {
   const result = yield* upload(run, "next", plan.next, replaced);
   // A version that was rolled back has not lost a race, and must not be deployed again.
   const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
+  if (result.outcome.kind === "made") {
+    const original = run.original ?? base.index;
+    const [before, after] = [
+      readManifest(original)?.files,
+      [...(readManifest(plan.next)?.files.keys() ?? [])],
+    ];
+    const added = after.filter((path) => before?.has(path) !== true);
+    const dropped = [...(before?.keys() ?? [])].filter((path) => findLeaf(plan.next, path) < 0);
+    notifyOnce(run, {
+      kind: "retained",
+      added,
+      dropped,
+      total: after.length,
+    });
+  }
   return hasLostRace ? redo(run, base) : { kind: "uploaded", step: "next", result };
 }
 
 /** Deploys the build in one step, and retains nothing. */
-function* replaceEverything<Exit>(run: Deployment<Exit>): UpdateRoutine<RetainResult<Exit>> {
+function* replaceEverything(run: Deployment): UpdateRoutine<RetainResult> {
   const { settings, build } = run;
-  const { oldImage, entryPoints } = settings;
-  const { plan, notices } = planRetainedImages(settings, build, null, [], settings.startedAt);
+  const { entryPoints } = yield* targetOf(run);
+  const { plan, notices } = planRetainedImages(settings, build, null, [], 0);
   for (const notice of notices) notifyOnce(run, notice);
-  const replaced = { image: oldImage, arriving: null, entryPoints };
+  const replaced = { image: settings.job.oldImage, arriving: null, entryPoints };
   return { kind: "uploaded", step: "next", result: yield* upload(run, "next", plan.next, replaced, false) };
 }
 
-function redo<Exit>(run: Deployment<Exit>, superseded: BaseVersion): Progress<Exit> {
+function redo(run: Deployment, superseded: BaseVersion): Progress {
   run.redosLeft -= 1;
   run.interim = null;
   run.superseded = superseded;
@@ -344,8 +409,8 @@ function redo<Exit>(run: Deployment<Exit>, superseded: BaseVersion): Progress<Ex
 }
 
 /** @param isFallback true if `replaced` has the build's assets, so that a failed canary rollout must restore it */
-function* upload<Exit>(
-  run: Deployment<Exit>,
+function* upload(
+  run: Deployment,
   step: RetainStep,
   tree: IndexBody,
   replaced: Omit<ReplacedVersion, "image"> &
@@ -353,9 +418,14 @@ function* upload<Exit>(
   isFallback = true,
 ): UpdateRoutine<ReplaceResult> {
   const { settings, redosLeft } = run;
-  const { canary, withoutMajority, record = {} } = settings;
+  const { job } = settings;
+  const { canary, record = {} } = job;
+  const { withoutMajority, startedAt } = run.command.request;
+  const target = yield* targetOf(run);
+  // The index lists every retained file, so it is sent once, and the servers pass it on.
+  const rules = { connections: 1, ...(step === "interim" && interimRulesOf(run, target.deadlineMs)) };
   const { image, nextImage } = replaced;
-  const source = run.strategy.sourceOf(tree, step);
+  const source = { source: job.source, prepared: preparedTreeOf(tree, settings.build) };
   // A plain `sync` deploys without a majority of the voters, so neither step may wait for one.
   const options =
     step === "interim"
@@ -369,27 +439,38 @@ function* upload<Exit>(
             ...(image && { base: image }),
           },
           ...(nextImage && { nextImage }),
-          ...(settings.isDerived && { rules: ROLLBACK_INTERIM_RULES }),
         } as const)
       : ({
           withoutMajority: withoutMajority ? "conditional" : "conditional_on_most",
           record,
-          role: settings.role ?? (settings.isDerived ? "restore" : "deploy"),
-          inheritedExpiry: settings.inheritedExpiry,
-          isExclusive: settings.oldImage !== null && settings.isExclusive === true,
+          role: job.role ?? (settings.isDerived ? "restore" : "deploy"),
+          inheritedExpiry: job.inheritedExpiry,
+          isExclusive: job.oldImage !== null && job.isExclusive === true,
           ...(canary && {
             canary: isFallback ? { ...canary, before: image, beforeExpires: run.baseExpiry } : canary,
           }),
         } as const);
+  const order =
+    run.precededBy === null
+      ? {}
+      : { startedAt, newest: Math.max(replaced.newest ?? 0, run.signedAt, run.precededBy + ORDER_GAP_MS) };
+  const fields = { ...options, ...order, fallbacks: run.view ? fallbacksOf(run.view) : [] };
+  const mustConfirm = target.mustConfirm || typeof rules.confirm === "number";
   const result =
     image === null
-      ? yield* replaceAnyVersion(settings, { ...source, ...options })
-      : yield* replaceVersion(settings, source, { ...replaced, image }, { ...options, redosLeft });
+      ? yield* replaceAnyVersion(target, { ...source, ...fields })
+      : yield* replaceVersion(
+          { ...target, mustConfirm },
+          source,
+          { ...replaced, ...order, image },
+          { ...fields, rules, redosLeft },
+        );
+  run.signedAt = Math.max(run.signedAt, result.transfers?.[0]?.signed?.timestamp ?? 0);
   run.approved.add(result.image);
   return result;
 }
 
-function notifyOnce<Exit>({ notified, strategy }: Deployment<Exit>, notice: RetainNotice): void {
-  if (!notified.has(notice.kind)) strategy.notify(notice);
+function notifyOnce({ notified, command, settings }: Deployment, notice: RetainNotice): void {
+  if (!notified.has(notice.kind)) command.host.notify(settings.place, notice);
   notified.add(notice.kind);
 }

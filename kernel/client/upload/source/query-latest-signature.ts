@@ -150,7 +150,7 @@ export function chooseSigningTime(transfers: readonly UploadTransfer[], now: Now
     (time) => time < TIMESTAMP_MS_MAX,
   );
   const timestamp = nextUploadTimestamp(
-    now.wall,
+    transfers[0]?.job.startedAt ?? now.wall,
     Math.max(0, ...reported.filter(isTrusted)),
     transfers.at(-1)?.job,
   );
@@ -189,6 +189,7 @@ function recordTimestamps(
     const { path, trusted = NO_SIGNERS } = transfer.job;
     const entry = listed.get(path);
     if (!isJsonObject(entry)) continue;
+    transfer.replacesRetained ||= entry["retains"] === true;
     query.newest.set(path, Math.max(newestTimestampIn(entry), reservedTimestampIn(entry, state.now)));
     const signed = parseSignedStateEntry(entry);
     const version = signed === null ? null : versionOf(signed);

@@ -9,10 +9,12 @@
  */
 import type { IndexBody } from "../../../core/index/builder.ts";
 import { KIND_LINK } from "../../../core/index/packed.ts";
+import { adoptWrittenFiles } from "../../../core/index/retain-manifest.ts";
 import { overlayWithRanges } from "../../../core/index/trees/overlay.ts";
 import type { ReusableIndexText } from "../../../core/index/format/print.ts";
 import { composeRanges } from "../../../core/index/trees/common-ranges.ts";
 import { fileCount } from "../../../core/index/accessors.ts";
+import { ORDER_GAP_MS } from "../../../reconciliation/version-role.ts";
 import {
   finishScanStep,
   planScan,
@@ -73,6 +75,8 @@ function sealScanned(state: UploaderState, source: UploadSource, scanned: Scanne
   const { base, baseText } = source;
   if (base === null) return beginSeal(state, source, scanned, scanned.tree, scanned.known?.older);
   const { tree, runs } = overlayWithRanges(base, scanned.tree);
+  const adopted = adoptWrittenFiles(tree, base, scanned.tree);
+  if (adopted !== tree) return beginSeal(state, source, scanned, adopted);
   const older = baseText === null ? undefined : { ...baseText, runs: composeRanges(baseText.runs, runs) };
   beginSeal(state, source, scanned, tree, older);
 }
@@ -152,7 +156,7 @@ export function requestSignatures(state: UploaderState, source: UploadSource): v
   const { timestamp, ignoredTimestamp } = chooseSigningTime(transfers, state.now);
   if (ignoredTimestamp > 0)
     emitReport(state, { type: "slow_clock", behindMs: ignoredTimestamp - state.now.wall, isDoubted: true });
-  else if (timestamp > state.now.wall)
+  else if (timestamp > state.now.wall + (transfers[0]?.job.startedAt === undefined ? 0 : 2 * ORDER_GAP_MS))
     emitReport(state, { type: "slow_clock", behindMs: timestamp - state.now.wall });
   signTransfers(state, transfers, timestamp);
 }

@@ -368,7 +368,8 @@ function newestPage(node: NodeState, paths: readonly VPath[]): Json {
         removedAt ?? 0,
       );
       const reservation = reserved > head.timestamp ? { reserved: rfc3339(reserved) } : {};
-      return [[path, { ...headToJson(catalog, path, head), ...reservation }]];
+      const retention = getEntry(catalog, path).committed?.release && { retains: true };
+      return [[path, { ...headToJson(catalog, path, head), ...reservation, ...retention }]];
     }),
   );
 }

@@ -43,6 +43,8 @@ export type HistoryRow = {
   readonly taken_back: boolean;
   /** True if this server's `after` hook failed for the version. */
   readonly after_failed: boolean;
+  /** Set while the `after` hook of the live version has not finished. */
+  readonly after_pending?: boolean;
   /** True if this server's `check` hook rejected the version. `taken_back` is then true as well. */
   readonly rejected: boolean;
   /** True if this server has not seen the version pass its canary release. */
@@ -99,6 +101,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
                 isUnverified(node, path, committed),
               ),
               ...recordOf(committed),
+              ...((node.hooks.persisted.get(path)?.owed.length ?? 0) > 0 && { after_pending: true }),
             },
           ]
         : []),

@@ -1,6 +1,6 @@
 /** Tests the `--canary` value that repeats the steps of an earlier rollout. */
 import { expect, test } from "vitest";
-import { formatCanarySteps } from "../../../../../adapters/client/upload/canary.ts";
+import { formatCanarySteps } from "../../../../../adapters/client/deployment/rollout-messages.ts";
 import type { SurveyedServer } from "../../../../../kernel/client/survey/survey.ts";
 
 const SERVERS = ["web1", "web2", "web3", "web4", "web4"].map((hostname, at) => {

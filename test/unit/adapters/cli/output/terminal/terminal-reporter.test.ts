@@ -23,7 +23,7 @@ import { formatTlsNotice } from "../../../../../../adapters/client/report/notice
 import {
   describeReducedSteps,
   explainUnmatchedName,
-} from "../../../../../../adapters/client/upload/canary.ts";
+} from "../../../../../../adapters/client/deployment/rollout-messages.ts";
 import type { Reporter } from "../../../../../../adapters/client/report/reporter.ts";
 import type { ListedVersion, ServerHolding } from "../../../../../../kernel/client/survey/survey.ts";
 import { EMPTY_HOOK_REPORT } from "../../../../../../kernel/core/model/hook-report.ts";

@@ -3,7 +3,7 @@
  * deployed version, so only its progress and warnings are shown, unless it fails.
  */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import type { RetainStep } from "../../../kernel/client/deployment/retain/two-steps.ts";
+import type { RetainStep } from "../../../kernel/client/deployment/outcome.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { isPolicyReason } from "../../../kernel/core/model/record-reasons.ts";
 import { formatInterimFailure } from "../report/notices/retain-messages.ts";
@@ -11,6 +11,7 @@ import { isWarningReport } from "../report/notices/upload-warnings.ts";
 import type { ReportOf } from "../report/report-types.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { CANARY_FAILED, TAKEN_BACK } from "../report/outcome/failure-causes.ts";
+import { printable } from "../report/text-formatting.ts";
 
 export type StepReporter = {
   readonly reporter: Reporter;
@@ -18,27 +19,27 @@ export type StepReporter = {
   begin(step: RetainStep): void;
   /** Records the traffic of the current upload, which later reports include. */
   count(report: UploaderReport): void;
-  /** Prints the withheld reports of an interim image that has failed. */
+  /** Explains a failure, with the withheld reports if it is that of the interim image. */
   reveal(): void;
 };
 
 const TRANSFER_COUNTERS = ["bytes", "changedBytes", "sentBytes"] as const;
 
-/** @param scanned the scan of the source, whose counts and warnings replace those of each planned image */
+/** @param scanned returns the scan of the source, whose counts and warnings replace those of each planned image */
 export function createStepReporter(
   reporter: Reporter,
   path: VPath,
-  scanned: ReportOf<"scanned"> | null,
+  scanned: () => ReportOf<"scanned"> | undefined,
 ): StepReporter {
   const startedAt = performance.now();
   let withheld: UploaderReport[] | null = null;
   const earlier = { bytes: 0, changedBytes: 0, sentBytes: 0 };
   let latest: Partial<typeof earlier> = {};
-  let isRolledBack = false;
+  let [isRolledBack, hasInterim] = [false, false];
   const warnings = new Set<string>();
 
   function withTotals(report: UploaderReport): UploaderReport {
-    if (report.type === "scanned") return { ...report, ...scanned, image: report.image };
+    if (report.type === "scanned") return { ...report, ...scanned(), image: report.image };
     isRolledBack ||= report.type === "aborted" && [CANARY_FAILED, TAKEN_BACK].includes(report.reason);
     // The voters give no verdict on a version that was rolled back, but the servers have reported its fate.
     if (report.type === "finished" && isRolledBack && report.outcome?.kind === "unknown") {
@@ -70,6 +71,7 @@ export function createStepReporter(
     begin(step) {
       for (const name of TRANSFER_COUNTERS) earlier[name] += latest[name] ?? 0;
       latest = {};
+      hasInterim ||= step === "interim";
       withheld = step === "interim" ? [] : null;
       if (step === "interim") reporter.interimPaths?.add(path);
       else reporter.interimPaths?.delete(path);
@@ -78,13 +80,14 @@ export function createStepReporter(
       if (each.type === "progress" || each.type === "finished") latest = each;
     },
     reveal() {
-      for (const each of withheld ?? []) reporter.report(each);
-      const isRejected =
-        withheld?.some((each) => "hooks" in each && each.hooks?.check === "refused") === true;
+      const note = `note: ${printable(path)}: the first step has added the new assets to the previous version, which therefore has a new ID`;
+      if (withheld === null) return hasInterim ? reporter.note(note) : undefined;
+      for (const each of withheld) reporter.report(each);
+      const isRejected = withheld.some((each) => "hooks" in each && each.hooks?.check === "refused");
       // A policy rejects the deployment as a whole, before any step has begun.
-      const isForbidden = withheld?.some((each) => each.type === "rejected" && isPolicyReason(each.reason));
+      const isForbidden = withheld.some((each) => each.type === "rejected" && isPolicyReason(each.reason));
       withheld = null;
-      if (isForbidden !== true) reporter.note(formatInterimFailure(path, isRejected));
+      if (!isForbidden) reporter.note(formatInterimFailure(path, isRejected));
     },
   };
 }

@@ -1,0 +1,77 @@
+/** Runs `promote`, `rollback` or `release`, prints the plan of a dry run, and returns the exit status. */
+import type { DeploymentOutcome } from "../../../kernel/client/deployment/outcome.ts";
+import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
+import { okResult } from "../../../kernel/core/base/result.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import type { DeploymentCommand } from "../../client/deployment/command.ts";
+import { deploy } from "../../client/deployment/deploy.ts";
+import { describeRelease } from "../../client/deployment/notices.ts";
+import { changesBetween, readChanges, changeTotalsOf } from "../../client/read/version-diff.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import { describeDryRun } from "../../client/report/operation-messages.ts";
+import { type Reporter, displayId } from "../../client/report/reporter.ts";
+import { printable } from "../../client/report/text-formatting.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import type { ClusterOptions } from "../args/options.ts";
+import { printEntryChanges, formatChangeTotals } from "../output/entry-changes.ts";
+import { failRelease } from "../output/failures.ts";
+import { EXIT } from "../session/exit-status.ts";
+
+type PathCommand = Extract<DeploymentCommand, { path: VPath }> & ClusterOptions;
+
+export async function runPathCommand(
+  command: PathCommand,
+  reporter: Reporter,
+  keys: readonly SigningKey[],
+): Promise<number> {
+  const { path } = command;
+  const result = await deploy(command, keys, reporter);
+  if (!result.ok) return failRelease(reporter, path, result);
+  const outcome = result.value;
+  switch (outcome.kind) {
+    case "uploaded":
+      return outcome.succeeded ? EXIT.ok : EXIT.upload;
+    case "unchanged":
+      reporter.note(
+        `${printable(path)}: ${displayId(reporter, outcome.image)} is already the current version: nothing to do`,
+      );
+      return EXIT.ok;
+    case "release_planned":
+      return previewRelease(command, outcome, keys.length, reporter);
+    case "build_planned":
+      assert(command.intent === "promote", "only a promotion finds its build on the servers");
+      return (await import("./dry-run/dry-run.ts")).previewPromotion(command, outcome.build, keys, reporter);
+    default:
+      return unreachable(outcome);
+  }
+}
+
+async function previewRelease(
+  command: PathCommand,
+  { plan, trees }: Extract<DeploymentOutcome, { kind: "release_planned" }>,
+  keyCount: number,
+  reporter: Reporter,
+): Promise<number> {
+  const [{ path }, { history, target }] = [command, plan];
+  let totals: string | null = null;
+  if (command.intent === "rollback") {
+    const from = history.versions.find(({ image }) => image === plan.from && plan.action !== "restore");
+    const changes = trees
+      ? okResult(changesBetween(...trees))
+      : await readChanges(command, from ?? target, target);
+    if (!changes.ok) return failRelease(reporter, path, changes);
+    const required = Math.max(1, ...history.responding.map(({ rules }) => rules?.requiredSignatures ?? 1));
+    if (required > keyCount && (target.isRejected === true || target.isTakenBack || target.isRevoked))
+      reporter.note(
+        `note: ${printable(path)} needs ${required} keys, and a dry run does not check the approvals: a version that was rejected, cancelled or deployed by a revoked key may need a new one`,
+      );
+    printEntryChanges(changes.value, reporter);
+    totals = from === undefined ? null : formatChangeTotals(changeTotalsOf(changes.value));
+  }
+  const { message, operation } = describeRelease(path, plan);
+  const object = jsonObject("dry_run of rollback", { path, image: target.image, old_image: plan.from });
+  if (reporter.terminal === undefined)
+    reporter.note(`${message}${totals === null ? "" : `: ${totals}`}; nothing was changed`, object);
+  else reporter.terminal.conclude([describeDryRun(operation, totals, Date.now())]);
+  return EXIT.ok;
+}

@@ -1,0 +1,228 @@
+/** Prints the notices of a deployment (`kernel/client/deployment/outcome.ts`). */
+import { type Finding, GUARDS } from "../../../kernel/client/deployment/guards.ts";
+import type { SignedImage } from "../../../kernel/client/deployment/history.ts";
+import type {
+  RestoreObstacle,
+  DeploymentNotice,
+  ReleasePlan,
+} from "../../../kernel/client/deployment/outcome.ts";
+import type { SkipCause } from "../../../kernel/client/survey/release-plan.ts";
+import { SOURCE_EMPTY } from "../../../kernel/client/upload/source/scan-and-sign.ts";
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { pluralise } from "../../plural.ts";
+import { formatSignedBy, asDeployed } from "../read/version-history.ts";
+import { jsonObject } from "../report/json-schema.ts";
+import { printExpiryWarnings } from "../report/notices/expiry-messages.ts";
+import { formatUtcTime } from "../report/notices/record-messages.ts";
+import { noteRelayedResponses } from "../report/notices/relayed-responses.ts";
+import { printRetainNotice, formatFileSample } from "../report/notices/retain-messages.ts";
+import { formatServerNames } from "../report/notices/server-descriptions.ts";
+import type { ReleaseOperation } from "../report/operation-messages.ts";
+import type { ClientErrorCode } from "../report/reason-codes.ts";
+import { displayId, type Warning, printWarning } from "../report/reporter.ts";
+import { printable, shortId, shellQuote } from "../report/text-formatting.ts";
+import { checkBaseSigner } from "../trust/check-base-signer.ts";
+import { describeSigner } from "../trust/identify-signer.ts";
+import { trustScopeOf } from "../trust/trusted-keys.ts";
+import type { PlaceContext } from "./command.ts";
+import { announceRollout, formatCanarySteps } from "./rollout-messages.ts";
+
+export const SKIP_CAUSES: Readonly<Record<SkipCause, string>> = {
+  deleted: "it was deleted before the path was used again",
+  rejected: "a `check` hook rejected it",
+  cancelled: "it was cancelled or failed its canary rollout",
+  unverified: "it was replaced before it passed its canary rollout",
+  revoked: "the servers no longer accept its key",
+  after_failed: "its `after` hook failed",
+  untrusted: "no key in --trusted-keys signed it",
+};
+
+const RESTORE_OBSTACLES: Readonly<Record<RestoreObstacle, string>> = {
+  busy: "another deployment is running",
+  unreadable: "the servers did not send the index of both versions",
+  approval: "no image with other files has been approved",
+  assets_failed: "its assets could not be deployed first",
+};
+
+export function printNotice(
+  context: PlaceContext,
+  notice: Exclude<DeploymentNotice, { kind: "steps_ended" }>,
+): void {
+  const { command, reporter, where } = context;
+  const [{ path }, name] = [where, printable(where.path)];
+  const id = (image: string): string => displayId(reporter, image);
+  const warn = (reason: Warning["reason"], text: string, image?: string): void =>
+    printWarning(reporter, { reason, message: `${name}: ${text}`, path, ...(image && { image }) });
+  switch (notice.kind) {
+    case "guard":
+      return warn(...describeFinding(context, notice.finding));
+    case "observed":
+      return noteRelayedResponses(notice.servers, reporter);
+    case "untrusted":
+      return void reportSigner(context, notice.version, notice.isFallback);
+    case "rollout":
+      return announceRollout(context, notice.rollout, notice.view);
+    case "promoting": {
+      const [{ version, omitted }, from] = [
+        notice,
+        printable("origin" in command ? command.origin.label : ""),
+      ];
+      const without =
+        omitted.length === 0
+          ? ""
+          : `, without the ${pluralise(omitted.length, "file")} that it retains from other builds`;
+      return reporter.note(
+        `Promoting ${id(version.image)} from ${from} to ${name}, ${printable(formatSignedBy(version))}${without}.`,
+      );
+    }
+    case "releasing": {
+      command.onRelease?.();
+      const { message, operation } = describeRelease(path, notice.plan);
+      return reporter.terminal === undefined ? reporter.note(message) : reporter.terminal.begin(operation);
+    }
+    case "version_skipped": {
+      const { image, cause } = notice;
+      const text = `skipped ${id(image)} because ${SKIP_CAUSES[cause]}; to roll back to it, use --to ${id(image)}`;
+      if (cause === "revoked") return warn("revoked_skipped", text, image);
+      const message = `${name}: ${text}`;
+      return reporter.note(message, jsonObject("warning", { reason: notice.kind, message, path, image }));
+    }
+    case "rollback_repeated": {
+      const { outdated, target } = notice.plan;
+      const text = `the client cannot confirm that the last rollback has reached ${formatServerNames(outdated)}, so this command repeats it, and ${id(target.image)} stays live; to change the version, use --to with an ID from \`ciruela history\``;
+      return warn(notice.kind, text, target.image);
+    }
+    case "rollback_undone": {
+      const [from, to] = [shortId(notice.plan.from), shortId(asDeployed(notice.plan.target).image)];
+      return reporter.note(
+        `warning: ${from} was deployed to ${name} both before and after ${to}, so this rollback restores ${to}; to go further back, use --to with an ID from \`ciruela history\``,
+      );
+    }
+    case "rollback_completed":
+      return reporter.note(
+        `note: this completes the rollback to ${id(notice.image)}; to deploy the reverted version again, add --to ${id(notice.reverted)}`,
+      );
+    case "steps_skipped": {
+      const { image, canarySteps } = notice.plan.target;
+      if (canarySteps === undefined)
+        return reporter.note(
+          "note: a retry deploys to all servers at once, without canary steps; to retry in steps, add an option such as --canary 1,all",
+        );
+      const steps = shellQuote(formatCanarySteps(canarySteps, notice.plan.history.responding));
+      const text = `the failed rollout of ${id(image)} had canary steps, but this retry deploys to all servers at once; to repeat the steps, add --canary ${steps}`;
+      return warn("canary_skipped", text, image);
+    }
+    case "expiry_inherited":
+      return reporter.note(
+        `note: this version was deployed with --expires, so ${name} will expire at ${formatUtcTime(notice.expires)}`,
+      );
+    case "permanent_replaced":
+    case "expiry_cancelled":
+    case "cleanup_before_expiry":
+      return printExpiryWarnings(reporter, path, [notice]);
+    case "restored_as_kept":
+      return warn(
+        "not_retained",
+        `the version is restored as it was kept, with the retained files of that time, because ${RESTORE_OBSTACLES[notice.cause]}`,
+      );
+    case "current_unusable":
+      return warn(
+        "not_retained",
+        "no file of the current version is retained, because its key is revoked or untrusted, or its rollout has not passed",
+      );
+    case "retained_files_removed":
+      return warn(
+        "assets_deleted",
+        `the replaced version was deployed with \`retain\`, and this deployment ${command.dryRun === true ? "would delete" : "deleted"} the assets of earlier builds, which open pages may still request; to keep them, ${command.dryRun === true ? "" : "run `ciruela rollback` and "}deploy with --retain or --target`,
+      );
+    case "not_finalised": {
+      const message = `warning: ${name}: the rollout finished, but the version could not be re-signed, so its pre-signed rollback may still be valid; unless the path was deployed again meanwhile, deploy the same version again without --canary`;
+      return reporter.note(message, jsonObject("warning", { reason: "way_back_valid", message, path }));
+    }
+    default:
+      return printRetainNotice(reporter, where, notice);
+  }
+}
+
+/** Returns the reason code and the cause of a finding, as a warning states them. */
+export function describeFinding(
+  { command, reporter }: PlaceContext,
+  finding: Finding,
+): readonly [ClientErrorCode | "excluded_file", string] {
+  switch (finding.guard) {
+    case "empty":
+      return [SOURCE_EMPTY, `${displayId(reporter, finding.source)} has no files, so it empties the path`];
+    case "excluded": {
+      const effect =
+        GUARDS[command.intent].excluded === "omit"
+          ? "they are left out, so the image has another ID"
+          : "this version publishes them again; to remove them, use `ciruela patch --remove`";
+      return ["excluded_file", `the destination excludes ${formatFileSample(finding.files)}: ${effect}`];
+    }
+    case "stale":
+      return [
+        "servers_silent",
+        `${formatServerNames(finding.silent)} did not respond, and may have a later version: check the ID of the version that this command takes`,
+      ];
+    case "revoked":
+      return ["revoked_signer", describeSigner(finding.version.image, finding.version)];
+    case "unverified":
+      return [
+        "unverified_base",
+        `${displayId(reporter, finding.version.image)} has not passed its canary rollout or its \`after\` hook`,
+      ];
+    case "deleted":
+      return ["no_such_version", `${displayId(reporter, finding.version.image)} has been deleted`];
+    default:
+      return unreachable(finding);
+  }
+}
+
+/** Warns about an untrusted signer, or returns the error if `--trusted-keys` excludes it. */
+export function reportSigner(
+  { settings, trust, reporter }: PlaceContext,
+  signer: SignedImage,
+  isFallback = false,
+): string | null {
+  const scope = trustScopeOf(settings, settings.path);
+  return checkBaseSigner(
+    { scope, image: signer.image, signer, trust, ...(isFallback && { isRollbackTarget: true }) },
+    reporter,
+  );
+}
+
+/** Describes a plan, as a message for the plain format and as structured data for the concise format. */
+export function describeRelease(
+  path: VPath,
+  { action, history, target, from, outdated, isReversible }: ReleasePlan,
+): { readonly message: string; readonly operation: ReleaseOperation } {
+  const [shown, replaced] = [asDeployed(target), history.versions.find(({ image }) => image === from)];
+  const back = `back to ${shown.image}, ${formatSignedBy(shown)}`;
+  const [redeploy, stop] = [
+    { kind: "redeploy", path, target },
+    { kind: "stop", path, target, from },
+  ] as const;
+  const rollback = [
+    `from ${from}, ${replaced ? formatSignedBy(replaced) : "which is still being deployed"}, ${back}`,
+    { kind: "rollback", path, target: shown, from, isReversible },
+  ] as const;
+  const texts: Readonly<Record<ReleasePlan["action"], readonly [string, ReleaseOperation]>> = {
+    replace: rollback,
+    cancel: rollback,
+    restore: [`no version is live, so going ${back}`, redeploy],
+    repeat: [
+      `deploying ${target.image} again for ${formatServerNames(outdated)}; to roll back to another version, use --to`,
+      redeploy,
+    ],
+    retry: [
+      `retrying ${target.image}, ${formatSignedBy(target)}${outdated.length > 0 ? `, for ${formatServerNames(outdated)}` : ""}`,
+      redeploy,
+    ],
+    stop: [`cancelling ${from} and keeping ${target.image}, ${formatSignedBy(target)}`, stop],
+    stopped: [`${from} is already cancelled; keeping ${target.image}`, stop],
+    stop_assets: [`cancelling the deployment that has added its assets, and keeping ${target.image}`, stop],
+  };
+  const [text, operation] = texts[action];
+  return { message: `${printable(path)}: ${text}`, operation };
+}

@@ -1,0 +1,253 @@
+/** The host of one deployment: performs the tasks of the kernel's routine, and passes its notices to the reporter. */
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { GUARDS } from "../../../kernel/client/deployment/guards.ts";
+import type { DeploymentNotice, Place, RetainResult } from "../../../kernel/client/deployment/outcome.ts";
+import type { DeploymentRequest, DeploymentHost } from "../../../kernel/client/deployment/request.ts";
+import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
+import { SOURCE_EMPTY } from "../../../kernel/client/upload/source/scan-and-sign.ts";
+import type { ClusterJob } from "../../../kernel/client/upload/state.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
+import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { type ExclusionRules, createExclusionTest } from "../../../kernel/storage/source/exclusions.ts";
+import { type SigningKey, AgentRefused } from "../../crypto/ssh-keys/private-keys.ts";
+import type { Storage } from "../../runtime/ports.ts";
+import type { VersionReader } from "../blocks/version-reader.ts";
+import { withVersionAsSource } from "../blocks/version-storage.ts";
+import { precompose } from "../local/precompose.ts";
+import { excludingStorage, destinationRulesOf } from "../local/source-exclusions.ts";
+import { surveyWithRetry } from "../read/read-image.ts";
+import { warnAboutSensitiveFiles } from "../read/sensitive-version.ts";
+import { readVersionIndex } from "../read/version-history.ts";
+import { describeRetainFailure } from "../report/notices/retain-messages.ts";
+import { formatUploadName } from "../report/notices/upload-messages.ts";
+import type { ReportOf } from "../report/report-types.ts";
+import type { Reporter } from "../report/reporter.ts";
+import { identifySigner, lookUpSigner } from "../trust/identify-signer.ts";
+import { type TrustPolicy, loadTrustPolicy, trustScopeOf, NO_TRUST } from "../trust/trusted-keys.ts";
+import { uploadPerformer } from "../update/cluster-tasks.ts";
+import { type ReplaceSession, createReplaceSession } from "../update/conditional-replace.ts";
+import { runUpdateRoutine, type StepPerformers, locally } from "../update/run-routine.ts";
+import { runUpload } from "../upload/run-upload.ts";
+import type { PlaceContext, DeploymentCommand } from "./command.ts";
+import { inheritRecord } from "./deployment-record.ts";
+import { printNotice, reportSigner } from "./notices.ts";
+import { describeFileLoss } from "./refusals.ts";
+import { type StepReporter, createStepReporter } from "./retain-reports.ts";
+
+type PlaceSession = PlaceContext & {
+  trust: TrustPolicy;
+  readonly steps: StepReporter;
+  readonly replace: ReplaceSession;
+};
+
+/** Stands in for the trusted keys until they have been loaded. */
+const NOBODY: TrustPolicy = { keys: [], mustBeSigned: true };
+
+export class DeploymentSession {
+  readonly #command: DeploymentCommand;
+  readonly #keys: readonly SigningKey[];
+  readonly #reporter: Reporter;
+  readonly #places = new Map<ClusterJob, Map<VPath, PlaceSession>>();
+  readonly #origin: Place | null;
+  /** By path, the scans whose reports wait for the image that `retain` composes. */
+  readonly #scans = new Map<string, ReportOf<"scanned">>();
+  /** By source, the exclusions of its scan, including its ignore files. */
+  readonly #rules = new Map<string | null, ExclusionRules>();
+  #opened: VersionReader | null = null;
+  /** Wraps the storage port, so that a scan applies the exclusions, and uploads can read a stored version. */
+  readonly storage: (disk: Storage) => Storage;
+
+  constructor(
+    command: DeploymentCommand,
+    keys: readonly SigningKey[],
+    reporter: Reporter,
+    wrap = (disk: Storage): Storage => disk,
+  ) {
+    [this.#command, this.#keys, this.#reporter] = [command, keys, reporter];
+    const origin = command.intent === "promote" ? command.origin : null;
+    this.#origin = origin && {
+      path: origin.path,
+      cluster: { name: origin.label, entryPoints: origin.entryPoints },
+    };
+    const exclude = excludingStorage(
+      { exclude: [], ...command },
+      reporter,
+      GUARDS.deploy.sensitive === "warn",
+      this.#rules,
+    );
+    this.storage = (disk) =>
+      this.#opened
+        ? withVersionAsSource(disk, this.#opened)
+        : wrap(command.isStaged === true ? disk : exclude(disk));
+  }
+
+  /** @param isShown selects the notices to print */
+  run<Value>(
+    routineOf: (request: DeploymentRequest, host: DeploymentHost) => UpdateRoutine<Value>,
+    isShown = (_: DeploymentNotice): boolean => true,
+  ): Promise<Value> {
+    const command = this.#command;
+    const content =
+      command.intent === "promote"
+        ? { ...command, from: this.#origin as Place, version: command.origin.version }
+        : command;
+    const request = { ...content, startedAt: Date.now(), mustBeSigned: command.trustedKeys !== null };
+    const host = this.#createHost(isShown);
+    return runUpdateRoutine(routineOf(request, host), this.#commonPerformers()).finally(() =>
+      this.#opened?.close(),
+    );
+  }
+
+  async contextOf(place: Place): Promise<PlaceSession> {
+    const session = this.#sessionAt(place);
+    const loaded =
+      session.trust === NOBODY && (await loadTrustPolicy(session.settings, place.path, this.#keys));
+    if (loaded && loaded.ok) session.trust = loaded.value;
+    return session;
+  }
+
+  #sessionAt({ path, cluster }: Place): PlaceSession {
+    const known = this.#places.get(cluster)?.get(path);
+    if (known !== undefined) return known;
+    const [command, keys, reporter] = [this.#command, this.#keys, this.#reporter];
+    const origin = command.intent === "promote" && cluster === this.#origin?.cluster && command.origin;
+    const settings = { ...command, ...origin, path, clusters: [cluster], entryPoints: cluster.entryPoints };
+    const steps = createStepReporter({ ...reporter, report: (each) => this.#report(each, true) }, path, () =>
+      this.#scans.get(path),
+    );
+    const replace = createReplaceSession(settings, {
+      keys,
+      reporter: steps.reporter,
+      trust: () => session.trust,
+      storage: this.storage,
+      onReport: (report) => steps.count(report),
+    });
+    const session: PlaceSession = {
+      command,
+      settings,
+      where: { cluster: cluster.name, path },
+      trust: NOBODY,
+      reporter,
+      steps,
+      replace,
+    };
+    this.#places.set(cluster, (this.#places.get(cluster) ?? new Map()).set(path, session));
+    return session;
+  }
+
+  #report(report: UploaderReport, isComposed: boolean): void {
+    const { intent } = this.#command;
+    if (intent === "deploy" || intent === "promote") return this.#reporter.report(report);
+    if (report.type !== "scanned" || !isComposed)
+      this.#reporter.report(report.type === "finished" ? { ...report, isSignedAgain: true } : report);
+  }
+
+  #commonPerformers(): StepPerformers {
+    const { signal } = this.#command.access;
+    return {
+      signal,
+      branch: async ({ place, routine }, stop) => {
+        const performers = this.#performersAt(await this.contextOf(place));
+        return runUpdateRoutine(routine, { ...performers, signal: stop }).then(() => null);
+      },
+      uploads: ({ jobs, ...rules }) => {
+        const report = (each: UploaderReport): void => {
+          if (each.type === "scanned" && jobs[0]?.isScanOnly === true) this.#scans.set(each.path, each);
+          else if (each.type !== "error" || each.code !== SOURCE_EMPTY) this.#report(each, false);
+        };
+        return runUpload(
+          jobs,
+          { ...this.#command, ...rules },
+          this.#reporter.progressMs,
+          this.#keys,
+          report,
+          { storage: this.storage },
+        );
+      },
+    };
+  }
+
+  #performersAt({ settings, steps, replace }: PlaceSession): StepPerformers {
+    const { path, access } = settings;
+    const uploadSilently = uploadPerformer(settings, { keys: this.#keys, progressMs: settings.deadlineMs });
+    return {
+      ...replace.performers,
+      ...this.#commonPerformers(),
+      survey: (from) =>
+        surveyWithRetry(path, {
+          ...from,
+          access,
+          deadlineMs: Math.min(access.withTunnelTime(from.deadlineMs), settings.deadlineMs),
+        }),
+      index: ({ version, deadlineMs }) =>
+        readVersionIndex({ ...settings, deadlineMs: access.withTunnelTime(deadlineMs) }, version),
+      upload(request, stop) {
+        const { role } = request.job;
+        if (role === "finalise")
+          return uploadSilently(request, stop).catch((error: unknown) =>
+            error instanceof AgentRefused
+              ? { succeeded: false, sourceFailed: false, index: null }
+              : Promise.reject(error),
+          );
+        steps.begin(role === "assets" ? "interim" : "next");
+        return replace.performers.upload(request, stop);
+      },
+    };
+  }
+
+  #createHost(isShown: (notice: DeploymentNotice) => boolean): DeploymentHost {
+    const command = this.#command;
+    const at = <Value>(
+      place: Place,
+      work: (context: PlaceSession) => Value | Promise<Value>,
+    ): UpdateRoutine<Value> => locally(async () => work(await this.contextOf(place)));
+    return {
+      notify: (place, notice) => {
+        const context = this.#sessionAt(place);
+        if (notice.kind === "steps_ended") reportSteps(context, notice.ended);
+        else if (isShown(notice)) printNotice(context, notice);
+      },
+      identify: (place, signings) =>
+        at(place, ({ trust }) => Promise.all(signings.map((each) => identifySigner(each, trust)))),
+      identifyBase: (place, { index, origin }) =>
+        at(place, ({ settings, trust }) =>
+          lookUpSigner(trustScopeOf(settings, place.path), index.image, origin, trust),
+        ),
+      inheritRecord: (version) => at(this.#origin as Place, (context) => inheritRecord(context, version)),
+      open: (place, { image, sources }, { text }) =>
+        at(place, async ({ settings }) => {
+          const { openVersion } = await import("../blocks/open-version.ts");
+          const opened = await openVersion(
+            place.path,
+            { ...settings, entryPoints: sources, version: image },
+            NO_TRUST,
+            { text },
+          );
+          this.#opened = opened.ok ? opened.value : null; // Otherwise the upload reports the blocks that it cannot read.
+          return "" as RootName;
+        }),
+      warnAboutSecrets: (place, version, read, tree) =>
+        at(place, (context) => warnAboutSensitiveFiles(context, version, read, tree)),
+      exclusionsOf: (source) =>
+        createExclusionTest(this.#rules.get(source) ?? destinationRulesOf(command.project), precompose),
+      confirm: (place, finding) =>
+        at(
+          place,
+          (context) => command.prompt?.(`${describeFileLoss(context, finding)}. Upload it anyway?`) ?? false,
+        ),
+    };
+  }
+}
+
+function reportSteps(context: PlaceSession, ended: Exclude<RetainResult, { kind: "resign_instead" }>): void {
+  const { reporter, where, steps, replace, settings } = context;
+  if (ended.kind === "untrusted")
+    return reporter.error("not_signed", reportSigner(context, ended.version) ?? "", where);
+  if (ended.kind !== "uploaded")
+    return reporter.error(
+      ...describeRetainFailure(formatUploadName(where), ended, settings.access.diagnostics),
+      where,
+    );
+  if (ended.step === "interim" || ended.result.outcome.kind !== "made") steps.reveal();
+  replace.reportResult(ended.result, null);
+}

@@ -1,0 +1,123 @@
+/** Applies the guards (`guards.ts`) during a deployment: collects the findings, and reports those that only warn. */
+import type { ByteString } from "../../core/base/text.ts";
+import { pathOf } from "../../core/index/accessors.ts";
+import type { IndexBody } from "../../core/index/builder.ts";
+import { KIND_DIRECTORY } from "../../core/index/packed.ts";
+import { ownTreeOf, readManifest } from "../../core/index/retain-manifest.ts";
+import { selectEntries } from "../../core/index/trees/select.ts";
+import type { ReadResult } from "../read/state.ts";
+import { type UpdateRoutine, remainingTime, runTask, outsideDeadline } from "../update/routine.ts";
+import type { UploadMode, UploadJob } from "../upload/state.ts";
+import { type Finding, type Intent, judgeFindings, GUARDS, findVersionFaults } from "./guards.ts";
+import { type SignedImage, type HistoryVersion, UNKNOWN_SIGNER } from "./history.ts";
+import type { DeploymentRefusal, PathView, Place } from "./outcome.ts";
+import { planRollout } from "./plan.ts";
+import { type DeploymentRun, wallTime } from "./request.ts";
+import { filesOf } from "./retain/retain-plan.ts";
+
+const CURRENT_READ_TIMEOUT_MS = 30_000;
+
+export function checkFindings(
+  { request, host }: DeploymentRun,
+  place: Place,
+  findings: readonly Finding[],
+  intent: Intent = request.intent,
+): DeploymentRefusal | null {
+  const { refused, warnings } = judgeFindings(intent, findings);
+  for (const finding of warnings) host.notify(place, { kind: "guard", finding });
+  return refused === undefined ? null : { kind: "guard", finding: refused };
+}
+
+/** A signature covers every file of a version, so the user must not sign blindly what a server has sent. */
+export function checkSigner(
+  { request, host }: DeploymentRun,
+  place: Place,
+  version: SignedImage,
+  isFallback = false,
+): DeploymentRefusal | null {
+  if (version.trust === "trusted") return null;
+  if (request.mustBeSigned) return { kind: "untrusted", version };
+  host.notify(place, { kind: "untrusted", version, isFallback });
+  return null;
+}
+
+export function* readCurrent(run: DeploymentRun, { cluster }: Place): UpdateRoutine<ReadResult> {
+  const deadlineMs = Math.min(CURRENT_READ_TIMEOUT_MS, yield* remainingTime(run.deadline));
+  return yield* runTask("read", {
+    entryPoints: cluster.entryPoints,
+    wanted: { kind: "index" },
+    deadlineMs,
+    acceptsAnySigner: true,
+  });
+}
+
+/** Decides whether content without files, which often results from a failed build, may replace the current version. */
+export function* checkEmpty(
+  run: DeploymentRun,
+  place: Place,
+  source: string,
+): UpdateRoutine<DeploymentRefusal | null> {
+  const current = yield* readCurrent(run, place);
+  if (current.ok ? filesOf(current.index).length === 0 : current.code === "nothing_there") return null;
+  const finding = { guard: "empty", source, current } as const;
+  return (yield* outsideDeadline(run, run.host.confirm(place, finding)))
+    ? null
+    : checkFindings(run, place, [finding]);
+}
+
+/** Checks the files of a stored version, and returns those that the user's exclusions leave. */
+export function* checkStoredFiles(
+  run: DeploymentRun,
+  place: Place,
+  version: HistoryVersion,
+  read: ReadResult,
+): UpdateRoutine<IndexBody | null> {
+  const rules = GUARDS[run.request.intent];
+  let tree: IndexBody | null = null;
+  if (read.ok) {
+    const { index } = read;
+    const own = rules.excluded === "omit" ? ownTreeOf(index) : index;
+    const isExcluded = run.host.exclusionsOf(null);
+    const files = filesOf(own).filter(isExcluded);
+    if (files.length > 0) checkFindings(run, place, [{ guard: "excluded", files }]);
+    // The image keeps its ID unless it has files that must not be published.
+    const isWhole = rules.excluded !== "omit" || files.length + (readManifest(index)?.files.size ?? 0) === 0;
+    tree = isWhole
+      ? index
+      : selectEntries(
+          own,
+          (entry) =>
+            !isExcluded(
+              (pathOf(own, entry) + (own.kinds[entry] === KIND_DIRECTORY ? "/" : "")) as ByteString,
+            ),
+        );
+  }
+  if (rules.sensitive === "warn") yield* run.host.warnAboutSecrets(place, version, read, tree);
+  return tree;
+}
+
+/** Plans a canary rollout, and checks the version that the user signs as its rollback. */
+export function* checkRollout(
+  run: DeploymentRun,
+  place: Place,
+  view: PathView,
+  { mode, oldImage: named }: { readonly mode: UploadMode; readonly oldImage: string | null },
+): UpdateRoutine<Pick<UploadJob, "canary"> | DeploymentRefusal> {
+  const { canary: steps, clusters } = run.request;
+  if (!steps) return {};
+  if (clusters.length > 1) return { kind: "canary_clusters" };
+  const rollout = planRollout(steps, view, mode, yield* wallTime(run));
+  if ("kind" in rollout) return rollout;
+  const { canary, fallback } = rollout;
+  if (canary.before !== null) {
+    const [signer = UNKNOWN_SIGNER] = yield* run.host.identify(place, fallback ? [fallback] : []);
+    const version = { ...signer, image: canary.before };
+    const isNamed = named !== null && canary.before.startsWith(named);
+    const faults = fallback === undefined || isNamed ? [] : findVersionFaults(fallback, view.responding);
+    const findings = faults.map((guard) => ({ guard, version, isFallback: true }) as const);
+    const refusal = checkFindings(run, place, findings, "deploy") ?? checkSigner(run, place, version, true);
+    if (refusal !== null) return refusal;
+  }
+  run.host.notify(place, { kind: "rollout", rollout, view });
+  return { canary };
+}

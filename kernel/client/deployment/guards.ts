@@ -1,0 +1,81 @@
+/**
+ * The guards of every command that signs an image, in one table. A new intent or guard does not compile until each of its
+ * cells is decided.
+ *
+ * A guard examines the files that the user is about to sign. For `deploy`, the guards about versions concern the version
+ * that a failed canary rollout would restore, and for `change`, the version that is changed.
+ */
+import type { ByteString } from "../../core/base/text.ts";
+import type { ReadResult } from "../read/state.ts";
+import type { ListedVersion } from "../survey/history-page.ts";
+import { latestDeletionOf, isHistoryIncomplete } from "../survey/release-history.ts";
+import type { SurveyedServer } from "../survey/state.ts";
+import type { SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
+
+export type Finding =
+  /** The content has no files. `current` is the version that it replaces, which has some or cannot be read. */
+  | { readonly guard: "empty"; readonly source: string; readonly current: ReadResult | null }
+  | { readonly guard: "excluded"; readonly files: readonly ByteString[] }
+  | {
+      readonly guard: "deleted" | "revoked" | "unverified";
+      readonly version: SignedImage;
+      readonly isFallback?: true;
+    }
+  /** So many servers have not responded that they may have a later version. */
+  | { readonly guard: "stale"; readonly silent: readonly SurveyedServer[] };
+export type FindingOf<Guard> = Extract<Finding, { guard: Guard }>;
+
+/** The user overrides `refuse` by naming the version or the files, or with `--allow-empty`. `omit` leaves the files out. */
+type GuardRules = Readonly<
+  Record<Exclude<Finding["guard"], "excluded">, "refuse" | "warn" | "allow"> & {
+    sensitive: "warn" | "allow";
+    excluded: "omit" | "warn";
+  }
+>;
+export type Intent = "deploy" | "promote" | "change" | "rollback" | "retry" | "stop";
+
+// biome-ignore format: a table
+export const GUARDS: Readonly<Record<Intent, GuardRules>> = {
+  deploy:   { empty: "refuse", sensitive: "warn", excluded: "omit", deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "allow" },
+  promote:  { empty: "refuse", sensitive: "warn", excluded: "omit", deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
+  change:   { empty: "refuse", sensitive: "warn", excluded: "omit", deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
+  rollback: { empty: "warn",   sensitive: "warn", excluded: "warn", deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "warn" },
+  retry:    { empty: "warn",   sensitive: "warn", excluded: "warn", deleted: "refuse", revoked: "refuse", unverified: "allow",  stale: "warn" },
+  stop:     { empty: "warn",   sensitive: "warn", excluded: "warn", deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
+};
+
+/** Returns the guards that a stored version trips. */
+export function findVersionFaults(
+  version: Pick<ListedVersion, "timestamp" | "isRevoked" | "isUnverified">,
+  servers: readonly SurveyedServer[],
+): readonly ("revoked" | "unverified" | "deleted")[] {
+  return [
+    ...(version.isRevoked ? (["revoked"] as const) : []),
+    ...(version.isUnverified === true ? (["unverified"] as const) : []),
+    ...(version.timestamp <= latestDeletionOf(servers) ? (["deleted"] as const) : []),
+  ];
+}
+
+/** Returns the findings about a version that a command takes from the servers. Naming it answers all of them. */
+export function examineVersion(
+  history: VersionHistory,
+  version: HistoryVersion,
+  named: string | null,
+): readonly Finding[] {
+  const { responding, silent, historyServerCount } = history;
+  if (named !== null) return [];
+  return [
+    ...findVersionFaults(version, responding).map((guard) => ({ guard, version })),
+    ...(isHistoryIncomplete(historyServerCount, silent.length) ? [{ guard: "stale", silent } as const] : []),
+  ];
+}
+
+/** Returns the first finding that refuses the command, and those that the user must be told about. */
+export function judgeFindings(
+  intent: Intent,
+  findings: readonly Finding[],
+): { readonly refused: Finding | undefined; readonly warnings: readonly Finding[] } {
+  const rules = GUARDS[intent];
+  const refused = findings.find(({ guard }) => rules[guard] === "refuse");
+  return { refused, warnings: refused ? [] : findings.filter(({ guard }) => rules[guard] !== "allow") };
+}

@@ -1,0 +1,125 @@
+/** Observes a path once, before a command plans. All steps of the command share that view. */
+import { parsePathRules } from "../../boundary/status/record-pages.ts";
+import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
+import { parseRfc3339 } from "../../core/base/rfc3339.ts";
+import { keyOf, type Address } from "../../core/model/ids.ts";
+import { type PathServers, splitServers } from "../records/commands.ts";
+import { parseListedVersions } from "../survey/history-page.ts";
+import { mergeReleaseHistories } from "../survey/release-history.ts";
+import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
+import { readableAddressesOf } from "../survey/survey.ts";
+import {
+  type UpdateRoutine,
+  remainingTime,
+  runTask,
+  currentTime,
+  type TaskOf,
+  waitUntil,
+  hasEnded,
+  startTask,
+} from "../update/routine.ts";
+import { type VersionHistory, type HistoryRefusal, signingsOf, buildHistory } from "./history.ts";
+import type { Place, PathView } from "./outcome.ts";
+import type { DeploymentRun } from "./request.ts";
+
+const HISTORY_TIMEOUT_MS = 60_000;
+const FALLBACKS_MAX = 3;
+/** The number of paths that a command works on at once. A server limits the connections from one address. */
+const CONCURRENT_PLACES_MAX = 8;
+
+export function* observePath(
+  run: DeploymentRun,
+  { cluster }: Place,
+  timeoutMs = ROLLOUT_SURVEY_TIMEOUT_MS,
+): UpdateRoutine<PathView> {
+  const deadlineMs = Math.min(timeoutMs, yield* remainingTime(run.deadline));
+  const servers = yield* runTask("survey", { entryPoints: cluster.entryPoints, deadlineMs });
+  return { servers, ...splitServers(servers), surveyedAt: yield* currentTime() };
+}
+
+export function* observeHistory(
+  run: DeploymentRun,
+  place: Place,
+): UpdateRoutine<{ readonly view: PathView; readonly history: VersionHistory | HistoryRefusal }> {
+  const view = yield* observePath(run, place, HISTORY_TIMEOUT_MS);
+  run.host.notify(place, { kind: "observed", servers: view.responding });
+  const releases = mergeReleaseHistories(view.responding);
+  const signers = yield* run.host.identify(place, signingsOf(releases.versions));
+  return { view, history: buildHistory(view.servers, releases, signers, run.request.mustBeSigned) };
+}
+
+/** Observes many paths with one survey for each base directory, unless their rollouts need every server's history. */
+export function* observePaths(
+  run: DeploymentRun,
+  places: readonly Place[],
+): UpdateRoutine<ReadonlyMap<Place, PathView>> {
+  const views = new Map<Place, PathView>();
+  const groupOf = ({ cluster, path }: Place): string =>
+    `${cluster.name} ${run.request.canary ? path : keyOf(path)}`;
+  const firsts = new Map(places.toReversed().map((place) => [groupOf(place), place]));
+  function* observe(place: Place): UpdateRoutine<void> {
+    const shared = views.get(firsts.get(groupOf(place)) ?? place);
+    views.set(place, (shared && (yield* extendView(shared, place))) ?? (yield* observePath(run, place)));
+  }
+  yield* atPlaces([...firsts.values()], observe);
+  yield* atPlaces(
+    places.filter((place) => !views.has(place)),
+    observe,
+  );
+  return views;
+}
+
+/** Derives the view of a path from that of its neighbour, and from one server's history. */
+function* extendView({ responding, silent }: PathView, { path }: Place): UpdateRoutine<PathView | null> {
+  const witness = responding.find(({ relayedBy, versions }) => relayedBy === undefined && versions !== null);
+  const page =
+    witness && (yield* runTask("page", { address: witness.address, target: historyPagePath(path) }));
+  if (!page) return null;
+  const rules = parsePathRules(page);
+  const facts = {
+    holdings: [],
+    refused: null,
+    versions: parseListedVersions(page, path),
+    ...(rules && { rules }),
+  };
+  const servers = responding.map(({ rules: _, ...server }) => ({ ...server, ...facts }));
+  return { servers: [...servers, ...silent], responding: servers, silent, surveyedAt: null };
+}
+
+/** Returns the servers with which a command continues if the hosts that the user has named fail. */
+export function fallbacksOf({ responding }: PathServers): readonly Address[] {
+  return readableAddressesOf(responding).slice(0, FALLBACKS_MAX);
+}
+
+/** Returns the latest time that a responding server has for any version or removal of the path, or 0. */
+export function latestTimestampIn({ responding }: PathServers): number {
+  const { versions, arriving } = mergeReleaseHistories(responding);
+  const listed = responding.flatMap(({ holdings }) => holdings.map(({ since }) => parseRfc3339(since) ?? 0));
+  const removed = responding.map(({ rules }) => Math.max(rules?.deletedAt ?? 0, rules?.removedUntil ?? 0));
+  return Math.max(versions[0]?.timestamp ?? 0, arriving?.timestamp ?? 0, ...listed, ...removed);
+}
+
+/** Runs a routine at each place, a few at a time. The tasks of each routine concern its own place. */
+export function* atPlaces<At extends Place, Value>(
+  places: readonly At[],
+  routineOf: (place: At) => UpdateRoutine<Value>,
+): UpdateRoutine<readonly Value[]> {
+  const values: Value[] = [];
+  let running: readonly TaskOf<"branch">[] = [];
+  function* collect(place: At, at: number): UpdateRoutine<void> {
+    values[at] = yield* routineOf(place);
+  }
+  for (const [at, place] of places.entries()) {
+    yield* waitUntil(() => running.length < CONCURRENT_PLACES_MAX || running.some(hasEnded));
+    running = [
+      ...running.filter((task) => !hasEnded(task)),
+      yield* startTask("branch", { place, routine: collect(place, at) }),
+    ];
+  }
+  yield* waitUntil(() => running.every(hasEnded));
+  return values;
+}
+
+export function* atPlace<Value>(place: Place, routine: UpdateRoutine<Value>): UpdateRoutine<Value> {
+  return (yield* atPlaces([place], () => routine))[0] as Value;
+}

@@ -1,0 +1,146 @@
+/** The output of a deployment: its view, its plan, its notices, and how it ends. Every output format and the library render these. */
+import type { ErrorResult } from "../../core/base/result.ts";
+import type { ByteString } from "../../core/base/text.ts";
+import type { IndexBody } from "../../core/index/builder.ts";
+import type { ImageId, VPath, MonoMs } from "../../core/model/ids.ts";
+import type { RecordFailure, PathServers } from "../records/commands.ts";
+import type { ExpiryWarning } from "../survey/expiry-plan.ts";
+import type { ClusterVersion } from "../survey/release-history.ts";
+import type { SkipCause, RollbackPlan, ResignJob } from "../survey/release-plan.ts";
+import type { SurveyedServer } from "../survey/state.ts";
+import type { FailedRead } from "../update/read-base.ts";
+import type { ReplaceResult } from "../update/replace.ts";
+import type { UploadsResult } from "../update/routine.ts";
+import type { ClusterJob, UploadJob } from "../upload/state.ts";
+import type { Finding } from "./guards.ts";
+import type { HistoryRefusal, SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
+import type { PlanNotice } from "./retain/retain-base.ts";
+
+/** A path in one cluster. */
+export type Place = { readonly path: VPath; readonly cluster: ClusterJob };
+
+export type PathView = PathServers & {
+  /** The whole survey, including the servers that are not configured for the path. */
+  readonly servers: readonly SurveyedServer[];
+  /** When the survey ended, on the monotonic clock. Null if only one server was queried about this path. */
+  readonly surveyedAt: MonoMs | null;
+};
+
+export type ReleasePlan = {
+  /** `stopped` completes an earlier stop, and `stop_assets` ends a deployment with `retain` between its steps. */
+  readonly action: RollbackPlan["kind"] | "stop" | "stopped" | "stop_assets" | "retry";
+  readonly history: VersionHistory;
+  /** The version that the path serves afterwards, and the image that it replaces. */
+  readonly target: HistoryVersion;
+  readonly from: ImageId;
+  /** The servers that are missing the target, if it is the newest version already. */
+  readonly outdated: readonly SurveyedServer[];
+  /** True if a second rollback without `--to` would undo this one. */
+  readonly isReversible: boolean;
+  readonly job: ResignJob;
+};
+
+export type RolloutPlan = {
+  readonly groups: readonly (readonly SurveyedServer[])[];
+  readonly canary: NonNullable<UploadJob["canary"]>;
+  /** The history's entry for the image that a failure restores. Absent if there is none, or the servers keep no history. */
+  readonly fallback: ClusterVersion | undefined;
+  /** The image of an unfinished rollout that this one replaces. */
+  readonly superseded: ImageId | undefined;
+};
+
+export type RetainStep = "interim" | "next";
+
+export type RetainNotice =
+  | PlanNotice
+  | { readonly kind: "awaiting_servers" | "servers_skipped"; readonly servers: readonly SurveyedServer[] }
+  /** The files that have left the build and stay, those that are no longer served, and the number of all retained files. */
+  | ({ readonly kind: "retained"; readonly total: number } & Readonly<
+      Record<"added" | "dropped", readonly ByteString[]>
+    >);
+
+export type RetainResult =
+  | { readonly kind: "unreadable"; readonly error: FailedRead }
+  /** The current version is not the expected one, or belongs to a command that started later. */
+  | { readonly kind: "mismatch" | "overtaken"; readonly current: ImageId | null }
+  | { readonly kind: "untrusted"; readonly version: SignedImage }
+  /** No server has switched. `servers` are those that did not serve the build's assets in time, if that was the cause. */
+  | { readonly kind: "deadline"; readonly servers: readonly SurveyedServer[] }
+  /** No server has switched, because the `check` hook of these servers has rejected the interim image. */
+  | { readonly kind: "rejected"; readonly servers: readonly SurveyedServer[] }
+  /**
+   * The assets of a derived build could not be deployed first, and no other deployment has won. The caller signs the kept
+   * image again instead, without a condition, because some servers may have the interim image by now.
+   */
+  | { readonly kind: "resign_instead"; readonly newest: number }
+  /** The last upload. If it is the interim image, it has failed, and no server has switched. */
+  | { readonly kind: "uploaded"; readonly step: RetainStep; readonly result: ReplaceResult };
+
+/** The reason for which a command signs nothing. */
+export type DeploymentRefusal =
+  | { readonly kind: "guard"; readonly finding: Finding }
+  | HistoryRefusal
+  | { readonly kind: "untrusted" | "unsigned"; readonly version: SignedImage }
+  | { readonly kind: "unreadable"; readonly error: FailedRead }
+  | { readonly kind: "record"; readonly error: ErrorResult<string> }
+  | { readonly kind: "expiry"; readonly failure: RecordFailure; readonly view: PathView }
+  | { readonly kind: "canary_unreachable"; readonly view: PathView }
+  | { readonly kind: "canary_unsupported"; readonly servers: readonly SurveyedServer[] }
+  | { readonly kind: "canary_unmatched"; readonly name: string; readonly view: PathView }
+  | { readonly kind: "canary_clusters" | "nothing_to_retry" }
+  | { readonly kind: "nothing_to_stop"; readonly image: ImageId | null }
+  | { readonly kind: "no_live_version" | "no_rollback_target"; readonly history: VersionHistory }
+  | {
+      readonly kind: "no_stop_target" | "not_kept" | "still_deploying";
+      readonly image: ImageId;
+      readonly history: VersionHistory;
+    };
+
+export type RestoreObstacle = "busy" | "unreadable" | "approval" | "assets_failed";
+
+export type DeploymentNotice =
+  | RetainNotice
+  | ExpiryWarning
+  | { readonly kind: "guard"; readonly finding: Finding }
+  | { readonly kind: "observed"; readonly servers: readonly SurveyedServer[] }
+  | { readonly kind: "untrusted"; readonly version: SignedImage; readonly isFallback: boolean }
+  | { readonly kind: "rollout"; readonly rollout: RolloutPlan; readonly view: PathView }
+  | { readonly kind: "promoting"; readonly version: HistoryVersion; readonly omitted: readonly ByteString[] }
+  | { readonly kind: "releasing"; readonly plan: ReleasePlan }
+  | { readonly kind: "version_skipped"; readonly image: ImageId; readonly cause: SkipCause }
+  | { readonly kind: "rollback_repeated" | "rollback_undone" | "steps_skipped"; readonly plan: ReleasePlan }
+  | { readonly kind: "rollback_completed"; readonly image: ImageId; readonly reverted: ImageId }
+  | { readonly kind: "expiry_inherited"; readonly expires: number }
+  /** The target is signed again as it was kept, although the current version has other retained files. */
+  | { readonly kind: "restored_as_kept"; readonly cause: RestoreObstacle }
+  /** The steps of `retain` have ended, and the reports that were withheld can be shown. */
+  | { readonly kind: "steps_ended"; readonly ended: Exclude<RetainResult, { kind: "resign_instead" }> }
+  | { readonly kind: "retained_files_removed" | "current_unusable" | "not_finalised" };
+
+export type UploadsOutcome = UploadsResult & {
+  readonly kind: "uploaded";
+  /** True if a deployment with `retain` has failed before its last step, whatever became of its interim image. */
+  readonly isUnswitched?: boolean;
+};
+export type RefusedOutcome = {
+  readonly kind: "refused";
+  readonly place: Place;
+  readonly refusal: DeploymentRefusal;
+};
+
+export type DeploymentOutcome =
+  | UploadsOutcome
+  | RefusedOutcome
+  /** Every server already serves the target. */
+  | { readonly kind: "unchanged"; readonly image: ImageId }
+  /** A dry run. `trees` are the current and the planned files, unless the target would be signed again as it is. */
+  | {
+      readonly kind: "release_planned";
+      readonly plan: ReleasePlan;
+      readonly trees: readonly [IndexBody, IndexBody] | null;
+    }
+  | { readonly kind: "build_planned"; readonly build: IndexBody };
+
+export function refuse(place: Place, refusal: DeploymentRefusal): RefusedOutcome {
+  return { kind: "refused", place, refusal };
+}

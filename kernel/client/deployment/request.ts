@@ -1,0 +1,95 @@
+/** The input of a deployment: what the user has requested, and the services of the program that runs it. */
+import type { Result } from "../../core/base/result.ts";
+import type { ByteString } from "../../core/base/text.ts";
+import type { IndexBody } from "../../core/index/builder.ts";
+import type { RetainPolicy } from "../../core/index/retain-manifest.ts";
+import type { VPath, MonoMs } from "../../core/model/ids.ts";
+import type { DeploymentFields, Annotations } from "../../core/model/record.ts";
+import type { RootName } from "../../storage/io/syscall-types.ts";
+import type { ReadResult } from "../read/state.ts";
+import type { CanaryStep } from "../survey/canary-groups.ts";
+import type { ListedSigning } from "../survey/history-page.ts";
+import { type UpdateRoutine, currentTime } from "../update/routine.ts";
+import type { UploadJob, UploaderConfig } from "../upload/state.ts";
+import type { FindingOf } from "./guards.ts";
+import type { VersionSigner, HistoryVersion } from "./history.ts";
+import type { DeploymentNotice, Place } from "./outcome.ts";
+
+/** A local directory and its destination. */
+export type DirectoryUpload = Pick<UploadJob, "source" | "path" | "mode" | "oldImage" | "isExclusive">;
+export type RetainOptions = { readonly policy: RetainPolicy; readonly dropsRetained: boolean };
+
+/** `to` and `version` are image IDs or prefixes. A `change` has its own loop, and shares only the guards. */
+export type DeploymentContent =
+  | { readonly intent: "deploy"; readonly uploads: readonly DirectoryUpload[] }
+  | (Pick<UploadJob, "path" | "mode"> & {
+      readonly intent: "promote";
+      readonly from: Place;
+      readonly version: string | null;
+    })
+  | { readonly intent: ReleaseIntent; readonly path: VPath; readonly to: string | null };
+export type ReleaseIntent = "rollback" | "retry" | "stop";
+
+export type DeploymentOptions = Pick<
+  UploaderConfig,
+  "clusters" | "deadlineMs" | "confirm" | "earlyMs" | "earlyHosts" | "earlyShare"
+> & {
+  readonly canary?: readonly CanaryStep[] | null;
+  /** The files that outlive their version. It applies only to uploads that replace a version. */
+  readonly retention?: RetainOptions | null;
+  /** How long after the deployment its paths are deleted. */
+  readonly expiresMs?: number | null;
+  readonly record?: DeploymentFields | undefined;
+  readonly allowEmpty?: boolean;
+  readonly allowOlderServers?: boolean;
+  readonly withoutMajority?: boolean;
+  readonly dryRun?: boolean;
+};
+
+export type DeploymentRequest = DeploymentOptions &
+  DeploymentContent & {
+    /** The Unix time in milliseconds at which the command starts. */
+    readonly startedAt: number;
+    /** True with `--trusted-keys`. */
+    readonly mustBeSigned: boolean;
+  };
+
+export type ReadVersion = Extract<ReadResult, { ok: true }>;
+
+/** The work that needs the user's keys, files or terminal. */
+export type DeploymentHost = {
+  notify(place: Place, notice: DeploymentNotice): void;
+  /** Verifies the signatures of listed versions. */
+  identify(place: Place, signings: readonly ListedSigning[]): UpdateRoutine<readonly VersionSigner[]>;
+  /** Like `identify`, for a version that was just read. */
+  identifyBase(place: Place, base: ReadVersion): UpdateRoutine<VersionSigner>;
+  /** Returns the record for promoting a version, with the annotations that its author has signed. */
+  inheritRecord(version: HistoryVersion): UpdateRoutine<Result<Annotations, string>>;
+  /** Returns a source from which uploads can read the files of a stored version. */
+  open(place: Place, version: HistoryVersion, read: ReadVersion): UpdateRoutine<RootName>;
+  /** Examines the files in `tree` of a stored version, and warns about keys and other secrets. */
+  warnAboutSecrets(
+    place: Place,
+    version: HistoryVersion,
+    read: ReadResult,
+    tree: IndexBody | null,
+  ): UpdateRoutine<void>;
+  /** Returns the user's exclusions for a source that has been scanned, or those of the destination alone. */
+  exclusionsOf(source: RootName | null): (file: ByteString) => boolean;
+  /** Returns true if the user agrees to proceed. */
+  confirm(place: Place, finding: FindingOf<"empty">): UpdateRoutine<boolean>;
+};
+
+/** A running command. Its times are on the monotonic clock. */
+export type DeploymentRun = {
+  readonly request: DeploymentRequest;
+  readonly host: DeploymentHost;
+  readonly start: MonoMs;
+  /** The one deadline of all steps. Scanning the sources postpones it. */
+  deadline: number;
+};
+
+/** Returns the current Unix time in milliseconds. */
+export function* wallTime({ request, start }: DeploymentRun): UpdateRoutine<number> {
+  return Math.floor(request.startedAt + (yield* currentTime()) - start);
+}

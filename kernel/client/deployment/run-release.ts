@@ -1,0 +1,100 @@
+/**
+ * Runs `rollback`, `release retry` and `release stop`, which make a kept version current again.
+ *
+ * Normally they only sign it again. If that would drop files that the current version retains, they deploy its build
+ * with the current version's `retain` settings instead.
+ */
+import { ownTreeOf } from "../../core/index/retain-manifest.ts";
+import type { RootName } from "../../storage/io/syscall-types.ts";
+import { type UpdateRoutine, remainingTime, startTask, runTask, awaitTask } from "../update/routine.ts";
+import { checkFindings, checkSigner, checkStoredFiles, checkRollout } from "./checks.ts";
+import { examineVersion } from "./guards.ts";
+import { filterTrustedVersions } from "./history.ts";
+import { observeHistory, fallbacksOf } from "./observe.ts";
+import { type DeploymentOutcome, refuse, type RestoreObstacle, type Place } from "./outcome.ts";
+import { planRelease } from "./plan.ts";
+import { type DeploymentRun, type DeploymentRequest, type ReleaseIntent, wallTime } from "./request.ts";
+import { classifyRestore, planRetainedRollback } from "./retain/retain-base.ts";
+import { filesOf } from "./retain/retain-plan.ts";
+import { ROLLBACK_WAIT_MS, deployWithRetention } from "./retain/two-steps.ts";
+import { uploadJobs, concludeSteps } from "./upload-steps.ts";
+
+/** The check of a target's files must not hold up an emergency. */
+const CHECK_TIMEOUT_MS = 3_000;
+
+export function* runRelease(
+  run: DeploymentRun,
+  request: Extract<DeploymentRequest, { intent: ReleaseIntent }>,
+  place: Place,
+): UpdateRoutine<DeploymentOutcome> {
+  const { host } = run;
+  const { view, history } = yield* observeHistory(run, place);
+  const planned = "kind" in history ? history : planRelease(request, history, yield* wallTime(run));
+  if ("kind" in planned) return refuse(place, planned);
+  const { plan, warnings } = planned;
+  const { target } = plan;
+  if (plan.action === "repeat" && plan.outdated.length === 0)
+    return { kind: "unchanged", image: target.image };
+  const refusal =
+    checkFindings(run, place, examineVersion(plan.history, target, request.to)) ??
+    checkSigner(run, place, target);
+  if (refusal !== null) return refuse(place, refusal);
+
+  const method = classifyRestore(plan.history, target, plan.job);
+  const current = method.kind === "compare" ? method.current : null;
+  const deadlineMs = Math.min(
+    current ? ROLLBACK_WAIT_MS : CHECK_TIMEOUT_MS,
+    (yield* remainingTime(run.deadline)) / 2,
+  );
+  const reading = current && (yield* startTask("index", { version: current, deadlineMs }));
+  const kept = target.sources.length === 0 ? null : yield* runTask("index", { version: target, deadlineMs });
+  const tree = kept && (yield* checkStoredFiles(run, place, target, kept));
+  const isEmpty = tree !== null && !target.isPresent && filesOf(ownTreeOf(tree)).length === 0;
+  const loss = checkFindings(
+    run,
+    place,
+    isEmpty ? [{ guard: "empty", source: target.image, current: null }] : [],
+  );
+  if (loss !== null) return refuse(place, loss);
+  for (const warning of warnings) host.notify(place, warning);
+  if (request.dryRun !== true) host.notify(place, { kind: "releasing", plan });
+  const { mode = "replace" } = plan.job;
+  const rollout = yield* checkRollout(run, place, view, { mode, oldImage: request.to });
+  if ("kind" in rollout && request.dryRun !== true) return refuse(place, rollout);
+
+  const { path, startedAt, record = {} } = request;
+  const common = { path, mode, record, startedAt, source: "" as RootName, fallbacks: fallbacksOf(view) };
+  const job = { ...common, ...plan.job, ...("canary" in rollout && rollout) };
+  function* resign(cause: RestoreObstacle | null, overrides = {}): UpdateRoutine<DeploymentOutcome> {
+    if (cause !== null) host.notify(place, { kind: "restored_as_kept", cause });
+    if (request.dryRun === true) return { kind: "release_planned", plan, trees: null };
+    return yield* uploadJobs(run, [{ ...job, known: target.image, ...overrides }], [place.cluster]);
+  }
+  if (current === null || reading === null) return yield* resign(method.kind === "busy" ? "busy" : null);
+  const live = yield* awaitTask(reading);
+  if (!live.ok || kept?.ok !== true) return yield* resign("unreadable");
+  const restore = planRetainedRollback(
+    { index: live.index, origin: current },
+    kept.index,
+    view.responding,
+    yield* wallTime(run),
+    {
+      isTrusted: filterTrustedVersions([current], request).length > 0,
+      isExcluded: host.exclusionsOf(null),
+    },
+  );
+  if (restore === null || restore === "approval") return yield* resign(restore);
+  if (restore.dropsRetained) host.notify(place, { kind: "current_unusable" });
+  if (request.dryRun === true) return { kind: "release_planned", plan, trees: [live.index, restore.next] };
+  const source = yield* host.open(place, target, kept);
+  const ended = yield* deployWithRetention(run, {
+    ...restore,
+    place,
+    view,
+    build: kept.index,
+    job: { ...job, source, oldImage: current.image, record: { ...record, base: target.image } },
+  });
+  return yield* ended.kind === "resign_instead"
+    ? resign("assets_failed", { oldImage: null, newest: ended.newest })
+    : concludeSteps(run, place, ended);
+}

@@ -1,0 +1,286 @@
+/**
+ * The deployment routine: the one place that sequences `sync`, `upload`, `promote`, `rollback` and `release`, for the command
+ * line, the library and the simulator.
+ *
+ *   observe -> plan -> check the guards -> upload, in two steps with `retain` -> finalise a rollout
+ *
+ * A command has one deadline, one view of each path and one place in the order, however many versions it signs. It signs
+ * nothing until every path has passed its guards. A plain `sync` observes nothing, and is a single upload.
+ */
+import { assert } from "../../core/base/assert.ts";
+import { fileCount } from "../../core/index/accessors.ts";
+import type { IndexBody } from "../../core/index/builder.ts";
+import { readManifest, ownTreeOf } from "../../core/index/retain-manifest.ts";
+import type { DeploymentFields } from "../../core/model/record.ts";
+import type { ReadResult } from "../read/state.ts";
+import { planExpiry } from "../records/commands.ts";
+import { findExpiryWarnings } from "../survey/expiry-plan.ts";
+import {
+  type UpdateRoutine,
+  currentTime,
+  outsideDeadline,
+  remainingTime,
+  runTask,
+} from "../update/routine.ts";
+import type { UploadJob } from "../upload/state.ts";
+import {
+  checkEmpty,
+  checkRollout,
+  checkFindings,
+  checkSigner,
+  checkStoredFiles,
+  readCurrent,
+} from "./checks.ts";
+import { atPlace, observePaths, fallbacksOf, atPlaces, observeHistory } from "./observe.ts";
+import {
+  type DeploymentOutcome,
+  refuse,
+  type RefusedOutcome,
+  type UploadsOutcome,
+  type PathView,
+  type Place,
+} from "./outcome.ts";
+import { planPromotion } from "./plan.ts";
+import {
+  type DirectoryUpload,
+  type DeploymentRequest,
+  type DeploymentHost,
+  type DeploymentRun,
+  wallTime,
+} from "./request.ts";
+import { planRetainedImages } from "./retain/retain-base.ts";
+import { preparedTreeOf, filesOf } from "./retain/retain-plan.ts";
+import { deployWithRetention } from "./retain/two-steps.ts";
+import { runRelease } from "./run-release.ts";
+import { uploadJobs, concludeSteps } from "./upload-steps.ts";
+
+const SOURCE_READ_TIMEOUT_MS = 60_000;
+
+/** One upload to one cluster. */
+type Target = Place & { readonly upload: DirectoryUpload };
+type PlannedTargets = { readonly jobs: readonly UploadJob[]; readonly views: ReadonlyMap<Place, PathView> };
+
+export function* runDeployment(
+  request: DeploymentRequest,
+  host: DeploymentHost,
+): UpdateRoutine<DeploymentOutcome> {
+  const run = yield* startRun(request, host);
+  if (request.intent === "deploy") return yield* deployDirectories(run, request.uploads);
+  const [cluster] = request.clusters;
+  assert(cluster !== undefined, "a deployment has a cluster");
+  const place = { path: request.path, cluster };
+  return yield* request.intent === "promote"
+    ? promote(run, request, place)
+    : atPlace(place, runRelease(run, request, place));
+}
+
+function* startRun(request: DeploymentRequest, host: DeploymentHost): UpdateRoutine<DeploymentRun> {
+  const start = yield* currentTime();
+  return { request, host, start, deadline: start + request.deadlineMs };
+}
+
+function* deployDirectories(
+  run: DeploymentRun,
+  uploads: readonly DirectoryUpload[],
+): UpdateRoutine<DeploymentOutcome> {
+  const { clusters, retention, allowEmpty } = run.request;
+  const targets = clusters.flatMap((cluster) =>
+    uploads.map((upload) => ({ cluster, path: upload.path, upload })),
+  );
+  const planned = yield* planTargets(run, targets, run.request.record);
+  if ("kind" in planned) return planned;
+  const isScanOnly = Boolean(retention) && uploads.some(({ mode }) => mode === "replace");
+  // The uploader fails before it signs an empty source, so the guard costs nothing unless there is one.
+  const guarded = new Set(allowEmpty === true ? [] : uploads.map(({ source }) => source));
+  for (;;) {
+    const jobs = planned.jobs.slice(0, uploads.length).map((job) => ({
+      ...job,
+      isScanOnly,
+      mustHaveFiles: job.mode === "replace" && guarded.has(job.source),
+    }));
+    const uploading = uploadJobs(run, jobs, clusters);
+    const result = yield* isScanOnly ? outsideDeadline(run, uploading) : uploading;
+    const { transfers } = result;
+    const empty = transfers.find(
+      ({ job, source }) =>
+        job.mustHaveFiles === true && source.index !== null && fileCount(source.index) === 0,
+    );
+    if (empty === undefined) {
+      const builds = transfers.flatMap(({ source }) => source.index ?? []);
+      const isScanned = isScanOnly && !result.sourceFailed && builds.length === targets.length;
+      return isScanned ? yield* deployBuilds(run, targets, planned, builds) : result;
+    }
+    const { source } = empty.job;
+    for (const target of targets.filter(
+      ({ upload }) => upload.source === source && upload.mode === "replace",
+    )) {
+      const refusal = yield* atPlace(target, checkEmpty(run, target, source));
+      if (refusal !== null) return refuse(target, refusal);
+    }
+    guarded.delete(source);
+  }
+}
+
+/** Observes the targets if the request depends on their state, and plans the job of each. */
+function* planTargets(
+  run: DeploymentRun,
+  targets: readonly Target[],
+  annotations: DeploymentFields = {},
+): UpdateRoutine<PlannedTargets | RefusedOutcome> {
+  const {
+    canary,
+    retention,
+    expiresMs = null,
+    allowOlderServers = false,
+    startedAt,
+    withoutMajority,
+    clusters,
+  } = run.request;
+  const views = yield* observePaths(
+    run,
+    canary || expiresMs !== null || retention?.dropsRetained === false ? targets : [],
+  );
+  const jobs: UploadJob[] = [];
+  let expires = 0;
+  for (const target of targets) {
+    const view = views.get(target);
+    if (view !== undefined && expiresMs !== null) {
+      const time = planExpiry(view.servers, startedAt, expiresMs, allowOlderServers);
+      if (typeof time !== "number") return refuse(target, { kind: "expiry", failure: time, view });
+      for (const warning of findExpiryWarnings(view.responding, expiresMs)) run.host.notify(target, warning);
+      expires = Math.max(expires, time);
+    }
+    const rollout = view === undefined ? {} : yield* checkRollout(run, target, view, target.upload);
+    if ("kind" in rollout) return refuse(target, rollout);
+    jobs.push({
+      ...target.upload,
+      ...rollout,
+      ...(view && clusters.length === 1 && { fallbacks: fallbacksOf(view) }),
+      ...(withoutMajority === true && { withoutMajority: "conditional" }),
+    });
+  }
+  const record = expires === 0 ? annotations : { ...annotations, expires };
+  return { views, jobs: jobs.map((job) => ({ ...job, record })) };
+}
+
+/** Deploys known trees. Each target is separate, because with `retain` its images depend on its current version. */
+function* deployBuilds(
+  run: DeploymentRun,
+  targets: readonly Target[],
+  { jobs, views }: PlannedTargets,
+  builds: readonly IndexBody[],
+): UpdateRoutine<UploadsOutcome> {
+  const { retention, intent } = run.request;
+  const positions = new Map(targets.map((target, at) => [target, at]));
+  const results = yield* atPlaces(targets, function* (place): UpdateRoutine<UploadsOutcome> {
+    const at = positions.get(place) ?? 0;
+    const [job, build] = [jobs[at], builds[at]];
+    assert(job !== undefined && build !== undefined, "every target has a job and a build");
+    if (!retention || job.mode !== "replace")
+      return yield* uploadJobs(
+        run,
+        [intent === "deploy" ? job : { ...job, prepared: preparedTreeOf(build, build) }],
+        [place.cluster],
+      );
+    const isExcluded = run.host.exclusionsOf(intent === "deploy" ? job.source : null);
+    const settings = {
+      ...retention,
+      place,
+      job,
+      build,
+      isExcluded,
+      view: views.get(place),
+      isDerived: false,
+    };
+    const ended = yield* deployWithRetention(run, settings);
+    assert(ended.kind !== "resign_instead", "only a kept version can be signed again");
+    return yield* concludeSteps(run, place, ended);
+  });
+  return {
+    kind: "uploaded",
+    succeeded: results.every(({ succeeded }) => succeeded),
+    sourceFailed: results.some(({ sourceFailed }) => sourceFailed),
+    isUnswitched: results.every(({ isUnswitched }) => isUnswitched === true),
+    transfers: results.flatMap(({ transfers }) => transfers),
+  };
+}
+
+function* promote(
+  run: DeploymentRun,
+  request: Extract<DeploymentRequest, { intent: "promote" }>,
+  place: Place,
+): UpdateRoutine<DeploymentOutcome> {
+  const [{ host }, { from, path, mode }] = [run, request];
+  const { history } = yield* atPlace(from, observeHistory(run, from));
+  const chosen = "kind" in history ? history : planPromotion(from.path, history, request.version);
+  if ("kind" in chosen) return refuse(from, chosen);
+  const { version, findings } = chosen;
+  const refusal =
+    checkFindings(run, from, findings) ??
+    (version.key === null ? ({ kind: "unsigned", version } as const) : checkSigner(run, from, version));
+  if (refusal !== null) return refuse(from, refusal);
+  const record = yield* host.inheritRecord(version);
+  if (!record.ok) return refuse(from, { kind: "record", error: record });
+  const deadlineMs = Math.min(SOURCE_READ_TIMEOUT_MS, yield* remainingTime(run.deadline));
+  const read = yield* atPlace(from, runTask("index", { version, deadlineMs }));
+  if (!read.ok) return refuse(from, { kind: "unreadable", error: read });
+  const build = (yield* checkStoredFiles(run, from, version, read)) ?? read.index;
+  if (request.dryRun === true) return { kind: "build_planned", build };
+
+  const isEmpty = mode === "replace" && request.allowEmpty !== true && filesOf(build).length === 0;
+  const loss = isEmpty ? yield* atPlace(place, checkEmpty(run, place, from.path)) : null;
+  if (loss !== null) return refuse(place, loss);
+  const targets = [
+    { ...place, upload: { source: yield* host.open(from, version, read), path, mode, oldImage: null } },
+  ];
+  const planned = yield* planTargets(run, targets, record.value);
+  if ("kind" in planned) return planned;
+  host.notify(place, {
+    kind: "promoting",
+    version,
+    omitted: [...(readManifest(read.index)?.files.keys() ?? [])],
+  });
+  return yield* deployBuilds(run, targets, planned, [build]);
+}
+
+/** The plan for deploying a build: the images that it would sign, in order, and the job of the last one or its refusal. */
+export type BuildPreview = {
+  readonly current: ReadResult;
+  readonly interim: IndexBody | null;
+  readonly next: IndexBody;
+  readonly job: UploadJob | RefusedOutcome;
+};
+
+/** Plans the deployment of a build as `runDeployment` does, and signs nothing. */
+export function* previewBuild(
+  request: DeploymentRequest,
+  host: DeploymentHost,
+  target: Target,
+  build: IndexBody,
+): UpdateRoutine<BuildPreview> {
+  const run = yield* startRun(request, host);
+  const [{ retention, intent }, { upload }] = [request, target];
+  const planned = yield* planTargets(run, [target]);
+  const current = yield* atPlace(target, readCurrent(run, target));
+  const [job = upload, view] = "kind" in planned ? [planned] : [planned.jobs[0], planned.views.get(target)];
+  if (!retention || upload.mode !== "replace") {
+    if (upload.mode === "replace" && current.ok && readManifest(current.index) && !readManifest(build))
+      host.notify(target, { kind: "retained_files_removed" });
+    return { current, job, interim: null, next: build };
+  }
+  const settings = {
+    ...retention,
+    isDerived: false,
+    isExcluded: host.exclusionsOf(intent === "deploy" ? upload.source : null),
+  };
+  const base = current.ok && !retention.dropsRetained ? current : null;
+  const { plan, notices } = planRetainedImages(
+    settings,
+    ownTreeOf(build),
+    base,
+    view?.responding ?? [],
+    yield* wallTime(run),
+  );
+  for (const notice of notices) host.notify(target, notice);
+  return { current, job, interim: plan.interim, next: plan.next };
+}

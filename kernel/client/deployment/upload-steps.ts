@@ -1,0 +1,64 @@
+/** The last steps of every deployment: its upload, and the final signature of a canary rollout. */
+import { readManifest } from "../../core/index/retain-manifest.ts";
+import { type UpdateRoutine, remainingTime, runTask, type UploadsResult } from "../update/routine.ts";
+import type { UploadJob, ClusterJob } from "../upload/state.ts";
+import { finalisationJobsOf, finaliseRollout } from "./finalise-canary.ts";
+import { atPlaces } from "./observe.ts";
+import type { UploadsOutcome, Place, RetainResult } from "./outcome.ts";
+import type { DeploymentRun } from "./request.ts";
+
+export function* uploadJobs(
+  run: DeploymentRun,
+  jobs: readonly UploadJob[],
+  clusters: readonly ClusterJob[],
+): UpdateRoutine<UploadsOutcome> {
+  const deadlineMs = Math.min(run.request.deadlineMs, yield* remainingTime(run.deadline));
+  const result = yield* runTask("uploads", { jobs, clusters, deadlineMs });
+  for (const {
+    job,
+    cluster,
+    source: { index },
+    receipts,
+    replacesRetained,
+  } of result.transfers)
+    if (
+      replacesRetained &&
+      job.mode === "replace" &&
+      !job.known &&
+      receipts.size > 0 &&
+      index &&
+      !readManifest(index)
+    )
+      run.host.notify({ path: job.path, cluster: cluster.job }, { kind: "retained_files_removed" });
+  yield* finalise(run, result.transfers);
+  return { kind: "uploaded", ...result };
+}
+
+export function* concludeSteps(
+  run: DeploymentRun,
+  place: Place,
+  ended: Exclude<RetainResult, { kind: "resign_instead" }>,
+): UpdateRoutine<UploadsOutcome> {
+  run.host.notify(place, { kind: "steps_ended", ended });
+  const { sourceFailed = false, transfers = [], outcome } = ended.kind === "uploaded" ? ended.result : {};
+  const isUnswitched = ended.kind !== "uploaded" || ended.step === "interim";
+  yield* finalise(run, transfers);
+  return {
+    kind: "uploaded",
+    succeeded: !isUnswitched && outcome?.kind === "made",
+    sourceFailed,
+    transfers,
+    isUnswitched,
+  };
+}
+
+/** A failure is only a warning, because the servers already have the version. */
+function* finalise(run: DeploymentRun, transfers: UploadsResult["transfers"]): UpdateRoutine<void> {
+  const places = transfers.flatMap((transfer) =>
+    finalisationJobsOf([transfer]).map((job) => ({ job, path: job.path, cluster: transfer.cluster.job })),
+  );
+  yield* atPlaces(places, function* (place) {
+    if (!(yield* finaliseRollout(place.job, place.cluster.entryPoints, yield* remainingTime(run.deadline))))
+      run.host.notify(place, { kind: "not_finalised" });
+  });
+}
