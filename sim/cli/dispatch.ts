@@ -9,6 +9,7 @@ import { fork } from "./commands/fork.ts";
 import { gossip } from "./commands/gossip.ts";
 import { hunt, map, merge } from "./commands/hunt.ts";
 import { run } from "./commands/run.ts";
+import { sequences } from "./commands/sequences.ts";
 import { speed } from "./commands/speed.ts";
 import { swarm } from "./commands/swarm.ts";
 import { sweep } from "./commands/sweep.ts";
@@ -16,7 +17,7 @@ import { verbs } from "./commands/verbs.ts";
 
 /** The commands, grouped as in the help text. */
 const COMMAND_GROUPS: Readonly<Record<string, Readonly<Record<string, SimCommand>>>> = {
-  "Find failures": { demo, run, hunt, property, sweep },
+  "Find failures": { demo, run, hunt, sequences, property, sweep },
   "Debug a failure": { replay, shrink, why, fork, keep, verbs },
   "Check coverage": { map, merge, mutate, mutants, gaps },
   "Measure performance": { compare, swarm, gossip, speed },

@@ -75,6 +75,8 @@ export const INVARIANTS = {
     "with `retain`, every reachable server serves a build's assets before any server serves its page",
   asset_dropped:
     "with `retain`, a build's assets stay for the period after its page has left the live version",
+  command_unexpected:
+    "each command of a sequence has the exit status and the effect that the manual describes",
   asset_kept: "with `retain`, a deployment after the period removes the expired assets",
   version_skipped:
     "a rollback changes the version, and skips no healthy version that a responding server keeps",

@@ -35,6 +35,7 @@ import { type SimulatedCluster, healthyServers } from "./cluster/cluster-state.t
 import { Violation, type ViolationCode } from "../invariants/violation.ts";
 import { awaitConvergence, findUnavailablePaths, type UnavailablePath } from "./liveness.ts";
 import { eventLimitOf } from "./event-limit.ts";
+import { runCommands } from "./sequences/simulated-driver.ts";
 
 export type RunOutcome = {
   readonly digest: string;
@@ -105,6 +106,8 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     const timed = [...script.lines, ...scheduleExpectations(cluster)];
     const last = timed.reduce((latest, { at }) => Math.max(latest, at), 0);
     world.runUntil(last);
+    for (const { verb } of script.lines)
+      if (verb.kind === "commands" && protocol.speaks) runCommands(cluster, verb);
     let healAt = last;
     const triggerWait =
       script.cluster.clean === undefined ? TRIGGER_WAIT_MICROS : AUTO_CLEAN_TRIGGER_WAIT_MICROS;
@@ -199,6 +202,6 @@ function sortByName<T>(map: Map<string, T>, names: readonly string[]): void {
 /** Returns the host that an action applies to. */
 function hostOf(verb: Verb): string {
   if (verb.kind === "split") return verb.from[0] ?? "*";
-  if (verb.kind === "run") return "*";
+  if (verb.kind === "run" || verb.kind === "commands") return "*";
   return "host" in verb ? verb.host : "client" in verb ? verb.client : verb.from;
 }

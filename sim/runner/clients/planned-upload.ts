@@ -1,49 +1,62 @@
 /**
- * A client process that surveys the cluster before it uploads, as `sync --canary` and `rollback` do. Its plan can then
- * depend only on the responses that reached it over the simulated network.
+ * The process of an `upload` line that needs a plan. It runs the kernel's deployment routine up to its first upload, and
+ * then becomes a bare uploader, whose state the protocol invariants audit. The line thus stands for a client that cannot
+ * read kept versions, and that exits before the final signature of a rollout.
  */
 import type { Effect } from "../../../kernel/boundary/effect.ts";
-import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../../../kernel/client/survey/release-plan.ts";
-import * as survey from "../../../kernel/client/survey/survey.ts";
+
+import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
+import type { UploadJob } from "../../../kernel/client/upload/state.ts";
+import { errorResult } from "../../../kernel/core/base/result.ts";
 import type { Now, OpId, VPath } from "../../../kernel/core/model/ids.ts";
-import type { UploadVerb } from "../../scenarios/script/script.ts";
 import type { Process } from "../../world/hosts/host-types.ts";
+import {
+  type TaskMachineFactories,
+  immediateTask,
+  createBranchMachine,
+  createRoutineMachine,
+} from "./routine-machine.ts";
+import { surveyMachineOf } from "./update-process.ts";
 
-/** Separates the survey's operations from the uploader's, because a response may arrive after the survey has ended. */
-const SURVEY_OP_OFFSET = 1_000_000_000;
+/** Separates the routine's operations from the uploader's, because a response may arrive after the survey has ended. */
+const ROUTINE_OP_OFFSET = 1_000_000_000;
 
-/** @param startUploader returns the process that takes over, or null if the command fails without an upload */
-export function surveyFirst(
-  { path, to }: UploadVerb,
-  startedAt: Now,
-  startUploader: (servers: readonly survey.SurveyedServer[], now: Now) => Process | null,
+/** @param startUploader returns the process that takes over, or null if there is none */
+export function plannedUploadProcess(
+  routine: UpdateRoutine<unknown>,
+  path: VPath,
+  startUploader: (job: UploadJob, now: Now) => Process | null,
 ): Pick<Process, "machine" | "inspect"> {
-  const config = {
-    path: path as VPath,
-    entryPoints: to,
-    deadlineMs: ROLLOUT_SURVEY_TIMEOUT_MS,
-    history: true,
-  };
-  const state = survey.createSurvey(config, startedAt);
+  let planned: UploadJob | undefined;
   let uploader: Process | null = null;
+  const machines: Partial<TaskMachineFactories> = {
+    survey: surveyMachineOf(path),
+    index: () => immediateTask(errorResult("unreachable")),
+    branch: (request) => createBranchMachine(request.routine, machines),
+    uploads({ jobs }) {
+      [planned] = jobs;
+      return immediateTask({ succeeded: false, sourceFailed: false, transfers: [] });
+    },
+  };
+  const planner = createRoutineMachine(routine, machines, () => []);
 
   function handOver(now: Now): readonly Effect[] {
-    uploader = startUploader(survey.surveyResults(state), now);
+    uploader = planned === undefined ? null : startUploader(planned, now);
     return uploader?.machine.step({ kind: "wake" }, now) ?? [{ kind: "stopped" }];
   }
 
   return {
-    inspect: () => uploader?.inspect?.() ?? state,
+    inspect: () => uploader?.inspect?.() ?? planner.inspect(),
     machine: {
-      wakeAt: () => uploader?.machine.wakeAt() ?? survey.wakeAt(state),
+      wakeAt: () => (uploader?.machine ?? planner).wakeAt(),
       step(event, now) {
-        const isResponse = "op" in event && event.op >= SURVEY_OP_OFFSET;
+        const isResponse = "op" in event && event.op >= ROUTINE_OP_OFFSET;
         if (uploader !== null) return isResponse ? [] : uploader.machine.step(event, now);
         if (event.kind === "stop") return [{ kind: "stopped" }];
-        const own = isResponse ? { ...event, op: (event.op - SURVEY_OP_OFFSET) as OpId } : event;
-        return survey.step(state, own, now).flatMap((effect) => {
+        const own = isResponse ? { ...event, op: (event.op - ROUTINE_OP_OFFSET) as OpId } : event;
+        return planner.step(own, now).flatMap((effect) => {
           if (effect.kind === "stopped") return handOver(now);
-          return "op" in effect ? { ...effect, op: (effect.op + SURVEY_OP_OFFSET) as OpId } : effect;
+          return "op" in effect ? { ...effect, op: (effect.op + ROUTINE_OP_OFFSET) as OpId } : effect;
         });
       },
     },

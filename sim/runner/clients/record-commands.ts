@@ -6,10 +6,12 @@ import { annotationsOf } from "../../../kernel/core/model/record.ts";
 import type { Change } from "../../model/facts.ts";
 import { serversWithId } from "../../model/rollouts.ts";
 import { DEFAULT_DEADLINE_MICROS } from "../../scenarios/script/action-verbs.ts";
+import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import type { RecordVerb } from "../../scenarios/script/script.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { secretOf, type SimulatedCluster } from "../cluster/cluster-state.ts";
 import { startUpdateClient } from "./changing-clients.ts";
+import { immediately } from "./routine-machine.ts";
 import { statementsIn } from "./signatures.ts";
 import { type UpdateClient, updateProcess } from "./update-process.ts";
 
@@ -28,17 +30,16 @@ export function startRecordCommand(cluster: SimulatedCluster, verb: RecordVerb):
   return true;
 }
 
-function* routineOf(
-  { model, monitor, world, publicKeyOf }: SimulatedCluster,
-  verb: RecordVerb,
-  image: ImageId | undefined,
-  { client, crypto, settings: { path, entryPoints, deadlineMs } }: UpdateClient,
-): UpdateRoutine<Change["ending"]> {
-  const { key } = verb;
-  const settings: RecordSettings = {
+export function recordSettingsOf(
+  { model, monitor, publicKeyOf }: SimulatedCluster,
+  { client, crypto, settings: { path, entryPoints } }: UpdateClient,
+  key: SigningKey,
+  environment?: string,
+): RecordSettings {
+  return {
     path,
     entryPoints,
-    annotations: annotationsOf({ environment: verb.environment }),
+    annotations: annotationsOf({ environment }),
     startedAt: model.env.wall(client.name),
     *sign(payload) {
       for (const statement of statementsIn(payload))
@@ -48,6 +49,16 @@ function* routineOf(
       ]);
     },
   };
+}
+
+function* routineOf(
+  cluster: SimulatedCluster,
+  verb: RecordVerb,
+  image: ImageId | undefined,
+  client: UpdateClient,
+): UpdateRoutine<Change["ending"]> {
+  const [{ model, monitor, world }, { path, deadlineMs }] = [cluster, client.settings];
+  const settings = recordSettingsOf(cluster, client, verb.key, verb.environment);
   if (verb.kind === "approve") {
     const { kind } = yield* approveImages(settings, [image], Math.ceil(verb.valid / MILLISECOND));
     return kind === "stored" ? "made" : "unknown";
@@ -68,9 +79,4 @@ function* routineOf(
       );
   }
   return "made";
-}
-
-function* immediately<Value>(value: Value): UpdateRoutine<Value> {
-  yield { kind: "now" };
-  return value;
 }

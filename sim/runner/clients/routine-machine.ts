@@ -24,7 +24,14 @@ type MachineFactory<Kind extends TaskKind> = (
 ) => TaskMachine<Kind>;
 
 export type TaskMachineFactories = {
-  readonly [Kind in "read" | "survey" | "upload" | "submit"]: MachineFactory<Kind>;
+  readonly [Kind in
+    | "read"
+    | "index"
+    | "survey"
+    | "upload"
+    | "uploads"
+    | "submit"
+    | "branch"]: MachineFactory<Kind>;
 };
 
 type RunningTask = {
@@ -65,11 +72,7 @@ export function createRoutineMachine<Result>(
         },
       ),
     // A simulated user is never prompted, so this task stops at once.
-    prompt: () =>
-      singleRequest(
-        () => ({ kind: "stopped" }),
-        () => false,
-      ),
+    prompt: () => immediateTask(false),
   };
   const running = new Map<TaskOf<TaskKind>, RunningTask>();
   const operations = new Map<OpId, { readonly task: TaskOf<TaskKind>; readonly op: OpId }>();
@@ -172,6 +175,34 @@ export function createRoutineMachine<Result>(
     },
     inspect: () => ({ tasks: Array.from(running.values(), ({ machine }) => machine.state) }),
   };
+}
+
+/** Returns the machine of a `branch` task. */
+export function createBranchMachine(
+  routine: UpdateRoutine<void>,
+  machines: Partial<TaskMachineFactories>,
+): TaskMachine<"branch"> {
+  const machine = createRoutineMachine(routine, machines, () => []);
+  return {
+    ...machine,
+    get state() {
+      return machine.inspect();
+    },
+    result: () => null,
+  };
+}
+
+/** Returns a machine that stops at once. */
+export function immediateTask<Result>(result: Result): ReturnType<typeof singleRequest<Result>> {
+  return singleRequest(
+    () => ({ kind: "stopped" }),
+    () => result,
+  );
+}
+
+export function* immediately<Value>(value: Value): UpdateRoutine<Value> {
+  yield { kind: "now" };
+  return value;
 }
 
 /** Returns a machine that emits one request when it starts, and stops at the response. */

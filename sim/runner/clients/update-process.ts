@@ -5,9 +5,12 @@ import * as reader from "../../../kernel/client/read/reader.ts";
 import { createSubmitter } from "../../../kernel/client/records/submitter.ts";
 import * as survey from "../../../kernel/client/survey/survey.ts";
 import type { ReplaceSettings } from "../../../kernel/client/update/replace.ts";
-import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
+import type { UpdateRoutine, UpdateTasks, UploadRequest } from "../../../kernel/client/update/routine.ts";
 import * as uploader from "../../../kernel/client/upload/uploader.ts";
+import { assert } from "../../../kernel/core/base/assert.ts";
 import { formatFeaturesHeader } from "../../../kernel/core/features/handshake-header.ts";
+import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
+import type { VPath, Now } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
 import type { Change, Version } from "../../model/facts.ts";
@@ -15,7 +18,12 @@ import { type Content, writeGeneratedTree } from "../../world/disk/content/gener
 import type { SimDisk } from "../../world/disk/disk.ts";
 import type { Process, Start } from "../../world/hosts/host-types.ts";
 import type { ClientSpec } from "../protocols/protocol-interface.ts";
-import { createRoutineMachine, type TaskMachineFactories } from "./routine-machine.ts";
+import {
+  createRoutineMachine,
+  type TaskMachineFactories,
+  type TaskMachine,
+  createBranchMachine,
+} from "./routine-machine.ts";
 import { versionToSign } from "./signatures.ts";
 
 export type UpdateClient = Pick<Start, "crypto" | "seed"> & {
@@ -29,6 +37,10 @@ export type UpdateObserver = {
   uploading(state: uploader.UploaderState): void;
   signed(version: Version, job: uploader.UploadJob): void;
   reported(report: UploaderReport): void;
+  /** Called with each index that the client has read. */
+  read?(path: VPath, index: PackedIndex): void;
+  /** Lets a script line set what no option of a command can. */
+  rewrite?(job: uploader.UploadJob): uploader.UploadJob;
   surveyed?(servers: readonly survey.SurveyedServer[]): void;
   ended(ending: Change["ending"]): void;
 };
@@ -67,76 +79,114 @@ export function writeSource({ disk, client }: UpdateClient, files: Content): Roo
   return root;
 }
 
+export function surveyMachineOf(
+  path: VPath,
+  observer: Partial<UpdateObserver> = {},
+): TaskMachineFactories["survey"] {
+  return (request, now) => {
+    const state = survey.createSurvey({ ...request, path, history: true }, now);
+    return {
+      state,
+      step: (event, at) => survey.step(state, event, at),
+      wakeAt: () => survey.wakeAt(state),
+      result() {
+        const servers = survey.surveyResults(state);
+        observer.surveyed?.(servers);
+        return servers;
+      },
+    };
+  };
+}
+
 function taskMachinesOf(
   run: UpdateClient,
   observer: Partial<UpdateObserver>,
   overrides: Partial<uploader.UploaderConfig>,
+  path = run.settings.path,
+  tasks = { count: 0 },
 ): TaskMachineFactories {
   const { client, settings, seed } = run;
-  const { path } = settings;
   const { features } = client;
   const keys = [run.crypto.publicKeyOf(client.secret)];
-  let count = 0;
-  const nextSeed = (): string => `${seed}/${count++}`;
+  const nextSeed = (): string => `${seed}/${tasks.count++}`;
+
+  function read(
+    request: UpdateTasks["read"]["request"] & Partial<reader.ReaderConfig>,
+    now: Now,
+  ): TaskMachine<"read"> {
+    const state = reader.createReader(
+      { path, keys, mustBeSigned: false, asksOthers: true, features, ...request },
+      nextSeed(),
+      now,
+    );
+    return {
+      state,
+      step: (event, at) => reader.step(state, event, at),
+      wakeAt: () => reader.wakeAt(state),
+      result() {
+        const result = reader.readResultOf(state) ?? { ok: false, code: "unreachable", detail: "" };
+        if (result.ok) observer.read?.(path, result.index);
+        return result;
+      },
+    };
+  }
+
+  function upload(
+    jobs: readonly uploader.UploadJob[],
+    rules: Partial<uploader.UploaderConfig> & Pick<uploader.UploaderConfig, "clusters">,
+    onReport: UploadRequest["onReport"],
+    now: Now,
+  ): TaskMachine<"upload"> & TaskMachine<"uploads"> {
+    const uploads = jobs.map((job) => ({ ...(observer.rewrite?.(job) ?? job), trusted: { keys } }));
+    const defaults = {
+      ...uploader.UPLOADER_DEFAULTS,
+      deadlineMs: settings.deadlineMs,
+      lookMs: VERSION_QUERY_MS,
+    };
+    const state = uploader.createUploader(
+      { ...defaults, features, uploads, ...overrides, ...rules },
+      nextSeed(),
+      now,
+    );
+    const [{ transfers }, [job]] = [state, uploads];
+    assert(job !== undefined && uploads.length === 1, "a simulated command has one destination");
+    observer.uploading?.(state);
+    const observe = (effect: Effect): readonly Effect[] => {
+      if (effect.kind === "report") {
+        observer.reported?.(effect.report);
+        onReport(effect.report);
+      }
+      const version = effect.kind === "sign" ? versionToSign(job.path, effect) : null;
+      if (version === null) return [effect];
+      observer.signed?.(version, job);
+      return [effect, { kind: "trace", mark: "signing", fields: version }];
+    };
+    return {
+      state,
+      step: (event, at) => uploader.step(state, event, at).flatMap(observe),
+      wakeAt: () => uploader.wakeAt(state),
+      result: () => ({
+        succeeded: uploader.didUploadsSucceed(state),
+        sourceFailed: false,
+        index: transfers[0]?.source.index ?? null,
+        transfers,
+      }),
+    };
+  }
+
   return {
-    read(request, now) {
-      const config = { ...request, path, keys, mustBeSigned: false, asksOthers: true, features };
-      const state = reader.createReader(config, nextSeed(), now);
-      return {
-        state,
-        step: (event, at) => reader.step(state, event, at),
-        wakeAt: () => reader.wakeAt(state),
-        result: () => reader.readResultOf(state) ?? { ok: false, code: "unreachable", detail: "" },
-      };
-    },
-    survey(request, now) {
-      const state = survey.createSurvey({ ...request, path, history: true }, now);
-      return {
-        state,
-        step: (event, at) => survey.step(state, event, at),
-        wakeAt: () => survey.wakeAt(state),
-        result() {
-          const servers = survey.surveyResults(state);
-          observer.surveyed?.(servers);
-          return servers;
-        },
-      };
-    },
+    read,
+    index: ({ version: { image, sources }, deadlineMs }, now) =>
+      read(
+        { wanted: { kind: "index" }, entryPoints: sources, deadlineMs, asksOthers: false, version: image },
+        now,
+      ),
+    survey: surveyMachineOf(path, observer),
     submit: (request) => createSubmitter(request, features),
-    upload({ job, entryPoints, rules, onReport }, now) {
-      const config = {
-        ...uploader.UPLOADER_DEFAULTS,
-        features,
-        uploads: [{ ...job, trusted: { keys } }],
-        clusters: [{ name: "cluster", entryPoints }],
-        deadlineMs: settings.deadlineMs,
-        lookMs: VERSION_QUERY_MS,
-        ...overrides,
-        ...rules,
-      };
-      const state = uploader.createUploader(config, nextSeed(), now);
-      const indexOf = () => state.transfers[0]?.source.index ?? null;
-      observer.uploading?.(state);
-      const observe = (effect: Effect): readonly Effect[] => {
-        if (effect.kind === "report") {
-          observer.reported?.(effect.report);
-          onReport(effect.report);
-        }
-        const version = effect.kind === "sign" ? versionToSign(path, effect) : null;
-        if (version === null) return [effect];
-        observer.signed?.(version, job);
-        return [effect, { kind: "trace", mark: "signing", fields: version }];
-      };
-      return {
-        state,
-        step: (event, at) => uploader.step(state, event, at).flatMap(observe),
-        wakeAt: () => uploader.wakeAt(state),
-        result: () => ({
-          succeeded: uploader.didUploadsSucceed(state),
-          sourceFailed: false,
-          index: indexOf(),
-        }),
-      };
-    },
+    upload: ({ job, entryPoints, rules, onReport }, now) =>
+      upload([job], { clusters: [{ name: "cluster", entryPoints }], ...rules }, onReport, now),
+    uploads: ({ jobs, ...rules }, now) => upload(jobs, rules, () => {}, now),
+    branch: ({ place, routine }) =>
+      createBranchMachine(routine, taskMachinesOf(run, observer, overrides, place.path, tasks)),
   };
 }

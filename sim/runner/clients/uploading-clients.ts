@@ -1,20 +1,14 @@
 /** Implements the `upload` verb: creates a client on its own host, with a source tree. */
+import type { ReleaseIntent, DeploymentContent } from "../../../kernel/client/deployment/request.ts";
+import { runDeployment } from "../../../kernel/client/deployment/run.ts";
+import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
+import type { UploadJob } from "../../../kernel/client/upload/state.ts";
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { historyPagePath, type JsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
-import { planExpiry } from "../../../kernel/client/records/commands.ts";
-import { mergeReleaseHistories, newestReleaseIn } from "../../../kernel/client/survey/release-history.ts";
-import {
-  chooseRollbackTarget,
-  planRollback,
-  planRolloutFallback,
-  findVersionToRerelease,
-  chooseReturnTarget,
-  planRetry,
-  planCancellation,
-} from "../../../kernel/client/survey/release-plan.ts";
-import { parseListedVersions, type SurveyedServer } from "../../../kernel/client/survey/survey.ts";
-import type { Address, Now, VPath } from "../../../kernel/core/model/ids.ts";
+import { parseListedVersions } from "../../../kernel/client/survey/survey.ts";
+import type { Address, Now, VPath, ImageId } from "../../../kernel/core/model/ids.ts";
+import { annotationsOf } from "../../../kernel/core/model/record.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import { injectCacheFault } from "./cache-faults.ts";
@@ -40,8 +34,14 @@ import {
   addClientHost,
   currentAddressOf,
 } from "../cluster/cluster-state.ts";
-import { surveyFirst } from "./survey-first.ts";
 import { readStatusPage } from "../observation/inspect-server.ts";
+import {
+  createDeploymentHost,
+  recordRollbackPlan,
+  requestOptionsOf,
+  withScriptedSteps,
+} from "./deployment-host.ts";
+import { plannedUploadProcess } from "./planned-upload.ts";
 
 const SOURCE_ROOT = "/home/source" as RootName;
 type RollbackTarget = { readonly upload: UploadVerb; readonly image: string };
@@ -65,65 +65,47 @@ function originalUploaderOf(
   );
 }
 
-/** Returns null if the real command would fail. */
-function withExpiry(spec: ClientSpec, servers: readonly SurveyedServer[], startedAt: Now): ClientSpec | null {
-  const { expires } = spec.upload;
-  if (expires === undefined) return spec;
-  const expiresAt = planExpiry(servers, startedAt.wall, Math.ceil(expires / MILLISECOND), true);
-  return typeof expiresAt === "number" ? { ...spec, expiresAt } : null;
+const INTENTS: Readonly<Record<string, ReleaseIntent>> = {
+  previous: "rollback",
+  stop: "stop",
+  retry: "retry",
+};
+
+/** Returns the command that an `upload` line stands for. */
+function commandOf(
+  cluster: SimulatedCluster,
+  { name, upload, source, oldImage }: ClientSpec,
+  intent: ReleaseIntent | undefined,
+  now: Now,
+): UpdateRoutine<unknown> {
+  const [{ to, mode, expires, canary, environment }, path] = [upload, upload.path as VPath];
+  const content: DeploymentContent = intent
+    ? { intent, path, to: null }
+    : { intent: "deploy", uploads: [{ source, path, mode, oldImage: oldImage as ImageId | null }] };
+  const options = {
+    canary: canary ? [] : null,
+    expiresMs: expires === undefined ? null : Math.ceil(expires / MILLISECOND),
+    allowOlderServers: true,
+    record: annotationsOf({ environment }),
+  };
+  const host = createDeploymentHost({
+    notify(_, notice) {
+      if (notice.kind === "releasing" && intent === "rollback")
+        recordRollbackPlan(cluster, name, path, notice.plan);
+    },
+  });
+  return runDeployment({ ...requestOptionsOf(to, now.wall), ...options, ...content }, host);
 }
 
-/** Plans a rollback, a stop, a retry or a canary rollout from the servers' reports. Returns null if the real command would fail. */
-function planRelease(
-  cluster: SimulatedCluster,
-  spec: ClientSpec,
-  servers: readonly SurveyedServer[],
-  now: Now,
-): ClientSpec | null {
-  const { name, upload } = spec;
-  const configured = servers.filter(({ isConfigured }) => isConfigured !== false);
-  const responding = configured.filter(({ answered }) => answered);
-  if (responding.length === 0) return null;
-  if (upload.canary !== undefined) {
-    const steps = upload.canary.map((hosts) => hosts.map((name) => cluster.nodes.get(name)?.machine ?? ""));
-    return {
-      ...spec,
-      canary: { steps, ...planRolloutFallback(responding, now.wall, upload.mode) },
-    };
-  }
-  const releases = {
-    ...mergeReleaseHistories(responding),
-    silent: configured.filter(({ answered }) => !answered),
-  };
-  const newest = newestReleaseIn(releases);
-  const target =
-    upload.back === "retry"
-      ? findVersionToRerelease(releases)
-      : upload.back === "stop"
-        ? newest && chooseReturnTarget(releases, "stop", newest)
-        : chooseRollbackTarget(releases, releases.versions, now.wall);
-  const content = cluster.model.contentOf(upload.path, target?.image ?? "");
-  if (target === null || content === null) return null;
-  const job =
-    upload.back === "retry"
-      ? planRetry(releases, target, now.wall)
-      : upload.back === "stop" && newest !== null
-        ? planCancellation(releases, newest, target.image, now.wall)
-        : planRollback(releases, target, now.wall).job;
-  if (upload.back === "previous") {
-    const kept = responding.flatMap(({ versions }) => versions ?? []);
-    cluster.monitor.record({
-      kind: "rollback_planned",
-      host: name,
-      path: upload.path,
-      from: newest,
-      target,
-      kept,
-    });
-  }
-  const planned = { ...spec, known: target.image, oldImage: job.oldImage, rollback: job };
-  expectSignature(cluster, planned, content);
-  return planned;
+/** Returns null if the job signs an image that no client has uploaded, which a Byzantine server has listed. */
+function withPlannedJob(cluster: SimulatedCluster, spec: ClientSpec, planned: UploadJob): ClientSpec | null {
+  const job = withScriptedSteps(cluster, planned, spec.upload.canary);
+  const { canary, known, oldImage, record } = job;
+  if (known === undefined)
+    return { ...spec, job, ...(canary && { canary }), ...(record?.expires && { expiresAt: record.expires }) };
+  const content = cluster.model.contentOf(job.path, known);
+  if (content !== null) expectSignature(cluster, spec, content);
+  return content && { ...spec, job, known, oldImage, rollback: job };
 }
 
 /**
@@ -198,8 +180,8 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
   const oldImage = verb.old === null ? null : (cluster.signed.get(verb.old)?.image ?? NO_IMAGE);
   const stopped = verb.stops === undefined ? null : (cluster.signed.get(verb.stops) ?? null);
   const part = protocol.speaks && rollback === null ? partOfUpload(cluster, verb, content) : null;
-  const choosesTarget =
-    protocol.speaks && ["previous", "stop", "retry"].includes(verb.back ?? "") && verb.canary === undefined;
+  const intent = protocol.speaks && verb.canary === undefined ? INTENTS[verb.back ?? ""] : undefined;
+  const choosesTarget = intent !== undefined;
   for (const to of verb.to) {
     const target = world.host(to);
     if (target?.station.state === "up" || target?.station.state === "paused")
@@ -232,14 +214,17 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
     const process = processOf(spec, start.now);
     const isRelease = verb.canary !== undefined || choosesTarget;
     if (!protocol.speaks || (!isRelease && verb.expires === undefined)) return process;
-    const survey = surveyFirst(verb, start.now, (servers, now) => {
-      const expiring = withExpiry(spec, servers, start.now);
-      const planned = expiring && isRelease ? planRelease(cluster, expiring, servers, now) : expiring;
-      if (planned === null) return null;
-      clients.set(name, planned);
-      return processOf(planned, verb.frozen ? { ...now, wall: start.now.wall } : now);
-    });
-    return { ...process, ...survey };
+    const planner = plannedUploadProcess(
+      commandOf(cluster, spec, intent, start.now),
+      verb.path as VPath,
+      (job, now) => {
+        const planned = withPlannedJob(cluster, spec, job);
+        if (planned === null) return null;
+        clients.set(name, planned);
+        return processOf(planned, verb.frozen ? { ...now, wall: start.now.wall } : now);
+      },
+    );
+    return { ...process, ...planner };
   });
   host.disk.makeRoot(SOURCE_ROOT);
   const before = verb.caches === true ? clients.get(previous) : undefined;

@@ -1,4 +1,5 @@
 /** The state of the cluster in one run, which the actions of a script change and the checks read. */
+import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
@@ -79,6 +80,13 @@ export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
   /** By uploading client, the files that it is going to sign, and its latest signature of them. */
   readonly sources: Map<string, Content>;
   readonly signed: Map<string, Version>;
+  /** The key of each client that runs a whole command. */
+  readonly commandKeys: Map<string, SigningKey>;
+  /** Lets a `commands` line delay the hooks of one kind, or fail them for one content number. */
+  readonly hookControl: {
+    hold: { readonly event: HookEvent; hasStarted: boolean } | null;
+    failure: { readonly event: HookEvent; readonly number: number } | null;
+  };
   readonly readers: ReadingClients;
   readonly changes: ChangingClients;
   /** The hosts of the `watch` lines. */

@@ -161,6 +161,8 @@ export function createCluster(
     nodes,
     sources: new Map(),
     signed: new Map(),
+    commandKeys: new Map(),
+    hookControl: { hold: null, failure: null },
     customChecker,
     coverage,
     triggers,

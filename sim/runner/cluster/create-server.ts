@@ -8,11 +8,13 @@ import {
 import { byHookEvent, type HookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
+import type { Json } from "../../../kernel/server/monitoring/status/status.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { HookRules } from "../../scenarios/script/hook-rules.ts";
 import { SIGNING_KEYS, type SigningKey } from "../../scenarios/script/operator-verbs.ts";
+import { withRevocations } from "./signer-annotations.ts";
 import { simulateHook } from "./simulated-hooks.ts";
 import type { Script, VerbOf } from "../../scenarios/script/script.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
@@ -79,7 +81,10 @@ export function addNode(
     listens: true,
     disk: script.cluster.disk,
     boot(start) {
-      const process = protocol.node(cluster.nodes.get(name) as NodeSpec, start);
+      const hasCommands = script.lines.some(({ verb }) => verb.kind === "commands");
+      const annotate = (page: Json): Json =>
+        hasCommands ? withRevocations(cluster.model, name, page) : page;
+      const process = protocol.node(cluster.nodes.get(name) as NodeSpec, start, annotate);
       if (!protocol.speaks) return process;
       cluster.dnsCaches.delete(name);
       const events = process.events.map((each) =>

@@ -15,6 +15,7 @@ import { subtreeAt } from "../observation/inspect-server.ts";
 import { identifyTree } from "../observation/tree-watcher.ts";
 
 const SHORT_RUN_MICROS = 20 * MILLISECOND;
+const HELD_RUN_MICROS = 1_500 * MILLISECOND;
 /** One hook in this many runs for a random time of up to 125% of its timeout. */
 const LONG_RUN_ONE_IN = 3;
 
@@ -43,10 +44,13 @@ export function simulateHook(
       : randomBelow(prng, limit + (limit >> 2));
   const timesOut = limit !== null && micros >= limit;
   if (!healed) cluster.busyUntil = Math.max(cluster.busyUntil, world.timeline.now() + micros);
+  const { hold, failure } = cluster.hookControl;
+  if (hold?.event === run.event) hold.hasStarted = true;
+  const failing = failure === null ? rules : { ...rules, [failure.event]: [failure.number] };
   return {
-    micros: timesOut ? limit : micros,
+    micros: hold?.event === run.event ? HELD_RUN_MICROS : timesOut ? limit : micros,
     end() {
-      const end = timesOut ? timeoutResult(run) : hookResult(rules, run, number);
+      const end = timesOut ? timeoutResult(run) : hookResult(failing, run, number);
       monitor.record({ kind: "hook_ended", ...subject, result: end.kind });
       return end;
     },

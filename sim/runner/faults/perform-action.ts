@@ -36,6 +36,8 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
   switch (verb.kind) {
     case "run":
       return true;
+    case "commands":
+      return protocol.speaks; // The runner performs them after the timed lines.
     case "upload":
       startUpload(cluster, verb);
       return true;

@@ -34,7 +34,7 @@ export function observeOutput(cluster: SimulatedCluster, { name }: Host, output:
 
 /** Records the deployment records that any client signs, and the outcome that it reports for each version. */
 export function observeClientEffects(
-  { nodes, clients, protocol, model, monitor }: SimulatedCluster,
+  { nodes, clients, commandKeys, protocol, model, monitor }: SimulatedCluster,
   { name }: Host,
   effects: readonly Effect[],
 ): void {
@@ -44,7 +44,7 @@ export function observeClientEffects(
     for (const statement of statements.filter(({ kind }) => kind === "deploy")) {
       const record = {
         ...statement,
-        key: clients.get(name)?.upload.key ?? "known",
+        key: clients.get(name)?.upload.key ?? commandKeys.get(name) ?? "known",
         signedAt: model.env.now(),
       };
       monitor.record({ kind: "record_signed", record });

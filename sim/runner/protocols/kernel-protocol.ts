@@ -11,7 +11,9 @@ import {
   type KeyRing,
   type Limits,
 } from "../../../kernel/boundary/config.ts";
+import { HISTORY_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { rollbackTimestampOf } from "../../../kernel/reconciliation/version-role.ts";
+import type { Json } from "../../../kernel/server/monitoring/status/status.ts";
 import { SCAN_CACHE_FILE } from "../clients/cache-faults.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
@@ -50,7 +52,8 @@ export const kernelCast: ProtocolUnderTest = kernelProtocolWith({});
 export function kernelProtocolWith(limits: Partial<Limits>): ProtocolUnderTest {
   return {
     speaks: true,
-    node: (spec, start) => nodeProcess(spec, start, { ...DEFAULT_LIMITS, ...spec.limits, ...limits }),
+    node: (spec, start, annotateHistory) =>
+      nodeProcess(spec, start, { ...DEFAULT_LIMITS, ...spec.limits, ...limits }, annotateHistory),
     client: clientProcess,
     reader: readerProcess,
     told: (spec) => [
@@ -125,7 +128,12 @@ function keysOf({ keys }: NodeSpec): KeyRing {
   };
 }
 
-function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Process {
+function nodeProcess(
+  spec: NodeSpec,
+  { seed, now }: Start,
+  limits: Limits,
+  annotateHistory = (page: Json): Json => page,
+): Process {
   const state = node.createNode(configOf(spec, limits), seed, now);
   const context = { db: spec.db, largeBytes: LARGE_BYTES };
   const unrecorded = {
@@ -138,6 +146,7 @@ function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Proc
     const page =
       allowedPath === null || isEndpointMissing(spec, path) ? null : renderEndpoint(state, allowedPath);
     if (page === null) return null;
+    if (path.startsWith(HISTORY_ROUTE)) return utf8Encode(JSON.stringify(annotateHistory(page)));
     return utf8Encode(
       JSON.stringify(spec.isOld === true && path === "/status/" ? asLegacyStatusPage(page) : page),
     );
@@ -188,22 +197,13 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
         mode,
         oldImage: spec.oldImage as ImageId | null,
         mustHaveFiles: mode === "replace", // like `ciruela upload` without --allow-empty
-        ...(spec.canary === undefined
-          ? {}
-          : {
-              canary: {
-                steps: spec.canary.steps as readonly (readonly MachineId[])[],
-                before: spec.canary.before as ImageId | null,
-                beforeExpires: spec.canary.beforeExpires,
-              },
-            }),
         trusted: { keys: [crypto.publicKeyOf(spec.secret)] },
         ...(spec.known === null ? {} : { known: spec.known as ImageId }),
         ...(spec.takesBack === undefined
           ? {}
           : { role: "cancel" as const, signedAt: rollbackTimestampOf({ timestamp: spec.takesBack }) }),
-        ...spec.rollback,
-        record: annotationsOf({ environment: spec.upload.environment, expires: spec.expiresAt }),
+        record: annotationsOf({ environment: spec.upload.environment }),
+        ...spec.job,
         ...(spec.part === null ? {} : { prepared: preparedTreeOf(spec.part, crypto) }),
       },
     ],

@@ -4,6 +4,8 @@
  * The field names are part of the `--cast` API, and are frozen.
  */
 import type { RollbackPlan } from "../../../kernel/client/survey/release-plan.ts";
+import type { UploadJob } from "../../../kernel/client/upload/state.ts";
+import type { Json } from "../../../kernel/server/monitoring/status/status.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { ServerSettings } from "../../../kernel/boundary/config.ts";
 import type { TraceFields } from "../../../kernel/boundary/log-events.ts";
@@ -104,6 +106,8 @@ export type ClientSpec = {
   readonly known: string | null;
   /** Signature timestamp (Unix milliseconds) of the version that this upload rolls back. */
   readonly takesBack?: number;
+  /** The upload that the deployment routine has planned, if the line needs a plan. */
+  readonly job?: UploadJob;
   /** How to sign a rollback whose target the client has chosen itself. */
   readonly rollback?: RollbackPlan["job"];
   /**
@@ -160,7 +164,8 @@ export type ProtocolUnderTest = {
    * trees.
    */
   readonly speaks: boolean;
-  node(spec: NodeSpec, start: Start): Process;
+  /** `annotateHistory` adds what the daemon knows about the signers to a history page. */
+  node(spec: NodeSpec, start: Start, annotateHistory?: (page: Json) => Json): Process;
   client(spec: ClientSpec, start: Start): Process;
   /** Creates a reading client, which passes its result to `tell`. If this is absent, `read` actions have no effect. */
   readonly reader?: (

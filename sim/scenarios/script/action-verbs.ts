@@ -1,6 +1,12 @@
 /** The verbs that take effect at once: those of clients, and the faults. `operator-verbs.ts` adds those of operators. */
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
 import { FEATURES, type Features } from "../../../kernel/core/features/feature.ts";
+import {
+  BASIC_OPERATIONS,
+  parseOperation,
+  printOperation,
+  type CommandOperation,
+} from "../../model/commands/operations.ts";
 import { STAMP_QUALITIES } from "../../world/disk/calls/batch-calls.ts";
 import { TRAFFIC_KINDS } from "../../world/network/network.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
@@ -108,6 +114,13 @@ export const CACHE_FAULTS = ["flip", "torn", "errors"] as const;
 
 export const NTH = integerWord(1, 1e6);
 export const CALL = orKeyword(oneOf(FAILING_CALLS, "CALL"), "*", "*");
+const OPERATION: WordType<CommandOperation> = {
+  usage: "OPERATION",
+  syntax: oneOf(BASIC_OPERATIONS).syntax,
+  parse: (word) => parseOperation(word) ?? failSyntax(`${word} is not an operation`),
+  print: printOperation,
+};
+
 const FEATURE_LIST = listOf(oneOf(FEATURES, "FEATURE"));
 const SORTED_FEATURES: WordType<Features> = {
   ...FEATURE_LIST,
@@ -353,6 +366,11 @@ export const ACTIONS = {
     defaultedOption("skew", SIGNED_TIME, 0, "how far the client's clock is ahead"),
     defaultedOption("deadline", TIME, CHANGE_DEFAULTS.deadline),
     serversAfter("to", "upload"),
+  ),
+  commands: defineGrammar(
+    "after the last timed line, a user runs these operations on /site/app, and a model checks each (sim/model/commands/operations.ts); the cluster needs `versions`, `check` and `after`",
+    positional("operations", listOf(OPERATION), "operations like sync+retain,rollback"),
+    flagOption("down as hasServerDown", "the last server is down meanwhile"),
   ),
   delete: defineGrammar(
     "a client runs `ciruela delete --allow-older-servers`",

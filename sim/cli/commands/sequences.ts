@@ -1,0 +1,68 @@
+/** The `sequences` command: compares sequences of release commands with the model in `sim/model/commands/`. */
+import { BASIC_OPERATIONS } from "../../model/commands/operations.ts";
+import type { RunReport } from "../../runner/checking/check-script.ts";
+import {
+  allSequences,
+  drawSequences,
+  type CommandSequence,
+  scriptOfSequence,
+  shrinkSequence,
+} from "../../scenarios/fast-check/command-sequences.ts";
+import { defineCommand, optional, flag, SimUsageError, printLine, EXIT } from "../command-spec.ts";
+import { asSeed, PROTOCOL_OPTIONS, JOBS_OPTION, asInteger } from "../options.ts";
+import { summarizeFailure } from "../output/failure-groups.ts";
+import { toSeedResult } from "../output/seed-result.ts";
+import { forEachInParallel } from "../workers/parallel.ts";
+import { withWarmWorkers, runTasks, runTask } from "../workers/task-runner.ts";
+import type { SimTask } from "../workers/worker.ts";
+
+const LENGTH_MAX = 4;
+
+export const sequences = defineCommand({
+  summary: "Check sequences of release commands against a model of the manual",
+  examples: ["--length 3", "--random 5000 --seed 7"],
+  about: `Runs the production routines for every sequence of ${BASIC_OPERATIONS.length} basic operations, with all servers up and with one down,
+or for longer sequences that fast-check draws. A failure is reduced, and printed as a script for \`run\` and \`why\`.`,
+  options: {
+    "--length": optional(
+      "N",
+      asInteger(1, LENGTH_MAX),
+      `run every sequence of this length, up to ${LENGTH_MAX} (default: 2)`,
+    ),
+    "--random": optional("N", asInteger(1, 1_000_000), "run this many random sequences instead"),
+    "--seed": optional("SEED", asSeed, "the seed of the random sequences (default: 1)"),
+    "--keep-going": flag("continue after a failure"),
+    "--fast": flag("do not reduce failures"),
+    "--mutant": PROTOCOL_OPTIONS["--mutant"],
+    ...JOBS_OPTION,
+  },
+  derive({ length, random, seed }) {
+    if (random === null ? seed !== null : length !== null)
+      throw new SimUsageError("give either --length, or --random with an optional --seed");
+    return {};
+  },
+  run: (args) =>
+    withWarmWorkers([], async () => {
+      const all =
+        args.random === null ? allSequences(args.length ?? 2) : drawSequences(args.seed ?? 1, args.random);
+      const taskOf = (sequence: CommandSequence): SimTask => ({
+        of: { script: scriptOfSequence(sequence) },
+        shrinkRunsMax: 0,
+        hashed: false,
+      });
+      const reports = await runTasks(args, all.map(taskOf), { count: all.length, all: args["keep-going"] });
+      const failed = all.filter((_, at) => reports[at]?.defect);
+      await forEachInParallel(failed, args.jobs, async (sequence) => {
+        let report = reports[all.indexOf(sequence)] as RunReport;
+        async function fails(candidate: CommandSequence): Promise<boolean> {
+          const result = await runTask(args, taskOf(candidate));
+          if (result.defect !== null) report = result;
+          return result.defect !== null;
+        }
+        const reduced = args.fast ? sequence : await shrinkSequence(sequence, fails);
+        printLine(`// ${summarizeFailure(toSeedResult("failed", report))}\n${scriptOfSequence(reduced)}`);
+      });
+      printLine(`${reports.length} of ${all.length} sequences run, ${failed.length} failed`);
+      return failed.length === 0 ? EXIT.ok : EXIT.violation;
+    }),
+});

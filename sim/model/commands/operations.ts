@@ -1,0 +1,69 @@
+/** The operations of a command sequence. Each is one word: a command and its modifiers, such as `sync+retain+rejected`. */
+
+/**
+ * What happens to a deployment. `rejected` and `unhealthy` fail its `check` and its `after` hook. During its first `check`
+ * hook, the client is `killed`, or `paused` until the next operation has ended. During the canary's `after` hook, the
+ * rollout is `stopped` with `release stop`, or `reverted` with `rollback`.
+ */
+const FATES = ["rejected", "unhealthy", "killed", "paused", "stopped", "reverted"] as const;
+const OPTIONS = ["retain", "exclude", "canary", "expires"] as const;
+
+/**
+ * Each command takes any of its `options`, and at most one of its `variants`. `again` deploys the first build, `colleague`
+ * signs with the key that `revoke` removes, and `untested` promotes a build whose `after` hook is running on staging.
+ * `wait` lets every period run out.
+ */
+export const COMMANDS = {
+  sync: { options: OPTIONS, variants: [...FATES, "again", "empty", "colleague"] },
+  promote: { options: OPTIONS, variants: [...FATES, "untested", "empty"] },
+  patch: { options: [], variants: [] },
+  rollback: { options: [], variants: [] },
+  retry: { options: ["canary"], variants: ["stopped"] },
+  stop: { options: [], variants: [] },
+  delete: { options: [], variants: [] },
+  wait: { options: [], variants: [] },
+  revoke: { options: [], variants: [] },
+} as const;
+
+export type CommandName = keyof typeof COMMANDS;
+export type CommandOption = (typeof OPTIONS)[number];
+export type CommandOperation = {
+  readonly command: CommandName;
+  readonly options: readonly CommandOption[];
+  readonly variant: (typeof COMMANDS)[CommandName]["variants"][number] | undefined;
+};
+
+/** The operations of which every short sequence is run. */
+export const BASIC_OPERATIONS = [
+  "sync+again",
+  "sync+expires",
+  "sync+expires+rejected",
+  "sync+retain+exclude",
+  "sync+retain+rejected",
+  "sync+retain+paused",
+  "sync+canary+unhealthy",
+  "sync+canary+stopped",
+  "promote+exclude",
+  "promote+empty",
+  "patch",
+  "rollback",
+  "retry",
+  "stop",
+  "delete",
+] as const;
+
+/** Returns null if the word is not an operation. */
+export function parseOperation(word: string): CommandOperation | null {
+  const [name, ...modifiers] = word.split("+");
+  const command = (Object.keys(COMMANDS) as CommandName[]).find((each) => each === name);
+  if (command === undefined) return null;
+  const options = COMMANDS[command].options.filter((each) => modifiers.includes(each));
+  const variant = COMMANDS[command].variants.find((each) => modifiers.includes(each));
+  const isComplete = options.length + Number(variant !== undefined) === modifiers.length;
+  const needsCanary = variant === "stopped" || variant === "reverted";
+  return isComplete && (!needsCanary || options.includes("canary")) ? { command, options, variant } : null;
+}
+
+export function printOperation({ command, options, variant }: CommandOperation): string {
+  return [command, ...options, ...(variant ? [variant] : [])].join("+");
+}

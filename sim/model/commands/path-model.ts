@@ -1,0 +1,284 @@
+/**
+ * A model of one path, as the manual describes it to a user: docs/rollouts.md, docs/reference/retain.md,
+ * docs/reference/records.md and the rollbacks in docs/reference/behaviour.md. It knows builds and commands, and no
+ * timestamps, image IDs or messages.
+ */
+import type { CommandOperation } from "./operations.ts";
+
+/** The content of each file, by its name. */
+export type Files = Readonly<Record<string, string>>;
+
+/** A retained file is `due` until its period ends, and `expired` until the next deployment with `retain` removes it. */
+type Retention = "due" | "expired" | "unspecified";
+
+type PathEvent = "deployed" | "assets" | "rejected" | "rollback" | "cancelled" | "removed";
+
+type Release = {
+  readonly files: Files;
+  /** Null unless the version was deployed with `retain`. */
+  retained: Map<string, Retention> | null;
+  expires: boolean;
+  isByColleague: boolean;
+  /** An `unverified` version has failed on its canary, which had nothing to return to. */
+  health: "healthy" | "unhealthy" | "unverified";
+};
+
+/** `statuses` are the exit statuses that the manual allows. */
+export type Prediction = { readonly statuses: readonly number[]; readonly warning?: string };
+/** `resume` predicts the end of a command that is interrupted. */
+export type DeploymentPrediction = Prediction & { readonly resume?: () => Prediction };
+/** A server has exactly these files, and may have the `optional` ones. */
+export type ServedFiles = { readonly files: Files; readonly optional: readonly string[] };
+export type ClusterConditions = { readonly hasServerDown: boolean; readonly needsApproval: boolean };
+
+const [OK, FAILED, EITHER] = [{ statuses: [0] }, { statuses: [3] }, { statuses: [0, 3] }];
+
+/** Each asset has its own name as its content. */
+export function buildOf(number: number): Files {
+  const assets = [`assets/${number}.js`, `assets/${number}.map`].map((name) => [name, name]);
+  return { "index.html": `page ${number}`, number: `${number}`, ...Object.fromEntries(assets) };
+}
+
+const assetsOf = (files: Files): readonly string[] =>
+  Object.keys(files).filter((name) => name.startsWith("assets/"));
+const isSameBuild = (a: Files, b: Files): boolean =>
+  Object.keys({ ...a, ...b }).every((name) => a[name] === b[name]);
+
+export class PathModel {
+  readonly #conditions: ClusterConditions;
+  #live: Release | null = null;
+  /** The earlier versions that `rollback` considers, newest first. */
+  #kept: Release[] = [];
+  /** The version that `release retry` deploys. */
+  #failed: Release | null = null;
+  /** The last thing that happened to the path, and a count of those events. */
+  #latest: PathEvent = "deployed";
+  #changes = 0;
+  #isDeleted = false;
+  #isColleagueRevoked = false;
+
+  constructor(conditions: ClusterConditions) {
+    this.#conditions = conditions;
+  }
+
+  /** Returns null if the server does not have the path. */
+  servedBy(isCanary: boolean): ServedFiles | null {
+    const live = this.#live;
+    if (live === null || (live.health === "unverified" && !isCanary)) return null;
+    const retained = [...(live.retained ?? [])];
+    const due = retained.flatMap(([name, state]) => (state === "due" ? [[name, name]] : []));
+    return { files: { ...Object.fromEntries(due), ...live.files }, optional: retained.map(([name]) => name) };
+  }
+
+  /** Returns the files that `rollback` would restore, or null if it would fail. */
+  rollbackTarget(): Files | null {
+    return this.#chooseRollback()?.files ?? null;
+  }
+
+  /** Returns a retained script, which `patch` can write again. */
+  retainedScript(): string | undefined {
+    return [...(this.#live?.retained?.keys() ?? [])].findLast((name) => name.endsWith(".js"));
+  }
+
+  /** Returns false if a server that has missed the live version cannot get it, because a key has been revoked. */
+  canCatchUp(): boolean {
+    return !this.#isRevoked(this.#live) && !(this.#isColleagueRevoked && this.#conditions.needsApproval);
+  }
+
+  deploy({ command, options, variant }: CommandOperation, source: Files): DeploymentPrediction {
+    const isExcluded = (name: string): boolean => options.includes("exclude") && name.endsWith(".map");
+    const files = Object.fromEntries(Object.entries(source).filter(([name]) => !isExcluded(name)));
+    const [live, isRollout, isByColleague] = [
+      this.#live,
+      options.includes("canary"),
+      variant === "colleague",
+    ];
+    if (variant === "untested" || (isRollout && this.#isRevoked(live))) return FAILED;
+    if (variant === "empty" && Object.keys(this.servedBy(true)?.files ?? {}).length > 0)
+      return { statuses: [command === "sync" ? 1 : 3] };
+    if (isByColleague && this.#isColleagueRevoked) return FAILED;
+    const retained = options.includes("retain") ? new Map<string, Retention>() : null;
+    const release: Release = {
+      files,
+      retained,
+      isByColleague,
+      expires: options.includes("expires"),
+      health: "healthy",
+    };
+    const hasTwoSteps = retained !== null && this.#addAssets(release, isExcluded);
+    const finish = (): DeploymentPrediction => this.#activate(release, isRollout, variant);
+    if (variant !== "killed" && variant !== "paused") return finish();
+    if (!hasTwoSteps) finish();
+    const changes = this.#changes;
+    // A job that started earlier never replaces a later release.
+    return {
+      ...OK,
+      resume: () =>
+        !hasTwoSteps
+          ? changes === this.#changes
+            ? OK
+            : EITHER
+          : changes === this.#changes
+            ? finish()
+            : FAILED,
+    };
+  }
+
+  /** The first step of `retain`. Returns true if it changes the live version. */
+  #addAssets(release: Release, isExcluded = (_: string): boolean => false): boolean {
+    const live = this.#live;
+    if (live === null || live.health === "unverified" || this.#isRevoked(live)) return false;
+    const staying = [...(live.retained ?? [])].filter(
+      ([name, state]) => state !== "expired" && !isExcluded(name),
+    );
+    const retainedBeside = (own: Files, other: Files): Map<string, Retention> => {
+      const assets = assetsOf(other).flatMap((name) => (isExcluded(name) ? [] : [[name, "due"] as const]));
+      return new Map([...staying, ...assets].filter(([name]) => !(name in own)));
+    };
+    release.retained = retainedBeside(release.files, live.files);
+    if (assetsOf(release.files).every((name) => name in live.files)) return false;
+    live.retained = retainedBeside(live.files, release.files);
+    this.#record("assets");
+    return true;
+  }
+
+  #activate(
+    release: Release,
+    isRollout: boolean,
+    variant: CommandOperation["variant"],
+  ): DeploymentPrediction {
+    const previous = this.#live;
+    const isInterrupted = variant === "stopped" || variant === "reverted";
+    const canReturn = isRollout && previous !== null && previous.health !== "unverified";
+    if (variant === "rejected" || (canReturn && (isInterrupted || variant === "unhealthy"))) {
+      this.#record(variant === "rejected" && !canReturn ? "rejected" : "cancelled");
+      this.#failed = release;
+      return isInterrupted ? { ...OK, resume: () => FAILED } : FAILED;
+    }
+    release.health = variant !== "unhealthy" ? "healthy" : isRollout ? "unverified" : "unhealthy";
+    if (this.#isDeleted) this.#kept = [];
+    this.#switchTo(release, "deployed");
+    // Deleted content stays deleted, so there is nothing to return to, and the rollout continues.
+    if (isInterrupted) return { ...FAILED, resume: () => OK };
+    const isDropping = previous?.retained && release.retained === null && previous.health !== "unverified";
+    return variant === "unhealthy" ? FAILED : { ...OK, ...(isDropping && { warning: "assets_deleted" }) };
+  }
+
+  patch(written: Files): Prediction {
+    const live = this.#live;
+    if (live === null) return { statuses: [66] };
+    if (live.health === "unverified" || this.#isRevoked(live)) return { statuses: [65] };
+    const retained = live.retained && new Map([...live.retained].filter(([name]) => !(name in written)));
+    const files = { ...live.files, ...written };
+    this.#switchTo({ files, retained, expires: false, isByColleague: false, health: "healthy" }, "deployed");
+    return OK;
+  }
+
+  rollBack(): Prediction {
+    const target = this.#chooseRollback();
+    if (target === null) return FAILED;
+    if (target === this.#live) return { ...OK, warning: "rollback_repeated" };
+    const warning = this.#restoreAssets(target);
+    this.#switchTo({ ...target, expires: false, health: "healthy" }, "rollback");
+    return { ...OK, ...warning };
+  }
+
+  #chooseRollback(): Release | null {
+    const live = this.#live;
+    if (this.#latest === "rollback" && this.#conditions.hasServerDown && !this.#isRevoked(live)) return live;
+    const eligible = this.#kept.filter((each) => !this.#isRevoked(each));
+    const healthy = eligible.find(({ health }) => health === "healthy");
+    return healthy ?? (live !== null && live.health !== "healthy" ? eligible[0] : null) ?? null;
+  }
+
+  /** Gives a kept version the assets of the live one, unless only its own image has been approved. */
+  #restoreAssets(target: Release): Pick<Prediction, "warning"> {
+    const [live, own] = [this.#live, [...(target.retained ?? [])]];
+    if (live === null || (live.retained === null && target.retained === null)) return {};
+    const served = this.servedBy(true)?.files ?? {};
+    const isUsable = live.health !== "unverified" && !this.#isRevoked(live);
+    const due = assetsOf(isUsable ? served : {}).filter((name) => !(name in target.files));
+    if (this.#conditions.needsApproval)
+      return due.every((name) => target.retained?.has(name)) ? {} : { warning: "not_retained" };
+    const returning = live.retained === null || !isUsable ? own : [...live.retained];
+    const others = returning.map(([name, state]) => [name, isUsable ? state : "unspecified"] as const);
+    target.retained = new Map(
+      [...others, ...due.map((name) => [name, "due"] as const)].filter(([name]) => !(name in target.files)),
+    );
+    // The first step has added the target's assets to the version that it replaces.
+    const added = assetsOf(target.files).filter((name) => !(name in served));
+    if (added.length > 0 && isUsable)
+      live.retained = new Map([...(live.retained ?? []), ...added.map((name) => [name, "due"] as const)]);
+    return {};
+  }
+
+  retry({ options, variant }: CommandOperation): DeploymentPrediction {
+    const [live, isRollout] = [this.#live, options.includes("canary")];
+    const target = live !== null && live.health !== "healthy" ? live : this.#failed;
+    if (target === null || this.#isRevoked(target) || (isRollout && this.#isRevoked(live))) return FAILED;
+    const warning = target === live ? {} : this.#restoreAssets(target);
+    const { statuses, resume } = this.#activate(target, isRollout, variant);
+    return { statuses, ...(resume ? { resume } : warning) };
+  }
+
+  stop(): Prediction {
+    const live = this.#live;
+    if (live?.health === "unhealthy") {
+      const target = this.#kept.find(({ health }) => health === "healthy") ?? this.#kept[0];
+      if (target === undefined || this.#isRevoked(target)) return FAILED;
+      this.#live = null;
+      this.#switchTo({ ...target, health: "healthy" }, "cancelled");
+      this.#failed = live;
+      return OK;
+    }
+    if (this.#latest !== "assets" || this.#isRevoked(live)) return FAILED;
+    this.#record("cancelled");
+    return OK;
+  }
+
+  delete(): Prediction {
+    if (this.#live === null && this.#failed === null) return OK;
+    this.#switchTo(null, "removed");
+    this.#isDeleted = true;
+    return OK;
+  }
+
+  /** Lets every period run out. */
+  wait(): void {
+    if (this.#live?.expires === true) {
+      this.#switchTo(null, "removed");
+      this.#kept = this.#kept.filter(({ expires }) => !expires);
+    }
+    for (const { retained } of this.#releases())
+      for (const name of retained?.keys() ?? []) retained?.set(name, "expired");
+  }
+
+  revoke(): void {
+    this.#isColleagueRevoked = true;
+  }
+
+  #isRevoked(release: Release | null): boolean {
+    return this.#isColleagueRevoked && release?.isByColleague === true;
+  }
+
+  #releases(): readonly Release[] {
+    return [this.#live, this.#failed, ...this.#kept].filter((each) => each !== null);
+  }
+
+  #switchTo(release: Release | null, event: PathEvent): void {
+    const replaced = this.#live === null || this.#live.health === "unverified" ? [] : [this.#live];
+    this.#kept = [...replaced, ...this.#kept].filter(
+      ({ files }) => release === null || !isSameBuild(files, release.files),
+    );
+    [this.#live, this.#failed, this.#isDeleted] = [release, null, false];
+    this.#record(event);
+  }
+
+  #record(event: PathEvent): void {
+    this.#latest = event;
+    this.#changes += 1;
+    // A period counts from the last switch to a version, so it may start again.
+    for (const { retained } of this.#releases())
+      for (const [name, state] of retained ?? []) if (state === "expired") retained?.set(name, "unspecified");
+  }
+}

@@ -1,0 +1,239 @@
+/**
+ * Runs a sequence of operations, and compares the cluster with the model after each one.
+ *
+ *   first build -> [a server stops] -> operations -> dry run of a rollback -> [it returns] -> expiry -> a server joins
+ */
+import { unreachable } from "../../../kernel/core/base/assert.ts";
+import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
+import { type CommandOperation, printOperation } from "./operations.ts";
+import {
+  PathModel,
+  buildOf,
+  type Files,
+  type DeploymentPrediction,
+  type Prediction,
+  type ServedFiles,
+} from "./path-model.ts";
+import type {
+  SequenceDriver,
+  Signer,
+  Waiting,
+  RunningCommand,
+  Invocation,
+  CommandResult,
+} from "./sequence-driver.ts";
+
+/** The build that staging has had before, and still retains. */
+const ABANDONED_BUILD = 0;
+
+type Sequence<Wait> = {
+  readonly driver: SequenceDriver<Wait>;
+  readonly model: PathModel;
+  /** Names the current step in a failure. */
+  step: string;
+  approver: Signer;
+  hasStaging: boolean;
+};
+
+export function* runSequence<Wait>(
+  driver: SequenceDriver<Wait>,
+  operations: readonly CommandOperation[],
+): Waiting<Wait, void> {
+  const model = new PathModel(driver);
+  const run: Sequence<Wait> = {
+    driver,
+    model,
+    step: "the first build",
+    approver: "colleague",
+    hasStaging: false,
+  };
+  yield* perform(run, { command: "sync", options: [], variant: undefined }, 1);
+  if (driver.hasServerDown) yield* driver.changeServers("stop");
+  let paused: Waiting<Wait, void> | undefined;
+  for (const [at, operation] of operations.entries()) {
+    run.step = `operation ${at + 1}, ${printOperation(operation)}`;
+    if (operation.command === "wait" || operation.command === "revoke") yield* paused ?? [];
+    const next = yield* perform(run, operation, at + 2);
+    yield* paused ?? [];
+    paused = next;
+  }
+  yield* paused ?? [];
+
+  const [target, page] = [model.rollbackTarget(), yield* driver.previewRollback()];
+  const expected = target && (target["index.html"] ?? "");
+  if (page !== expected)
+    driver.fail(`a rollback would restore ${page ?? "nothing"} instead of ${expected ?? "nothing"}`);
+  run.step = "the last build";
+  if (!model.canCatchUp())
+    yield* perform(run, { command: "sync", options: [], variant: undefined }, operations.length + 2);
+  run.step = "the return of a server";
+  if (driver.hasServerDown) {
+    yield* driver.changeServers("start");
+    yield* expectFiles(run);
+  }
+  run.step = "the expiry";
+  if (operations.some(({ options }) => options.includes("expires")))
+    yield* perform(run, { command: "wait", options: [], variant: undefined }, 0);
+  run.step = "a new server";
+  yield* driver.changeServers("join");
+  yield* expectFiles(run);
+}
+
+/** Returns the rest of the operation if its client is paused. `number` is that of its build. */
+function* perform<Wait>(
+  run: Sequence<Wait>,
+  operation: CommandOperation,
+  number: number,
+): Waiting<Wait, Waiting<Wait, void> | undefined> {
+  const [{ driver, model }, { command, options, variant }] = [run, operation];
+  const common = { path: "site", signer: variant === "colleague" ? variant : "owner", options } as const;
+  const files = variant === "empty" ? {} : buildOf(variant === "again" ? 1 : number);
+  let paused: Waiting<Wait, void> | undefined;
+  switch (command) {
+    case "sync":
+    case "promote": {
+      const staging = command === "promote" ? yield* stage(run, files, variant === "untested") : null;
+      driver.failHook(
+        variant === "rejected" || variant === "unhealthy"
+          ? { event: variant === "rejected" ? "check" : "after", number }
+          : null,
+      );
+      paused = yield* deploy(run, { ...common, command, files }, variant, model.deploy(operation, files));
+      if (staging !== null) expectResult(run, yield* staging.exit(), { statuses: [0] });
+      break;
+    }
+    case "retry":
+      yield* deploy(run, { ...common, command }, variant, model.retry(operation));
+      break;
+    case "patch": {
+      const script = model.retainedScript();
+      const written = { "index.html": `page ${number}`, ...(script && { [script]: script }) };
+      yield* deploy(run, { ...common, command, files: written }, variant, model.patch(written));
+      break;
+    }
+    case "rollback":
+    case "stop":
+    case "delete":
+      expectResult(
+        run,
+        yield* driver.start({ ...common, command }).exit(),
+        model[command === "rollback" ? "rollBack" : command](),
+      );
+      break;
+    case "wait":
+      yield* driver.outlastPeriod();
+      model.wait();
+      break;
+    case "revoke":
+      yield* driver.revokeColleague();
+      run.approver = "approver";
+      model.revoke();
+      break;
+    default:
+      unreachable(command);
+  }
+  yield* expectFiles(run);
+  driver.failHook(null);
+  return paused;
+}
+
+/** Deploys a build to staging, which retains an abandoned one. */
+function* stage<Wait>(
+  run: Sequence<Wait>,
+  files: Files,
+  isUntested: boolean,
+): Waiting<Wait, RunningCommand<Wait>> {
+  const sync = { command: "sync", path: "staging", signer: "owner", allowEmpty: true } as const;
+  if (!run.hasStaging) yield* startApproved(run, { ...sync, options: [], files: buildOf(ABANDONED_BUILD) });
+  run.hasStaging = true;
+  return yield* startApproved(run, { ...sync, options: ["retain"], files }, isUntested ? "after" : undefined);
+}
+
+/** Runs a command up to its held hook or its exit. If it asks for an approval, it gets one and runs again. */
+function* startApproved<Wait>(
+  run: Sequence<Wait>,
+  invocation: Invocation,
+  held?: HookEvent,
+): Waiting<Wait, RunningCommand<Wait>> {
+  const { driver } = run;
+  const first = driver.start(invocation, held);
+  const images = (yield* first.reachHook())?.unapproved ?? [];
+  if (images.length === 0 || !driver.needsApproval) return first;
+  const signer = invocation.signer === "owner" ? run.approver : "owner";
+  expectResult(
+    run,
+    yield* driver.start({ command: "approve", path: invocation.path, signer, options: [], images }).exit(),
+    { statuses: [0] },
+  );
+  const second = driver.start(invocation, held);
+  yield* second.reachHook();
+  return second;
+}
+
+function* deploy<Wait>(
+  run: Sequence<Wait>,
+  invocation: Invocation,
+  variant: CommandOperation["variant"],
+  predicted: DeploymentPrediction,
+): Waiting<Wait, Waiting<Wait, void> | undefined> {
+  const { resume } = predicted;
+  const isSignalled = variant === "killed" || variant === "paused";
+  const client = yield* startApproved(run, invocation, resume && (isSignalled ? "check" : "after"));
+  if (resume === undefined) return void expectResult(run, yield* client.exit(), predicted);
+  function* finish(predict: () => Prediction): Waiting<Wait, void> {
+    run.step = `the ${variant} command, after ${run.step}`;
+    if (variant === "paused") client.signal("resume");
+    expectResult(run, yield* client.exit(), predict());
+    yield* expectFiles(run);
+  }
+  if (isSignalled) {
+    client.signal(variant === "killed" ? "kill" : "pause");
+    return variant === "paused" ? finish(resume) : undefined;
+  }
+  const command = variant === "stopped" ? "stop" : "rollback";
+  expectResult(
+    run,
+    yield* run.driver.start({ command, path: "site", signer: "owner", options: [] }).exit(),
+    predicted,
+  );
+  return void (yield* finish(resume));
+}
+
+function expectResult<Wait>(
+  { driver, step }: Sequence<Wait>,
+  { status, warnings, output }: CommandResult,
+  { statuses, warning }: Prediction,
+): void {
+  if (!statuses.includes(status))
+    driver.fail(`${step}: exit status ${status} instead of ${statuses.join(" or ")}: ${output}`);
+  if (warning !== undefined && !warnings.includes(warning))
+    driver.fail(`${step}: no warning ${warning}: ${output}`);
+}
+
+function* expectFiles<Wait>({ driver, model, step }: Sequence<Wait>): Waiting<Wait, void> {
+  const findDifferences = (): readonly string[] =>
+    [...driver.read()].flatMap(([server, files], at) =>
+      describeDifferences(files, model.servedBy(at === 0)).map((each) => `${server} ${each}`),
+    );
+  yield* driver.settle(() => findDifferences().length === 0);
+  const [difference] = findDifferences();
+  if (difference !== undefined) driver.fail(`${step}: ${difference}`);
+}
+
+function describeDifferences(found: Files | null, expected: ServedFiles | null): readonly string[] {
+  if (found === null || expected === null)
+    return found === expected
+      ? []
+      : [
+          found === null
+            ? "does not have the path"
+            : `serves ${found["index.html"] ?? "the path"} instead of nothing`,
+        ];
+  return Object.keys({ "index.html": "", ...expected.files, ...found }).flatMap((name) => {
+    const [actual, wanted] = [found[name], expected.files[name]];
+    if (actual === wanted || (wanted === undefined && expected.optional.includes(name))) return [];
+    return actual === undefined
+      ? `is missing ${name}`
+      : `serves ${actual}${wanted === undefined ? "" : ` instead of ${wanted}`}`;
+  });
+}

@@ -1,0 +1,59 @@
+/**
+ * What a command sequence needs from a cluster. The simulator implements it with the kernel's routines, and
+ * `npm run deployments` with the command line. Each yields its own kind of `Wait`.
+ */
+import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
+import type { CommandOption } from "./operations.ts";
+import type { Files, ClusterConditions } from "./path-model.ts";
+
+export type Waiting<Wait, Value> = Generator<Wait, Value, void>;
+/** `approver` approves once the colleague has left. */
+export type Signer = "owner" | "colleague" | "approver";
+
+/** `retain` means `assets/**`, `exclude` means `*.map`, and `canary` the first server. `promote` takes staging to the site. */
+export type Invocation = {
+  readonly path: "site" | "staging";
+  readonly signer: Signer;
+  readonly options: readonly CommandOption[];
+} & (
+  | { readonly command: "sync" | "patch"; readonly files: Files; readonly allowEmpty?: true }
+  | { readonly command: "approve"; readonly images: readonly string[] }
+  | { readonly command: "promote" | "rollback" | "retry" | "stop" | "delete" }
+);
+
+/** `warnings` are reason codes, and `unapproved` the images that the command asks to have approved. */
+export type CommandResult = {
+  readonly status: number;
+  readonly warnings: readonly string[];
+  readonly unapproved: readonly string[];
+  readonly output: string;
+};
+
+export type RunningCommand<Wait> = {
+  /** Waits until the command has exited, or returns null once its held hook has started. */
+  reachHook(): Waiting<Wait, CommandResult | null>;
+  signal(signal: "kill" | "pause" | "resume"): void;
+  exit(): Waiting<Wait, CommandResult>;
+};
+
+export type SequenceDriver<Wait> = ClusterConditions & {
+  /**
+   * Starts a command, with `--confirm majority` if a server is down. A held `check` hook ends after the next signal. A held
+   * `after` hook ends after the next command has exited or a server has accepted it.
+   */
+  start(invocation: Invocation, held?: HookEvent): RunningCommand<Wait>;
+  /** Makes a hook fail for the build with this number, until the next call. */
+  failHook(failure: { readonly event: HookEvent; readonly number: number } | null): void;
+  /** Returns the `index.html` of the version that `rollback --dry-run` chooses, "" if it has none, or null if the command fails. */
+  previewRollback(): Waiting<Wait, string | null>;
+  /** Returns the site's files on each running server, without the manifest. The canary is the first. */
+  read(): ReadonlyMap<string, Files | null>;
+  /** Waits until the condition holds and the servers are idle, or until a timeout. */
+  settle(condition: () => boolean): Waiting<Wait, void>;
+  /** Waits for the period of `retain` and `expires`, which is longer than any sequence. */
+  outlastPeriod(): Waiting<Wait, void>;
+  revokeColleague(): Waiting<Wait, void>;
+  /** Stops the last server, starts it again, or adds a new one. */
+  changeServers(change: "stop" | "start" | "join"): Waiting<Wait, void>;
+  fail(message: string): never;
+};

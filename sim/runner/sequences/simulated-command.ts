@@ -1,0 +1,186 @@
+/** Runs one command of a sequence with the kernel's routines, and maps its result as the command line does. */
+import type { DeploymentNotice } from "../../../kernel/client/deployment/outcome.ts";
+import type { DeploymentContent } from "../../../kernel/client/deployment/request.ts";
+import { runDeployment } from "../../../kernel/client/deployment/run.ts";
+import { approveImages, deletePath } from "../../../kernel/client/records/commands.ts";
+import { applyChange } from "../../../kernel/client/update/change.ts";
+import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
+import { utf8Encode } from "../../../kernel/core/base/text.ts";
+import type { VPath, ImageId } from "../../../kernel/core/model/ids.ts";
+import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
+import type { CommandOption } from "../../model/commands/operations.ts";
+import type { Files } from "../../model/commands/path-model.ts";
+import type { Signer, Invocation } from "../../model/commands/sequence-driver.ts";
+import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
+import type { Content, ContentEntry } from "../../world/disk/content/content-types.ts";
+import { fileOf } from "../../world/disk/content/generated-trees.ts";
+import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import { startUpdateClient } from "../clients/changing-clients.ts";
+import { type CommandTools, commandProcess } from "../clients/deploy-process.ts";
+import { requestOptionsOf } from "../clients/deployment-host.ts";
+import { recordSettingsOf } from "../clients/record-commands.ts";
+import { immediately } from "../clients/routine-machine.ts";
+import type { UpdateClient } from "../clients/update-process.ts";
+import { type SimulatedCluster, secretOf } from "../cluster/cluster-state.ts";
+
+export const SEQUENCE_PATHS = { site: "/site/app" as VPath, staging: "/site/staging" as VPath };
+export const SEQUENCE_KEYS: Readonly<Record<Signer, SigningKey>> = {
+  owner: "known",
+  colleague: "second",
+  approver: "stranger",
+};
+
+const DEADLINE_MS = 120_000;
+const APPROVAL_MS = 86_400_000;
+const WARNING_CODES: Partial<Record<DeploymentNotice["kind"], string>> = {
+  retained_files_removed: "assets_deleted",
+  restored_as_kept: "not_retained",
+};
+
+export type CommandSettings = {
+  readonly client: string;
+  readonly to: readonly string[];
+  readonly periodMs: number;
+  readonly hasServerDown: boolean;
+  readonly dryRun?: boolean;
+};
+/** `target` is the image that a dry run has chosen. */
+export type SimulatedResult = {
+  status: number;
+  warnings: string[];
+  unapproved: readonly string[];
+  output: string;
+  target?: ImageId;
+};
+
+/** The result is complete once the client's process has exited. */
+export function startCommand(
+  cluster: SimulatedCluster,
+  invocation: Invocation,
+  settings: CommandSettings,
+): SimulatedResult {
+  const result: SimulatedResult = { status: -1, warnings: [], unapproved: [], output: "" };
+  const [key, path] = [SEQUENCE_KEYS[invocation.signer], SEQUENCE_PATHS[invocation.path]];
+  const line = { ...settings, path, content: 0, skew: 0, deadline: DEADLINE_MS * MILLISECOND };
+  const confirm = settings.hasServerDown ? "majority" : null;
+  let nextImage: ImageId | undefined;
+
+  function* run(client: UpdateClient, tools: CommandTools): UpdateRoutine<number> {
+    const { command } = invocation;
+    const records = recordSettingsOf(cluster, client, key);
+    if (command === "approve")
+      return (yield* approveImages(records, invocation.images as ImageId[], APPROVAL_MS)).kind === "stored"
+        ? 0
+        : 77;
+    if (command === "delete") {
+      const deletion = yield* deletePath({
+        ...records,
+        deadlineMs: DEADLINE_MS,
+        allowsOlderServers: false,
+        confirm: () => immediately(true),
+      });
+      result.output = deletion.kind;
+      if (deletion.kind === "nothing_there") return deletion.deletedAt === null ? 66 : 0;
+      return deletion.kind === "stored" && deletion.lagging.length + deletion.refusals.length === 0 ? 0 : 75;
+    }
+    if (command === "patch") {
+      const source = tools.write(contentOf(invocation.files));
+      const change = yield* applyChange<never>(
+        { ...client.settings, mustConfirm: confirm !== null, redo: 0, oldImage: null },
+        {
+          prepare: ({ index }) => immediately({ kind: "ready", source: { source, base: index } }),
+          beforeRedo() {},
+        },
+      );
+      if (change.kind === "unreadable") return change.error.code === "nothing_there" ? 66 : 75;
+      return change.kind === "revoked"
+        ? 65
+        : change.kind === "uploaded" && change.result.outcome.kind === "made"
+          ? 0
+          : 75;
+    }
+    const has = (option: CommandOption): boolean => invocation.options.includes(option);
+    const isExcluded = (name: string): boolean => has("exclude") && name.endsWith(".map");
+    const from = { path: SEQUENCE_PATHS.staging, cluster: { name: "staging", entryPoints: settings.to } };
+    const content: DeploymentContent =
+      command === "sync"
+        ? {
+            intent: "deploy",
+            uploads: [
+              {
+                source: tools.write(contentOf(invocation.files, isExcluded)),
+                path,
+                mode: "replace",
+                oldImage: null,
+              },
+            ],
+          }
+        : command === "promote"
+          ? { intent: command, path, mode: "replace", from, version: null }
+          : { intent: command, path, to: null };
+    const { periodMs, dryRun = false } = settings;
+    const outcome = yield* runDeployment(
+      {
+        ...requestOptionsOf(settings.to, records.startedAt),
+        ...content,
+        confirm,
+        dryRun,
+        deadlineMs: DEADLINE_MS,
+        allowEmpty: "allowEmpty" in invocation,
+        canary: has("canary") ? [{ kind: "count", servers: 1 }] : null,
+        expiresMs: has("expires") ? periodMs : null,
+        retention: has("retain")
+          ? { policy: { patterns: ["assets/**"], periodMs }, dropsRetained: false }
+          : null,
+      },
+      {
+        ...tools.host,
+        exclusionsOf: () => isExcluded,
+        notify(_, notice) {
+          result.warnings.push(WARNING_CODES[notice.kind] ?? notice.kind);
+          if (notice.kind === "steps_ended") result.output += ` ${notice.ended.kind}`;
+        },
+      },
+    );
+    if (outcome.kind === "release_planned") result.target = outcome.plan.target.image;
+    if (outcome.kind !== "refused") return outcome.kind !== "uploaded" || outcome.succeeded ? 0 : 3;
+    result.output = outcome.refusal.kind === "guard" ? outcome.refusal.finding.guard : outcome.refusal.kind;
+    return command === "sync" && result.output === "empty" ? 1 : 3;
+  }
+
+  startUpdateClient(
+    cluster,
+    line,
+    secretOf(cluster.script, key),
+    () => (client) =>
+      commandProcess(cluster, client, {
+        key,
+        confirm,
+        isRetry: invocation.command === "retry",
+        rewrite(job) {
+          ({ nextImage } = job);
+          return job;
+        },
+        reported(report) {
+          if (report.type === "rejected" && needsApproval(report.reason))
+            result.unapproved = [report.image, nextImage ?? report.image];
+          if (report.type === "rejected" || report.type === "aborted") result.output += ` ${report.reason}`;
+          if (report.type === "finished") result.output += ` ${report.why}`;
+        },
+        *routineOf(tools) {
+          result.status = yield* run(client, tools);
+          return result.status === 0 ? "made" : "unknown";
+        },
+      }),
+  );
+  return result;
+}
+
+function contentOf(files: Files, isExcluded = (_: string): boolean => false): Content {
+  const content = new Map<string, ContentEntry>();
+  for (const [name, text] of Object.entries(files).filter(([each]) => !isExcluded(each))) {
+    if (name.includes("/")) content.set(name.slice(0, name.indexOf("/")), { kind: "directory" });
+    content.set(name, fileOf(utf8Encode(text)));
+  }
+  return content;
+}
