@@ -11,7 +11,7 @@ import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { formatConfigProblem } from "../../config/config-problem.ts";
 import { KeysWrong, type SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { AgentWarning } from "../../crypto/ssh-keys/key-signer.ts";
-import { type TlsConnection, connectTls, NO_SESSION } from "./connect.ts";
+import { type TlsConnection, connectTls } from "./connect.ts";
 import type { Dialler } from "./dialler.ts";
 import { type KnownClusters, parseFingerprints } from "./known-clusters.ts";
 import { FIRST_KEY_NAME, serverNameOf } from "./sni-name.ts";
@@ -152,19 +152,12 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
         : (expected?.[1].slice(0, 1) ?? []);
     const [first, next] = [...new Set(firsts)].slice(attempt);
     const serverName = first === undefined ? FIRST_KEY_NAME : serverNameOf(first);
-    const handshake = (): ReturnType<typeof connectTls> =>
-      connectTls({ address, localAddress, serverName, tunnel, signal: trust.signal });
-    // A server that is stopping also resets the connection. Only a second reset suggests that it does not use TLS.
-    const connected = await handshake()
-      .catch((error: unknown) => {
-        if (expected !== null && isNoTls(error)) return handshake();
-        throw error;
-      })
-      .catch((error: unknown) => {
-        onAttempt(address, expected !== null && isNoTls(error) ? "no_tls" : null);
-        if (expected !== null && isNoTls(error)) notify({ kind: "no_tls", host, expected: expected[0] });
-        throw error;
-      });
+    const options = { address, localAddress, serverName, tunnel, signal: trust.signal };
+    const connected = await connectTls(options).catch((error: unknown) => {
+      onAttempt(address, expected !== null && isNoTls(error) ? "no_tls" : null);
+      if (expected !== null && isNoTls(error)) notify({ kind: "no_tls", host, expected: expected[0] });
+      throw error;
+    });
     const { socket, server: key } = connected;
     const contradiction = expected === null ? null : findContradiction(host, key, expected);
     if (contradiction !== null) {
@@ -257,8 +250,7 @@ export function createClientDialler(trust: ClientTrustOptions): Dialler {
   };
 }
 
+/** Only a response that is not TLS is evidence. A server that is stopping or at its connection limit resets connections. */
 function isNoTls(error: unknown): boolean {
-  if (!(error instanceof Error)) return false;
-  const code = "code" in error ? String(error.code) : "";
-  return error.cause === NO_SESSION || /^(ERR_SSL|EPROTO|ECONNRESET)/.test(code);
+  return error instanceof Error && "code" in error && /^(ERR_SSL|EPROTO)/.test(String(error.code));
 }

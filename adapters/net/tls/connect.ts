@@ -22,9 +22,6 @@ export const TLS_CIPHERS = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CH
 /** An empty CA list. Otherwise Node loads all root certificates, which takes longer than the whole handshake. */
 export const NO_AUTHORITIES: string[] = [];
 
-/** Error cause for a server that accepted the connection but closed it during the TLS handshake. */
-export const NO_SESSION = "no_session";
-
 /** Error cause for a handshake that timed out. */
 const TIMED_OUT = "no_answer";
 
@@ -85,8 +82,7 @@ export async function connectTls({
         }),
       );
     });
-    const closed = (): void =>
-      failed(new Error(`${address} closed the connection during the TLS handshake`, { cause: NO_SESSION }));
+    const closed = (): void => failed(new Error(`${address} closed the connection during the TLS handshake`));
     socket.once("error", failed);
     socket.once("close", closed);
     socket.once("secureConnect", () => {

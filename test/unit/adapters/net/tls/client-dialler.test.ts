@@ -263,26 +263,22 @@ test("the client authenticates with keys that need no passphrase first, and trie
 
 test("the client warns when a server that should use TLS responds in plaintext, but not when it refuses the connection", async () => {
   const plaintext = await listen(createPlain((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")));
-  const ending = await listen(createPlain((socket) => socket.destroy()));
   const { open, notices, dialler } = createClient({ named: [keyOne.id] });
   expect(dialler.wantsTls(plaintext, false)).toBe(true);
-  for (const address of [plaintext, ending, "127.0.0.1:1" as Address])
-    await expect(open(address)).rejects.toThrow();
+  for (const address of [plaintext, "127.0.0.1:1" as Address]) await expect(open(address)).rejects.toThrow();
   expect(notices.map(({ kind, host }) => [kind, host])).toEqual([
     ["no_tls", `node:${plaintext.split(":")[1]}`],
-    ["no_tls", `node:${ending.split(":")[1]}`],
   ]);
 });
 
-test("the client does not mistake a server that stops during the handshake for one without TLS", async () => {
-  const server = createPlain((socket) => {
-    server.close();
-    socket.destroy();
-  });
-  const { open, notices } = createClient({ named: [keyOne.id] });
-  await expect(open(await listen(server))).rejects.toThrow("ECONNREFUSED");
-  expect(notices).toEqual([]);
-});
+test.each(["destroy", "resetAndDestroy"] as const)(
+  "the client does not mistake a server that sheds connections with %s for one without TLS",
+  async (shed) => {
+    const { open, notices } = createClient({ named: [keyOne.id] });
+    await expect(open(await listen(createPlain((socket) => socket[shed]())))).rejects.toThrow();
+    expect(notices).toEqual([]);
+  },
+);
 
 test("connects with a warning when there is no home directory or known_clusters is unusable", async () => {
   const { address } = await startServer(keyOne);
