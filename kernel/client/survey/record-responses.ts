@@ -171,16 +171,14 @@ function recordPage(
 ): readonly AcceptedPage[] {
   const base = server.needed.get(path);
   if (base === undefined) return [];
-  const { page, date, status, timedOut } = response;
-  const isHistory = path.startsWith(HISTORY_ROUTE);
+  const { page, date, status } = response;
   const isDefinite = status !== undefined && status < 500;
-  if (isHistory && (page !== null || isDefinite)) server.isHistoryLate = false;
-  else if (isHistory && timedOut === true) server.isHistoryLate = true;
   if (page !== null) {
     server.needed.delete(path);
     return [{ path, base, page, date }];
   }
-  if (isOptionalPage(path) && (isDefinite || !isHistory)) server.unavailable.add(path);
+  // Older servers have no history page, but a failed request must not be mistaken for an empty history.
+  if (isOptionalPage(path) || (isDefinite && path.startsWith(HISTORY_ROUTE))) server.unavailable.add(path);
   else failRoute(route, isDefinite ? "failed" : "retryable", response);
   return [];
 }

@@ -8,9 +8,8 @@
  * not one per page or attempt. `record-responses.ts` records the results.
  */
 import type { Effect } from "../../boundary/effect.ts";
-import type { Address, MachineId, Now } from "../../core/model/ids.ts";
+import { type Address, keyOf, type MachineId, type Now } from "../../core/model/ids.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
-import { HISTORY_ROUTE } from "../../boundary/status/status-page-parser.ts";
 import { firstBatch, printRelayRequest, type RelayTarget } from "../../boundary/status/relay.ts";
 import type { PeerSighting, SurveyRoute, SurveyTarget, SurveyState } from "./state.ts";
 
@@ -29,12 +28,9 @@ export function createRoute(): SurveyRoute {
   return { inFlight: new Set(), attempts: 0, state: "unused", hasTimedOut: false };
 }
 
-/**
- * Returns true for pages that a server may fail to provide and still count as responsive. Older servers have no history
- * page.
- */
+/** Returns true for pages that a server may fail to provide and still count as responsive. */
 export function isOptionalPage(page: string): boolean {
-  return page === "/configs/" || page === "/cluster/configs/" || page.startsWith(HISTORY_ROUTE);
+  return page === "/configs/" || page === "/cluster/configs/";
 }
 
 /**
@@ -47,11 +43,14 @@ export function advanceSurveyRequests(
   now: Now,
   out: Effect[],
 ): void {
+  if (server.holdingsSource === "history" && missingPages(server).length === 0)
+    fallBackToListings(state, server);
   // Compare the set sizes before calling `missingPages`, which is slow: this runs on every event, and a server may have
   // thousands of listings.
   if (server.needed.size <= server.unavailable.size && missingPages(server).length === 0) {
     if (server.peerList.kind === "deferred") return;
-    if (server.listings.size === 0 || server.isBalancer || server.hasRecheckedDownloads)
+    const hasListings = server.holdingsSource === "listings" && server.listings.size > 0;
+    if (!hasListings || server.isBalancer || server.hasRecheckedDownloads)
       return finish(state, server, "done");
     // A listing also names images that are still downloading. A download that started after `/downloading/` was served
     // would look complete, so that page is fetched again after the listings.
@@ -62,10 +61,16 @@ export function advanceSurveyRequests(
   advanceDirect(state, server, out);
   const isRelaying = advanceRelayed(state, server, now, out);
   if (isRelaying || !hasFailed(server.direct)) return;
-  // A history request that timed out must not be mistaken for an empty history.
-  const isComplete = !server.isHistoryLate && missingPages(server).every(isOptionalPage);
+  const isComplete = server.holdingsSource !== "history" && missingPages(server).every(isOptionalPage);
   if (isComplete && server.peerList.kind === "deferred") return;
   finish(state, server, isComplete ? "done" : "silent");
+}
+
+/** The history page has no holdings if the server is older, or the path is a base directory or is not configured. */
+function fallBackToListings({ config: { path } }: SurveyState, server: SurveyTarget): void {
+  const isIrrelevant = server.isBalancer || (path !== null && server.keys?.has(`/${keyOf(path)}`) === false);
+  server.holdingsSource = isIrrelevant ? "none" : "listings";
+  if (!isIrrelevant) server.needed.set("/downloading/", null).set("/base-dirs/", null);
 }
 
 /** Fetches a status page from a server again, the same way as before: directly or through the same relay. */
@@ -89,10 +94,10 @@ function advanceDirect(state: SurveyState, server: SurveyTarget, out: Effect[]):
   const { direct } = server;
   if (direct.state === "retryable" && direct.inFlight.size === 0) {
     const attemptsMax = server.hasResponded && !direct.hasTimedOut ? BALANCED_ATTEMPTS_MAX : ATTEMPTS_MAX;
-    if (direct.attempts < attemptsMax && !isAlias(state, server)) beginAttempt(state, server, direct);
+    if (direct.attempts < attemptsMax && !isAlias(state, server)) beginAttempt(server, direct);
     else direct.state = "failed";
   }
-  if (direct.state === "unused") beginAttempt(state, server, direct);
+  if (direct.state === "unused") beginAttempt(server, direct);
   const isAllInFlight = direct.inFlight.size >= Math.max(1, server.needed.size - server.unavailable.size);
   if (direct.state !== "working" || isAllInFlight) return;
   for (const page of missingPages(server))
@@ -117,7 +122,7 @@ function advanceRelayed(state: SurveyState, server: SurveyTarget, now: Now, out:
   }
   if (relays.length === 0) return false;
   if (now.mono < server.relayBackoff.until) return true;
-  if (relayed.state !== "working") beginAttempt(state, server, relayed);
+  if (relayed.state !== "working") beginAttempt(server, relayed);
   const relay = relays[(relayed.attempts - 1) % relays.length];
   if (relay !== undefined)
     sendPageRequest(state, server, firstBatch(missingPages(server)), relay.address, false, out);
@@ -143,14 +148,14 @@ function hasUsedHeadStart(state: SurveyState, server: SurveyTarget, now: Now): b
   );
 }
 
-function beginAttempt(state: SurveyState, server: SurveyTarget, route: SurveyRoute): void {
+function beginAttempt(server: SurveyTarget, route: SurveyRoute): void {
   route.attempts += 1;
   route.state = "working";
   route.hasTimedOut = false;
   server.unavailable.clear();
   // Fetch `/downloading/` again. A listing also names images that are still downloading, so an outdated list of
   // downloads could make them look complete.
-  if (state.config.holdings !== false && !server.isBalancer) server.needed.set("/downloading/", null);
+  if (server.holdingsSource === "listings" && !server.isBalancer) server.needed.set("/downloading/", null);
 }
 
 function sendPageRequest(

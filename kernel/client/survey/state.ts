@@ -136,8 +136,6 @@ export type SurveyTarget = {
    * Optional status pages that we no longer wait for, because requesting them over the current route returned an error.
    */
   readonly unavailable: Set<string>;
-  /** True if the latest request for the server's version history timed out. */
-  isHistoryLate: boolean;
   readonly direct: SurveyRoute;
   readonly relayed: SurveyRoute;
   /**
@@ -175,6 +173,8 @@ export type SurveyTarget = {
   peerList: PeerListState;
   /** The contents of the server's `/downloading/` page. */
   downloading: JsonPage;
+  /** Where the holdings will come from. `none` if they are not wanted, or the history page has supplied them. */
+  holdingsSource: "history" | "listings" | "none";
   /** True once `/downloading/` has been requested again, after the last listing arrived. */
   hasRecheckedDownloads: boolean;
   versions: readonly ListedVersion[] | null;

@@ -2,11 +2,12 @@
  * Survey: the client state machine that finds all servers of a cluster, and reports which images each one has and when
  * they were signed.
  *
- * It reads only HTTP status pages, which 0.6.12 also serves. It follows peer lists to discover servers, including
+ * It reads only HTTP status pages, and needs only those of 0.6.12. It follows peer lists to discover servers, including
  * listed servers that no peer has ever seen.
  *
  *   per server:  status, configuration, base directories, downloads, peers -> listings -> done | silent
  *
+ * For one path, its history page replaces the base directories, downloads and listings, which grow with the number of paths.
  * `routing.ts` decides whether each page is fetched directly, retried or relayed, and `peer-lists.ts` which peer lists
  * are fetched at all. `docs/reference/server.md` documents the pages.
  */
@@ -16,6 +17,7 @@ import type { Event } from "../../boundary/event.ts";
 import {
   type Address,
   type MonoMs,
+  nameOf,
   type Now,
   parentOf,
   parseMachineId,
@@ -219,9 +221,10 @@ function plan(state: SurveyState, now: Now, out: Effect[]): void {
     const isListWanted = state.configRequests < CONFIG_REQUESTS_MAX || isSmallCluster(state);
     if (isListWanted) server.peerList = { kind: "requested" };
     const pages = ["/status/", ...(isListWanted ? [PEERS_PAGE] : []), "/configs/"];
-    if (state.config.holdings !== false) pages.push("/downloading/", "/base-dirs/");
-    if (state.config.history === true && state.config.path !== null)
-      pages.push(historyPagePath(state.config.path));
+    const path = state.config.history === true ? state.config.path : null;
+    if (state.config.holdings !== false) server.holdingsSource = path === null ? "listings" : "history";
+    if (server.holdingsSource === "listings") pages.push("/downloading/", "/base-dirs/");
+    if (path !== null) pages.push(historyPagePath(path));
     if (state.configRequests < CONFIG_REQUESTS_MAX) {
       state.configRequests += 1;
       pages.push("/cluster/configs/");
@@ -295,10 +298,17 @@ function applyPage(
       }
       return;
     default:
-      if (page.startsWith(HISTORY_ROUTE)) {
-        if (state.config.path !== null) server.versions = parseListedVersions(body, state.config.path);
+      if (page.startsWith(HISTORY_ROUTE) && state.config.path !== null) {
+        const { path } = state.config;
+        server.versions = parseListedVersions(body, path);
         server.refused = parseRefusedVersion(body);
         server.rules = parsePathRules(body);
+        // A name that contains `%` can share its URL with another path.
+        if (server.holdingsSource !== "history" || body["head"] === undefined || body["path"] !== path)
+          return;
+        server.holdingsSource = "none";
+        server.listings.set(parentOf(path) ?? path, { [nameOf(path)]: body["head"] });
+        server.downloading = { [path]: body["download"] };
         return;
       }
       for (const name of Object.keys(body)) {
@@ -414,7 +424,6 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     firstRequestAt: 0 as MonoMs,
     needed: new Map(),
     unavailable: new Set(),
-    isHistoryLate: false,
     direct: createRoute(),
     relayed: createRoute(),
     responder: null,
@@ -433,6 +442,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     peers: new Set(),
     peerList: { kind: "deferred" },
     downloading: {},
+    holdingsSource: "none",
     hasRecheckedDownloads: false,
     versions: null,
     refused: null,

@@ -65,7 +65,7 @@ export function statusPage(node: NodeState, target: string): Json | null {
 
 function unfilteredPage(node: NodeState, path: string): Json | null {
   if (path.startsWith("/list-dir/")) return listDirPage(node, path.slice("/list-dir".length));
-  if (path.startsWith(HISTORY_ROUTE)) return historyPage(node, path.slice(HISTORY_ROUTE.length - 1));
+  if (path.startsWith(HISTORY_ROUTE)) return pathPage(node, path.slice(HISTORY_ROUTE.length - 1));
   if (path.startsWith(LOG_ROUTE)) return logPage(node, path.slice(LOG_ROUTE.length - 1));
   if (path.startsWith(CONFIRMATION_ROUTE))
     return confirmationPage(node, path.slice(CONFIRMATION_ROUTE.length - 1));
@@ -231,13 +231,23 @@ export function progressOf(node: NodeState, download: Download): { readonly [key
 /** Lists the running downloads, each with the committed version at its path. */
 function downloadingPage(node: NodeState): Json {
   const all = [...node.downloads.running.values()].toSorted((a, b) => compareVPath(a.path, b.path));
-  return Object.fromEntries(
-    all.map((each) => {
-      const committed = heldVersionToJson(node.catalog, each.path);
-      const fields = { ...progressOf(node, each), committed, has_source: each.sourceLostSince === null };
-      return [each.path, { ...fields, ...commitDelayFieldsOf(node, each) }];
-    }),
-  );
+  return Object.fromEntries(all.map((each) => [each.path, downloadToJson(node, each)]));
+}
+
+function downloadToJson(node: NodeState, download: Download): Json {
+  const committed = heldVersionToJson(node.catalog, download.path);
+  const fields = { ...progressOf(node, download), committed, has_source: download.sourceLostSince === null };
+  return { ...fields, ...commitDelayFieldsOf(node, download) };
+}
+
+/** Adds a path's entries in `/list-dir/` and `/downloading/` to its history, so that a survey needs neither page. */
+function pathPage(node: NodeState, text: string): Json {
+  const page = historyPage(node, text);
+  if (page === null) return null;
+  const head = advertisedHeadAt(node.catalog, page.path);
+  const running = [...node.downloads.running.values()].findLast(({ path }) => path === page.path);
+  const download = running === undefined ? null : downloadToJson(node, running);
+  return { ...page, head: head && headToJson(node.catalog, page.path, head), download };
 }
 
 /**

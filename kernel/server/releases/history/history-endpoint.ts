@@ -5,7 +5,7 @@
 import { roleAt } from "../../../reconciliation/logged-version.ts";
 import type { VersionRole } from "../../../reconciliation/version-role.ts";
 import { newerRejectedVersionAt } from "../../monitoring/outdated-paths.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
+import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import { settingsOf } from "../../../boundary/config.ts";
@@ -117,7 +117,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
 }
 
 function isKnown(node: NodeState, path: VPath): boolean {
-  const hasImage = getEntry(node.catalog, path).committed !== null;
+  const hasImage = headOf(getEntry(node.catalog, path)) !== null;
   return hasImage || retainedAt(node.history, path).length > 0 || newerRejectedVersionAt(node, path) !== null;
 }
 

@@ -184,7 +184,7 @@ test.each(["dropped", "busy"] as const)(
 
 test("a survey with `prefersDirect` retries a timed-out direct request before it uses a relay", () => {
   const direct: FakeNetwork["direct"] = (server, page, nth) =>
-    nth === 1 && page !== "/list-dir/site" ? "dropped" : server;
+    nth === 1 && !["/base-dirs/", "/downloading/", "/list-dir/site"].includes(page) ? "dropped" : server;
   expect(survey({ direct, config: { prefersDirect: true } }).rows).toEqual(ALL_DIRECT);
 });
 
