@@ -38,7 +38,7 @@ import {
   trustedKeysOption,
 } from "../args/options.ts";
 import type { SurveyedServerAccess } from "../../client/connection/access-denials.ts";
-import { surveyWithRetry, surveyStatus } from "../../client/read/read-image.ts";
+import { surveyStatus } from "../../client/read/read-image.ts";
 import { formatHostHint } from "../project/choose-target.ts";
 import { describeDenial, reasonOfDenial } from "../../client/connection/diagnostics.ts";
 import { failRead } from "../output/failures.ts";
@@ -79,10 +79,7 @@ export default defineCommand({
   parse: surveyArgumentParser("/site"),
   run: withTrustedKeys(async (command, reporter) => {
     const destination = command.project?.destination ?? null;
-    const [surveyed, unfiltered] = await Promise.all([
-      surveyStatus(command.path, command),
-      destination === null ? [] : surveyWithRetry(null, command),
-    ]);
+    const surveyed = await surveyStatus(command.path, command);
     if (!surveyed.ok) {
       if (surveyed.code === "unreachable" && command.project === undefined && existsSync(PROJECT_FILE_NAME))
         reporter.note(`note: ${formatHostHint(surveyed.detail)}`);
@@ -114,7 +111,12 @@ export default defineCommand({
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }
     await printVoters(servers, command.path, command.access, reporter);
-    if (destination !== null) noteHiddenPaths(unfiltered, destination, reporter);
+    if (destination !== null) {
+      const { fetchInventory } = await import("../workflows/cluster/fetch-inventory.ts");
+      const shown = new Set(servers.flatMap(({ holdings }) => holdings.map(({ path }) => path)));
+      const { pathCount } = await fetchInventory(servers, [], command);
+      if (pathCount > shown.size) noteHiddenPaths(pathCount - shown.size, destination, reporter);
+    }
     noteIncompleteServerList(servers, reporter);
     noteFeatureDifferences(servers, reporter);
     return SYSEXIT.ok;
@@ -171,11 +173,8 @@ async function printVoters(
 }
 
 /** Counts the paths that the target's destination hides, because the user did not ask for that filter. */
-function noteHiddenPaths(servers: readonly SurveyedServer[], destination: VPath, reporter: Reporter): void {
-  const hidden = new Set(servers.flatMap(({ holdings }) => holdings.map(({ path }) => path)));
-  hidden.delete(destination);
-  if (hidden.size === 0) return;
-  const count = `${pluralise(hidden.size, "other path")} ${hidden.size === 1 ? "is" : "are"} not shown`;
+function noteHiddenPaths(hiddenCount: number, destination: VPath, reporter: Reporter): void {
+  const count = `${pluralise(hiddenCount, "other path")} ${hiddenCount === 1 ? "is" : "are"} not shown`;
   const message = `${count}, because the target selects ${printable(destination)}: use --all to show every path`;
   if (reporter.terminal === undefined) printWarning(reporter, { reason: "paths_hidden", message }, "note");
   else reporter.terminal.conclude([`Note: ${message}.`]);

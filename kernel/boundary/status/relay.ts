@@ -80,7 +80,8 @@ export type ResponseInfo = {
 export type PageResponse = ResponseInfo & { readonly page: JsonPage | null; readonly date?: UnixMs };
 
 function isRelayable(page: string): boolean {
-  if (RELAYABLE_PAGES.includes(page)) return true;
+  if (RELAYABLE_PAGES.includes(page) || /^\/inventory\/\?image=(?:[0-9a-f]|&image=)*$/.test(page))
+    return true;
   const prefix = RELAYABLE_PREFIXES.find((each) => page.startsWith(each));
   if (prefix === undefined || /[^!-~]|[#?]/.test(page)) return false;
   const path = page.slice(prefix.length - 1).replace(/\/$/, "");

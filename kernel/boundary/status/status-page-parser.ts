@@ -143,6 +143,7 @@ export function logPagePath(path: VPath): string {
   return `${LOG_ROUTE}${encodeUrlPath(path).slice(1)}/`;
 }
 export const LOG_ROUTE = "/log/";
+export const INVENTORY_ROUTE = "/inventory/";
 
 /**
  * Returns URLs that query the newest versions of `paths`, in as few batches as fit. Older releases respond with 404 or

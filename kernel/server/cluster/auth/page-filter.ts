@@ -9,6 +9,7 @@ import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts"
 import { directoryOfProblem } from "../../../boundary/status/problem-catalog.ts";
 import { keyOf, type VPath } from "../../../core/model/ids.ts";
 import {
+  INVENTORY_ROUTE,
   isJsonObject,
   NEWEST_ROUTE,
   type JsonPage,
@@ -67,6 +68,7 @@ const LOCAL_PAGES: ReadonlyMap<string, PageFilter> = new Map([
   ["/base-dirs/", byPath],
   [NEWEST_ROUTE, byPath],
   ["/configs/", byKey],
+  [INVENTORY_ROUTE, byKey],
   ["/deleted/", rows],
   ["/watching/", rows],
   ["/overview/", overview],

@@ -37,6 +37,7 @@ import { renderFilteredPage } from "../../cluster/auth/page-filter.ts";
 import { securityPage } from "../../cluster/auth/security-status.ts";
 import {
   HISTORY_ROUTE,
+  INVENTORY_ROUTE,
   LOG_ROUTE,
   NEWEST_ROUTE,
   parsePathParameters,
@@ -70,6 +71,8 @@ function unfilteredPage(node: NodeState, path: string): Json | null {
   if (path.startsWith(CONFIRMATION_ROUTE))
     return confirmationPage(node, path.slice(CONFIRMATION_ROUTE.length - 1));
   if (path.split("?", 1)[0] === NEWEST_ROUTE) return newestPage(node, parsePathParameters(path));
+  if (path.split("?", 1)[0] === INVENTORY_ROUTE)
+    return inventoryPage(node, path.match(/[0-9a-f]{64}/g) ?? []);
   return PAGES.get(path)?.(node) ?? MONITORING.get(path)?.(node) ?? readablePage(node, path);
 }
 
@@ -113,7 +116,14 @@ const MONITORING: ReadonlyMap<string, (node: NodeState) => Json> = new Map<strin
 
 function indexPage(): Json {
   return {
-    pages: [...PAGES.keys(), "/list-dir/BASE", "/history/PATH", "/log/PATH", NEWEST_ROUTE].slice(1),
+    pages: [
+      ...PAGES.keys(),
+      "/list-dir/BASE",
+      "/history/PATH",
+      "/log/PATH",
+      NEWEST_ROUTE,
+      INVENTORY_ROUTE,
+    ].slice(1),
     monitoring: [...MONITORING.keys()],
   };
 }
@@ -383,6 +393,26 @@ function newestPage(node: NodeState, paths: readonly VPath[]): Json {
     }),
   );
 }
+
+/** Counts the paths of each directory, and lists a few for each live image whose ID starts or ends like one of `ids`. */
+function inventoryPage({ catalog }: NodeState, ids: readonly string[]): Json {
+  const ends = new Set(ids.flatMap((id) => [id.slice(0, 8), id.slice(-8)]));
+  const page = new Map<string, { paths: number; live: { path: VPath; image: string }[] }>();
+  for (const [base, { entries }] of catalog.bases) {
+    const row = page.get(keyOf(base)) ?? { paths: 0, live: [] };
+    page.set(keyOf(base), row);
+    for (const name of entries.keys()) {
+      const path = `${base}/${name}` as VPath;
+      if (advertisedHeadAt(catalog, path) !== null) row.paths += 1;
+      const image = heldVersionAt(catalog, path)?.image ?? "";
+      if (!ends.has(image.slice(0, 8)) && !ends.has(image.slice(-8))) continue;
+      if (row.live.filter((each) => each.image === image).length < MATCHES_MAX)
+        row.live.push({ path, image });
+    }
+  }
+  return Object.fromEntries(page);
+}
+const MATCHES_MAX = 6; // `approve` shows five paths besides its own
 
 function clusterDownloading(node: NodeState): Json {
   return byMachine(node, (peer) =>

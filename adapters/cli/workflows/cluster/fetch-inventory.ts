@@ -1,0 +1,40 @@
+/** Looks beyond the path that a command is about, at a cost that does not depend on the number of paths. */
+import {
+  entriesOf,
+  listOf,
+  number,
+  object,
+  parsed,
+  text,
+} from "../../../../kernel/boundary/status/json-values.ts";
+import { imageId, INVENTORY_ROUTE } from "../../../../kernel/boundary/status/status-page-parser.ts";
+import { type ImageId, parseVPath } from "../../../../kernel/core/model/ids.ts";
+import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
+import { createStatusClient } from "../../../client/connection/status-client.ts";
+import { surveyWithRetry } from "../../../client/read/read-image.ts";
+import { fetchPage } from "../doctor/examine-cluster.ts";
+import { mapConcurrently } from "../doctor/server-probes.ts";
+
+const liveImage = object({ path: parsed(text, parseVPath), image: imageId });
+const parseInventory = entriesOf(object({ paths: number, live: listOf(liveImage) }));
+
+/** Counts the paths, and finds some that serve `images` or a similar ID. With an older server, `live` has every path. */
+export async function fetchInventory(
+  servers: readonly SurveyedServerAccess[],
+  images: readonly ImageId[],
+  from: Parameters<typeof surveyWithRetry>[1],
+) {
+  const client = createStatusClient(from.access);
+  const target = `${INVENTORY_ROUTE}?image=${images.join("&image=")}`;
+  const responding = servers.filter(({ answered }) => answered);
+  const pages = await mapConcurrently(responding, (server) => fetchPage(server, target, client));
+  if (pages.includes(null)) {
+    const all = (await surveyWithRetry(null, from)).flatMap(({ holdings }) => holdings);
+    const live = all.filter(({ state }) => state === "complete");
+    return { pathCount: new Set(all.map(({ path }) => path)).size, live };
+  }
+  // The map keeps the last row of each directory, which is that of the server with the most paths.
+  const rows = pages.flatMap(parseInventory).toSorted(([, a], [, b]) => a.paths - b.paths);
+  const pathCount = [...new Map(rows).values()].reduce((sum, { paths }) => sum + paths, 0);
+  return { pathCount, live: rows.flatMap(([, { live }]) => live) };
+}
