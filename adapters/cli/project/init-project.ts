@@ -30,7 +30,7 @@ import { NO_TARGET_PROBLEM, parseProjectFile, TARGET_KEYS } from "../../client/p
 import { PROJECT_FILE_NAME, type Target } from "../../client/project/target.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import { addTarget, formatNewProject } from "./write-project-file.ts";
-import { type Framework, detectFramework } from "./detect-assets.ts";
+import { type Framework, detectFramework, escapePattern } from "./detect-assets.ts";
 
 /** The command line of `ciruela init`. Local paths are as the user typed them, and `path` is the destination. */
 type InitCommand = Omit<Target, "source" | "destination" | "retain-for" | "environment" | "git"> & {
@@ -76,6 +76,10 @@ export function initProject(command: InitCommand, reporter: Reporter): number {
   const { targets, defaultTarget } = parsed.project;
   const isDefault = targets.length === 1 || defaultTarget === command.name;
   const written = targets.find(({ name }) => name === command.name) ?? target.value;
+  if (framework?.retain.length === 0 && written.retain.length === 0)
+    reporter.note(
+      `warning: the target retains nothing, because no hashed assets of ${framework.name} were found in ${quoted(command.source)}: add their directory to \`retain\` in ${file}, or open tabs may get a 404 after a deployment`,
+    );
   printSummary(written, { file, isChanged: text.value !== null, isDefault, framework }, reporter);
   return SYSEXIT.ok;
 }
@@ -104,7 +108,7 @@ function buildTarget(command: InitCommand, directory: string, file: string): Res
   if (!cluster.ok) return cluster;
   const ownFiles = [file, ...(identity === null ? [] : [identity])].flatMap((each) => {
     const inner = pathWithin(resolve(command.source), resolve(each));
-    return inner === null ? [] : [`/${inner.replace(/[\\*?[{ ]/g, "\\$&")}`];
+    return inner === null ? [] : [`/${escapePattern(inner)}`];
   });
   return okResult({
     name: command.name,

@@ -63,6 +63,16 @@ test("init writes a target once, and never changes it", async () => {
   expect(readFileSync(join(project, "ciruela.yaml"), "utf8")).toBe(text);
 });
 
+test("init warns if it finds no assets of the project's framework", async () => {
+  const files = { "package.json": '{"dependencies": {"vite": "7"}}', "dist/main.js": "" };
+  const { stderr } = await run(
+    ["init", "-s", "dist", ...hosts],
+    {},
+    writeFileTree(rig.path("unhashed"), files),
+  );
+  expect(stderr).toContain("the target retains nothing, because no hashed assets of Vite were found");
+});
+
 test("commands mention the project file when they hide or ignore it", async () => {
   const inner = writeFileTree(join(project, "inner"), { ".env": "SECRET=1" });
   const outputs = await Promise.all([
