@@ -99,7 +99,9 @@ export default defineCommand({
     const findings = CHECKS.flatMap((check) => results[check].findings);
     const failures = findings.filter(({ status }) => status === "failed").length;
     const counts = `${pluralise(failures, "failure")} and ${pluralise(findings.length - failures, "warning")}`;
-    reporter.data(findings.length === 0 ? "All checks passed." : `Found ${counts}.`, null);
+    const proxyFailure = command.access.diagnostics.describeProxyFailure();
+    const cause = proxyFailure === null ? "" : `: ${proxyFailure}`;
+    reporter.data(findings.length === 0 ? "All checks passed." : `Found ${counts}${cause}.`, null);
     return (command.strict ? findings.length : failures) > 0 ? SYSEXIT.different : SYSEXIT.ok;
   },
 });

@@ -110,15 +110,21 @@ export class ConnectionDiagnostics {
     return failure === null ? null : `${failure}: see the earlier error`;
   }
 
+  /** Describes why the proxy has no tunnel to this server, or to any server if no address is given, or returns null. */
+  describeProxyFailure(address?: string): string | null {
+    const [failure] =
+      address === undefined ? this.#tunnelFailures.values() : [this.#tunnelFailures.get(address)];
+    return failure === undefined ? null : printable(failure);
+  }
+
   /**
    * Returns the advice for a server that did not respond: the proxy's failure if there was one, or else `advice`.
    *
    * @param address omit it to explain why no server responded
    */
   withProxyAdvice(advice: string, address?: string): string {
-    const [failure] =
-      address === undefined ? this.#tunnelFailures.values() : [this.#tunnelFailures.get(address)];
-    if (failure !== undefined) return printable(failure);
+    const failure = this.describeProxyFailure(address);
+    if (failure !== null) return failure;
     const unused = this.#unusedProxyVariable;
     return unused === null
       ? advice

@@ -25,16 +25,18 @@ export function describeCause(upload: UploadStatus, ending: "cancelled" | "super
   const causes = rejections.length > 0 ? rejections : describeProblems(upload);
   if (ending === "superseded") return rejections.join("; ") || "the servers accepted a newer version";
   if (ending === "cancelled") return causes.join("; ") || "it was stopped, or it failed on a canary server";
+  const proxyFailure = upload.diagnostics.describeProxyFailure();
+  const proxy = proxyFailure === null ? "" : `: ${proxyFailure}`;
   switch (why) {
     case "received":
     case "rejected":
     case "hook":
       return causes.join("; ") || UPLOAD_OUTCOME_TEXTS[why === "hook" ? why : "rejected"];
     case "deadline":
-      return [...causes, describeDeadline(upload)].join("; ");
+      return [...causes, describeDeadline(upload)].join("; ") + (upload.accepted.length > 0 ? "" : proxy);
     case "unreachable":
-      if (upload.accepted.length > 0) return "the connection to the servers was lost";
-      return upload.denial ?? "no server is reachable";
+      if (upload.accepted.length > 0) return `the connection to the servers was lost${proxy}`;
+      return upload.denial ?? `no server is reachable${proxy}`;
     case "source":
       return "the source changed during the upload";
     case "no_majority":

@@ -136,6 +136,11 @@ test("a failed connection names the proxy's reason, or the option if HTTPS_PROXY
   expect(JSON.stringify(results)).not.toMatch(/wrong|p%40ss|p@ss/);
 });
 
+test("the last line of `doctor` names a proxy that rejects the password", async () => {
+  const { stdout } = await run(["doctor", "--proxy", `deploy:wrong@${proxy.address}`, ...hosts]);
+  expect(stdout).toMatch(/\nFound .*: the proxy .*\(HTTP 407\).*\n$/);
+});
+
 test("the project file cannot override a remembered fingerprint", async () => {
   const remembered = `${hosts.join(",")} SHA256:${"A".repeat(43)}\n`;
   const XDG_CONFIG_HOME = writeFileTree(rig.path("config"), { "ciruela/known_clusters": remembered });

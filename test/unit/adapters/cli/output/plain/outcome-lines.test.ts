@@ -176,3 +176,13 @@ test("prints a closed cluster's rejection of the key once, and does not call it 
   ]);
   expect(failEarly("no_such_entry", "no such file")).toEqual(["error: no such file"]);
 });
+
+test.each(["unreachable", "deadline"] as const)(
+  "the last line names a failed proxy if the upload ends as %s",
+  (why) => {
+    const lines = stderrOf(3, [UNREACHABLE, ended(why)], (_, diagnostics) =>
+      diagnostics.recordTunnelAttempt(server(1).address, "the proxy rejected the password"),
+    );
+    expect(lines.at(-1)).toMatch(/^error: abababab was not deployed .*: the proxy rejected the password\.$/);
+  },
+);
