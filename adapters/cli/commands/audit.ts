@@ -62,7 +62,7 @@ import { markIndex, planExecutables } from "../../client/upload/plan-executables
 import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../../client/connection/diagnostics.ts";
 import { failRead } from "../output/failures.ts";
 import { READ_ACCESS_DENIED, formatReadError } from "../../client/read/read-errors.ts";
-import { mapConcurrently } from "../workflows/doctor/server-probes.ts";
+import { mapConcurrently } from "../../client/connection/status-client.ts";
 import { printEntry } from "../output/entry-output.ts";
 
 const CONCURRENT_SERVERS_MAX = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.

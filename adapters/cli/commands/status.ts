@@ -38,6 +38,7 @@ import {
   trustedKeysOption,
 } from "../args/options.ts";
 import type { SurveyedServerAccess } from "../../client/connection/access-denials.ts";
+import { fetchInventory } from "../../client/read/fetch-inventory.ts";
 import { surveyStatus } from "../../client/read/read-image.ts";
 import { formatHostHint } from "../project/choose-target.ts";
 import { describeDenial, reasonOfDenial } from "../../client/connection/diagnostics.ts";
@@ -112,7 +113,6 @@ export default defineCommand({
     }
     await printVoters(servers, command.path, command.access, reporter);
     if (destination !== null) {
-      const { fetchInventory } = await import("../workflows/cluster/fetch-inventory.ts");
       const shown = new Set(servers.flatMap(({ holdings }) => holdings.map(({ path }) => path)));
       const { pathCount } = await fetchInventory(servers, [], command);
       if (pathCount > shown.size) noteHiddenPaths(pathCount - shown.size, destination, reporter);

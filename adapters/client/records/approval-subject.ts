@@ -2,6 +2,7 @@
 import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { isReadAccessDenied } from "../connection/access-denials.ts";
+import { fetchInventory } from "../read/fetch-inventory.ts";
 import { surveyCluster } from "../read/read-image.ts";
 import { fetchVersionHistory, formatSignedBy } from "../read/version-history.ts";
 import { formatAnnotations } from "../report/notices/record-messages.ts";
@@ -21,9 +22,16 @@ export async function printApprovalSubject(
   reporter: Reporter,
 ): Promise<Result<boolean, "no_such_version">> {
   const from = { access, entryPoints, deadlineMs: SURVEY_TIMEOUT_MS };
-  const servers = await surveyCluster(null, from);
+  const servers = await surveyCluster(path, from);
+  if (isReadAccessDenied(servers)) {
+    reporter.note(
+      `warning: none of your keys may read ${printable(path)}, and \`approve\` needs read access`,
+    );
+    return okResult(true);
+  }
   if (!servers.some(({ answered }) => answered)) return okResult(false);
-  const live = servers.flatMap(({ holdings }) => holdings).filter(({ state }) => state === "complete");
+  const own = servers.flatMap(({ holdings }) => holdings).filter(({ state }) => state === "complete");
+  const live = [...own, ...(await fetchInventory(servers, images, from)).live];
   const unknown = images.filter((image) => live.every((each) => each.image !== image));
   const similar = live.find((each) => unknown.some((image) => looksMistyped(image, each.image)));
   if (similar !== undefined)
@@ -42,13 +50,6 @@ export async function printApprovalSubject(
     const details = version && [printable(formatSignedBy(version)), formatAnnotations(version.annotations)];
     return [`${printable(at)} is serving ${shortId(image)}`, ...(details ?? [])].filter(Boolean).join(", ");
   };
-  // The survey of all paths silently omits those that the user may not read.
-  if (current.length === 0 && isReadAccessDenied(await surveyCluster(path, from))) {
-    reporter.note(
-      `warning: none of your keys may read ${printable(path)}, and \`approve\` needs read access`,
-    );
-    return okResult(true);
-  }
   if (current.length === 0)
     reporter.note(`note: ${printable(path)} has no live version: check the path, unless it is new`);
   for (const line of await Promise.all([...current, ...elsewhere].map(describe))) reporter.note(line);

@@ -7,7 +7,7 @@ import {
 } from "../../../kernel/client/records/commands.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
-import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import { type ImageId, parentOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../../../kernel/client/survey/release-plan.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
@@ -137,10 +137,16 @@ export async function deleteFromCluster(
 
 async function findEnclosingPath({ path, access, entryPoints }: RecordCommand): Promise<VPath | null> {
   const from = { access, entryPoints, deadlineMs: access.withTunnelTime(ROLLOUT_SURVEY_TIMEOUT_MS) };
-  const servers = await surveyCluster(null, from);
-  return (
-    servers.flatMap(({ holdings }) => holdings).find((each) => path.startsWith(`${each.path}/`))?.path ?? null
-  );
+  for (let at: VPath | null = path; at !== null; at = parentOf(at)) {
+    const servers = await surveyCluster(at, from);
+    // Only a path at the configured depth has a history, so no shorter one can be deployed.
+    if (servers.some(({ versions, holdings }) => versions !== null || holdings.length > 0))
+      return (
+        servers.flatMap(({ holdings }) => holdings).find((each) => path.startsWith(`${each.path}/`))?.path ??
+        null
+      );
+  }
+  return null;
 }
 
 /** @param images empty for the approval of a deletion */

@@ -20,6 +20,8 @@ import {
   type Fallible,
   isJsonObject,
   type JsonPage,
+  listOf,
+  number,
   object,
   orNull,
   parsed,
@@ -143,7 +145,10 @@ export function logPagePath(path: VPath): string {
   return `${LOG_ROUTE}${encodeUrlPath(path).slice(1)}/`;
 }
 export const LOG_ROUTE = "/log/";
+
 export const INVENTORY_ROUTE = "/inventory/";
+const liveImage = object({ path: parsed(text, parseVPath), image: imageId });
+export const parseInventory = entriesOf(object({ paths: number, live: listOf(liveImage) }));
 
 /**
  * Returns URLs that query the newest versions of `paths`, in as few batches as fit. Older releases respond with 404 or

@@ -9,16 +9,20 @@ import {
   type RemovalVerdict,
 } from "../../../../kernel/client/survey/safe-removal.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
-import { createStatusClient, type StatusClient } from "../../../client/connection/status-client.ts";
+import {
+  createStatusClient,
+  type StatusClient,
+  fetchPage,
+  mapConcurrently,
+} from "../../../client/connection/status-client.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import type { ReadOptions } from "../../args/options.ts";
 import { describeObstacle } from "../../output/notices/removal-obstacles.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import type { ExaminedServer } from "../doctor/cluster-facts.ts";
-import { examineCluster, fetchPage } from "../doctor/examine-cluster.ts";
+import { examineCluster } from "../doctor/examine-cluster.ts";
 import { listOf } from "../doctor/findings.ts";
-import { mapConcurrently } from "../doctor/server-probes.ts";
 
 type RemovalOptions = Pick<ReadOptions, "entryPoints" | "access" | "deadlineMs"> & {
   readonly names: readonly string[];

@@ -26,13 +26,16 @@ import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
 import { groupBy } from "../../../client/report/format.ts";
 import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
-import { createStatusClient, type StatusClient } from "../../../client/connection/status-client.ts";
+import {
+  createStatusClient,
+  type StatusClient,
+  fetchPage,
+  mapConcurrently,
+} from "../../../client/connection/status-client.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
 import type { MissedRemoval } from "../../output/notices/missed-removals.ts";
 import { findMissedRemovals } from "./missed-removals.ts";
 import { assessVoters, type VoterHealth } from "./voter-health.ts";
-import { fetchPage } from "../doctor/examine-cluster.ts";
-import { mapConcurrently } from "../doctor/server-probes.ts";
 import { identifySigner } from "../../../client/trust/identify-signer.ts";
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 import { ClusterAccess } from "../../../client/connection/cluster-access.ts";

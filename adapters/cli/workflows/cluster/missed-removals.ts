@@ -9,7 +9,7 @@ import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts"
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { groupBy } from "../../../client/report/format.ts";
 import type { MissedRemoval } from "../../output/notices/missed-removals.ts";
-import { mapConcurrently } from "../doctor/server-probes.ts";
+import { mapConcurrently } from "../../../client/connection/status-client.ts";
 
 const REMOVAL_PATHS_MAX = 500;
 const REMOVAL_QUERIES_PER_PATH_MAX = 4;

@@ -4,7 +4,6 @@
  */
 import { DIAGNOSTICS_ROUTE, parseDiagnostics } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import { asObject } from "../../../../kernel/boundary/status/json-values.ts";
-import { parseRelayResponse, printRelayRequest } from "../../../../kernel/boundary/status/relay.ts";
 import {
   parseServerSetup,
   parseServerStatus,
@@ -16,12 +15,17 @@ import { openTcpConnection } from "../../../net/proxy/tunnel.ts";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import type { ReadOptions } from "../../args/options.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
-import { createStatusClient, type StatusClient } from "../../../client/connection/status-client.ts";
+import {
+  createStatusClient,
+  type StatusClient,
+  fetchPage,
+  mapConcurrently,
+} from "../../../client/connection/status-client.ts";
 import { surveyWithRetry } from "../../../client/read/read-image.ts";
 import type { Proxy } from "../../../net/proxy/proxy-url.ts";
 import { findMissedRemovals } from "../cluster/missed-removals.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
-import { findBlockedTcpLinks, findUnauthorisedPaths, mapConcurrently } from "./server-probes.ts";
+import { findBlockedTcpLinks, findUnauthorisedPaths } from "./server-probes.ts";
 import { groupBy } from "../../../client/report/format.ts";
 
 /** The survey has already reached these servers, so a slow response is no reason to give up on one. */
@@ -104,17 +108,6 @@ async function examineServer(
     connectError:
       isUp || !probes || survey.denial !== null ? null : await tryConnection(survey.address, proxy),
   };
-}
-
-/** Fetches a page directly or through the server's relay. An older relay rejects a page that it does not know. */
-export async function fetchPage(
-  { address, relayedBy, relayRoute }: SurveyedServerAccess,
-  page: string,
-  pages: StatusClient,
-): Promise<JsonPage | null> {
-  if (relayedBy === undefined || relayRoute === undefined) return pages.get(address, page);
-  const request = printRelayRequest({ ...relayRoute.target, pages: [page], isRetry: true });
-  return parseRelayResponse(await pages.get(relayRoute.relay, request), 1)?.[0]?.page ?? null;
 }
 
 /** Reconstructs the peer list of an older release from the peers that it has seen and those that it reports as silent. */

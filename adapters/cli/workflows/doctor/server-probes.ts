@@ -5,7 +5,7 @@
 import { parseRelayResponse, printRelayRequest } from "../../../../kernel/boundary/status/relay.ts";
 import { historyPagePath, type JsonPage } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
-import type { StatusClient } from "../../../client/connection/status-client.ts";
+import { type StatusClient, mapConcurrently } from "../../../client/connection/status-client.ts";
 import type { BrokenLink, ExaminedServer } from "./cluster-facts.ts";
 import { groupsOf } from "./findings.ts";
 import { identitiesOf } from "./peer-links.ts";
@@ -17,21 +17,6 @@ const PROBE_ATTEMPTS = 2;
 /** A short page. Any HTTP status proves that the link works. */
 const PROBE_PAGE = "/configs/";
 const VERIFIED_PATHS_MAX = 500;
-const CONCURRENT_REQUESTS_MAX = 16;
-
-export async function mapConcurrently<Item, Value>(
-  items: readonly Item[],
-  compute: (item: Item) => Promise<Value>,
-  limit = CONCURRENT_REQUESTS_MAX,
-): Promise<readonly Value[]> {
-  const values: Value[] = [];
-  const queue = items.entries();
-  const work = async (): Promise<void> => {
-    for (const [at, item] of queue) values[at] = await compute(item);
-  };
-  await Promise.all(Array.from({ length: limit }, work));
-  return values;
-}
 
 /** Has the servers relay a request to each other, and returns the links on which no response arrived. */
 export async function findBlockedTcpLinks(

@@ -1,22 +1,9 @@
 /** Looks beyond the path that a command is about, at a cost that does not depend on the number of paths. */
-import {
-  entriesOf,
-  listOf,
-  number,
-  object,
-  parsed,
-  text,
-} from "../../../../kernel/boundary/status/json-values.ts";
-import { imageId, INVENTORY_ROUTE } from "../../../../kernel/boundary/status/status-page-parser.ts";
-import { type ImageId, parseVPath } from "../../../../kernel/core/model/ids.ts";
-import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
-import { createStatusClient } from "../../../client/connection/status-client.ts";
-import { surveyWithRetry } from "../../../client/read/read-image.ts";
-import { fetchPage } from "../doctor/examine-cluster.ts";
-import { mapConcurrently } from "../doctor/server-probes.ts";
-
-const liveImage = object({ path: parsed(text, parseVPath), image: imageId });
-const parseInventory = entriesOf(object({ paths: number, live: listOf(liveImage) }));
+import { INVENTORY_ROUTE, parseInventory } from "../../../kernel/boundary/status/status-page-parser.ts";
+import type { ImageId } from "../../../kernel/core/model/ids.ts";
+import type { SurveyedServerAccess } from "../connection/access-denials.ts";
+import { createStatusClient, fetchPage, mapConcurrently } from "../connection/status-client.ts";
+import { surveyWithRetry } from "./read-image.ts";
 
 /** Counts the paths, and finds some that serve `images` or a similar ID. With an older server, `live` has every path. */
 export async function fetchInventory(
