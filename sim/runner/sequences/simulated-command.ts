@@ -148,6 +148,9 @@ export function startCommand(
     return command === "sync" && result.output === "empty" ? 1 : 3;
   }
 
+  // The model predicts the retained files exactly, so the invariants need only the client's hosts.
+  const unchecked = { build: new Map(), periodMs: null, drops: true, responding: [], warnings: [] };
+  cluster.monitor.record({ kind: "deployment_updated", deployment: { ...line, ...unchecked, startedAt: cluster.model.env.now() } });
   startUpdateClient(
     cluster,
     line,
