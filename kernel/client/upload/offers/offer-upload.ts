@@ -103,7 +103,7 @@ export function announceTransfer(state: UploaderState, transfer: UploadTransfer)
   }
   if (guardedConditionOf(transfer)?.isReserved === false) return;
   const connections = connectionLimitFor(state, transfer);
-  for (const address of directOfferTargets(transfer)) {
+  for (const address of directOfferTargets(state, transfer)) {
     if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
     transfer.cluster.named.add(address); // notifications are accepted only from known addresses
     const conn = connectTo(state, address);
