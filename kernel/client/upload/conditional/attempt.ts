@@ -10,6 +10,7 @@
  */
 import type { ChangeOutcome, VotersNotice } from "../../../boundary/upload-events.ts";
 import { randomBelow } from "../../../core/base/prng.ts";
+import { compareText } from "../../../core/base/text.ts";
 import type { Address, ConnId, MonoMs } from "../../../core/model/ids.ts";
 import type { UnguardedReason } from "../../../core/model/votes.ts";
 import {
@@ -20,7 +21,8 @@ import {
 import type { LocatedVersion, OutcomeResponse } from "../../../core/wire/messages/vote-types.ts";
 import { isRollbackOf, nextUploadTimestamp } from "../../../reconciliation/version-role.ts";
 import { connSupports } from "../../../rpc/connections.ts";
-import { isClusterAddress } from "../offers/share-assignment.ts";
+import { hasDialFailed } from "../cluster/addresses.ts";
+import { isClusterAddress, isDialOverdue } from "../offers/share-assignment.ts";
 import { isConflict } from "../replace-outcome.ts";
 import { FUTURE_TOLERANCE_MS } from "../source/query-latest-signature.ts";
 import { signTransfers } from "../source/sign-transfers.ts";
@@ -37,8 +39,8 @@ const QUERY_INTERVAL_MS_MAX = 1_000;
 const NO_MAJORITY_DELAY_MS = 1_000;
 const WAIT_MS_MAX = 12_000;
 const DEADLINE_MARGIN_MS = 500;
-/** How long we wait for a connection to a better server before we use the current one. */
-const PREFERRED_DIAL_MS = 1_000;
+/** How many servers a change tries before it may proceed without a majority. A plain upload uses as many. */
+const ENTRY_SERVERS_MAX = 3;
 /**
  * How long we wait for another version to decide a change that we cannot sign again, because its base is gone. It also
  * limits the wait while servers refuse every query.
@@ -68,10 +70,12 @@ export function advanceChange(change: Change): ConnId | null {
     state.tickAt = Math.min(state.tickAt, condition.nextAt) as MonoMs;
     return null;
   }
-  const conn = chooseEntryServer(change);
-  if (conn === null) return null;
-  if (!connSupports(state.links, conn, "votes")) {
-    proceedUnguarded(change, "older_server");
+  const entry = chooseEntryServer(change);
+  if (entry === null) return null;
+  const { conn, address } = entry;
+  const canVote = connSupports(state.links, conn, "votes");
+  if (!canVote || (mayForgoMajority(change) && condition.failedAt.has(address))) {
+    proceedUnguarded(change, canVote ? "no_majority" : "older_server");
     return null;
   }
   // An offer that is still in flight at the deadline would turn "nothing was changed" into an unknown outcome.
@@ -89,22 +93,42 @@ export function advanceChange(change: Change): ConnId | null {
   return null;
 }
 
-function chooseEntryServer({ state: { links, now }, transfer, condition }: Change): ConnId | null {
-  const { preferred, isolatedAt, next } = condition;
-  const usable = [...links.conns].filter(
-    ([, { address }]) =>
-      isClusterAddress(transfer, address) && (next === "query" || !isRejectedAt(transfer, address)),
+/** Returns the best server for the next request, or null while there is no connection to it. */
+function chooseEntryServer({
+  state,
+  transfer,
+  condition,
+}: Change): { conn: ConnId; address: Address } | null {
+  const { preferred, failedAt, next } = condition;
+  const costOf = (conn: ConnId, address: Address, open: boolean): number => {
+    if (open && !connSupports(state.links, conn, "votes")) return Number.MAX_VALUE;
+    return preferred.includes(address) ? -1 : (failedAt.get(address) ?? 0);
+  };
+  const [best] = [...state.links.conns]
+    .map(([conn, { address, open }]) => ({ conn, address, open, cost: costOf(conn, address, open) }))
+    .filter(({ conn, address }) => isClusterAddress(transfer, address) && !isDialOverdue(state, conn))
+    .filter(({ address }) => next === "query" || !isRejectedAt(transfer, address))
+    .toSorted((a, b) => a.cost - b.cost || Number(b.open) - Number(a.open) || a.conn - b.conn);
+  return best?.open === true ? best : null;
+}
+
+/** Ranks a server last, and dials others. It may be the one that is cut off, so the voters that it misses come first. */
+function giveUpOnServer(change: Change, address: Address): void {
+  const { state, transfer, condition } = change;
+  const isUntried = (each: Address): boolean => !condition.failedAt.has(each);
+  const missing = condition.noMajority?.missing.filter(({ cause }) => cause === "unreachable") ?? [];
+  const voters = missing.flatMap((voter) => voter.address ?? []);
+  condition.failedAt.set(address, state.now.mono);
+  condition.preferred = voters.filter(isUntried);
+  const known = [transfer.cluster.initial, transfer.cluster.named].flatMap((each) =>
+    [...each].toSorted(compareText),
   );
-  const wanted = usable.find(([, { address }]) => address === preferred?.address);
-  if (wanted?.[1].open === false && now.mono < (preferred?.until ?? 0)) return null;
-  const costOf = ([conn, { address }]: (typeof usable)[number]): number =>
-    !connSupports(links, conn, "votes")
-      ? Number.MAX_VALUE
-      : conn === wanted?.[0]
-        ? -1
-        : (isolatedAt.get(address) ?? 0);
-  const [best] = usable.filter(([, { open }]) => open).toSorted((a, b) => costOf(a) - costOf(b));
-  return best?.[0] ?? null;
+  const others = [...new Set(known)].filter((each) => isUntried(each) && !hasDialFailed(state, each));
+  for (const each of [...voters, ...others.slice(0, ENTRY_SERVERS_MAX - 1)]) dial(change, each);
+}
+
+function mayForgoMajority({ transfer, condition }: Change): boolean {
+  return condition.noMajority !== null && transfer.job.withoutMajority !== undefined;
 }
 
 function dial({ state, transfer }: Change, address: Address): void {
@@ -186,19 +210,19 @@ function handleMissingMajority(
 ): void {
   const { state, condition, transfer } = change;
   if (failure.kind === "unguarded") return proceedUnguarded(change, failure.reason);
+  if (failure.kind === "no_majority")
+    condition.noMajority = { epoch: failure.epoch, size: failure.size, missing: failure.missing };
+  giveUpOnServer(change, address);
+  if (mayForgoMajority(change)) {
+    // Leave at least half of the time for the upload itself.
+    const isLate = 2 * (state.now.mono + condition.waitMs - transfer.startedAt) > state.config.deadlineMs;
+    const isLast = isLate || condition.failedAt.size >= ENTRY_SERVERS_MAX;
+    return isLast ? proceedUnguarded(change, "no_majority") : schedule(change, retry, 0);
+  }
   condition.waitMs = Math.min(WAIT_MS_MAX, 2 * condition.waitMs);
   if (failure.kind === "busy") return schedule(change, retry, RETRY_DELAY_MS);
-  const { epoch, size, missing } = failure;
-  condition.noMajority = { epoch, size, missing };
-  if (transfer.job.withoutMajority !== undefined) return proceedUnguarded(change, "no_majority");
-  if (!condition.hasReportedNoMajority)
-    reportVoters(change, { kind: "no_majority", ...condition.noMajority });
+  if (!condition.hasReportedNoMajority) reportVoters(change, failure);
   condition.hasReportedNoMajority = true;
-  // The entry server may be the one that is cut off, so try the voters that it cannot reach.
-  condition.isolatedAt.set(address, state.now.mono);
-  condition.preferred = null;
-  for (const voter of missing)
-    if (voter.address !== null && voter.cause === "unreachable") dial(change, voter.address);
   schedule(change, retry, NO_MAJORITY_DELAY_MS);
 }
 
@@ -263,9 +287,8 @@ export function handleOutcomeResponse(change: Change, address: Address, response
 
 /** Retries a refused query, at another server if there is one. Gives up if no server reports an outcome for a while. */
 function handleQueryError(change: Change, address: Address, reason: string): void {
-  const { state, condition } = change;
-  condition.isolatedAt.set(address, state.now.mono);
-  condition.preferred = null;
+  const { condition } = change;
+  giveUpOnServer(change, address);
   if (!isTransientError(reason)) condition.refusedMs += NO_MAJORITY_DELAY_MS;
   // An offer whose response was lost may have been published, so the outcome is then unknown.
   if (condition.outcome === null && condition.refusedMs > STALLED_MS_MAX)
@@ -332,10 +355,7 @@ function retryOn(
   if (reserved > trusted + FUTURE_TOLERANCE_MS || hasOfferInFlight(transfer))
     return schedule(change, "query", NO_MAJORITY_DELAY_MS);
   condition.base = { image: head.image, timestamp: head.isOwn ? head.timestamp : null };
-  condition.preferred = {
-    address: head.address ?? entry,
-    until: (state.now.mono + pauseMs + PREFERRED_DIAL_MS) as MonoMs,
-  };
+  condition.preferred = [head.address ?? entry];
   if (head.address !== null) dial(change, head.address);
   condition.isReserved = false;
   condition.overtaken.clear();

@@ -32,10 +32,10 @@ export type ConditionState = {
   readonly overtaken: Set<Address>;
   /** True if the cluster stopped voting after the change was made, so that no query can name a later version. */
   hasVotingEnded: boolean;
-  /** The server to use for the next request if it can be reached, and until when we wait for its connection. */
-  preferred: { readonly address: Address; readonly until: MonoMs } | null;
-  /** When each server last reported that it cannot reach a majority. */
-  readonly isolatedAt: Map<Address, MonoMs>;
+  /** The servers to use for the next request if one of them can be reached. */
+  preferred: readonly Address[];
+  /** When each server last failed to obtain a response from a majority. */
+  readonly failedAt: Map<Address, MonoMs>;
   waitMs: number;
   /** For how long the voters have reported nothing in progress that could decide the change. */
   stalledMs: number;
@@ -67,8 +67,8 @@ export function createConditionState(
     isReserved: false,
     overtaken: new Set(),
     hasVotingEnded: false,
-    preferred: null,
-    isolatedAt: new Map(),
+    preferred: [],
+    failedAt: new Map(),
     waitMs: MAJORITY_WAIT_MS,
     stalledMs: 0,
     refusedMs: 0,

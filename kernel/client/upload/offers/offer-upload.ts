@@ -28,7 +28,13 @@ import { DIRECT_OFFERS_MAX, directOfferTargets } from "./reoffer-after-abort.ts"
 import { outstandingServerNames } from "../progress/completion-rules.ts";
 import type { Notification, Request, Response } from "../../../core/wire/messages/message-types.ts";
 import { discoverServer, discoverHosts, resolveCandidate, qualifiedName } from "../cluster/discovery.ts";
-import { connectionLimitFor, usableConnections, assignShares, isClusterAddress } from "./share-assignment.ts";
+import {
+  connectionLimitFor,
+  usableConnections,
+  assignShares,
+  isClusterAddress,
+  isDialOverdue,
+} from "./share-assignment.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
 import {
   emitReport,
@@ -75,7 +81,8 @@ export function connectTransfer(state: UploaderState, transfer: UploadTransfer):
   for (const name of cluster.candidates.keys()) resolveCandidate(state, cluster, name);
   const connections = connectionLimitFor(state, transfer);
   if (transfer.conns.size >= connections) return;
-  let left = connections - usableConnections(state, transfer).length;
+  const isAwaited = (conn: ConnId): boolean => connections > 1 || !isDialOverdue(state, conn);
+  let left = connections - usableConnections(state, transfer).filter(isAwaited).length;
   if (left <= 0) return;
   // Filter before shuffling, because in a large cluster there is usually no server left to dial.
   const isDialable = (address: Address): boolean =>

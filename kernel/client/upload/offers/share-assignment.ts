@@ -14,6 +14,8 @@ import { isRejectedAt } from "../server-records.ts";
 
 /** Factor by which the number of connections is increased for a large image. */
 const LARGE_IMAGE_FACTOR = 4;
+/** How long we wait for a connection to open before we turn to another server. */
+const DIAL_WAIT_MS = 1_000;
 
 export function connectionLimitFor(state: UploaderState, transfer: UploadTransfer): number {
   const { connections, limits } = state.config;
@@ -65,6 +67,11 @@ export function usableConnections(state: UploaderState, transfer: UploadTransfer
     if (isClusterAddress(transfer, address) && !isRejectedAt(transfer, address)) out.push(id);
   }
   return out;
+}
+
+export function isDialOverdue({ links, now }: UploaderState, id: ConnId): boolean {
+  const conn = links.conns.get(id);
+  return conn?.open === false && now.mono - conn.openedAt >= DIAL_WAIT_MS;
 }
 
 export function isClusterAddress({ cluster }: UploadTransfer, address: Address): boolean {
