@@ -27,7 +27,7 @@ import { isConflict } from "../replace-outcome.ts";
 import { FUTURE_TOLERANCE_MS } from "../source/query-latest-signature.ts";
 import { signTransfers } from "../source/sign-transfers.ts";
 import { type UploaderState, type UploadTransfer, hasOfferInFlight } from "../state.ts";
-import { type ConditionState, finalOutcomeOf, guardedConditionOf } from "./state.ts";
+import { type ConditionState, type QueryResult, finalOutcomeOf, guardedConditionOf } from "./state.ts";
 import { connectTo, emitTransferReport, sendTransferRequest, rejectAt } from "../effects.ts";
 import { acceptedAddresses, isRejectedAt } from "../server-records.ts";
 
@@ -41,11 +41,20 @@ const WAIT_MS_MAX = 12_000;
 const DEADLINE_MARGIN_MS = 500;
 /** How many servers a change tries before it may proceed without a majority. A plain upload uses as many. */
 const ENTRY_SERVERS_MAX = 3;
-/**
- * How long we wait for another version to decide a change that we cannot sign again, because its base is gone. It also
- * limits the wait while servers refuse every query.
- */
+/** How long a change may stay undecided for any reason that `OPEN_ENDED_WAITS` does not list. */
 const STALLED_MS_MAX = 30_000;
+/** A longer gap between two responses is an outage, which does not count as a stall. */
+const RESPONSE_GAP_MS_MAX = 2_000;
+
+/** The only responses to a query with which a change may wait until its deadline. `docs/guarantees.md` lists them too. */
+const OPEN_ENDED_WAITS: Record<string, (result: QueryResult, change: Change) => boolean> = {
+  majority: ({ kind }) => kind === "no_majority",
+  overload: (result) =>
+    result.kind === "busy" || (result.kind === "error" && isTransientError(result.reason)),
+  download: (result) => result.kind === "read" && (result.arriving !== null || result.isHeld),
+  replication: (result, { condition }) =>
+    result.kind === "read" && result.verdict === "open" && condition.isReserved,
+};
 
 type VotersReading = Extract<OutcomeResponse, { kind: "read" }>;
 
@@ -66,6 +75,7 @@ export function advanceChange(change: Change): ConnId | null {
   const { state, transfer, condition } = change;
   const { next, attempt, published } = condition;
   if (condition.inFlight !== null || next === null || next === "sign") return null;
+  if (giveUpIfStalled(change)) return null;
   if (state.now.mono < condition.nextAt) {
     state.tickAt = Math.min(state.tickAt, condition.nextAt) as MonoMs;
     return null;
@@ -143,7 +153,7 @@ function schedule({ state, condition }: Change, next: ConditionState["next"], de
 
 function markPublished({ condition, transfer }: Change): void {
   const last = transfer.signed?.timestamp ?? 0;
-  condition.stalledMs = 0;
+  condition.stall = null;
   condition.published = { first: condition.published?.first ?? last, last };
 }
 
@@ -245,16 +255,16 @@ export function handleOutcomeResponse(change: Change, address: Address, response
   const { state, transfer, condition } = change;
   if (condition.inFlight?.kind !== "query") return;
   condition.inFlight = null;
-  if (response.type !== "Outcome")
-    return handleQueryError(change, address, response.type === "Error" ? response.text : "unknown");
-  condition.refusedMs = 0;
-  const { outcome } = response;
+  const reason = response.type === "Error" ? response.text : "unknown";
+  const outcome: QueryResult = response.type === "Outcome" ? response.outcome : { kind: "error", reason };
+  recordStall(change, address, outcome);
   const isMade = condition.outcome?.kind === "made";
-  condition.hasVotingEnded = isMade && outcome.kind === "unguarded";
-  if (outcome.kind !== "read")
-    return isMade
-      ? schedule(change, "query", NO_MAJORITY_DELAY_MS)
-      : handleMissingMajority(change, address, outcome, "query");
+  if (outcome.kind !== "error") condition.hasVotingEnded = isMade && outcome.kind === "unguarded";
+  if (outcome.kind !== "read") {
+    if (outcome.kind !== "error" && !isMade) return handleMissingMajority(change, address, outcome, "query");
+    if (outcome.kind !== "unguarded") giveUpOnServer(change, address);
+    return schedule(change, "query", NO_MAJORITY_DELAY_MS);
+  }
   condition.noMajority = null;
   const head = outcome.arriving ?? outcome.newest;
   const ours = { timestamp: condition.published?.last ?? 0, image: transfer.source.index?.image };
@@ -277,23 +287,27 @@ export function handleOutcomeResponse(change: Change, address: Address, response
     QUERY_INTERVAL_MS_MAX,
     QUERY_INTERVAL_MS + (state.now.mono - transfer.startedAt) / 20,
   );
-  const isStalled = needsNewBallot && outcome.arriving === null && !outcome.isHeld;
-  condition.stalledMs = isStalled ? condition.stalledMs + intervalMs : 0;
-  // A server that is down may have published our version, so the change is not known to be lost.
-  if (condition.stalledMs > STALLED_MS_MAX)
-    return conclude(change, address, { kind: "unknown" }, "replace_doesnt_match_index");
   schedule(change, "query", condition.hasNews ? 0 : intervalMs);
 }
 
-/** Retries a refused query, at another server if there is one. Gives up if no server reports an outcome for a while. */
-function handleQueryError(change: Change, address: Address, reason: string): void {
-  const { condition } = change;
-  giveUpOnServer(change, address);
-  if (!isTransientError(reason)) condition.refusedMs += NO_MAJORITY_DELAY_MS;
-  // An offer whose response was lost may have been published, so the outcome is then unknown.
-  if (condition.outcome === null && condition.refusedMs > STALLED_MS_MAX)
-    return conclude(change, address, finalOutcomeOf(condition), reason);
-  schedule(change, "query", NO_MAJORITY_DELAY_MS);
+/** Advances the progress timer. Only an open-ended wait or a newly published signature resets it. */
+function recordStall(change: Change, address: Address, result: QueryResult): void {
+  const { stall } = change.condition;
+  const at = change.state.now.mono;
+  const elapsedMs = stall === null ? 0 : stall.elapsedMs + Math.min(RESPONSE_GAP_MS_MAX, at - stall.at);
+  const isOpenEnded = Object.values(OPEN_ENDED_WAITS).some((applies) => applies(result, change));
+  change.condition.stall = isOpenEnded ? null : { elapsedMs, at, address, result };
+}
+
+function giveUpIfStalled(change: Change): boolean {
+  const { stall, outcome } = change.condition;
+  if (stall === null || stall.elapsedMs <= STALLED_MS_MAX || outcome !== null) return false;
+  const { address, result } = stall;
+  // A server that is down may have published our version, so only the voters can declare the change lost.
+  const isLost = result.kind === "read" && result.verdict === "lost";
+  const reason = result.kind === "error" ? result.reason : lossReasonOf(change.transfer);
+  conclude(change, address, isLost ? { kind: "not_made" } : finalOutcomeOf(change.condition), reason);
+  return true;
 }
 
 function handleMade(change: Change, head: LocatedVersion | null): void {
@@ -337,14 +351,10 @@ function retryOn(
   change: Change,
   entry: Address,
   head: LocatedVersion,
-  { reserved, arriving }: VotersReading,
+  { reserved }: VotersReading,
   outcomeSoFar: "not_made" | "unknown",
 ): void {
   const { state, transfer, condition } = change;
-  // Limit the retries, because the voters may name a version that has been removed from every server.
-  condition.stalledMs = arriving === null ? condition.stalledMs + RETRY_DELAY_MS : 0;
-  if (condition.stalledMs > STALLED_MS_MAX)
-    return conclude(change, entry, { kind: outcomeSoFar }, lossReasonOf(transfer));
   const { timestamp = 0 } = transfer.signed ?? {};
   const pauseMs = randomBelow(state.prng, 2 * RETRY_DELAY_MS);
   // Servers report these timestamps without a signature, so they may not move ours far into the future. A reservation

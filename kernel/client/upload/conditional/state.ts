@@ -3,10 +3,13 @@ import type { ChangeOutcome } from "../../../boundary/upload-events.ts";
 import { nextUint32, type Prng } from "../../../core/base/prng.ts";
 import type { Address, ConnId, ImageId, MonoMs } from "../../../core/model/ids.ts";
 import type { MissingMajority, UnguardedReason } from "../../../core/model/votes.ts";
+import type { OutcomeResponse } from "../../../core/wire/messages/vote-types.ts";
 import { VOTE_ID_BYTES } from "../../../core/wire/vote-codec.ts";
 
 /** How long the entry server first waits for a majority. The wait doubles, so that slow links succeed too. */
 export const MAJORITY_WAIT_MS = 3_000;
+
+export type QueryResult = OutcomeResponse | { readonly kind: "error"; readonly reason: string };
 
 export type ConditionState = {
   /** Identifies the change to the voters, across all of its signatures. */
@@ -37,10 +40,8 @@ export type ConditionState = {
   /** When each server last failed to obtain a response from a majority. */
   readonly failedAt: Map<Address, MonoMs>;
   waitMs: number;
-  /** For how long the voters have reported nothing in progress that could decide the change. */
-  stalledMs: number;
-  /** For how long servers have responded to our queries only with errors. */
-  refusedMs: number;
+  /** For how long queries have shown nothing that could decide the change, and the latest such response. */
+  stall: Readonly<{ elapsedMs: number; at: MonoMs; address: Address; result: QueryResult }> | null;
   /** The missing voters according to the latest response, or null if it came from a majority. */
   noMajority: MissingMajority | null;
   hasReportedNoMajority: boolean;
@@ -70,8 +71,7 @@ export function createConditionState(
     preferred: [],
     failedAt: new Map(),
     waitMs: MAJORITY_WAIT_MS,
-    stalledMs: 0,
-    refusedMs: 0,
+    stall: null,
     noMajority: null,
     hasReportedNoMajority: false,
     outcome: null,
