@@ -52,6 +52,8 @@ export type UploadJob = {
    * succeeds on whichever servers are up, and the other two only if most servers have the image.
    */
   readonly withoutMajority?: "conditional" | "conditional_on_most" | "unconditional";
+  /** Servers that the command has already discovered. They are used only if every entry point fails. */
+  readonly peers?: readonly ReportedPeerName[];
   /** If true, the uploader stops once it has the source's index. All jobs of an uploader must agree on this. */
   readonly isScanOnly?: boolean;
   /** The ID of a conditional change, as 32 hex digits. By default, it is random. */

@@ -33,9 +33,12 @@ export function discoverHosts(
     setServerName(transfer, machine, name);
     const address = cluster.book.listedAt.get(machine) ?? (isIpAndPort(name) ? name : null);
     recordPeerListEntry(cluster.membership, details?.machine ?? sender, { machine, address, name: text });
-    if (!cluster.candidates.has(name) && cluster.candidates.size < CANDIDATES_MAX)
-      cluster.candidates.set(name, null);
+    addCandidate(cluster, name);
   }
+}
+
+export function addCandidate({ candidates }: UploadCluster, name: ReportedPeerName): void {
+  if (!candidates.has(name) && candidates.size < CANDIDATES_MAX) candidates.set(name, null);
 }
 
 /**

@@ -11,7 +11,7 @@ import type { Address, ConnId, ImageId, MachineId, MonoMs } from "../../../core/
 import { shuffle } from "../../../core/base/prng.ts";
 import { handleConnClosed, mayDial, connSupports } from "../../../rpc/connections.ts";
 import { PUSHED_INDEX_BYTES_MAX, PUSHED_INDEX_COMPRESSION_BYTES_MAX } from "../../../core/wire/limits.ts";
-import { machineAtAddress, machineIdentifiedAt, serverNameOf } from "../cluster/addresses.ts";
+import { hasDialFailed, machineAtAddress, machineIdentifiedAt, serverNameOf } from "../cluster/addresses.ts";
 import {
   advanceChange,
   changeOf,
@@ -27,7 +27,13 @@ import { TIMESTAMP_IN_FUTURE } from "../cluster/clock-skew.ts";
 import { DIRECT_OFFERS_MAX, directOfferTargets } from "./reoffer-after-abort.ts";
 import { outstandingServerNames } from "../progress/completion-rules.ts";
 import type { Notification, Request, Response } from "../../../core/wire/messages/message-types.ts";
-import { discoverServer, discoverHosts, resolveCandidate, qualifiedName } from "../cluster/discovery.ts";
+import {
+  addCandidate,
+  discoverServer,
+  discoverHosts,
+  resolveCandidate,
+  qualifiedName,
+} from "../cluster/discovery.ts";
 import {
   connectionLimitFor,
   usableConnections,
@@ -78,6 +84,10 @@ const CANARY_UNSUPPORTED = "canary_unknown";
 /** Dials servers until the transfer has enough connections, preferring reported peers to entry points. */
 export function connectTransfer(state: UploaderState, transfer: UploadTransfer): void {
   const { cluster } = transfer;
+  // The peers belong to one cluster, and a job does not say to which.
+  const peers = state.clusters.length === 1 && cluster.resolving === 0 ? transfer.job.peers : undefined;
+  if (peers !== undefined && [...cluster.initial].every((each) => hasDialFailed(state, each)))
+    for (const name of peers) addCandidate(cluster, name);
   for (const name of cluster.candidates.keys()) resolveCandidate(state, cluster, name);
   const connections = connectionLimitFor(state, transfer);
   if (transfer.conns.size >= connections) return;
