@@ -35,7 +35,7 @@ const TIMEOUT_MS_MAX = 30_000;
  */
 export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
   return transfers.flatMap(
-    ({ job: { path, record, inheritedExpiry, fallbacks }, source, signed, receipts, finished }) => {
+    ({ job: { path, record, inheritedExpiry, peers }, source, signed, receipts, finished }) => {
       const plan = signed?.canary;
       const image = source.index?.image;
       if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
@@ -51,7 +51,7 @@ export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"
           mode: "replace",
           oldImage: image,
           ...timestamps,
-          ...(fallbacks && { fallbacks }),
+          ...(peers && { peers }),
           role: "finalise",
           inheritedExpiry: ROLES.finalise.expiry ? (record?.expires ?? inheritedExpiry) : undefined,
           record: annotationsOf({ environment: record?.environment }),

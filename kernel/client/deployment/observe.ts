@@ -2,7 +2,8 @@
 import { parsePathRules } from "../../boundary/status/record-pages.ts";
 import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
-import { keyOf, type Address } from "../../core/model/ids.ts";
+import { keyOf } from "../../core/model/ids.ts";
+import { type ReportedPeerName, qualifyPeerName } from "../peer-names.ts";
 import { type PathServers, splitServers } from "../records/commands.ts";
 import { parseListedVersions } from "../survey/history-page.ts";
 import { mergeReleaseHistories } from "../survey/release-history.ts";
@@ -87,8 +88,10 @@ function* extendView({ responding, silent }: PathView, { path }: Place): UpdateR
 }
 
 /** Returns the servers with which a command continues if the hosts that the user has named fail. */
-export function fallbacksOf({ responding }: PathServers): readonly Address[] {
-  return readableAddressesOf(responding).slice(0, FALLBACKS_MAX);
+export function fallbacksOf({ responding }: PathServers): readonly ReportedPeerName[] {
+  return readableAddressesOf(responding)
+    .slice(0, FALLBACKS_MAX)
+    .map((address) => qualifyPeerName(address, address));
 }
 
 /** Returns the latest time that a responding server has for any version or removal of the path, or 0. */

@@ -63,7 +63,7 @@ export function* runRelease(
   if ("kind" in rollout && request.dryRun !== true) return refuse(place, rollout);
 
   const { path, startedAt, record = {} } = request;
-  const common = { path, mode, record, startedAt, source: "" as RootName, fallbacks: fallbacksOf(view) };
+  const common = { path, mode, record, startedAt, source: "" as RootName, peers: fallbacksOf(view) };
   const job = { ...common, ...plan.job, ...("canary" in rollout && rollout) };
   function* resign(cause: RestoreObstacle | null, overrides = {}): UpdateRoutine<DeploymentOutcome> {
     if (cause !== null) host.notify(place, { kind: "restored_as_kept", cause });

@@ -134,7 +134,6 @@ function* planTargets(
     allowOlderServers = false,
     startedAt,
     withoutMajority,
-    clusters,
   } = run.request;
   const views = yield* observePaths(
     run,
@@ -155,7 +154,7 @@ function* planTargets(
     jobs.push({
       ...target.upload,
       ...rollout,
-      ...(view && clusters.length === 1 && { fallbacks: fallbacksOf(view) }),
+      ...(view && { peers: fallbacksOf(view) }),
       ...(withoutMajority === true && { withoutMajority: "conditional" }),
     });
   }

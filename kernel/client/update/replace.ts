@@ -6,8 +6,10 @@
  */
 import type { ChangeOutcome, UploaderReport } from "../../boundary/upload-events.ts";
 import { unreachable } from "../../core/base/assert.ts";
+import { compareText } from "../../core/base/text.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import type { ImageId } from "../../core/model/ids.ts";
+import { qualifyPeerName, type ReportedPeerName } from "../peer-names.ts";
 import {
   areAllConflicts,
   createReplaceAttempt,
@@ -54,7 +56,6 @@ export type ReplaceOptions = Pick<
   | "record"
   | "nextImage"
   | "startedAt"
-  | "fallbacks"
 > & {
   /** How many more times the change may be reapplied on top of a competing version. */
   readonly redosLeft: number;
@@ -76,6 +77,8 @@ export type ReplacedVersion = {
   readonly isStuck?: boolean;
   /** Hosts that have this version. */
   readonly entryPoints: readonly string[];
+  /** The other servers that the read has discovered. */
+  readonly peers?: readonly ReportedPeerName[];
 };
 
 export type ReplaceResult = {
@@ -95,7 +98,7 @@ export type ReplaceResult = {
 };
 
 export function replacedVersionOf({ index, origin, entryPoints }: BaseVersion): ReplacedVersion {
-  const { arriving } = origin;
+  const { arriving, address, hosts } = origin;
   const newest = newestTimestampOf(origin);
   return {
     image: index.image,
@@ -103,6 +106,10 @@ export function replacedVersionOf({ index, origin, entryPoints }: BaseVersion): 
     arriving: arriving?.image ?? null,
     isStuck: arriving?.hasSource === true,
     entryPoints,
+    peers:
+      address === null
+        ? []
+        : [...hosts.values()].map((name) => qualifyPeerName(address, name)).sort(compareText),
   };
 }
 
@@ -113,7 +120,7 @@ export function* replaceVersion(
   { redosLeft, rules, onUnguarded, ...condition }: ReplaceOptions,
 ): UpdateRoutine<ReplaceResult> {
   const { path, deadlineMs, hasOtherClusters } = settings;
-  const { image: oldImage, newest, entryPoints, arriving } = replaced;
+  const { image: oldImage, newest, entryPoints, arriving, peers } = replaced;
   const attempt = createReplaceAttempt(oldImage);
   const deadline = (yield* currentTime()) + deadlineMs;
   const upload = yield* startTask("upload", {
@@ -123,6 +130,7 @@ export function* replaceVersion(
       path,
       mode: "replace",
       oldImage,
+      ...(peers && { peers }),
       ...(newest === undefined ? {} : { newest }),
     },
     entryPoints,

@@ -83,8 +83,6 @@ export type UploadJob = {
   readonly signedAt?: number;
   /** The start of the command, in Unix milliseconds. It replaces the current time as the earliest timestamp. */
   readonly startedAt?: number;
-  /** Servers that have responded to the command. They become entry points once a connection has failed. */
-  readonly fallbacks?: readonly Address[];
   /** Why the version is signed. The default is `deploy`. */
   readonly role?: VersionRole;
   /** The expiry that the role inherits, in Unix milliseconds. */

@@ -384,8 +384,6 @@ function plan(state: UploaderState): void {
   for (const transfer of activeTransfers(state)) {
     reportOutcome(state, transfer);
     if (transfer.finished !== null) continue;
-    if (state.links.failures.size > 0)
-      for (const address of transfer.job.fallbacks ?? []) transfer.cluster.initial.add(address);
     connectTransfer(state, transfer);
     announceTransfer(state, transfer);
     assignShares(state, transfer);

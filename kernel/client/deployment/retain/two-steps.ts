@@ -454,7 +454,7 @@ function* upload(
     run.precededBy === null
       ? {}
       : { startedAt, newest: Math.max(replaced.newest ?? 0, run.signedAt, run.precededBy + ORDER_GAP_MS) };
-  const fields = { ...options, ...order, fallbacks: run.view ? fallbacksOf(run.view) : [] };
+  const fields = { ...options, ...order, peers: run.view ? fallbacksOf(run.view) : [] };
   const mustConfirm = target.mustConfirm || typeof rules.confirm === "number";
   const result =
     image === null

@@ -19,7 +19,7 @@ import {
   type UploadResponse,
 } from "../../../core/wire/messages/message-types.ts";
 import type { LocatedVersion, OutcomeResponse } from "../../../core/wire/messages/vote-types.ts";
-import { isRollbackOf, nextUploadTimestamp } from "../../../reconciliation/version-role.ts";
+import { isRollbackOf, nextUploadTimestamp, ORDER_GAP_MS } from "../../../reconciliation/version-role.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import { hasDialFailed } from "../cluster/addresses.ts";
 import { isClusterAddress, isDialOverdue } from "../offers/share-assignment.ts";
@@ -329,13 +329,15 @@ function handleMade(change: Change, head: LocatedVersion | null): void {
 function handleLost(change: Change, address: Address, outcome: VotersReading): void {
   const { newest, arriving, isHeld } = outcome;
   const { transfer, condition } = change;
-  const { oldImage, isExclusive = false } = transfer.job;
+  const { oldImage, isExclusive = false, startedAt = Infinity, newest: seen = 0 } = transfer.job;
   const reason = lossReasonOf(transfer);
   const head = arriving ?? newest;
   condition.isReserved = false;
   if (head === null) return conclude(change, address, { kind: "not_made" }, reason);
   const isEqual = head.image === transfer.source.index?.image && !isExclusive;
-  if (head.image === oldImage || isEqual) {
+  // A command that started later may have stopped ours, or rolled back to our base.
+  const isOvertaken = head.timestamp > Math.max(startedAt, seen + ORDER_GAP_MS / 2);
+  if ((head.image === oldImage && !isOvertaken) || isEqual) {
     if (isHeld && arriving === null) return schedule(change, "query", RETRY_DELAY_MS);
     return retryOn(change, address, head, outcome, "not_made");
   }
@@ -374,7 +376,11 @@ function retryOn(
   schedule(change, timestamp > latest ? "offer" : "sign", pauseMs);
   if (timestamp > latest) return;
   const after = Math.min(latest, trusted + FUTURE_TOLERANCE_MS);
-  signTransfers(state, [transfer], nextUploadTimestamp(state.now.wall, after, transfer.job));
+  signTransfers(
+    state,
+    [transfer],
+    nextUploadTimestamp(transfer.job.startedAt ?? state.now.wall, after, transfer.job),
+  );
 }
 
 /** Ends a change that has failed, and reports it as a rejection by the entry server. */
