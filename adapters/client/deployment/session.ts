@@ -1,7 +1,7 @@
 /** The host of one deployment: performs the tasks of the kernel's routine, and passes its notices to the reporter. */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { GUARDS } from "../../../kernel/client/deployment/guards.ts";
-import type { DeploymentNotice, Place, RetainResult } from "../../../kernel/client/deployment/outcome.ts";
+import type { Place, RetainResult } from "../../../kernel/client/deployment/outcome.ts";
 import type { DeploymentRequest, DeploymentHost } from "../../../kernel/client/deployment/request.ts";
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/source/scan-and-sign.ts";
@@ -81,10 +81,8 @@ export class DeploymentSession {
         : wrap(command.isStaged === true ? disk : exclude(disk));
   }
 
-  /** @param isShown selects the notices to print */
   run<Value>(
     routineOf: (request: DeploymentRequest, host: DeploymentHost) => UpdateRoutine<Value>,
-    isShown = (_: DeploymentNotice): boolean => true,
   ): Promise<Value> {
     const command = this.#command;
     const content =
@@ -92,7 +90,7 @@ export class DeploymentSession {
         ? { ...command, from: this.#origin as Place, version: command.origin.version }
         : command;
     const request = { ...content, startedAt: Date.now(), mustBeSigned: command.trustedKeys !== null };
-    const host = this.#createHost(isShown);
+    const host = this.#createHost();
     return runUpdateRoutine(routineOf(request, host), this.#commonPerformers()).finally(() =>
       this.#opened?.close(),
     );
@@ -195,7 +193,7 @@ export class DeploymentSession {
     };
   }
 
-  #createHost(isShown: (notice: DeploymentNotice) => boolean): DeploymentHost {
+  #createHost(): DeploymentHost {
     const command = this.#command;
     const at = <Value>(
       place: Place,
@@ -205,7 +203,7 @@ export class DeploymentSession {
       notify: (place, notice) => {
         const context = this.#sessionAt(place);
         if (notice.kind === "steps_ended") reportSteps(context, notice.ended);
-        else if (isShown(notice)) printNotice(context, notice);
+        else printNotice(context, notice);
       },
       identify: (place, signings) =>
         at(place, ({ trust }) => Promise.all(signings.map((each) => identifySigner(each, trust)))),

@@ -118,6 +118,6 @@ export function* checkRollout(
     const refusal = checkFindings(run, place, findings, "deploy") ?? checkSigner(run, place, version, true);
     if (refusal !== null) return refusal;
   }
-  run.host.notify(place, { kind: "rollout", rollout, view });
+  if (run.request.dryRun !== true) run.host.notify(place, { kind: "rollout", rollout, view });
   return { canary };
 }

@@ -2,7 +2,7 @@
 import { parsePathRules } from "../../boundary/status/record-pages.ts";
 import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
-import { keyOf } from "../../core/model/ids.ts";
+import { keyOf, hostOf } from "../../core/model/ids.ts";
 import { type ReportedPeerName, qualifyPeerName } from "../peer-names.ts";
 import { type PathServers, splitServers } from "../records/commands.ts";
 import { parseListedVersions } from "../survey/history-page.ts";
@@ -91,7 +91,7 @@ function* extendView({ responding, silent }: PathView, { path }: Place): UpdateR
 export function fallbacksOf({ responding }: PathServers): readonly ReportedPeerName[] {
   return readableAddressesOf(responding)
     .slice(0, FALLBACKS_MAX)
-    .map((address) => qualifyPeerName(address, address));
+    .map((address) => qualifyPeerName(address, hostOf(address)));
 }
 
 /** Returns the latest time that a responding server has for any version or removal of the path, or 0. */

@@ -200,7 +200,7 @@ export class PathModel {
     const due = assetsOf(isUsable ? served : {}).filter((name) => !(name in target.files));
     if (this.#conditions.needsApproval)
       return due.every((name) => target.retained?.has(name)) ? {} : { warning: "not_retained" };
-    const returning = live.retained === null || !isUsable ? own : [...live.retained];
+    const returning = isUsable ? [...(live.retained ?? [])] : own;
     const others = returning.map(([name, state]) => [name, isUsable ? state : "unspecified"] as const);
     target.retained = new Map(
       [...others, ...due.map((name) => [name, "due"] as const)].filter(([name]) => !(name in target.files)),

@@ -142,10 +142,7 @@ async function previewUpload(
   const facts = await examineCluster(path, from, false);
   const servers = facts.servers.map(({ survey }) => survey);
   const target = { path, cluster, upload: job };
-  const planned = await session.run(
-    (request, host) => previewBuild(request, host, target, build),
-    ({ kind }) => kind !== "rollout", // That notice describes a rollout that is starting.
-  );
+  const planned = await session.run((request, host) => previewBuild(request, host, target, build));
   const { current: currentRead, next } = planned;
   const old = currentRead.ok ? currentRead.index : null;
   const index = next === build ? build : await buildIndex(next);

@@ -20,7 +20,7 @@ import { canStandIn, planRetention, type RetainInput, type RetainPlan, filesOf }
 
 export type UnusableCause = "revoked" | "unverified" | "format";
 
-export type ImageSettings = Pick<RetainInput, "policy" | "isDerived" | "isExcluded" | "restored">;
+export type ImageSettings = Pick<RetainInput, "policy" | "isDerived" | "isExcluded">;
 
 export type PlanNotice =
   | { readonly kind: "names_reused"; readonly names: readonly ByteString[] }
@@ -165,12 +165,10 @@ export function planRetainedRollback(
   { isTrusted, ...exclusions }: Pick<RetainInput, "isExcluded"> & { readonly isTrusted: boolean },
 ): RetainedRollback | "approval" | null {
   const dropsRetained = !isTrusted || findUnusableCause(live.index, kept, servers) !== null;
-  const current = dropsRetained ? null : readManifest(live.index);
-  const manifest = current ?? readManifest(kept);
+  const manifest = (dropsRetained ? null : readManifest(live.index)) ?? readManifest(kept);
   if (manifest === null) return null;
   const policy = { patterns: manifest.patterns, periodMs: manifest.periodMs };
-  // A deployment without `retain` has removed the retained files as a side effect, so undoing it restores them.
-  const settings = { ...exclusions, policy, isDerived: true, restored: current === null ? kept : undefined };
+  const settings = { ...exclusions, policy, isDerived: true };
   const { plan } = planRetainedImages(settings, ownTreeOf(kept), dropsRetained ? null : live, servers, now);
   if (plan.isSameBuild || canStandIn(kept, plan, live.index)) return null;
   if (!requiresApproval(servers)) return { ...settings, dropsRetained, next: plan.next };

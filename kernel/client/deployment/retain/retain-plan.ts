@@ -44,8 +44,6 @@ export type RetainInput = {
   readonly isDerived: boolean;
   /** An excluded file is not retained. */
   readonly isExcluded?: (path: ByteString) => boolean;
-  /** A kept version whose retained files return with its build. */
-  readonly restored?: IndexBody | undefined;
 };
 
 export type RetainPlan = {
@@ -82,7 +80,7 @@ export function createAssetMatcher(patterns: readonly string[]): (path: ByteStri
 }
 
 export function planRetention(input: RetainInput): RetainPlan {
-  const { base, build, policy, liveSince, now, isDerived, isExcluded, restored } = input;
+  const { base, build, policy, liveSince, now, isDerived, isExcluded } = input;
   const isAsset = createAssetMatcher(policy.patterns);
   const assets = filesOf(build).filter(isAsset);
   const common = { interim: null, addsAssets: false, reusedNames: [], assetCount: assets.length };
@@ -100,19 +98,15 @@ export function planRetention(input: RetainInput): RetainPlan {
   const own = ownTreeOf(base, before);
   const test = createPatternTest(policy.patterns);
   const mayRetain = (path: ByteString): boolean => isExcluded?.(path) !== true && test(path) !== "negated";
-  const returning = [...((restored && readManifest(restored)?.files) ?? [])].filter(([path]) =>
-    isVacant(base, path),
-  );
-  const sources = restored === undefined ? [base] : [base, restored];
   const unexpired = new Map(
-    [...(before?.files ?? []), ...returning]
+    [...(before?.files ?? [])]
       .map(([path, since]) => [path, since ?? liveSince] as const)
       .filter(([path, since]) => now < since + policy.periodMs && mayRetain(path)),
   );
   if (isSameTree(own, build)) {
     const isUnchanged =
       before !== null && isSamePolicy(before, policy) && before.files.size === unexpired.size;
-    const next = isUnchanged ? base : compose(build, sources, manifestOf(unexpired));
+    const next = isUnchanged ? base : compose(build, [base], manifestOf(unexpired));
     return { ...common, next, isSameBuild: true };
   }
 
@@ -122,7 +116,7 @@ export function planRetention(input: RetainInput): RetainPlan {
     (path) => isVacant(build, path) && (isAsset(path) || wasAsset(path)) && mayRetain(path),
   );
   const carried = [...unexpired].filter(([path]) => isVacant(build, path));
-  const next = compose(build, sources, manifestOf(new Map([...carried, ...outgoing.map(asLatest)])));
+  const next = compose(build, [base], manifestOf(new Map([...carried, ...outgoing.map(asLatest)])));
 
   // The interim image must not change the live build, so an own file of the base keeps its content until the switch.
   const incoming = assets.filter((path) => isVacant(own, path));
@@ -137,7 +131,7 @@ export function planRetention(input: RetainInput): RetainPlan {
   return {
     ...common,
     interim: needsInterim
-      ? compose(own, [newAssets, ...sources], manifestOf(files, { outgoing, isDerived: true }))
+      ? compose(own, [newAssets, base], manifestOf(files, { outgoing, isDerived: true }))
       : null,
     addsAssets,
     next,
