@@ -95,7 +95,9 @@ function removalBoundaryOf(
     rules ? [...rules.deletions, rules.deletedAt ?? -1] : [],
   );
   const current = versions.find(({ image }) => image === from.image);
-  const isRestored = current !== undefined && roleOfNewest({ versions }, from) === "restore";
+  // A deployment that fails afterwards signs the restored version again, and is no new use of the path.
+  const isRestored =
+    current !== undefined && ["restore", "cancel", "assets"].includes(roleOfNewest({ versions }, from));
   const usedSince =
     from === LOST_VERSION
       ? Math.max(latestDeletionOf(responding), ...responding.map(({ rules }) => rules?.expiredAt ?? -1))
@@ -312,9 +314,13 @@ export function findVersionToRerelease<Version extends VersionSummary>(
   if (behind.length > 0 && current !== null) return current;
   if (refused !== null && refused.timestamp > (current?.timestamp ?? 0))
     return versions.find(({ image }) => image === refused.image) ?? null;
-  const currentSince = (current?.first ?? current)?.timestamp ?? 0;
+  // A later upload counts even if it has been rolled back since.
+  const released = versions.filter(
+    ({ isTakenBack, isUnverified, isPresent }) => isPresent || (!isTakenBack && !isUnverified),
+  );
+  const uploadedAt = Math.max(0, ...released.map((each) => (each.first ?? each).timestamp));
   const isCandidate = (each: Version): boolean =>
-    each.timestamp > currentSince || (current !== null && isRollbackOf(current, each));
+    each.timestamp > uploadedAt || (current !== null && isRollbackOf(current, each));
   return versions.find((each) => each.isTakenBack && isCandidate(each)) ?? null;
 }
 
@@ -333,26 +339,30 @@ export function findUnfinishedRollback<Version extends VersionSummary>(
   const newest = newestReleaseIn(releases);
   const target = versions.find(({ image }) => image === newest?.image);
   if (newest === null || target === undefined || now - newest.timestamp >= ROLLBACK_WINDOW_MS) return null;
-  if (ROLES[roleOfNewest(releases, newest)].event !== "rollback") return null;
+  const role = roleOfNewest(releases, newest);
+  if (ROLES[role].event !== "rollback") return null;
   const start = { image: target.image, timestamp: target.first?.timestamp ?? target.timestamp };
   // An older client's retry states no role. The only version between its two deployments
   // is its own pre-signed rollback.
-  const isRollback = versions.some(
-    (each) =>
-      each !== target &&
-      each.timestamp > start.timestamp &&
-      each.timestamp < newest.timestamp &&
-      !isRollbackOf(each, start),
+  const undoesRemoval = releases.responding.some(
+    ({ rules }) => Math.max(rules?.deletedAt ?? 0, ...(rules?.deletions ?? [])) > start.timestamp,
   );
+  const isRollback =
+    undoesRemoval ||
+    versions.some(
+      (each) =>
+        each !== target &&
+        each.timestamp > start.timestamp &&
+        each.timestamp < newest.timestamp &&
+        !isRollbackOf(each, start),
+    );
   // A canary rollout of an earlier image is not a rollback either, and completing it would skip its steps.
   const isAwaited = arriving?.servers.some(({ holdings }) =>
     holdings.some(({ hold }) => (hold?.step ?? null) !== null),
   );
   if (!isRollback || target.isUnverified || isAwaited === true) return null;
   if (arriving?.image === newest.image) return target;
-  return behind.length + silent.length > 0 && findVersionRolledBackBy(releases, newest) === null
-    ? target
-    : null;
+  return behind.length + silent.length > 0 && role !== "cancel" ? target : null;
 }
 const ROLLBACK_WINDOW_MS = 1_800_000; // the client's default upload deadline
 

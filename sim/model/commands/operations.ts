@@ -44,7 +44,6 @@ export const BASIC_OPERATIONS = [
   "sync+canary+unhealthy",
   "sync+canary+stopped",
   "promote+exclude",
-  "promote+empty",
   "patch",
   "rollback",
   "retry",

@@ -54,7 +54,8 @@ export class PathModel {
   /** The last thing that happened to the path, and a count of those events. */
   #latest: PathEvent = "deployed";
   #changes = 0;
-  #isDeleted = false;
+  /** The kept versions that `rollback` skips once the path is used again. */
+  #deleted: readonly Release[] = [];
   #isColleagueRevoked = false;
 
   constructor(conditions: ClusterConditions) {
@@ -138,6 +139,7 @@ export class PathModel {
     release.retained = retainedBeside(release.files, live.files);
     if (assetsOf(release.files).every((name) => name in live.files)) return false;
     live.retained = retainedBeside(live.files, release.files);
+    live.health = "healthy"; // A failed `after` hook runs again.
     this.#record("assets");
     return true;
   }
@@ -156,7 +158,6 @@ export class PathModel {
       return isInterrupted ? { ...OK, resume: () => FAILED } : FAILED;
     }
     release.health = variant !== "unhealthy" ? "healthy" : isRollout ? "unverified" : "unhealthy";
-    if (this.#isDeleted) this.#kept = [];
     this.#switchTo(release, "deployed");
     // Deleted content stays deleted, so there is nothing to return to, and the rollout continues.
     if (isInterrupted) return { ...FAILED, resume: () => OK };
@@ -217,7 +218,7 @@ export class PathModel {
     const target = live !== null && live.health !== "healthy" ? live : this.#failed;
     if (target === null || this.#isRevoked(target) || (isRollout && this.#isRevoked(live))) return FAILED;
     const warning = target === live ? {} : this.#restoreAssets(target);
-    const { statuses, resume } = this.#activate(target, isRollout, variant);
+    const { statuses, resume } = this.#activate(target, isRollout, target === live ? undefined : variant);
     return { statuses, ...(resume ? { resume } : warning) };
   }
 
@@ -239,7 +240,7 @@ export class PathModel {
   delete(): Prediction {
     if (this.#live === null && this.#failed === null) return OK;
     this.#switchTo(null, "removed");
-    this.#isDeleted = true;
+    this.#deleted = this.#kept;
     return OK;
   }
 
@@ -267,16 +268,21 @@ export class PathModel {
 
   #switchTo(release: Release | null, event: PathEvent): void {
     const replaced = this.#live === null || this.#live.health === "unverified" ? [] : [this.#live];
+    const isKnown =
+      release !== null && [...replaced, ...this.#kept].some(({ files }) => isSameBuild(files, release.files));
     this.#kept = [...replaced, ...this.#kept].filter(
       ({ files }) => release === null || !isSameBuild(files, release.files),
     );
-    [this.#live, this.#failed, this.#isDeleted] = [release, null, false];
+    if (event === "deployed") this.#kept = this.#kept.filter((each) => !this.#deleted.includes(each));
+    if (event === "removed" && this.#live !== null) this.#live.health = "healthy";
+    if (event === "removed" || (event === "deployed" && !isKnown)) this.#failed = null;
+    this.#live = release;
     this.#record(event);
   }
 
   #record(event: PathEvent): void {
     this.#latest = event;
-    this.#changes += 1;
+    this.#changes += Number(event !== "rejected");
     // A period counts from the last switch to a version, so it may start again.
     for (const { retained } of this.#releases())
       for (const [name, state] of retained ?? []) if (state === "expired") retained?.set(name, "unspecified");

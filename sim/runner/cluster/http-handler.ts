@@ -2,6 +2,7 @@
  * Renders the status output of a simulated server, and routes its HTTP requests in the same way as
  * `adapters/net/http/access-control.ts` and `http/http-server.ts`.
  */
+import { parsePathParameters } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { type NodeState, mayConnect, authorisePageRequest } from "../../../kernel/server/dispatch/step.ts";
 import { overviewOf, pathsAfter } from "../../../kernel/server/monitoring/status/dashboard-data.ts";
 import {
@@ -63,6 +64,7 @@ const EXTRA_ENDPOINTS: ReadonlyMap<string, (state: NodeState) => Json> = new Map
 
 /** Returns the content of an endpoint, or null if it does not exist. */
 export function renderEndpoint(state: NodeState, path: string): Json {
+  if (path.startsWith("/overview/?")) return overviewOf(state, parsePathParameters(path));
   const other = EXTRA_ENDPOINTS.get(path);
   return other === undefined ? statusPage(state, path) : other(state);
 }

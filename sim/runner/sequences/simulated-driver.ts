@@ -27,7 +27,7 @@ const TIMEOUT_MICROS = 150 * SECOND;
 /** A returning or new server fetches what its peers have within this time, whether it should or not. */
 const CATCH_UP_MICROS = 4 * SECOND;
 /** The period of `retain` and `expires` is this long for each operation, and once more. */
-const OPERATION_MICROS = 12 * SECOND;
+const OPERATION_MICROS = 8 * SECOND;
 
 export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">): void {
   const [{ operations }, hasServerDown] = [verb, verb.hasServerDown === true];

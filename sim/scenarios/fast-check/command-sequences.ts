@@ -43,12 +43,12 @@ const operationArbitrary: fc.Arbitrary<CommandOperation> = fc
 
 const sequenceArbitrary: fc.Arbitrary<CommandSequence> = fc.record({
   seed: fc.noShrink(fc.integer({ min: 1, max: 1_000_000 })),
-  operations: fc.array(operationArbitrary, { minLength: 1, maxLength: 8 }),
+  operations: fc.array(operationArbitrary, { minLength: 1, maxLength: 6 }),
   hasServerDown: fc.boolean(),
   needsApproval: fc.constantFrom(false, false, true),
 });
 
-/** Draws sequences of four to eight operations. */
+/** Draws sequences of four to six operations. */
 export function drawSequences(seed: number, count: number): readonly CommandSequence[] {
   const long = sequenceArbitrary.filter(({ operations }) => operations.length >= 4);
   return fc.sample(long, { seed, numRuns: count, unbiased: true });

@@ -267,6 +267,8 @@ test("a name with new content is reported, and a sync without the option suggest
   const reused = await rig.client(words(hashed("Bx3k_a9Q", "two"), "--json"));
   expect(parseJsonRows(reused)).toContainEqual(expect.objectContaining({ reason: "retained_name_reused" }));
   expect(readFileSync(join(rig.rootOf(3), "names/assets/index-Bx3k_a9Q.js"), "utf8")).toBe("two");
+  const dropping = await rig.sync("--replace", `${hashed("Bx3k_a9Q", "two")}:${path}`, rig.addressOf(1));
+  expect(dropping.stderr).toContain("the replaced version was deployed with `retain`");
   writeFileSync(rig.path("hook1.hold.names"), "");
   const plain = rig.sync("--replace", `${hashed("D0pq-71z", "three")}:${path}`, rig.addressOf(1));
   await pause(1_500);
