@@ -52,7 +52,7 @@ export default defineCommand({
     "`stop` cancels a version that is not yet live on every server, because it is still replicating, being checked by a hook or running on canaries. After `stop`, servers that had activated the cancelled version return to the previous version, and the other servers stay on the previous version. `ciruela rollback` skips cancelled versions.",
     "`retry` deploys a version again after it was rejected by a `check` hook or cancelled. `retry` does not need your local files, but at least one server must still have the version. Servers keep a rejected or cancelled version only if `keep-versions` is set in server.yaml.",
     "`retry` does not repeat the steps of a failed canary rollout: it deploys to all servers at once, with a warning that shows the --canary option for those steps.",
-    "Both `stop` and `retry` need your deploy key. Neither `stop` nor `retry` uploads any files.",
+    "Both `stop` and `retry` need your deploy key. Neither `stop` nor `retry` needs local files.",
   ],
   statuses: {
     ...LEGACY_STATUSES,

@@ -39,7 +39,7 @@ export default defineCommand({
     "ciruela rollback -d /site/current --to 3f9c --confirm all web1",
   ],
   remarks: [
-    "The client signs the earlier version again with your deploy key and uploads no files. Servers that no longer have that version fetch it from those that kept it.",
+    "The client signs the earlier version again with your deploy key and needs no local files. Servers that no longer have that version fetch it from those that kept it.",
     "If no majority of the directory's voters is available, the rollback is sent as an unconditional upload, with a warning. It goes live on the reachable servers, but succeeds only by the same rules as `sync`.",
     "Without --to, the client skips versions that were rejected or cancelled, did not pass their canary rollout or `after` hook, or were deployed by a revoked key. It names each skipped version and the cause.",
     "A second rollback without --to undoes the first. To restore a version older than the previous one, pass its image ID to --to.",

@@ -57,8 +57,8 @@ test("generates every verb and every option", () => {
     verb,
     ...names.map((name) => `${verb}.${name}`),
   ]);
-  // `strict` requires more than the product guarantees.
-  expect(wanted.filter((each) => !seen.has(each))).toEqual(["cluster.strict"]);
+  // `strict` requires more than the product guarantees, and `sequences` generates the `commands` lines.
+  expect(wanted.filter((each) => !seen.has(each))).toEqual(["commands", "commands.down", "cluster.strict"]);
 });
 
 test.each([
