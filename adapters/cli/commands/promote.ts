@@ -1,14 +1,9 @@
 /** `ciruela promote`: deploys a version of one path or cluster to another, without its source. */
-import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
-import type { VPath } from "../../../kernel/core/model/ids.ts";
-import { ClusterAccess } from "../../client/connection/cluster-access.ts";
-import type { PromotionSource } from "../../client/deployment/command.ts";
-import { validateHost } from "../../client/input/hosts.ts";
-import { parseDestination, parseImagePath } from "../../client/input/paths.ts";
+import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import { parseDestination } from "../../client/input/paths.ts";
 import { retainPolicyOf } from "../../client/input/retain.ts";
-import { applyTarget } from "../../client/project/apply-target.ts";
-import { PROJECT_FILE_NAME, type SelectedTarget } from "../../client/project/target.ts";
-import { quoted } from "../../client/report/text-formatting.ts";
+import type { SelectedTarget } from "../../client/project/target.ts";
+import { entryPointsOf } from "../../client/update/cluster-tasks.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
@@ -29,10 +24,9 @@ import {
 import { type CommandContext, defineCommand, type ParsedCommand } from "../command.ts";
 import { promptOf } from "../session/editor-and-prompts.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
-import { setUpReadAccess, withSigningKeys } from "../session/load-credentials.ts";
+import { withSigningKeys } from "../session/load-credentials.ts";
 import { runPathCommand } from "../workflows/path-command.ts";
-
-const READ_TIMEOUT_MS = 60_000;
+import { openSource, pathOf, splitLocation } from "../workflows/promotion-source.ts";
 
 const { dir: _, ...CLUSTER_OPTIONS } = ONE_CLUSTER_OPTIONS;
 const OPTIONS = {
@@ -63,9 +57,6 @@ const OPTIONS = {
   plain: PLAIN_OPTION,
 };
 type PromoteCommand = ParsedCommand<typeof OPTIONS, typeof parse>;
-
-/** The value of `--from` or `--to`. `name` is a target or a host. */
-type Location = { readonly name: string | null; readonly path: string | null };
 
 export default defineCommand({
   options: OPTIONS,
@@ -98,33 +89,6 @@ export default defineCommand({
     withSigningKeys<PromoteCommand>((_, __, keys) => run(command, context, keys))(command, context),
 });
 
-function splitLocation(text: string): Location {
-  if (text.startsWith("/")) return { name: null, path: text };
-  const at = text.indexOf(":/");
-  return at < 0 ? { name: text, path: null } : { name: text.slice(0, at), path: text.slice(at + 1) };
-}
-
-function pathOf(
-  option: string,
-  text: string,
-  target: SelectedTarget | null,
-  parsePath: typeof parseImagePath,
-): Result<VPath, "destination" | "project"> {
-  const given = splitLocation(text).path ?? target?.destination ?? null;
-  if (given === null)
-    return errorResult(
-      "project",
-      `${option} ${quoted(text)}: the target has no destination: add one, or write ${text}:PATH`,
-    );
-  const path = parsePath(given);
-  return path.ok
-    ? path
-    : errorResult(
-        "destination",
-        `${option} ${quoted(text)}: ${path.detail}; for example: ${option} ${path.code}`,
-      );
-}
-
 function parse(
   values: OptionValues<typeof OPTIONS>,
   hosts: readonly string[],
@@ -151,73 +115,11 @@ async function run(
   context: CommandContext,
   keys: readonly SigningKey[],
 ): Promise<number> {
-  const source = await openSource(command, context, keys);
+  const source = await openSource({ ...command, entryPoints: entryPointsOf(command) }, context, keys);
   if (typeof source === "number") return source;
   return runPathCommand(
     { ...command, intent: "promote", origin: source, prompt: promptOf(command) },
     context.reporter,
     keys,
   );
-}
-
-/** Resolves `--from`, and sets up the connections to its cluster. Returns an exit status on failure. */
-async function openSource(
-  command: PromoteCommand,
-  context: CommandContext,
-  keys: readonly SigningKey[],
-): Promise<PromotionSource | number> {
-  const { from, image: version } = command;
-  const fail = ({
-    code,
-    detail,
-  }: {
-    readonly code: "destination" | "project";
-    readonly detail: string;
-  }): number => context.reporter.fail(code, detail, context.exits[code]);
-  const { name, path: named } = splitLocation(from);
-  const { findTargetFromWorkingDirectory } = await import("../../client/project/find-target.ts");
-  const found = name === null ? okResult(null) : findTargetFromWorkingDirectory(name);
-  const target = found.ok ? found.value : null;
-  const isHost = name !== null && named !== null && validateHost(name) === null;
-  if (name !== null && target === null && !isHost)
-    return fail(
-      found.ok
-        ? {
-            code: "project",
-            detail: `--from ${quoted(from)} is not a path, and there is no ${PROJECT_FILE_NAME} with such a target: write PATH or HOST:PATH`,
-          }
-        : found,
-    );
-  const path = pathOf("--from", from, target, parseImagePath);
-  if (!path.ok) return fail(path);
-  const common = {
-    ...command,
-    path: path.value,
-    label: from,
-    version,
-    deadlineMs: Math.min(command.deadlineMs, READ_TIMEOUT_MS),
-  };
-  if (name === null) return { ...common, entryPoints: command.clusters[0]?.entryPoints ?? [] };
-  // The destination's key file and fingerprint say nothing about another cluster, but the keys that the user gave may open it.
-  const hasOwnKeys =
-    command.project?.identity === null || command.project === undefined
-      ? command.identityFiles.length + command.identityVariables.length > 0
-      : false;
-  const applied =
-    target &&
-    applyTarget(target, {}, (option) => option === "identityFiles" && hasOwnKeys, {
-      ...process.env,
-      CIRUELA_CLUSTER: "",
-    }).target;
-  const identity = applied?.identity ?? null;
-  const source = {
-    ...common,
-    access: new ClusterAccess(command.port),
-    entryPoints: applied?.hosts ?? [name],
-    project: applied ?? undefined,
-    cluster: applied?.cluster ?? null,
-    proxy: applied?.proxy ?? undefined,
-    ...(identity !== null && { identityFiles: [identity], identityVariables: [] }),
-  };
-  return (await setUpReadAccess(source, context, identity === null ? keys : null)) ?? source;
 }
