@@ -4,7 +4,6 @@ import { parseDestination } from "../../client/input/paths.ts";
 import { retainPolicyOf } from "../../client/input/retain.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import { entryPointsOf } from "../../client/update/cluster-tasks.ts";
-import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
   CANARY_OPTION,
@@ -21,7 +20,7 @@ import {
   WITHOUT_MAJORITY_OPTION,
   ALLOW_EMPTY_OPTION,
 } from "../args/options.ts";
-import { type CommandContext, defineCommand, type ParsedCommand } from "../command.ts";
+import { defineCommand, type ParsedCommand } from "../command.ts";
 import { promptOf } from "../session/editor-and-prompts.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
@@ -85,8 +84,15 @@ export default defineCommand({
     return { hosts: words.filter((word) => word !== "--"), ...(name !== null && { target: name }) };
   },
   parse,
-  run: (command, context) =>
-    withSigningKeys<PromoteCommand>((_, __, keys) => run(command, context, keys))(command, context),
+  run: withSigningKeys<PromoteCommand>(async (command, reporter, keys, context) => {
+    const origin = await openSource({ ...command, entryPoints: entryPointsOf(command) }, context, keys);
+    if (typeof origin === "number") return origin;
+    return runPathCommand(
+      { ...command, intent: "promote", origin, prompt: promptOf(command) },
+      reporter,
+      keys,
+    );
+  }),
 });
 
 function parse(
@@ -108,18 +114,4 @@ function parse(
     retention,
     mode: values.append ? "append" : "replace",
   } as const);
-}
-
-async function run(
-  command: PromoteCommand,
-  context: CommandContext,
-  keys: readonly SigningKey[],
-): Promise<number> {
-  const source = await openSource({ ...command, entryPoints: entryPointsOf(command) }, context, keys);
-  if (typeof source === "number") return source;
-  return runPathCommand(
-    { ...command, intent: "promote", origin: source, prompt: promptOf(command) },
-    context.reporter,
-    keys,
-  );
 }

@@ -19,28 +19,36 @@ import { NO_KEY_CAUSE } from "../../client/report/notices/upload-messages.ts";
 
 type SigningKeys = readonly SigningKey[];
 type CommandRunner<Command> = (command: Command, context: CommandContext) => Promise<number>;
+type SigningCommand<Command> = (
+  command: Command,
+  reporter: Reporter,
+  keys: SigningKeys,
+  context: CommandContext,
+) => Promise<number>;
 
 /** Wraps a command that uploads: loads the signing keys, sets up TLS, and passes the keys to `perform`. */
 export function withSigningKeys<Command extends ClusterOptions>(
-  perform: (command: Command, reporter: Reporter, keys: SigningKeys) => Promise<number>,
+  perform: SigningCommand<Command>,
 ): CommandRunner<Command> {
   return async (command, context) => {
     const keys = await requireSigningKeys(command, context.reporter);
     if (keys === null) return context.exits.keys;
-    return (await setUpUploadAccess(command, context, keys)) ?? perform(command, context.reporter, keys);
+    return (
+      (await setUpUploadAccess(command, context, keys)) ?? perform(command, context.reporter, keys, context)
+    );
   };
 }
 
 /** Wraps a command that signs a record, and uploads nothing. */
 export function withRecordKeys<Command extends AccessOptions & GlobalOptions>(
-  perform: (command: Command, reporter: Reporter, keys: SigningKeys) => Promise<number>,
+  perform: SigningCommand<Command>,
 ): CommandRunner<Command> {
   return async (command, context) => {
     const { reporter, exits } = context;
     const keys = await requireSigningKeys(command, withoutKeyBanner(reporter));
     if (keys === null) return exits.keys;
     if (keys.length === 0) return reporter.fail("keys", NO_KEY_CAUSE, exits.keys);
-    return withClusterAccess(command, context, true, () => perform(command, reporter, keys), keys);
+    return withClusterAccess(command, context, true, () => perform(command, reporter, keys, context), keys);
   };
 }
 

@@ -3,7 +3,7 @@ import { type RetainPolicy, canListPattern } from "../../../kernel/core/index/re
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { type PatternMistake, findPatternMistake } from "./exclude-pattern.ts";
 
-const PERIOD_MS_DEFAULT = 86_400_000;
+export const PERIOD_MS_DEFAULT = 86_400_000;
 const PATTERNS_MAX = 100;
 
 export function findRetainPatternMistake(pattern: string): PatternMistake | null {

@@ -17,6 +17,8 @@ import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import { now } from "../../runtime/clock.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import type { DeploymentCommand } from "../deployment/command.ts";
+import { PERIOD_MS_DEFAULT } from "../input/retain.ts";
 import { omitTemporaryRoot } from "../local/permission-exposure.ts";
 import { NON_UTF8_NAME_CODE, withNonUtf8NameGuard } from "./legacy-servers.ts";
 import { loadTimestampSigners } from "../trust/trusted-keys.ts";
@@ -34,14 +36,41 @@ function withApproveCommand(
 ): UploaderReport {
   if (report.type !== "rejected" || !needsApproval(report.reason)) return report;
   const { path, image, cluster } = report;
-  const { nextImage = image, record } = jobs.find((job) => job.path === path) ?? {};
+  const { nextImage = image, record, prepared } = jobs.find((job) => job.path === path) ?? {};
   const entryPoints = options.clusters.find(({ name }) => name === cluster)?.entryPoints ?? [];
   const images = [...new Set([image, nextImage])];
+  // A planned tree has no ID yet, unless it is the unchanged index of a promotion's source.
+  const source = sourceOptionsOf(options, entryPoints, prepared !== undefined && "image" in prepared.tree);
   return {
     ...report,
     images,
-    command: formatApproveCommand({ ...options, entryPoints, record }, path, images),
+    command: formatApproveCommand({ ...options, entryPoints, record }, path, images, source),
   };
+}
+
+/** Returns the options with which `approve` repeats the plan of a promotion, unless it can find the image without them. */
+function sourceOptionsOf(
+  options: UploadSettings & Partial<Extract<DeploymentCommand, { intent: "promote" }>>,
+  entryPoints: readonly string[],
+  isSameImage: boolean,
+): readonly string[] {
+  const { origin, retention, project, access } = options;
+  if (origin === undefined) return [];
+  const { label, path, version } = origin;
+  const isSameCluster =
+    origin.access === access || origin.entryPoints.some((host) => entryPoints.includes(host));
+  if (isSameImage && isSameCluster && version === null) return [];
+  // The library labels a source with its path, even on another cluster.
+  const words = ["--from", label === path && !isSameCluster ? `${origin.entryPoints[0]}:${path}` : label];
+  if (version !== null) words.push("--from-version", version);
+  if (!retention) return words;
+  const { patterns, periodMs } = retention.policy;
+  const inherited = project?.retain.length ? project : undefined;
+  if (patterns.join("\n") !== inherited?.retain.join("\n"))
+    words.push(...patterns.flatMap((pattern) => ["--retain", pattern]));
+  if (periodMs !== (inherited?.["retain-for"] ?? PERIOD_MS_DEFAULT))
+    words.push("--retain-for", `${periodMs}ms`);
+  return retention.dropsRetained ? [...words, "--drop-retained"] : words;
 }
 
 export async function runUpload(

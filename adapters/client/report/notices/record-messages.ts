@@ -89,6 +89,7 @@ export function formatApproveCommand(
   settings: ClusterSelection & { readonly record?: Annotations | undefined },
   path: VPath,
   images: readonly string[],
+  sourceOptions: readonly string[] = [],
 ): string {
   const environment = settings.record?.environment;
   return formatPathCommand(settings, "approve", path, [
@@ -96,6 +97,7 @@ export function formatApproveCommand(
     ...(environment === undefined || environment === settings.project?.environment
       ? []
       : ["--environment", environment]),
+    ...sourceOptions,
   ]);
 }
 

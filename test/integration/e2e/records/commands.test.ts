@@ -235,6 +235,42 @@ test.concurrent("a promotion needs the environment and a second key, and a rollb
   });
 }, 60_000);
 
+test.concurrent("`approve --from` names the build only if promoting it produces the images", async () => {
+  const options = ["--retain", "*.js", "--retain-for", "2h", "--environment", "production", "--json"];
+  async function deploy(path: string, text: string): Promise<string> {
+    const source = writeFileTree(rig.path(`build-${text}`), { page: text, [`${text}.js`]: text });
+    const ended = run(
+      "sync",
+      "--replace",
+      `${source}:${path}`,
+      "-i",
+      bob.file,
+      "--message",
+      text,
+      ...options,
+    );
+    return String(parseJsonResult(await succeed(ended))["image"]).slice(0, 8);
+  }
+  await deploy("/prod/shop", "live");
+  const id = await deploy("/site/shop", "pricing");
+  const later = await deploy("/site/shop", "untested");
+  const promote = () =>
+    run("promote", "--from", "/site/shop", "--to", "/prod/shop", "--version", id, ...options);
+  const printed = String(parseJsonRows(await promote()).find(({ type }) => type === "rejected")?.["command"]);
+  const words = printed.slice(printed.indexOf("approve")).replaceAll("'", "").split(" ");
+  const approve = (...more: string[]) => succeed(rig.client([...words, "-i", bob.file, ...more]));
+  for (const forged of [`--from-version=${later}`, `--version=${"0".repeat(64)}`, "--from=nowhere"]) {
+    const { stderr } = await approve(forged, "--dry-run");
+    expect(stderr).toMatch(/--from is not verified.*no path of this cluster is serving/s);
+    expect(stderr).not.toContain("The build is");
+  }
+  const { stdout, stderr } = await approve();
+  expect(stderr).toMatch(new RegExp(`The build is ${id} from /site/shop, .*message=pricing`));
+  expect(stdout).toContain(`Approved ${id} for /prod/shop`);
+  expect(pagesOf("/prod/shop")).toEqual(["live", "live", "live"]);
+  await succeed(promote());
+}, 60_000);
+
 test.concurrent("a version whose message and metadata are at their limits can be promoted", async () => {
   const meta = Array.from({ length: 32 }, (_, at) => `--meta=k${at + 10}=v`);
   const message = "x".repeat(4_096 - 32 * 4);
