@@ -8,7 +8,7 @@ import { deploy } from "../../client/deployment/deploy.ts";
 import { describeRelease } from "../../client/deployment/notices.ts";
 import { changesBetween, readChanges, changeTotalsOf } from "../../client/read/version-diff.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
-import { describeDryRun } from "../../client/report/operation-messages.ts";
+import { describeDryRun, describeDerivedImage } from "../../client/report/operation-messages.ts";
 import { type Reporter, displayId } from "../../client/report/reporter.ts";
 import { printable } from "../../client/report/text-formatting.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
@@ -31,11 +31,14 @@ export async function runPathCommand(
   switch (outcome.kind) {
     case "uploaded":
       return outcome.succeeded ? EXIT.ok : EXIT.upload;
-    case "unchanged":
+    case "unchanged": {
+      const named = (reporter.terminal && "to" in command && command.to) || outcome.image;
+      const shown = outcome.image.startsWith(named) ? outcome.image : named;
       reporter.note(
-        `${printable(path)}: ${displayId(reporter, outcome.image)} is already the current version: nothing to do`,
+        `${printable(path)}: ${displayId(reporter, shown)}${describeDerivedImage(shown, outcome.image)} is already the current version: nothing to do`,
       );
       return EXIT.ok;
+    }
     case "release_planned":
       return previewRelease(command, outcome, keys.length, reporter);
     case "build_planned":

@@ -52,6 +52,8 @@ export function printNotice(
   const { command, reporter, where } = context;
   const [{ path }, name] = [where, printable(where.path)];
   const id = (image: string): string => displayId(reporter, image);
+  const shownImage = ({ history }: ReleasePlan, image: string): string =>
+    (reporter.terminal && history.versions.find((each) => each.image === image)?.source?.image) ?? image;
   const warn = (reason: Warning["reason"], text: string, image?: string): void =>
     printWarning(reporter, { reason, message: `${name}: ${text}`, path, ...(image && { image }) });
   switch (notice.kind) {
@@ -90,11 +92,12 @@ export function printNotice(
     }
     case "rollback_repeated": {
       const { outdated, target } = notice.plan;
-      const text = `the client cannot confirm that the last rollback has reached ${formatServerNames(outdated)}, so this command repeats it, and ${id(target.image)} stays live; to change the version, use --to with an ID from \`ciruela history\``;
+      const text = `the client cannot confirm that the last rollback has reached ${formatServerNames(outdated)}, so this command repeats it, and ${id(shownImage(notice.plan, target.image))} stays live; to change the version, use --to with an ID from \`ciruela history\``;
       return warn(notice.kind, text, target.image);
     }
     case "rollback_undone": {
-      const [from, to] = [shortId(notice.plan.from), shortId(asDeployed(notice.plan.target).image)];
+      const from = shortId(shownImage(notice.plan, notice.plan.from));
+      const to = shortId(asDeployed(notice.plan.target).image);
       return reporter.note(
         `warning: ${from} was deployed to ${name} both before and after ${to}, so this rollback restores ${to}; to go further back, use --to with an ID from \`ciruela history\``,
       );
@@ -199,13 +202,12 @@ export function describeRelease(
 ): { readonly message: string; readonly operation: ReleaseOperation } {
   const [shown, replaced] = [asDeployed(target), history.versions.find(({ image }) => image === from)];
   const back = `back to ${shown.image}, ${formatSignedBy(shown)}`;
-  const [redeploy, stop] = [
-    { kind: "redeploy", path, target },
-    { kind: "stop", path, target, from },
-  ] as const;
+  const deployed = { path, target: target.source ?? target, from: replaced?.source?.image ?? from };
+  const redeploy = { kind: "redeploy", ...deployed } as const;
+  const stop = { kind: "stop", ...deployed } as const;
   const rollback = [
     `from ${from}, ${replaced ? formatSignedBy(replaced) : "which is still being deployed"}, ${back}`,
-    { kind: "rollback", path, target: shown, from, isReversible },
+    { kind: "rollback", ...deployed, isReversible },
   ] as const;
   const texts: Readonly<Record<ReleasePlan["action"], readonly [string, ReleaseOperation]>> = {
     replace: rollback,

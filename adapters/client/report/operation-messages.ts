@@ -39,9 +39,12 @@ export function describeDryRun(operation: ReleaseOperation, changes: string | nu
 
 /** Returns the start of the success message, such as "Rolled back /site/current to 19076ed6". */
 export function describeSuccess(operation: ReleaseOperation, deployed: ImageId): string {
-  const derived =
-    deployed === operation.target.image ? "" : ` (${shortId(deployed)} with the retained files)`;
-  return phrasesOf(operation, 0).done + derived;
+  return phrasesOf(operation, 0).done + describeDerivedImage(operation.target.image, deployed);
+}
+
+/** Returns the text that follows the ID or prefix `shown`, if its build is live as another image. */
+export function describeDerivedImage(shown: string, live: string): string {
+  return live.startsWith(shown) ? "" : ` (${shortId(live)} with the retained files)`;
 }
 
 /** Returns follow-up advice to print before the success message. */

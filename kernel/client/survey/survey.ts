@@ -72,6 +72,7 @@ export {
   type SilenceReport,
 } from "../../boundary/status/server-status.ts";
 export { unlistedEntryPointsOf } from "./unlisted-entry-points.ts";
+export { foldReleases } from "./fold-releases.ts";
 export { surveyResults } from "./merge-results.ts";
 export type { ServerHolding, SurveyedServer, SurveyConfig, SurveyState } from "./state.ts";
 

@@ -4,7 +4,7 @@ import { pluralise } from "../../../plural.ts";
 import { formatBytes, printable, shortId } from "../../../client/report/text-formatting.ts";
 import { formatSignerNames, type VersionSigners } from "../../../client/report/notices/version-origin.ts";
 import { relativeTime, renderTable } from "../../../client/report/format.ts";
-import type { SignedVersion } from "../../../client/report/operation-messages.ts";
+import { type SignedVersion, describeDerivedImage } from "../../../client/report/operation-messages.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
 import { describeUnresponsiveServers, type SurveyedServer } from "../../../client/report/server-state.ts";
 import type { VersionEntry } from "../../../client/read/list-versions.ts";
@@ -37,9 +37,10 @@ export type HistoryView = {
 export function renderHistory(view: HistoryView, terminalColumns: number): readonly string[] {
   const { entries, arriving, silent, removal = null, nowMs } = view;
   const path = printable(view.path);
-  const images = entries.map(({ image }) => image);
+  const idOf = (entry: HistoryEntry): ImageId => (entry.source ?? entry).image;
+  const images = entries.map(idOf);
   const rows = entries.map((entry) => [
-    shortId(entry.image, images),
+    shortId(idOf(entry), images),
     stateOf(entry),
     relativeTime(entry.timestamp, nowMs),
     formatSignerNames(entry),
@@ -50,7 +51,7 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
   const redeployed = entries.flatMap(({ image, original, isPresent, key, source }) =>
     original === null || (!isPresent && original.key === key)
       ? []
-      : `${shortId(image, images)} was first deployed ${source === undefined ? "" : `as ${shortId(source.image, images)} `}${relativeTime(original.timestamp, nowMs)} by ${formatSignerNames(original)}.`,
+      : `${shortId(source?.image ?? image, images)} was first deployed ${relativeTime(original.timestamp, nowMs)} by ${formatSignerNames(original)}.`,
   );
   const revokedKeys = entries.flatMap((each) =>
     (each.revokedAuthor ?? each).signers.filter(({ isRevoked }) => isRevoked),
@@ -70,7 +71,7 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
       ? removal === null
         ? `None of the listed versions is live at ${path}.`
         : `${path} ${removal}`
-      : `${path} is serving ${shortId(current.image, images)} on ${current.servers[0]} of ${pluralise(current.servers[1], "server")}.`,
+      : `${path} is serving ${shortId(idOf(current), images)}${describeDerivedImage(idOf(current), current.image)} on ${current.servers[0]} of ${pluralise(current.servers[1], "server")}.`,
   ];
 }
 

@@ -47,6 +47,8 @@ export type ClusterDetails = {
   readonly signers: ReadonlyMap<string, string>;
   /** The message and the metadata of each version that has any, with the same keys. */
   readonly annotations?: ReadonlyMap<string, Annotations>;
+  /** For each derived image, the ID under which its build was deployed, with the same keys. */
+  readonly sources?: ReadonlyMap<string, string | undefined>;
   /** The base directories that each server is configured for, keyed by machine ID. */
   readonly configured: ReadonlyMap<string, ReadonlySet<string>>;
 };
@@ -145,6 +147,7 @@ function statusOfPath(
   {
     signers,
     annotations,
+    sources,
     configured,
     nowMs,
     reverted,
@@ -170,7 +173,9 @@ function statusOfPath(
       (copy) => describeDownload(copy, names),
     );
     const listOf = (some: readonly ImageReplica[]): string => names.list(some.map(({ server }) => server));
+    const source = sources?.get(signerKey({ path, image }));
     const states = [
+      ...(source === undefined ? [] : [`served as ${shortId(image, images)}`]),
       ...(versions.length > 1 && live.length > 0 ? [`live on ${listOf(live)}`] : []),
       ...[...pending].map(([state, some]) => `${listOf(some)}: ${state}`),
     ];
@@ -180,7 +185,7 @@ function statusOfPath(
     const [commit, message] = annotationCellsOf(annotations?.get(signerKey({ path, image })));
     return [
       printable(path),
-      shortId(image, images),
+      shortId(source ?? image, images),
       signedMs === 0 ? "not signed" : relativeTime(deployedMs, nowMs),
       signers.get(signerKey({ path, image })) ?? "",
       `${live.length} of ${expected.length}`,

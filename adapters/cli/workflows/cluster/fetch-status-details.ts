@@ -8,6 +8,7 @@ import {
   type ListedVersion,
   type SurveyedServer,
   parseListedVersions,
+  foldReleases,
 } from "../../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import {
@@ -63,6 +64,7 @@ export async function fetchClusterDetails(
     mode,
     signers: await nameSigners(versions),
     annotations: annotationsByVersion(versions),
+    sources: new Map(versions.map((version) => [signerKey(version), version.source?.image])),
     configured,
   };
 }
@@ -149,7 +151,7 @@ export async function fetchLiveVersionFacts(
   return { annotations: annotationsByVersion(versions), revoked: await Promise.all(revoked) };
 }
 
-type LiveVersion = ListedVersion & { readonly path: VPath };
+type LiveVersion = ListedVersion & { readonly path: VPath; readonly source: ListedVersion | undefined };
 
 /** Returns the history entries of up to `limit` live versions, newest first. */
 async function fetchLiveVersions(
@@ -171,8 +173,13 @@ async function fetchLiveVersions(
       0,
       AUTHOR_QUERIES_MAX,
     )) {
-      const listed = (await historyAt(server, path, pages)).find((each) => each.image === image);
-      if (listed !== undefined) found = [{ ...listed, path }];
+      const history = await historyAt(server, path, pages);
+      const listed = history.find((each) => each.image === image);
+      // A server that has joined since the deployment has only the derived image.
+      const known = [...history, ...group.flatMap((copy) => copy.server.versions ?? [])];
+      const releases = foldReleases(known.map((each) => ({ ...each, shownBy: 0 })));
+      const source = releases.find((each) => each.image === image)?.source;
+      if (listed !== undefined) found = [{ ...listed, path, source }];
       if (listed === undefined || listed.isRevoked || !isAuthorUnknown(listed)) break;
     }
     return found;

@@ -235,7 +235,7 @@ test.concurrent("a promotion needs the environment and a second key, and a rollb
   });
 }, 60_000);
 
-test.concurrent("`approve --from` names the build only if promoting it produces the images", async () => {
+test.concurrent("approvers and users see one ID for a build with retained files", async () => {
   const options = ["--retain", "*.js", "--retain-for", "2h", "--environment", "production", "--json"];
   async function deploy(path: string, text: string): Promise<string> {
     const source = writeFileTree(rig.path(`build-${text}`), { page: text, [`${text}.js`]: text });
@@ -269,6 +269,19 @@ test.concurrent("`approve --from` names the build only if promoting it produces 
   expect(stdout).toContain(`Approved ${id} for /prod/shop`);
   expect(pagesOf("/prod/shop")).toEqual(["live", "live", "live"]);
   await succeed(promote());
+
+  // After a rollback, the same build is live at the source as a derived image.
+  const concise = async (command: string, ...more: string[]) => {
+    const ended = await succeed(run(command, "-d", "/site/shop", "--concise", ...more));
+    return ended.stdout + ended.stderr;
+  };
+  const [, own] = /\((\w+) with the retained files\)/.exec(await concise("rollback")) ?? [];
+  expect(await concise("status")).toMatch(new RegExp(`/site/shop +${id} .*served as ${own}`));
+  expect(await concise("history")).toMatch(new RegExp(`${id}\\s.*current.*is serving ${id} \\(${own} `, "s"));
+  expect(await concise("rollback", "--to", id)).toContain(
+    `${id} (${own} with the retained files) is already`,
+  );
+  expect(await concise("rollback", "--dry-run")).toContain(`from ${id} to ${later}`);
 }, 60_000);
 
 test.concurrent("a version whose message and metadata are at their limits can be promoted", async () => {
