@@ -3,7 +3,7 @@ import { errorResult } from "../../../kernel/core/base/result.ts";
 import { type ImageId, parseImageId } from "../../../kernel/core/model/ids.ts";
 import { APPROVAL_MS_MAX } from "../../../kernel/core/model/record.ts";
 import { APPROVED_IMAGES_MAX } from "../../../kernel/client/records/commands.ts";
-import { retainPolicyOf } from "../../client/input/retain.ts";
+import { parseRetention } from "../../client/input/retain.ts";
 import { approveOnCluster } from "../../client/records/change-records.ts";
 import { joinWithAnd } from "../../client/report/format.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
@@ -122,7 +122,7 @@ export default defineCommand({
 
 /** Returns the ID of the version at `--from`, if the images are its promotion. A failure is only a warning. */
 async function identifyBuild(
-  { from, policy, ...command }: ApproveCommand,
+  { from, ...command }: ApproveCommand,
   images: readonly ImageId[],
   keys: readonly SigningKey[],
   context: CommandContext,
@@ -131,8 +131,7 @@ async function identifyBuild(
   const warn = (_: string, cause: string): void =>
     context.reporter.note(`warning: --from is not verified: ${cause}`);
   const reporter = withFail({ ...context.reporter, error: warn });
-  const retention = policy && { policy, dropsRetained: command.dropRetained };
-  const settings = { ...command, from, retention, trustedKeys: null, deadlineMs: VERIFY_TIMEOUT_MS };
+  const settings = { ...command, from, trustedKeys: null, deadlineMs: VERIFY_TIMEOUT_MS };
   const origin = await openSource(settings, { ...context, reporter }, keys);
   if (typeof origin === "number") return null;
   const verified = await verifyPromotion(settings, origin, images, keys, reporter);
@@ -146,8 +145,8 @@ function parse(values: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
     return errorResult("see_help", "required option: give either --version ID or --delete");
   if (values.from === null ? values.image !== null : deletion)
     return errorResult("see_help", "--from needs --version, and --from-version needs --from");
-  const policy = retainPolicyOf(values.retain, values.retainForMs);
+  const retention = parseRetention(values.retain, values.retainForMs, values.dropRetained);
   return images.length > APPROVED_IMAGES_MAX
     ? errorResult("see_help", `give at most ${APPROVED_IMAGES_MAX} image IDs`)
-    : combineResults({ entryPoints: parseEntryPoints(hosts), path: parseDirOption(values.dir), policy });
+    : combineResults({ entryPoints: parseEntryPoints(hosts), path: parseDirOption(values.dir), retention });
 }

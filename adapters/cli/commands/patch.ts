@@ -71,6 +71,7 @@ import {
   createReplaceSession,
   formatOldImageMismatch,
   replaceSettingsOf,
+  reportRedo,
 } from "../../client/update/conditional-replace.ts";
 import { locally, runUpdateRoutine } from "../../client/update/run-routine.ts";
 import {
@@ -82,12 +83,12 @@ import {
 import { createTreeFilters, type TreeFilterFactory } from "../workflows/patch/tree-filter.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { copyFromVersion } from "../../client/blocks/copy-version.ts";
-import { areAllServersLegacy } from "../../client/upload/legacy-block-prefetch.ts";
+import { areAllServersLegacy } from "../../client/upload/legacy-servers.ts";
 import { UnstageablePath } from "../../client/local/staged-paths.ts";
 import { warnAboutUnmarkedPrograms } from "../../client/local/unmarked-programs.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 import { findFile } from "../../../kernel/core/index/accessors.ts";
-import { formatDeployedThenReplaced, formatSuperseded } from "../../client/report/notices/upload-messages.ts";
+import { formatSuperseded } from "../../client/report/notices/upload-messages.ts";
 import { parseDestination } from "../../client/input/paths.ts";
 import { printDifferences } from "../output/entry-changes.ts";
 import { failRead, replaceExitStatusOf } from "../output/failures.ts";
@@ -223,16 +224,12 @@ async function applyPatch(run: PatchRun, keys: readonly SigningKey[]): Promise<n
   const change = await runUpdateRoutine(
     applyChange(settings, {
       prepare: (base) => locally(() => stagePatch(run, base)),
-      beforeRedo({ result, winner, isIncluded }) {
-        session.reportFinished(result);
+      beforeRedo(attempt) {
+        session.reportFinished(attempt.result);
         // A competing deployment won but already contains our edits. Drop the edits, so that a rename is not applied
         // twice, and retry only to collect the servers' confirmations.
-        if (isIncluded) run.expanded = { ...run.expanded, edits: [], entries: new Map() };
-        reporter.note(
-          isIncluded
-            ? formatDeployedThenReplaced(path, displayId(reporter, winner))
-            : `${formatSuperseded(path, displayId(reporter, winner))}: reapplying your change on top of it`,
-        );
+        if (attempt.isIncluded) run.expanded = { ...run.expanded, edits: [], entries: new Map() };
+        reportRedo(reporter, path, attempt);
       },
     }),
     session.performers,

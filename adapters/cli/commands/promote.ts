@@ -1,7 +1,7 @@
 /** `ciruela promote`: deploys a version of one path or cluster to another, without its source. */
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { parseDestination } from "../../client/input/paths.ts";
-import { retainPolicyOf } from "../../client/input/retain.ts";
+import { parseRetention } from "../../client/input/retain.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import { entryPointsOf } from "../../client/update/cluster-tasks.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
@@ -20,12 +20,14 @@ import {
   WITHOUT_MAJORITY_OPTION,
   ALLOW_EMPTY_OPTION,
 } from "../args/options.ts";
+import { combineResults } from "../args/path-arguments.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { promptOf } from "../session/editor-and-prompts.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { runPathCommand } from "../workflows/path-command.ts";
 import { openSource, pathOf, splitLocation } from "../workflows/promotion-source.ts";
+import type { UploadMode } from "../../../kernel/client/upload/uploader.ts";
 
 const { dir: _, ...CLUSTER_OPTIONS } = ONE_CLUSTER_OPTIONS;
 const OPTIONS = {
@@ -101,17 +103,9 @@ function parse(
   target: SelectedTarget | null,
 ) {
   const [clusters, path] = [parseSingleCluster(hosts), pathOf("--to", values.to, target, parseDestination)];
-  const policy = retainPolicyOf(values.retain, values.retainForMs);
-  if (!clusters.ok) return clusters;
-  if (!path.ok) return path;
-  if (!policy.ok) return policy;
-  if (values.from === values.to && values.image === null)
-    return errorResult("see_help", "--from and --to are the same");
-  const retention = policy.value && { policy: policy.value, dropsRetained: values.dropRetained };
-  return okResult({
-    clusters: clusters.value,
-    path: path.value,
-    retention,
-    mode: values.append ? "append" : "replace",
-  } as const);
+  const retention = parseRetention(values.retain, values.retainForMs, values.dropRetained);
+  const mode = okResult<UploadMode>(values.append ? "append" : "replace");
+  const parsed = combineResults({ clusters, path, retention, mode });
+  const isSame = values.from === values.to && values.image === null;
+  return parsed.ok && isSame ? errorResult("see_help", "--from and --to are the same") : parsed;
 }

@@ -38,7 +38,7 @@ import { parseDestination } from "../../client/input/paths.ts";
 import { missingSettingError } from "../project/choose-target.ts";
 import { promptOf } from "../session/editor-and-prompts.ts";
 import { UPLOAD_MODES } from "../../client/input/values.ts";
-import { retainPolicyOf } from "../../client/input/retain.ts";
+import { parseRetention } from "../../client/input/retain.ts";
 import { setUpUploadAccess, withSigningKeys } from "../session/load-credentials.ts";
 
 const OPTIONS = {
@@ -175,16 +175,15 @@ function parse(
     return errorResult("see_help", "nothing to upload: add --replace SRC:DEST or --append SRC:DEST");
   if (clusters.value.length === 0)
     return errorResult("see_help", "no server given: add a host at the end of the command, or --target NAME");
-  const policy = retainPolicyOf(values.retain, values.retainForMs);
-  if (!policy.ok) return policy;
+  const retention = parseRetention(values.retain, values.retainForMs, values.dropRetained);
+  if (!retention.ok) return retention;
   const isExplicit = values.retain.length > (target?.retain.length ?? 0);
   if (isExplicit && ![...uploads.values()].some(({ mode }) => mode === "replace"))
     return errorResult(
       "see_help",
       "--retain applies only to --replace, because a new path has no earlier files to retain",
     );
-  const retention = policy.value && { policy: policy.value, dropsRetained: values.dropRetained };
-  return okResult({ uploads: [...uploads.values()], clusters: clusters.value, retention });
+  return okResult({ uploads: [...uploads.values()], clusters: clusters.value, retention: retention.value });
 }
 
 async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {

@@ -2,9 +2,7 @@
 import type { ErrorResult } from "../../../kernel/core/base/result.ts";
 import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
-import type { VPath } from "../../../kernel/core/model/ids.ts";
-import { DEFAULT_STATUSES, SYSEXIT, EXIT_BY_READ_ERROR, planExitStatusOf } from "../session/exit-status.ts";
-import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
+import { DEFAULT_STATUSES, SYSEXIT, EXIT_BY_READ_ERROR } from "../session/exit-status.ts";
 import type { HistoryErrorCode } from "../../client/read/version-history.ts";
 import type { ReadSettings } from "../../client/settings.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
@@ -39,15 +37,6 @@ export function failVersionLookup(
   { code, detail }: ErrorResult<HistoryErrorCode | ReadErrorCode>,
 ): number {
   return reporter.fail(code, detail, EXIT_BY_HISTORY_ERROR[code]);
-}
-
-/** Reports why `ciruela rollback` or `ciruela release` sent nothing. */
-export function failRelease(
-  reporter: Reporter,
-  path: VPath,
-  { code, detail }: ErrorResult<ClientErrorCode>,
-): number {
-  return reporter.fail(code, detail, planExitStatusOf(code), { path });
 }
 
 /** Returns the exit status of `ciruela patch` or `ciruela mount commit` after an upload. */

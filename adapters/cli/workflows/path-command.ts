@@ -14,8 +14,7 @@ import { printable } from "../../client/report/text-formatting.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { ClusterOptions } from "../args/options.ts";
 import { printEntryChanges, formatChangeTotals } from "../output/entry-changes.ts";
-import { failRelease } from "../output/failures.ts";
-import { EXIT } from "../session/exit-status.ts";
+import { EXIT, planExitStatusOf } from "../session/exit-status.ts";
 
 type PathCommand = Extract<DeploymentCommand, { path: VPath }> & ClusterOptions;
 
@@ -26,7 +25,7 @@ export async function runPathCommand(
 ): Promise<number> {
   const { path } = command;
   const result = await deploy(command, keys, reporter);
-  if (!result.ok) return failRelease(reporter, path, result);
+  if (!result.ok) return reporter.fail(result.code, result.detail, planExitStatusOf(result.code), { path });
   const outcome = result.value;
   switch (outcome.kind) {
     case "uploaded":
@@ -62,7 +61,8 @@ async function previewRelease(
     const changes = trees
       ? okResult(changesBetween(...trees))
       : await readChanges(command, from ?? target, target);
-    if (!changes.ok) return failRelease(reporter, path, changes);
+    if (!changes.ok)
+      return reporter.fail(changes.code, changes.detail, planExitStatusOf(changes.code), { path });
     const required = Math.max(1, ...history.responding.map(({ rules }) => rules?.requiredSignatures ?? 1));
     if (required > keyCount && (target.isRejected === true || target.isTakenBack || target.isRevoked))
       reporter.note(

@@ -15,9 +15,8 @@ import { loadTarget, resolveIdentity } from "../project/find-target.ts";
 import { loadTrustPolicy } from "../trust/trusted-keys.ts";
 import { quoted } from "../report/text-formatting.ts";
 import { readPipes } from "../../crypto/ssh-keys/piped-keys.ts";
-import { CiruelaError } from "./error.ts";
+import { CiruelaError, unwrap, withOptionNames } from "./error.ts";
 import { checkOptions, usageError } from "./arguments.ts";
-import { unwrap, withOptionNames } from "./error.ts";
 import type * as api from "./declarations.d.ts";
 
 /** The settings that all calls on one cluster share. File paths are absolute, because the program may change its working directory. */

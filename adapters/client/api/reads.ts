@@ -22,10 +22,9 @@ import { watchPath } from "../read/watch-path.ts";
 import { queryPerformers } from "../update/cluster-tasks.ts";
 import { runUpdateRoutine } from "../update/run-routine.ts";
 import { Call, serverOf } from "./call.ts";
-import { CiruelaError } from "./error.ts";
+import { CiruelaError, unwrap } from "./error.ts";
 import { decodeContent, directoryArgument } from "./arguments.ts";
 import { recordOf } from "./records.ts";
-import { unwrap } from "./error.ts";
 import type * as api from "./declarations.d.ts";
 
 export async function readFile(

@@ -17,9 +17,10 @@ import { parseDestination } from "../input/paths.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { textOfPath } from "../report/text-formatting.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
-import { findRetainPatternMistake, retainPolicyOf } from "../input/retain.ts";
+import { findRetainPatternMistake, parseRetention } from "../input/retain.ts";
+import type { UploadSettings } from "../settings.ts";
 import { Call } from "./call.ts";
-import { CiruelaError } from "./error.ts";
+import { CiruelaError, unwrap } from "./error.ts";
 import {
   decodeContent,
   pathArgument,
@@ -28,7 +29,6 @@ import {
   usageError,
   encodeContent,
 } from "./arguments.ts";
-import { unwrap } from "./error.ts";
 import type * as api from "./declarations.d.ts";
 
 export async function deploySource(
@@ -40,38 +40,24 @@ export async function deploySource(
   const { project } = call.settings;
   const path = pathArgument(pathText ?? project?.destination, parseDestination);
   const content = sourceArgument(source ?? { directory: project?.source });
-  const {
-    mode = "replace",
-    oldImage,
-    canary,
-    allowEmpty = false,
-    cache = true,
-    withoutMajority = false,
-  } = options;
+  const { mode = "replace", oldImage, cache = true } = options;
   if (oldImage !== undefined && mode !== "replace")
     throw usageError('oldImage applies only to the mode "replace"');
   const isStaged = typeof content !== "string";
   if (isStaged && options.exclude !== undefined)
     throw usageError("exclude applies only to a directory: leave those entries out of files");
-  const retention = retentionOf(call, options);
   const settings = {
-    ...call.uploadSettings,
-    ...expiryOf(options),
-    retention,
+    ...deploymentSettingsOf(call, options),
     record: unwrap(await withGitMetadata(call.uploadSettings, options.git !== false && !isStaged)),
-    allowEmpty,
-    withoutMajority,
     isStaged,
     cache: cache && !isStaged,
     exclude: patternsArgument(options.exclude),
     executable: [...(project?.executable ?? []), ...patternsArgument(options.executable)],
-    canary: canary === undefined ? null : canaryStepsOf(canary),
   };
   const upload = (directory: string): Promise<api.Deployment> => {
     if (isStaged) call.stagedDirectory = directory;
     const job = {
       isExclusive: true, // Two programs that derive the same content from `oldImage` must not both succeed.
-
       source: directory as RootName,
       path,
       mode,
@@ -88,15 +74,20 @@ function retentionOf({ settings: { project } }: Call, options: api.DeployOptions
     throw usageError('retain applies only to the mode "replace"');
   const inherited = project?.retain ?? [];
   const periodMs = options.retainForMs ?? (inherited.length > 0 ? project?.["retain-for"] : null) ?? null;
-  const policy = unwrap(retainPolicyOf([...inherited, ...retain], periodMs));
-  return policy && { policy, dropsRetained: options.dropRetained === true };
+  return unwrap(parseRetention([...inherited, ...retain], periodMs, options.dropRetained === true));
 }
 
-function expiryOf({
-  expiresMs,
-  allowOlderServers,
-}: api.ExpiryOptions): Pick<DeploymentOptions, "expiresMs" | "allowOlderServers"> {
-  return { expiresMs: expiresMs ?? null, allowOlderServers: allowOlderServers === true };
+/** Returns the settings that `deploy` and `promote` share. */
+function deploymentSettingsOf(call: Call, options: api.DeployOptions): UploadSettings & DeploymentOptions {
+  return {
+    ...call.uploadSettings,
+    retention: retentionOf(call, options),
+    canary: options.canary === undefined ? null : canaryStepsOf(options.canary),
+    expiresMs: options.expiresMs ?? null,
+    allowEmpty: options.allowEmpty === true,
+    allowOlderServers: options.allowOlderServers === true,
+    withoutMajority: options.withoutMajority === true,
+  };
 }
 
 /** @param source the call on the cluster that has the path `from` */
@@ -106,23 +97,10 @@ export async function promoteVersion(
   { from, to }: { readonly from: VPath; readonly to: VPath },
   options: api.PromoteOptions,
 ): Promise<api.Deployment> {
-  const { mode = "replace", canary, withoutMajority = false, version } = options;
-  const command = {
-    ...call.uploadSettings,
-    ...expiryOf(options),
-    path: to,
-    mode,
-    withoutMajority,
-    canary: canary === undefined ? null : canaryStepsOf(canary),
-    retention: retentionOf(call, options),
-  };
+  const { mode = "replace", version } = options;
+  const settings = deploymentSettingsOf(call, options);
   const origin = { ...source.settings, path: from, label: from, version: version?.toLowerCase() ?? null };
-  return runCommand(call, to, {
-    ...command,
-    intent: "promote",
-    origin,
-    allowEmpty: options.allowEmpty === true,
-  });
+  return runCommand(call, to, { ...settings, intent: "promote", path: to, mode, origin });
 }
 
 async function runCommand(call: Call, path: VPath, command: DeploymentCommand): Promise<api.Deployment> {

@@ -13,7 +13,7 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../plural.ts";
 import { formatSignedBy, asDeployed } from "../read/version-history.ts";
 import { jsonObject } from "../report/json-schema.ts";
-import { printExpiryWarnings } from "../report/notices/expiry-messages.ts";
+import { printExpiryWarning } from "../report/notices/expiry-messages.ts";
 import { formatUtcTime } from "../report/notices/record-messages.ts";
 import { noteRelayedResponses } from "../report/notices/relayed-responses.ts";
 import { printRetainNotice, formatFileSample } from "../report/notices/retain-messages.ts";
@@ -123,7 +123,7 @@ export function printNotice(
     case "permanent_replaced":
     case "expiry_cancelled":
     case "cleanup_before_expiry":
-      return printExpiryWarnings(reporter, path, [notice]);
+      return printExpiryWarning(reporter, path, notice);
     case "restored_as_kept":
       return warn(
         "not_retained",

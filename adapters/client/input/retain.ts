@@ -1,7 +1,8 @@
 /** Checks the `retain` settings, which come from the command line, the project file and the library. */
-import { type RetainPolicy, canListPattern } from "../../../kernel/core/index/retain-manifest.ts";
+import { canListPattern } from "../../../kernel/core/index/retain-manifest.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { type PatternMistake, findPatternMistake } from "./exclude-pattern.ts";
+import type { RetainOptions } from "../../../kernel/client/deployment/request.ts";
 
 export const PERIOD_MS_DEFAULT = 86_400_000;
 const PATTERNS_MAX = 100;
@@ -13,18 +14,20 @@ export function findRetainPatternMistake(pattern: string): PatternMistake | null
   return findPatternMistake(pattern) ?? (canListPattern(pattern) ? null : tooLong);
 }
 
-/** Returns the policy, or null if no file is to be retained. The patterns have already been checked one by one. */
-export function retainPolicyOf(
+/** Returns the options, or null if no file is to be retained. The patterns have already been checked one by one. */
+export function parseRetention(
   patterns: readonly string[],
   periodMs: number | null,
-): Result<RetainPolicy | null, "usage"> {
+  dropsRetained: boolean,
+): Result<RetainOptions | null, "usage"> {
   const distinct = patterns.filter((pattern, at) => !patterns.includes(pattern, at + 1));
   if (distinct.length > PATTERNS_MAX)
     return errorResult(
       "usage",
       `--retain has more than ${PATTERNS_MAX} patterns: combine them with wildcards`,
     );
-  if (distinct.length > 0) return okResult({ patterns: distinct, periodMs: periodMs ?? PERIOD_MS_DEFAULT });
+  const policy = { patterns: distinct, periodMs: periodMs ?? PERIOD_MS_DEFAULT };
+  if (distinct.length > 0) return okResult({ policy, dropsRetained });
   return periodMs === null
     ? okResult(null)
     : errorResult(

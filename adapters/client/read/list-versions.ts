@@ -13,9 +13,8 @@ import { ownTreeOf } from "../../../kernel/core/index/retain-manifest.ts";
 import { finalTimestampOf } from "../../../kernel/reconciliation/version-role.ts";
 import { withDenials } from "../connection/access-denials.ts";
 import type { ReadSettings } from "../settings.ts";
-import type { Reporter } from "../report/reporter.ts";
+import { type Reporter, printWarning } from "../report/reporter.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
-import { jsonObject } from "../report/json-schema.ts";
 import {
   type HistoryErrorCode,
   asDeployed,
@@ -79,10 +78,7 @@ export async function listVersions(
   }
   for (const untrusted of found.value.versions.filter((each) => !versions.includes(each))) {
     const message = `--trusted-keys excludes ${untrusted.isPresent ? "the current" : "a kept"} version: ${explainUntrustedVersion(untrusted, trust)}`;
-    reporter.note(
-      `warning: ${message}`,
-      jsonObject("warning", { reason: "not_signed", message, path, image: untrusted.image }),
-    );
+    printWarning(reporter, { reason: "not_signed", message, path, image: untrusted.image });
   }
   const { responding, silent, arriving } = found.value;
   return okResult({ entries, responding, silent, arriving });

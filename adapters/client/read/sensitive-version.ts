@@ -11,12 +11,12 @@ import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import type { PlaceContext } from "../deployment/command.ts";
-import { jsonObject } from "../report/json-schema.ts";
 import { printable, quoted, shortId, textOfPath } from "../report/text-formatting.ts";
 import { findSensitiveEntries, type SourceEntry, suspectEntriesOf } from "../local/sensitive-files.ts";
 import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-directory.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
 import { createPathStager } from "../local/staged-paths.ts";
+import { printWarning } from "../report/reporter.ts";
 import { type ReadSource, readSourceOf } from "./read-image.ts";
 
 const READ_TIMEOUT_MS = 3_000;
@@ -33,10 +33,7 @@ export async function warnAboutSensitiveFiles(
   const { path } = settings;
   const name = `version ${shortId(version.image)} of ${printable(path)}`;
   const warn = (reason: "sensitive_file" | "sensitive_unchecked", message: string): void =>
-    reporter.note(
-      `warning: ${message}`,
-      jsonObject("warning", { reason, message, path, image: version.image }),
-    );
+    printWarning(reporter, { reason, message, path, image: version.image });
   const warnUnchecked = (): void =>
     warn("sensitive_unchecked", `could not check all of ${name} for sensitive files, such as private keys`);
   const from = readSourceOf(settings, READ_TIMEOUT_MS);

@@ -43,6 +43,7 @@ import {
   formatOldImageMismatch,
   type ReplaceSession,
   replaceSettingsOf,
+  reportRedo,
 } from "./conditional-replace.ts";
 import { locally, runUpdateRoutine } from "./run-routine.ts";
 import { setExecutable } from "../../disk/portable/file-modes.ts";
@@ -191,14 +192,9 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
   const change = await runUpdateRoutine(
     applyChange(settings, {
       prepare: (base, previous) => locally(() => stageChange(context, base, previous, trust.value)),
-      beforeRedo({ winner, isIncluded }) {
-        const id = displayId(reporter, winner);
-        context.isIncluded = isIncluded;
-        reporter.note(
-          isIncluded
-            ? formatDeployedThenReplaced(command.path, id)
-            : `${formatSuperseded(command.path, id)}: reapplying your change on top of it`,
-        );
+      beforeRedo(attempt) {
+        context.isIncluded = attempt.isIncluded;
+        reportRedo(reporter, command.path, attempt);
       },
       confirmRedo: ({ winner }) => locally(() => confirmRedo(context, winner)),
     }),

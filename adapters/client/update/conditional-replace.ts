@@ -3,6 +3,7 @@
  * and tasks, and passes on the reports.
  */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import type { SupersededAttempt } from "../../../kernel/client/update/change.ts";
 import type {
   FinishedReport,
   ReplaceResult,
@@ -10,18 +11,18 @@ import type {
 } from "../../../kernel/client/update/replace.ts";
 import { isConflict } from "../../../kernel/client/upload/replace-outcome.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
-import { printExpiryWarnings } from "../report/notices/expiry-messages.ts";
+import { printExpiryWarning } from "../report/notices/expiry-messages.ts";
 import {
   formatNewerVersionConflict,
   formatWaitingForNewerVersion,
   formatWaitingForRollout,
 } from "../report/notices/version-origin.ts";
-import type { Reporter } from "../report/reporter.ts";
+import { type Reporter, displayId } from "../report/reporter.ts";
 import { printable } from "../report/text-formatting.ts";
 import { applyReport, createOutputState, type OutputState } from "../report/upload-state.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
 import type { UploadSettings } from "../settings.ts";
-import { formatDeployedThenReplaced } from "../report/notices/upload-messages.ts";
+import { formatDeployedThenReplaced, formatSuperseded } from "../report/notices/upload-messages.ts";
 import { entryPointsOf, queryPerformers, uploadPerformer, type UploadTaskOptions } from "./cluster-tasks.ts";
 import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
 
@@ -94,7 +95,7 @@ export function createReplaceSession(
           );
         if (notice.kind === "awaiting_version")
           reporter.note(formatWaitingForNewerVersion(path, notice.image));
-        if (notice.kind === "expiry_cancelled") printExpiryWarnings(reporter, path, [notice]);
+        if (notice.kind === "expiry_cancelled") printExpiryWarning(reporter, path, notice);
         if (notice.kind === "awaiting_rollout") reporter.note(formatWaitingForRollout(path, notice.image));
       },
     },
@@ -138,6 +139,12 @@ function synthesiseFinalReport({ uploads }: OutputState, elapsedMs: number): Fin
     known: Math.max(accepted.length, received.length + waitingFor.length),
     elapsedMs: Math.round(elapsedMs),
   };
+}
+
+export function reportRedo(reporter: Reporter, path: VPath, { winner, isIncluded }: SupersededAttempt): void {
+  const id = displayId(reporter, winner);
+  const reapplying = `${formatSuperseded(path, id)}: reapplying your change on top of it`;
+  reporter.note(isIncluded ? formatDeployedThenReplaced(path, id) : reapplying);
 }
 
 export function formatOldImageMismatch(

@@ -21,13 +21,26 @@ export const NON_UTF8_NAME_CODE = "index_not_text" satisfies keyof typeof SOURCE
 
 type LegacySurveyOptions = Pick<UploadSettings, "clusters" | "access" | "deadlineMs">;
 
-export type LegacyServerSurvey = {
+type LegacyServerSurvey = {
   /** The number of servers that responded, excluding those known not to be configured for the path. */
   readonly answered: number;
   readonly old: readonly Address[];
 };
 
-export async function findLegacyServers(
+/**
+ * Decides whether to download blocks that 0.6.12 servers will request from the client even though the previous version
+ * contains them. Those servers stop serving the previous version as soon as the new one is uploaded, so the blocks must be
+ * downloaded first. This is unnecessary if the cluster has at least one current server.
+ */
+export async function areAllServersLegacy(
+  { path, entryPoints }: { readonly path: VPath; readonly entryPoints: readonly string[] },
+  options: Omit<LegacySurveyOptions, "clusters">,
+): Promise<boolean> {
+  const { answered, old } = await findLegacyServers(path, options, entryPoints);
+  return answered > 0 && old.length === answered;
+}
+
+async function findLegacyServers(
   path: VPath,
   { access, deadlineMs }: Omit<LegacySurveyOptions, "clusters">,
   entryPoints: readonly string[],

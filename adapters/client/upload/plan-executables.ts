@@ -9,8 +9,7 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
 import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
-import { jsonObject } from "../report/json-schema.ts";
-import type { Reporter } from "../report/reporter.ts";
+import { type Reporter, printWarning } from "../report/reporter.ts";
 import { quoted, textOfPath } from "../report/text-formatting.ts";
 import { buildIndex } from "../local/local-index.ts";
 import { warnAboutUnmarkedPrograms } from "../local/unmarked-programs.ts";
@@ -36,8 +35,7 @@ export async function planExecutables(
   reporter: Reporter,
 ): Promise<Result<ExecutableMarker | null, ReadErrorCode>> {
   if (!IS_WINDOWS && patterns.length === 0) return okResult(null);
-  const warn = (message: string): void =>
-    reporter.note(`warning: ${message}`, jsonObject("warning", { reason: "executable_bits", message }));
+  const warn = (message: string): void => printWarning(reporter, { reason: "executable_bits", message });
   const versions: { readonly source: string; readonly index: IndexBody }[] = [];
   for (const { source, path } of IS_WINDOWS ? uploads : [])
     for (const cluster of clusters) {

@@ -22,7 +22,7 @@ import { createReplaceSession, replaceSettingsOf } from "../../../client/update/
 import { locally, type StepPerformers } from "../../../client/update/run-routine.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../../../client/trust/trusted-keys.ts";
 import { copyFromVersion } from "../../../client/blocks/copy-version.ts";
-import { areAllServersLegacy } from "../../../client/upload/legacy-block-prefetch.ts";
+import { areAllServersLegacy } from "../../../client/upload/legacy-servers.ts";
 import { EXIT_BY_READ_ERROR, SYSEXIT } from "../../session/exit-status.ts";
 import type { ClientErrorCode } from "../../../client/report/reason-codes.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";

@@ -6,17 +6,9 @@ import { type Reporter, printWarning } from "../reporter.ts";
 import { printable, shortId } from "../text-formatting.ts";
 import { formatUtcTime } from "./record-messages.ts";
 
-export function printExpiryWarnings(
-  reporter: Reporter,
-  path: VPath,
-  warnings: readonly ExpiryWarning[],
-): void {
-  for (const warning of warnings)
-    printWarning(reporter, {
-      reason: warning.kind,
-      path,
-      message: `${printable(path)}: ${describeWarning(warning)}`,
-    });
+export function printExpiryWarning(reporter: Reporter, path: VPath, warning: ExpiryWarning): void {
+  const message = `${printable(path)}: ${describeWarning(warning)}`;
+  printWarning(reporter, { reason: warning.kind, path, message });
 }
 
 function describeWarning(warning: ExpiryWarning): string {

@@ -61,7 +61,6 @@ const mask = where(unsigned, (value) => value <= MASK_WHOLE);
 const nonce = fixedHex(NONCE_BYTES);
 const machines = orElse(validItemsOf(machine), []);
 const watches = orElse(byPath(machines), new Map());
-export type Watches = Decoded<typeof watches>;
 const sortedPaths = convert(
   validItemsOf(path),
   (paths) => paths,
