@@ -1,6 +1,6 @@
 /** The settings of a deployment, as the command line and the library supply them. */
 import type { DeploymentOptions, DeploymentContent } from "../../../kernel/client/deployment/request.ts";
-import type { UploadMode } from "../../../kernel/client/upload/state.ts";
+import type { UploadMode } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { ExclusionOptions } from "../local/source-exclusions.ts";
 import type { Reporter } from "../report/reporter.ts";

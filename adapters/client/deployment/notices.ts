@@ -7,7 +7,7 @@ import type {
   ReleasePlan,
 } from "../../../kernel/client/deployment/outcome.ts";
 import type { SkipCause } from "../../../kernel/client/survey/release-plan.ts";
-import { SOURCE_EMPTY } from "../../../kernel/client/upload/source/scan-and-sign.ts";
+import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../plural.ts";

@@ -4,7 +4,7 @@ import type { VersionHistory } from "../../../kernel/client/deployment/history.t
 import type { DeploymentRefusal } from "../../../kernel/client/deployment/outcome.ts";
 import { filesOf } from "../../../kernel/client/deployment/retain/retain-plan.ts";
 import { findSkippedVersions } from "../../../kernel/client/survey/release-plan.ts";
-import { SOURCE_EMPTY } from "../../../kernel/client/upload/source/scan-and-sign.ts";
+import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import { type ErrorResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { pluralise } from "../../plural.ts";
 import { isReadAccessDenied, withDenials } from "../connection/access-denials.ts";

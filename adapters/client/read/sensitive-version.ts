@@ -5,7 +5,7 @@
  */
 import { writeFileSync } from "node:fs";
 import type { HistoryVersion } from "../../../kernel/client/deployment/history.ts";
-import type { ReadResult } from "../../../kernel/client/read/state.ts";
+import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import { findFile, firstBlockOf } from "../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
