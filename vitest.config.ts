@@ -41,6 +41,7 @@ const CLIENT = [
 /** The slowest test files. They start first, because a run that ended with one of them would leave a CPU idle. */
 const SLOWEST = [
   "regression-scripts",
+  "command-sequences",
   "websocket-and-udp",
   "kernel-properties",
   "interop",

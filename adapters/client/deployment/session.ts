@@ -4,8 +4,7 @@ import { GUARDS } from "../../../kernel/client/deployment/guards.ts";
 import type { Place, RetainResult } from "../../../kernel/client/deployment/outcome.ts";
 import type { DeploymentRequest, DeploymentHost } from "../../../kernel/client/deployment/request.ts";
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
-import { SOURCE_EMPTY } from "../../../kernel/client/upload/source/scan-and-sign.ts";
-import type { ClusterJob } from "../../../kernel/client/upload/state.ts";
+import { SOURCE_EMPTY, type ClusterJob } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type ExclusionRules, createExclusionTest } from "../../../kernel/storage/source/exclusions.ts";
@@ -41,7 +40,7 @@ type PlaceSession = PlaceContext & {
 };
 
 /** Stands in for the trusted keys until they have been loaded. */
-const NOBODY: TrustPolicy = { keys: [], mustBeSigned: true };
+const UNLOADED_TRUST: TrustPolicy = { keys: [], mustBeSigned: true };
 
 export class DeploymentSession {
   readonly #command: DeploymentCommand;
@@ -99,7 +98,7 @@ export class DeploymentSession {
   async contextOf(place: Place): Promise<PlaceSession> {
     const session = this.#sessionAt(place);
     const loaded =
-      session.trust === NOBODY && (await loadTrustPolicy(session.settings, place.path, this.#keys));
+      session.trust === UNLOADED_TRUST && (await loadTrustPolicy(session.settings, place.path, this.#keys));
     if (loaded && loaded.ok) session.trust = loaded.value;
     return session;
   }
@@ -124,7 +123,7 @@ export class DeploymentSession {
       command,
       settings,
       where: { cluster: cluster.name, path },
-      trust: NOBODY,
+      trust: UNLOADED_TRUST,
       reporter,
       steps,
       replace,

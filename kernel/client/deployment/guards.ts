@@ -70,7 +70,7 @@ export function examineVersion(
   ];
 }
 
-/** Returns the first finding that refuses the command, and those that the user must be told about. */
+/** Returns the first finding that refuses the command, and those that become warnings. */
 export function judgeFindings(
   intent: Intent,
   findings: readonly Finding[],

@@ -124,7 +124,7 @@ function planStop(history: VersionHistory, now: number): PlannedRelease {
   function keep(action: ReleasePlan["action"], target: HistoryVersion, from: VersionRank): PlannedRelease {
     const cancellation = planCancellation(history, from, target.image, now);
     const { signedAt: _, ...undated } = cancellation;
-    // The second step of `retain` gives way to any later signature, even one for its own interim image.
+    // The second step of `retain` is superseded by any later signature, even one for its own interim image.
     const job =
       action === "stop_assets" ? { ...undated, newest: from.timestamp + ORDER_GAP_MS } : cancellation;
     const plan = { action, history, target, from: from.image, job, outdated: [], isReversible: false };

@@ -316,7 +316,11 @@ export function findVersionToRerelease<Version extends VersionSummary>(
     return versions.find(({ image }) => image === refused.image) ?? null;
   // A later upload counts even if it has been rolled back since.
   const released = versions.filter(
-    ({ isTakenBack, isUnverified, isPresent }) => isPresent || (!isTakenBack && !isUnverified),
+    (each) =>
+      each.isPresent ||
+      (!each.isTakenBack &&
+        !each.isUnverified &&
+        findVersionRolledBackBy({ versions }, { ...each, ...each.first }) === null),
   );
   const uploadedAt = Math.max(0, ...released.map((each) => (each.first ?? each).timestamp));
   const isCandidate = (each: Version): boolean =>
@@ -342,11 +346,11 @@ export function findUnfinishedRollback<Version extends VersionSummary>(
   const role = roleOfNewest(releases, newest);
   if (ROLES[role].event !== "rollback") return null;
   const start = { image: target.image, timestamp: target.first?.timestamp ?? target.timestamp };
+  const undoesRemoval = releases.responding.some(
+    ({ rules }) => Math.max(rules?.removedUntil ?? 0, ...(rules?.deletions ?? [])) >= start.timestamp,
+  );
   // An older client's retry states no role. The only version between its two deployments
   // is its own pre-signed rollback.
-  const undoesRemoval = releases.responding.some(
-    ({ rules }) => Math.max(rules?.deletedAt ?? 0, ...(rules?.deletions ?? [])) > start.timestamp,
-  );
   const isRollback =
     undoesRemoval ||
     versions.some(

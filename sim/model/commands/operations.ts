@@ -51,6 +51,11 @@ export const BASIC_OPERATIONS = [
   "delete",
 ] as const;
 
+/** Returns true if the user interrupts a canary rollout. */
+export function isInterruption(variant: CommandOperation["variant"]): boolean {
+  return variant === "stopped" || variant === "reverted";
+}
+
 /** Returns null if the word is not an operation. */
 export function parseOperation(word: string): CommandOperation | null {
   const [name, ...modifiers] = word.split("+");
@@ -59,8 +64,9 @@ export function parseOperation(word: string): CommandOperation | null {
   const options = COMMANDS[command].options.filter((each) => modifiers.includes(each));
   const variant = COMMANDS[command].variants.find((each) => modifiers.includes(each));
   const isComplete = options.length + Number(variant !== undefined) === modifiers.length;
-  const needsCanary = variant === "stopped" || variant === "reverted";
-  return isComplete && (!needsCanary || options.includes("canary")) ? { command, options, variant } : null;
+  return isComplete && (!isInterruption(variant) || options.includes("canary"))
+    ? { command, options, variant }
+    : null;
 }
 
 export function printOperation({ command, options, variant }: CommandOperation): string {

@@ -3,7 +3,7 @@
  * docs/reference/records.md and the rollbacks in docs/reference/behaviour.md. It knows builds and commands, and no
  * timestamps, image IDs or messages.
  */
-import type { CommandOperation } from "./operations.ts";
+import { type CommandOperation, isInterruption } from "./operations.ts";
 
 /** The content of each file, by its name. */
 export type Files = Readonly<Record<string, string>>;
@@ -106,8 +106,11 @@ export class PathModel {
       expires: options.includes("expires"),
       health: "healthy",
     };
+    // The first step repeats a failed `after` hook, so the user cannot wait for that of the new build.
+    const fate =
+      retained !== null && live?.health === "unhealthy" && isInterruption(variant) ? undefined : variant;
     const hasTwoSteps = retained !== null && this.#addAssets(release, isExcluded);
-    const finish = (): DeploymentPrediction => this.#activate(release, isRollout, variant);
+    const finish = (): DeploymentPrediction => this.#activate(release, isRollout, fate);
     if (variant !== "killed" && variant !== "paused") return finish();
     if (!hasTwoSteps) finish();
     const changes = this.#changes;
@@ -150,10 +153,13 @@ export class PathModel {
     variant: CommandOperation["variant"],
   ): DeploymentPrediction {
     const previous = this.#live;
-    const isInterrupted = variant === "stopped" || variant === "reverted";
+    const isInterrupted = isInterruption(variant);
     const canReturn = isRollout && previous !== null && previous.health !== "unverified";
     if (variant === "rejected" || (canReturn && (isInterrupted || variant === "unhealthy"))) {
       this.#record(variant === "rejected" && !canReturn ? "rejected" : "cancelled");
+      const healthy = this.#kept.find(({ health }) => health === "healthy");
+      if (isInterrupted && previous?.health === "unhealthy" && healthy !== undefined)
+        this.#switchTo(healthy, "cancelled");
       this.#failed = release;
       return isInterrupted ? { ...OK, resume: () => FAILED } : FAILED;
     }
@@ -208,8 +214,9 @@ export class PathModel {
     );
     // The first step has added the target's assets to the version that it replaces.
     const added = assetsOf(target.files).filter((name) => !(name in served));
-    if (added.length > 0 && isUsable)
-      live.retained = new Map([...(live.retained ?? []), ...added.map((name) => [name, "due"] as const)]);
+    if (added.length === 0 || !isUsable) return {};
+    live.health = "healthy";
+    live.retained = new Map([...(live.retained ?? []), ...added.map((name) => [name, "due"] as const)]);
     return {};
   }
 
@@ -281,7 +288,7 @@ export class PathModel {
   }
 
   #record(event: PathEvent): void {
-    this.#latest = event;
+    if (event !== "rejected" || this.#latest !== "rollback") this.#latest = event;
     this.#changes += Number(event !== "rejected");
     // A period counts from the last switch to a version, so it may start again.
     for (const { retained } of this.#releases())

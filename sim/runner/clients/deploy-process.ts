@@ -1,7 +1,7 @@
 /** The process of a client that runs a whole command. It supplies the files, and records what the kernel's routines sign. */
 import type { DeploymentHost } from "../../../kernel/client/deployment/request.ts";
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
-import type { ConfirmRequirement, UploaderState, UploadJob } from "../../../kernel/client/upload/state.ts";
+import type { ConfirmRequirement, UploaderState, UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { entryOf, pathOf } from "../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";

@@ -6,7 +6,7 @@
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
-import type { UploadJob } from "../../../kernel/client/upload/state.ts";
+import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { errorResult } from "../../../kernel/core/base/result.ts";
 import type { Now, OpId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { Process } from "../../world/hosts/host-types.ts";
@@ -30,7 +30,14 @@ export function plannedUploadProcess(
   let planned: UploadJob | undefined;
   let uploader: Process | null = null;
   const machines: Partial<TaskMachineFactories> = {
-    survey: surveyMachineOf(path),
+    survey(request, now) {
+      const machine = surveyMachineOf(path)(request, now);
+      // The rollout starts despite older servers, as it does if they miss the survey, so that the uploader meets them.
+      return {
+        ...machine,
+        result: () => machine.result().map((each) => ({ ...each, features: [...each.features, "canary"] })),
+      };
+    },
     index: () => immediateTask(errorResult("unreachable")),
     branch: (request) => createBranchMachine(request.routine, machines),
     uploads({ jobs }) {

@@ -2,7 +2,7 @@
 import type { ReleaseIntent, DeploymentContent } from "../../../kernel/client/deployment/request.ts";
 import { runDeployment } from "../../../kernel/client/deployment/run.ts";
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
-import type { UploadJob } from "../../../kernel/client/upload/state.ts";
+import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { historyPagePath, type JsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";

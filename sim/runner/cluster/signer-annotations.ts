@@ -1,9 +1,8 @@
 /** Marks the signatures on a history page that the server no longer accepts, as `adapters/daemon/monitoring/version-signers.ts` does. */
 import { parseRfc3339 } from "../../../kernel/core/base/rfc3339.ts";
-import type { Json } from "../../../kernel/server/monitoring/status/status.ts";
-import type { HistoryPage, HistoryRow } from "../../../kernel/server/releases/history/history-endpoint.ts";
+import type { Json, HistoryPage, HistoryRow } from "../../../kernel/server/monitoring/status/status.ts";
 import { trusts } from "../../model/configuration.ts";
-import { Model } from "../../model/model.ts";
+import type { Model } from "../../model/model.ts";
 
 export function withRevocations(model: Model, host: string, page: Json): Json {
   const { path, versions } = page as HistoryPage;

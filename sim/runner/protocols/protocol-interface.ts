@@ -4,7 +4,7 @@
  * The field names are part of the `--cast` API, and are frozen.
  */
 import type { RollbackPlan } from "../../../kernel/client/survey/release-plan.ts";
-import type { UploadJob } from "../../../kernel/client/upload/state.ts";
+import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import type { Json } from "../../../kernel/server/monitoring/status/status.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { ServerSettings } from "../../../kernel/boundary/config.ts";

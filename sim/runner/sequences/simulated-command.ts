@@ -11,7 +11,7 @@ import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import type { CommandOption } from "../../model/commands/operations.ts";
 import type { Files } from "../../model/commands/path-model.ts";
 import type { Signer, Invocation } from "../../model/commands/sequence-driver.ts";
-import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
+import { type SigningKey, SIGNING_KEYS } from "../../scenarios/script/operator-verbs.ts";
 import type { Content, ContentEntry } from "../../world/disk/content/content-types.ts";
 import { fileOf } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
@@ -24,11 +24,8 @@ import type { UpdateClient } from "../clients/update-process.ts";
 import { type SimulatedCluster, secretOf } from "../cluster/cluster-state.ts";
 
 export const SEQUENCE_PATHS = { site: "/site/app" as VPath, staging: "/site/staging" as VPath };
-export const SEQUENCE_KEYS: Readonly<Record<Signer, SigningKey>> = {
-  owner: "known",
-  colleague: "second",
-  approver: "stranger",
-};
+const [owner, colleague, approver] = SIGNING_KEYS;
+export const SEQUENCE_KEYS: Readonly<Record<Signer, SigningKey>> = { owner, colleague, approver };
 
 const DEADLINE_MS = 120_000;
 const APPROVAL_MS = 86_400_000;
@@ -150,7 +147,10 @@ export function startCommand(
 
   // The model predicts the retained files exactly, so the invariants need only the client's hosts.
   const unchecked = { build: new Map(), periodMs: null, drops: true, responding: [], warnings: [] };
-  cluster.monitor.record({ kind: "deployment_updated", deployment: { ...line, ...unchecked, startedAt: cluster.model.env.now() } });
+  cluster.monitor.record({
+    kind: "deployment_updated",
+    deployment: { ...line, ...unchecked, startedAt: cluster.model.env.now() },
+  });
   startUpdateClient(
     cluster,
     line,

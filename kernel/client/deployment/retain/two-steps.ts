@@ -9,7 +9,7 @@
  * the servers serve, so the same command also completes the work of a client that died between the steps.
  *
  * Both are also dated at the start of the command. Timestamps therefore order deployments as they do without `retain`, and
- * a deployment that finds a later one gives way.
+ * a deployment that finds a later one fails as superseded.
  */
 import { findLeaf } from "../../../core/index/accessors.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";

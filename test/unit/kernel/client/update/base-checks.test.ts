@@ -38,6 +38,7 @@ function run(
   const resultOf = (kind: TaskKind): unknown => {
     if (kind === "page") return entryHistory ?? history;
     const origin = {
+      hosts: new Map(),
       address: "n1",
       timestamp: 1,
       arriving: null,
