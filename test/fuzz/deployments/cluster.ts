@@ -64,10 +64,16 @@ export class DeploymentCluster extends ServerProcesses {
 
   /** Starts `ciruela` with the deploy key. */
   startClient(args: readonly string[], entryPoint: number): RunningProcess {
-    const program = [process.execPath, join(this.#checkout, "dist/adapters/cli/main.js")];
     const common = ["--port", String(this.port), "-i", this.key.file, this.addressOf(entryPoint)];
+    return this.spawnClient([...args, ...common]);
+  }
+
+  /** Starts `ciruela` with exactly these arguments. */
+  spawnClient(args: readonly string[], cwd = process.cwd()): RunningProcess {
+    const program = [process.execPath, join(this.#checkout, "dist/adapters/cli/main.js")];
     // One pipe for both streams preserves the order of their lines, as the log of a CI job does.
-    const client = spawnProcess(["/bin/sh", "-c", 'exec "$@" 2>&1', "sh", ...program, ...args, ...common], {
+    const client = spawnProcess(["/bin/sh", "-c", 'exec "$@" 2>&1', "sh", ...program, ...args], {
+      cwd,
       env: { HOME: this.path("home") },
     });
     this.#clients.add(client);

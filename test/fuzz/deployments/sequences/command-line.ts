@@ -1,0 +1,103 @@
+/** Translates an invocation of the model into arguments of `ciruela`, and its `--json` output into a result. */
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { unreachable } from "../../../../kernel/core/base/assert.ts";
+import type { CommandOption } from "../../../../sim/model/commands/operations.ts";
+import type { CommandResult, Invocation } from "../../../../sim/model/commands/sequence-driver.ts";
+import type { ProcessResult } from "../../../support/rig/child-processes.ts";
+import { writeFileTree } from "../../../support/rig/cluster-rig.ts";
+
+export const PATHS = { site: "/site/app", staging: "/site/staging" } as const;
+const EXCLUDED = "*.map";
+
+type CommandSettings = {
+  /** The command's working directory. */
+  readonly directory: string;
+  readonly host: string;
+  readonly periodMs: number;
+  readonly deadlineMs: number;
+  readonly hasServerDown: boolean;
+};
+type OutputRow = {
+  readonly type: string;
+  readonly reason?: string;
+  readonly image?: string;
+  readonly images?: readonly string[];
+};
+
+/** Writes the files that the command reads, and returns its arguments without the key. */
+export function prepareCommand(invocation: Invocation, settings: CommandSettings): readonly string[] {
+  const { directory, host, periodMs, deadlineMs, hasServerDown } = settings;
+  const [path, period] = [PATHS[invocation.path], `${periodMs / 1_000}s`];
+  const flags: Record<CommandOption, readonly string[]> = {
+    retain: ["--retain", "assets/**", "--retain-for", period],
+    exclude: invocation.command === "promote" ? [] : ["--exclude", EXCLUDED],
+    canary: ["--canary", "1,all"],
+    expires: ["--expires", period],
+  };
+  const deadline = ["--deadline", `${deadlineMs / 1_000}s`];
+  const options = [
+    ...invocation.options.flatMap((option) => flags[option]),
+    ...(hasServerDown ? ["--confirm", "majority"] : []),
+    ...deadline,
+  ];
+  mkdirSync(join(directory, "build"), { recursive: true });
+  if ("files" in invocation) writeFileTree(join(directory, "build"), invocation.files);
+  switch (invocation.command) {
+    case "sync":
+      return [
+        "sync",
+        "--replace",
+        `build:${path}`,
+        ...(invocation.allowEmpty ? ["--allow-empty"] : []),
+        ...options,
+        host,
+      ];
+    case "promote": {
+      // `promote` takes exclusions only from the target of a project file.
+      const exclusions = invocation.options.includes("exclude") && { exclude: [EXCLUDED] };
+      const production = { hosts: [host], source: "build", destination: path, ...exclusions };
+      writeFileTree(directory, { "ciruela.yaml": JSON.stringify({ targets: { production } }) });
+      return ["promote", "--from", PATHS.staging, "--to", "production", ...options];
+    }
+    case "patch": {
+      const puts = Object.keys(invocation.files).flatMap((name) => ["--put", `build/${name}:/${name}`]);
+      return ["patch", "-d", path, ...puts, ...options, host];
+    }
+    case "approve":
+      return ["approve", "-d", path, ...invocation.images.flatMap((image) => ["--version", image]), host];
+    case "rollback":
+      return ["rollback", "-d", path, ...options, host];
+    case "retry":
+    case "stop":
+      return ["release", invocation.command, "-d", path, ...options, host];
+    case "delete":
+      return ["delete", "-d", path, ...deadline, host];
+    default:
+      return unreachable(invocation);
+  }
+}
+
+/** Returns the objects of one type. The output may include stderr, and end in an incomplete line. */
+export function findRows(output: string, type: string): readonly OutputRow[] {
+  const lines = output
+    .split("\n")
+    .slice(0, -1)
+    .filter((line) => line.startsWith("{"));
+  return lines.map((line) => JSON.parse(line) as OutputRow).filter((row) => row.type === type);
+}
+
+export function parseResult({ status, stdout }: ProcessResult): CommandResult {
+  return {
+    status: status ?? -1,
+    warnings: findRows(stdout, "warning").flatMap(({ reason }) => reason ?? []),
+    unapproved: findRows(stdout, "rejected").findLast(({ images }) => images !== undefined)?.images ?? [],
+    output: summariseOutput(stdout),
+  };
+}
+
+/** Returns the messages of the warnings, the errors and the result, or else the last line. */
+export function summariseOutput(output: string): string {
+  const messages = [...output.matchAll(/"(?:message|summary)":"((?:[^"\\]|\\.)+)"/g)].map(([, text]) => text);
+  return [...new Set(messages)].join(" | ") || (output.trimEnd().split("\n").at(-1) ?? "");
+}
