@@ -44,7 +44,7 @@ export function describeSuccess(operation: ReleaseOperation, deployed: ImageId):
 
 /** Returns the text that follows the ID or prefix `shown`, if its build is live as another image. */
 export function describeDerivedImage(shown: string, live: string): string {
-  return live.startsWith(shown) ? "" : ` (${shortId(live)} with the retained files)`;
+  return live.startsWith(shown) ? "" : ` (served as ${shortId(live)})`;
 }
 
 /** Returns follow-up advice to print before the success message. */

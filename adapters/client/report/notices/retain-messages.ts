@@ -18,6 +18,7 @@ const SINGLE_STEP_REMEDY = "to deploy in one step and retain nothing, add --drop
 const UNUSABLE_CAUSES: Readonly<Record<UnusableCause, string>> = {
   revoked: "the servers no longer accept its key",
   unverified: "it has not passed its canary rollout",
+  rejected: "the `check` hook of most servers has rejected it",
   format: "it uses another hash algorithm or block size",
 };
 

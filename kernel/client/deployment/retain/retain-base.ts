@@ -18,7 +18,7 @@ import type { UploadJob } from "../../upload/uploader.ts";
 import { isInRollout } from "../../survey/release-plan.ts";
 import { canStandIn, planRetention, type RetainInput, type RetainPlan, filesOf } from "./retain-plan.ts";
 
-export type UnusableCause = "revoked" | "unverified" | "format";
+export type UnusableCause = "revoked" | "unverified" | "format" | "rejected";
 
 export type ImageSettings = Pick<RetainInput, "policy" | "isDerived" | "isExcluded">;
 
@@ -58,6 +58,15 @@ export function planRetainedImages(
   const notices: PlanNotice[] = [];
   if (base !== null && cause !== null)
     notices.push({ kind: "base_unusable", cause, image: base.index.image });
+  // The voters do not count a version that only a minority has accepted, so the base can be older than that one.
+  const { refused } = mergeReleaseHistories(servers);
+  if (
+    usable !== null &&
+    refused !== null &&
+    refused.timestamp > (usable.origin.timestamp ?? 0) &&
+    servers.some((each) => servedImageOf(each) === refused.image)
+  )
+    notices.push({ kind: "base_unusable", cause: "rejected", image: refused.image });
   if (plan.assetCount === 0 && !settings.isDerived) notices.push({ kind: "no_assets" });
   if (plan.reusedNames.length > 0) notices.push({ kind: "names_reused", names: plan.reusedNames });
   return { plan, notices, cause };

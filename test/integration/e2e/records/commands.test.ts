@@ -275,12 +275,10 @@ test.concurrent("approvers and users see one ID for a build with retained files"
     const ended = await succeed(run(command, "-d", "/site/shop", "--concise", ...more));
     return ended.stdout + ended.stderr;
   };
-  const [, own] = /\((\w+) with the retained files\)/.exec(await concise("rollback")) ?? [];
+  const [, own] = /\(served as (\w+)\)/.exec(await concise("rollback")) ?? [];
   expect(await concise("status")).toMatch(new RegExp(`/site/shop +${id} .*served as ${own}`));
   expect(await concise("history")).toMatch(new RegExp(`${id}\\s.*current.*is serving ${id} \\(${own} `, "s"));
-  expect(await concise("rollback", "--to", id)).toContain(
-    `${id} (${own} with the retained files) is already`,
-  );
+  expect(await concise("rollback", "--to", id)).toContain(`${id} (served as ${own}) is already`);
   expect(await concise("rollback", "--dry-run")).toContain(`from ${id} to ${later}`);
 }, 60_000);
 
