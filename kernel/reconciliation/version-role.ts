@@ -49,7 +49,13 @@ const FINAL_OFFSET_MS = 3;
  * A command with several signatures dates the first one at least this long after the version that it has found. Each step and each
  * tied vote adds a few milliseconds, so timestamps within half of this gap may belong to a command that started earlier.
  */
-export const ORDER_GAP_MS = 40;
+export const ORDER_GAP_MS = 100;
+/**
+ * Such commands compete for adjacent timestamps. They therefore use only one even and one odd value in each slot, so that none is
+ * taken for the cancellation or the final signature of another.
+ */
+const SLOT_MS = 8;
+const ODD_SLOT_OFFSET_MS = 5;
 
 /** Returns the role that a record states, or null. */
 export function statedRoleOf(action: string | undefined): VersionRole | null {
@@ -91,20 +97,28 @@ export function isRollbackOf(version: VersionRank, before: VersionRank): boolean
 }
 
 /** The fields of an upload that decide the parity of its timestamp. */
-type SigningIntent = { readonly role?: VersionRole; readonly known?: ImageId; readonly canary?: object };
+type SigningIntent = {
+  readonly role?: VersionRole;
+  readonly known?: ImageId;
+  readonly canary?: object;
+  readonly startedAt?: number;
+};
 
 /**
- * Chooses the timestamp for an upload: the current time, but later than the `newest` version and its possible rollback.
+ * Chooses the timestamp for an upload: the current time or the start of its command, but later than the `newest` version and its possible rollback.
  * Deployments are even, so that two concurrent ones are never mistaken for a version and its rollback.
  */
 export function nextUploadTimestamp(now: number, newest: number, intent: SigningIntent = {}): number {
-  const { role = "deploy", known, canary } = intent;
+  const { role = "deploy", known, canary, startedAt } = intent;
   // A rollout is even, so that its rollback and its final signature are odd. Its signer therefore becomes the author, even in a
   // retry. A rollback that composes a new image is even too, because its release records the author.
   const parity = Number(
     ROLES[role].author && canary === undefined && (known !== undefined || role === "assets"),
   );
   const earliest = newest + ROLLBACK_OFFSET_MS + 1;
+  const offset = parity * ODD_SLOT_OFFSET_MS;
+  if (startedAt !== undefined)
+    return Math.ceil((Math.max(startedAt, earliest) - offset) / SLOT_MS) * SLOT_MS + offset;
   return Math.max(now - ((now + parity) % 2), earliest + ((earliest + parity) % 2));
 }
 

@@ -66,6 +66,8 @@ const SEQUENTIAL_TUNNELS_MAX = 4;
 type Environment = Readonly<Record<string, string | undefined>>;
 
 export class ClusterAccess {
+  /** The start of the command or the call that owns this object, in Unix milliseconds. */
+  readonly createdAt = Date.now();
   readonly diagnostics = new ConnectionDiagnostics();
   /** Closes every socket, and makes all running and later work fail with the signal's reason. */
   readonly signal: AbortSignal;

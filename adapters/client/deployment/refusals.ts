@@ -93,6 +93,11 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
         "usage",
         `--canary: ${explainUnmatchedName(refusal.name, refusal.view.responding, refusal.view.silent)}`,
       );
+    case "overtaken":
+      return fail(
+        "superseded",
+        "nothing was changed, because a command that started later has changed the path: check `ciruela history` before you repeat this one",
+      );
     case "nothing_to_retry":
       return fail("nothing_open", "there is nothing to retry, because no version was rejected or cancelled");
     case "nothing_to_stop":

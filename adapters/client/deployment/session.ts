@@ -88,7 +88,12 @@ export class DeploymentSession {
       command.intent === "promote"
         ? { ...command, from: this.#origin as Place, version: command.origin.version }
         : command;
-    const request = { ...content, startedAt: Date.now(), mustBeSigned: command.trustedKeys !== null };
+    const request = {
+      ...content,
+      startedAt: command.access.createdAt,
+      now: Date.now(),
+      mustBeSigned: command.trustedKeys !== null,
+    };
     const host = this.#createHost();
     return runUpdateRoutine(routineOf(request, host), this.#commonPerformers()).finally(() =>
       this.#opened?.close(),

@@ -3,6 +3,7 @@ import { parsePathRules } from "../../boundary/status/record-pages.ts";
 import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { keyOf, hostOf } from "../../core/model/ids.ts";
+import { ORDER_GAP_MS } from "../../reconciliation/version-role.ts";
 import { type ReportedPeerName, qualifyPeerName } from "../peer-names.ts";
 import { type PathServers, splitServers } from "../records/commands.ts";
 import { parseListedVersions } from "../survey/history-page.ts";
@@ -35,7 +36,7 @@ export function* observePath(
 ): UpdateRoutine<PathView> {
   const deadlineMs = Math.min(timeoutMs, yield* remainingTime(run.deadline));
   const servers = yield* runTask("survey", { entryPoints: cluster.entryPoints, deadlineMs });
-  return { servers, ...splitServers(servers), surveyedAt: yield* currentTime() };
+  return { servers, ...splitServers(servers), observedAt: yield* currentTime(), isComplete: true };
 }
 
 export function* observeHistory(
@@ -84,7 +85,13 @@ function* extendView({ responding, silent }: PathView, { path }: Place): UpdateR
     ...(rules && { rules }),
   };
   const servers = responding.map(({ rules: _, ...server }) => ({ ...server, ...facts }));
-  return { servers: [...servers, ...silent], responding: servers, silent, surveyedAt: null };
+  return {
+    servers: [...servers, ...silent],
+    responding: servers,
+    silent,
+    observedAt: yield* currentTime(),
+    isComplete: false,
+  };
 }
 
 /** Returns the servers with which a command continues if the hosts that the user has named fail. */
@@ -94,12 +101,30 @@ export function fallbacksOf({ responding }: PathServers): readonly ReportedPeerN
     .map((address) => qualifyPeerName(address, hostOf(address)));
 }
 
-/** Returns the latest time that a responding server has for any version or removal of the path, or 0. */
-export function latestTimestampIn({ responding }: PathServers): number {
+/**
+ * Returns the latest timestamp of any version or removal of the path, which the command must exceed. Returns null if that was
+ * signed after the command had started, because the command has then been superseded while it was stalled.
+ */
+export function findPrecedingTimestamp(
+  { request, start }: DeploymentRun,
+  { responding, observedAt }: PathView,
+): number | null {
   const { versions, arriving } = mergeReleaseHistories(responding);
   const listed = responding.flatMap(({ holdings }) => holdings.map(({ since }) => parseRfc3339(since) ?? 0));
   const removed = responding.map(({ rules }) => Math.max(rules?.deletedAt ?? 0, rules?.removedUntil ?? 0));
-  return Math.max(versions[0]?.timestamp ?? 0, arriving?.timestamp ?? 0, ...listed, ...removed);
+  const released = versions.find(({ wasRejected }) => !wasRejected);
+  const latest = Math.max(released?.timestamp ?? 0, arriving?.timestamp ?? 0, ...listed, ...removed);
+  // A wrong clock explains a timestamp in the future, and that of a version which was live before the command started.
+  const aheadMs = Math.max(0, Math.min(...responding.map((server) => server.aheadMs ?? 0)));
+  const [signedMs, elapsedMs] = [
+    latest - aheadMs - request.startedAt,
+    request.now - request.startedAt + observedAt - start,
+  ];
+  const wasLive =
+    released?.timestamp === latest && released.role !== "cancel" && (released.liveMs ?? 0) > elapsedMs;
+  return signedMs > 2 * ORDER_GAP_MS && signedMs <= elapsedMs && !wasLive
+    ? null
+    : Math.max(latest, versions[0]?.timestamp ?? 0);
 }
 
 /** Runs a routine at each place, a few at a time. The tasks of each routine concern its own place. */

@@ -22,8 +22,9 @@ export type Place = { readonly path: VPath; readonly cluster: ClusterJob };
 export type PathView = PathServers & {
   /** The whole survey, including the servers that are not configured for the path. */
   readonly servers: readonly SurveyedServer[];
-  /** When the survey ended, on the monotonic clock. Null if only one server was queried about this path. */
-  readonly surveyedAt: MonoMs | null;
+  readonly observedAt: MonoMs;
+  /** False if only one server was queried about this path. */
+  readonly isComplete: boolean;
 };
 
 export type ReleasePlan = {
@@ -87,7 +88,7 @@ export type DeploymentRefusal =
   | { readonly kind: "canary_unreachable"; readonly view: PathView }
   | { readonly kind: "canary_unsupported"; readonly servers: readonly SurveyedServer[] }
   | { readonly kind: "canary_unmatched"; readonly name: string; readonly view: PathView }
-  | { readonly kind: "canary_clusters" | "nothing_to_retry" }
+  | { readonly kind: "overtaken" | "canary_clusters" | "nothing_to_retry" }
   | { readonly kind: "nothing_to_stop"; readonly image: ImageId | null }
   | { readonly kind: "no_live_version" | "no_rollback_target"; readonly history: VersionHistory }
   | {

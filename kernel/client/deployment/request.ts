@@ -48,8 +48,9 @@ export type DeploymentOptions = Pick<
 
 export type DeploymentRequest = DeploymentOptions &
   DeploymentContent & {
-    /** The Unix time in milliseconds at which the command starts. */
+    /** The Unix times in milliseconds at which the user started the command, and at which the routine starts. */
     readonly startedAt: number;
+    readonly now: number;
     /** True with `--trusted-keys`. */
     readonly mustBeSigned: boolean;
   };
@@ -91,5 +92,5 @@ export type DeploymentRun = {
 
 /** Returns the current Unix time in milliseconds. */
 export function* wallTime({ request, start }: DeploymentRun): UpdateRoutine<number> {
-  return Math.floor(request.startedAt + (yield* currentTime()) - start);
+  return Math.floor(request.now + (yield* currentTime()) - start);
 }

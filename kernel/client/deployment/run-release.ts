@@ -10,7 +10,7 @@ import { type UpdateRoutine, remainingTime, startTask, runTask, awaitTask } from
 import { checkFindings, checkSigner, checkStoredFiles, checkRollout } from "./checks.ts";
 import { examineVersion } from "./guards.ts";
 import { filterTrustedVersions } from "./history.ts";
-import { observeHistory, fallbacksOf } from "./observe.ts";
+import { observeHistory, fallbacksOf, findPrecedingTimestamp } from "./observe.ts";
 import { type DeploymentOutcome, refuse, type RestoreObstacle, type Place } from "./outcome.ts";
 import { planRelease } from "./plan.ts";
 import { type DeploymentRun, type DeploymentRequest, type ReleaseIntent, wallTime } from "./request.ts";
@@ -35,6 +35,8 @@ export function* runRelease(
   const { target } = plan;
   if (plan.action === "repeat" && plan.outdated.length === 0)
     return { kind: "unchanged", image: target.image };
+  if (request.intent !== "stop" && plan.action !== "repeat" && findPrecedingTimestamp(run, view) === null)
+    return refuse(place, { kind: "overtaken" });
   const refusal =
     checkFindings(run, place, examineVersion(plan.history, target, request.to)) ??
     checkSigner(run, place, target);

@@ -31,7 +31,14 @@ import {
   checkStoredFiles,
   readCurrent,
 } from "./checks.ts";
-import { atPlace, observePaths, fallbacksOf, atPlaces, observeHistory } from "./observe.ts";
+import {
+  atPlace,
+  observePaths,
+  fallbacksOf,
+  atPlaces,
+  observeHistory,
+  findPrecedingTimestamp,
+} from "./observe.ts";
 import {
   type DeploymentOutcome,
   refuse,
@@ -133,25 +140,36 @@ function* planTargets(
     expiresMs = null,
     allowOlderServers = false,
     startedAt,
+    now,
+    intent,
     withoutMajority,
   } = run.request;
   const views = yield* observePaths(
     run,
-    canary || expiresMs !== null || retention?.dropsRetained === false ? targets : [],
+    canary || expiresMs !== null || retention || intent === "promote" ? targets : [],
   );
   const jobs: UploadJob[] = [];
   let expires = 0;
   for (const target of targets) {
     const view = views.get(target);
     if (view !== undefined && expiresMs !== null) {
-      const time = planExpiry(view.servers, startedAt, expiresMs, allowOlderServers);
+      const time = planExpiry(view.servers, now, expiresMs, allowOlderServers);
       if (typeof time !== "number") return refuse(target, { kind: "expiry", failure: time, view });
       for (const warning of findExpiryWarnings(view.responding, expiresMs)) run.host.notify(target, warning);
       expires = Math.max(expires, time);
     }
     const rollout = view === undefined ? {} : yield* checkRollout(run, target, view, target.upload);
     if ("kind" in rollout) return refuse(target, rollout);
+    // A plain `sync` is dated after its scan, and the steps of `retain` date themselves.
+    const isDated =
+      intent === "promote" &&
+      !retention &&
+      target.upload.mode === "replace" &&
+      view?.responding[0] !== undefined;
+    const newest = isDated ? findPrecedingTimestamp(run, view) : undefined;
+    if (newest === null) return refuse(target, { kind: "overtaken" });
     jobs.push({
+      ...(newest !== undefined && { startedAt, newest }),
       ...target.upload,
       ...rollout,
       ...(view && { peers: fallbacksOf(view) }),
@@ -180,6 +198,7 @@ function* deployBuilds(
         run,
         [intent === "deploy" ? job : { ...job, prepared: preparedTreeOf(build, build) }],
         [place.cluster],
+        views.get(place),
       );
     const isExcluded = run.host.exclusionsOf(intent === "deploy" ? job.source : null);
     const settings = {

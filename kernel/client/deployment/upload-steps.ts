@@ -1,19 +1,22 @@
 /** The last steps of every deployment: its upload, and the final signature of a canary rollout. */
 import { readManifest } from "../../core/index/retain-manifest.ts";
+import { mergeReleaseHistories } from "../survey/release-history.ts";
 import { type UpdateRoutine, remainingTime, runTask, type UploadsResult } from "../update/routine.ts";
 import type { UploadJob, ClusterJob } from "../upload/state.ts";
 import { finalisationJobsOf, finaliseRollout } from "./finalise-canary.ts";
 import { atPlaces } from "./observe.ts";
-import type { UploadsOutcome, Place, RetainResult } from "./outcome.ts";
+import type { UploadsOutcome, Place, RetainResult, PathView } from "./outcome.ts";
 import type { DeploymentRun } from "./request.ts";
 
 export function* uploadJobs(
   run: DeploymentRun,
   jobs: readonly UploadJob[],
   clusters: readonly ClusterJob[],
+  view?: PathView,
 ): UpdateRoutine<UploadsOutcome> {
   const deadlineMs = Math.min(run.request.deadlineMs, yield* remainingTime(run.deadline));
   const result = yield* runTask("uploads", { jobs, clusters, deadlineMs });
+  const live = mergeReleaseHistories(view?.responding ?? []).versions.find(({ isPresent }) => isPresent);
   for (const {
     job,
     cluster,
@@ -22,7 +25,7 @@ export function* uploadJobs(
     replacesRetained,
   } of result.transfers)
     if (
-      replacesRetained &&
+      (replacesRetained || live?.release !== undefined) &&
       job.mode === "replace" &&
       !job.known &&
       receipts.size > 0 &&

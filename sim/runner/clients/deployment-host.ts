@@ -19,6 +19,7 @@ export function requestOptionsOf(
     ...UPLOADER_DEFAULTS,
     clusters: [{ name: "cluster", entryPoints }],
     startedAt,
+    now: startedAt,
     mustBeSigned: false,
   };
 }

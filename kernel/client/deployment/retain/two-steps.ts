@@ -40,7 +40,7 @@ import {
   replaceVersion,
 } from "../../update/replace.ts";
 import { checkSigner } from "../checks.ts";
-import { latestTimestampIn, fallbacksOf } from "../observe.ts";
+import { fallbacksOf, findPrecedingTimestamp } from "../observe.ts";
 import type { PathView, Place, RetainNotice, RetainResult, RetainStep } from "../outcome.ts";
 import { type DeploymentRun, wallTime } from "../request.ts";
 import {
@@ -96,6 +96,8 @@ type Deployment = {
   /** The latest timestamp of the path when the command started, and that of our own signatures. Null until it is known. */
   precededBy: number | null;
   signedAt: number;
+  /** The time by which the last step must have started. */
+  readonly assetsDeadline: number;
   /** The first version that we have planned on. */
   original: IndexBody | null;
   /** The images that we have uploaded, or whose signer has been checked. */
@@ -125,7 +127,11 @@ export function* deployWithRetention(
     command,
     view,
     build: ownTreeOf(settings.build),
-    precededBy: view === undefined ? null : latestTimestampIn(view),
+    precededBy: view === undefined ? null : (findPrecedingTimestamp(command, view) ?? 0),
+    // A rollback leaves time to sign its target again instead.
+    assetsDeadline: settings.isDerived
+      ? (yield* currentTime()) + Math.min(ROLLBACK_INTERIM_MS, (yield* remainingTime(command.deadline)) / 2)
+      : command.deadline,
     signedAt: 0,
     original: null,
     approved: new Set(),
@@ -147,13 +153,13 @@ function* runSteps(run: Deployment): UpdateRoutine<RetainResult> {
   const { command, settings } = run;
   let servers: readonly SurveyedServer[] = [];
   for (let pollMs = POLL_MS; ; ) {
-    if ((yield* currentTime()) >= command.deadline && run.view !== undefined)
+    if ((yield* currentTime()) >= run.assetsDeadline && run.view !== undefined)
       return { kind: "deadline", servers };
     const progress = yield* settings.dropsRetained ? replaceEverything(run) : advance(run);
     if (progress.kind !== "again" && progress.kind !== "wait") return progress as RetainResult;
     ({ servers } = progress);
     const elapsedMs = (yield* currentTime()) - command.start;
-    if (command.start + elapsedMs >= command.deadline) return { kind: "deadline", servers };
+    if (command.start + elapsedMs >= run.assetsDeadline) return { kind: "deadline", servers };
     if (progress.kind === "again") continue;
     if (elapsedMs >= WAIT_NOTICE_DELAY_MS) notifyOnce(run, { kind: "awaiting_servers", servers });
     yield* sleep(pollMs);
@@ -176,7 +182,7 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   const now = yield* wallTime(run.command);
   run.baseExpiry = inheritedExpiryOf("assets", servers, image, now);
   const { plan, notices, cause } = planRetainedImages(settings, build, base, servers, now);
-  if (!plan.isSameBuild && isOvertaken(run, base, servers)) return { kind: "overtaken", current };
+  if (!plan.isSameBuild && isOvertaken(run, base, servers, plan)) return { kind: "overtaken", current };
   if (cause === "unverified" && isRollingOut(servers, image)) return { kind: "wait", servers: [] };
   if (cause === null && !approved.has(image)) {
     const version = { ...(yield* run.command.host.identifyBase(settings.place, base)), image };
@@ -207,14 +213,16 @@ function isOvertaken(
   run: Deployment,
   { index, origin }: BaseVersion,
   servers: readonly SurveyedServer[],
+  plan: RetainPlan,
 ): boolean {
   const [timestamp, listed] = [
     origin.timestamp ?? 0,
     mergeReleaseHistories(servers).versions.find(({ image }) => image === index.image),
   ];
   const role = listed?.timestamp === timestamp ? listed.role : undefined;
-  // Another job with the same build signs the same interim image.
-  if (run.approved.has(index.image) && (timestamp <= run.signedAt || role === "assets")) return false;
+  if (run.approved.has(index.image) && timestamp <= run.signedAt) return false;
+  // The other job may have the same build. If not, it still builds on ours, because our next timestamp is a tie with its own.
+  if (role === "assets" && plan.interim === null) return false;
   const place = Math.max(run.command.request.startedAt, (run.precededBy ?? 0) + ORDER_GAP_MS);
   const mayBeTie = readManifest(index) !== null && role !== "cancel" && role !== "restore";
   return timestamp > place + (mayBeTie ? ORDER_GAP_MS / 2 : 0);
@@ -246,17 +254,25 @@ function* observe(
   const target = yield* targetOf(run);
   const entryPoints = [...new Set([...target.entryPoints, ...(run.view ? fallbacksOf(run.view) : [])])];
   const request = { entryPoints, deadlineMs: Math.min(ROLLOUT_SURVEY_TIMEOUT_MS, target.deadlineMs) };
-  const isRecent = (yield* currentTime()) - (run.view?.surveyedAt ?? -Infinity) < VIEW_AGE_MS_MAX;
+  const isRecent =
+    run.view?.isComplete === true && (yield* currentTime()) - run.view.observedAt < VIEW_AGE_MS_MAX;
   // The history pages suffice if every server has one, and serves the base. That halves the requests.
   const survey = isRecent ? null : yield* startTask("survey", { ...request, holdings: false });
-  const read = yield* readNextBase({ ...target, entryPoints }, run.superseded);
+  const read = yield* readNextBase(
+    {
+      ...target,
+      entryPoints,
+      ...(run.settings.isDerived && { waitMs: Math.min(ROLLBACK_WAIT_MS, target.deadlineMs) }),
+    },
+    run.superseded,
+  );
   const base =
     read.ok && read.entryPoints.join() === entryPoints.join()
       ? { ...read, entryPoints: target.entryPoints }
       : read;
   run.superseded = null;
   function relevant(all: readonly SurveyedServer[]): readonly SurveyedServer[] {
-    const view = { servers: all, ...splitServers(all), surveyedAt: null };
+    const view = { servers: all, ...splitServers(all), observedAt: run.command.start, isComplete: false };
     if (view.responding.length > 0) run.view = view;
     return view.responding;
   }
@@ -269,23 +285,22 @@ function* observe(
 }
 
 /** Returns the hosts and the time for the next step. It avoids the hosts that the user has named if one may be down. */
-function* targetOf({ command, settings: { place }, view }: Deployment): UpdateRoutine<ReplaceSettings> {
+function* targetOf(
+  { command, settings: { place }, view, assetsDeadline }: Deployment,
+  step: RetainStep = "interim",
+): UpdateRoutine<ReplaceSettings> {
   return {
     path: place.path,
     entryPoints: view !== undefined && view.silent.length > 0 ? fallbacksOf(view) : place.cluster.entryPoints,
-    deadlineMs: yield* remainingTime(command.deadline),
+    deadlineMs: yield* remainingTime(step === "next" ? command.deadline : assetsDeadline),
     mustConfirm: command.request.confirm !== null,
     hasOtherClusters: false,
   };
 }
 
 /** The interim image waits only for reachable servers. The user's own rules still decide whether the command succeeds. */
-function interimRulesOf(
-  { command, settings, view }: Deployment,
-  remainingMs: number,
-): NonNullable<UploadRequest["rules"]> {
-  if (settings.isDerived)
-    return { ...ROLLBACK_INTERIM_RULES, deadlineMs: Math.min(ROLLBACK_INTERIM_MS, remainingMs / 2) };
+function interimRulesOf({ command, settings, view }: Deployment): NonNullable<UploadRequest["rules"]> {
+  if (settings.isDerived) return ROLLBACK_INTERIM_RULES;
   if (view === undefined || view.silent.length === 0) return {};
   const { confirm, earlyHosts, earlyShare } = command.request;
   const [reachable, total] = [view.responding.length, view.responding.length + view.silent.length];
@@ -421,9 +436,9 @@ function* upload(
   const { job } = settings;
   const { canary, record = {} } = job;
   const { withoutMajority, startedAt } = run.command.request;
-  const target = yield* targetOf(run);
+  const target = yield* targetOf(run, step);
   // The index lists every retained file, so it is sent once, and the servers pass it on.
-  const rules = { connections: 1, ...(step === "interim" && interimRulesOf(run, target.deadlineMs)) };
+  const rules = { connections: 1, ...(step === "interim" && interimRulesOf(run)) };
   const { image, nextImage } = replaced;
   const source = { source: job.source, prepared: preparedTreeOf(tree, settings.build) };
   // A plain `sync` deploys without a majority of the voters, so neither step may wait for one.

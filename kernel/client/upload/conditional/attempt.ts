@@ -322,7 +322,9 @@ function handleMade(change: Change, head: LocatedVersion | null): void {
     condition.isReserved = true;
   if (isReplaced) transfer.supersededAt ??= state.now.mono;
   const isUnexplained = !isReplaced && (condition.overtaken.size > 0 || !condition.isReserved);
-  schedule(change, isUnexplained ? "query" : null, QUERY_INTERVAL_MS);
+  if (isUnexplained) return schedule(change, "query", QUERY_INTERVAL_MS);
+  // A server that moves on to a later version before we have polled it never confirms ours, and sends no notification.
+  schedule(change, isReplaced || state.config.confirm === null ? null : "query", QUERY_INTERVAL_MS_MAX);
 }
 
 /** Handles the certainty that none of our signatures is in the result. The change can still succeed on its base. */
@@ -376,11 +378,7 @@ function retryOn(
   schedule(change, timestamp > latest ? "offer" : "sign", pauseMs);
   if (timestamp > latest) return;
   const after = Math.min(latest, trusted + FUTURE_TOLERANCE_MS);
-  signTransfers(
-    state,
-    [transfer],
-    nextUploadTimestamp(transfer.job.startedAt ?? state.now.wall, after, transfer.job),
-  );
+  signTransfers(state, [transfer], nextUploadTimestamp(state.now.wall, after, transfer.job));
 }
 
 /** Ends a change that has failed, and reports it as a rejection by the entry server. */

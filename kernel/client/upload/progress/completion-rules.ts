@@ -281,6 +281,8 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer): UploadEn
       signed?.canary === undefined;
     const isEnough = !needsMostServers(transfer) || 2 * countReceipts(transfer) > countKnownServers(transfer);
     const isDone = isReplaced || (isEnough && haveLiveServersReported(transfer));
+    // The first step of `retain` need not wait for confirmations that can no longer come, because its command plans again.
+    if (isReplaced && transfer.job.role === "assets") return "received";
     return state.config.confirm === null && isDone ? "received" : why;
   }
   if (outcome !== null) return "rejected";

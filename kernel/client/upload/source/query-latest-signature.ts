@@ -150,7 +150,7 @@ export function chooseSigningTime(transfers: readonly UploadTransfer[], now: Now
     (time) => time < TIMESTAMP_MS_MAX,
   );
   const timestamp = nextUploadTimestamp(
-    transfers[0]?.job.startedAt ?? now.wall,
+    now.wall,
     Math.max(0, ...reported.filter(isTrusted)),
     transfers.at(-1)?.job,
   );

@@ -14,7 +14,11 @@ const versionOf = (image, facts = {}) => ({
 });
 
 const plan = (versions, named = null, server = {}, silent = []) =>
-  planPromotion("/site/a", { versions, responding: [{ versions, ...server }], silent, historyServerCount: 1 }, named);
+  planPromotion(
+    "/site/a",
+    { versions, responding: [{ versions, ...server }], silent, historyServerCount: 1 },
+    named,
+  );
 const judge = (...args) => judgeFindings("promote", plan(...args).findings);
 
 test("takes the live version, and the author's build of a derived one", () => {
@@ -42,5 +46,7 @@ test("refuses a version whose hook is still running on an older server", () => {
 });
 
 test("warns if half of the source's servers have not responded", () => {
-  expect(judge([versionOf("c1", { isPresent: true })], null, {}, [{}]).warnings).toMatchObject([{ guard: "stale" }]);
+  expect(judge([versionOf("c1", { isPresent: true })], null, {}, [{}]).warnings).toMatchObject([
+    { guard: "stale" },
+  ]);
 });
