@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { GUARDS } from "../../kernel/client/deployment/guards.ts";
 
 test("only the adapter that runs the uploader handles its jobs", () => {
-  const files = readdirSync("adapters", { recursive: true }).filter(
+  const files = readdirSync("adapters", { recursive: true, encoding: "utf8" }).filter(
     (name) => name.endsWith(".ts") && /\bUploadJob\b/.test(readFileSync(`adapters/${name}`, "utf8")),
   );
   expect(files).toEqual(["client/upload/run-upload.ts"]);

@@ -84,7 +84,10 @@ function* extendView({ responding, silent }: PathView, { path }: Place): UpdateR
     versions: parseListedVersions(page, path),
     ...(rules && { rules }),
   };
-  const servers = responding.map(({ rules: _, ...server }) => ({ ...server, ...facts }));
+  const servers = responding.map((server) => {
+    const { rules: _, ...shared } = server;
+    return { ...shared, ...facts };
+  });
   return {
     servers: [...servers, ...silent],
     responding: servers,

@@ -129,7 +129,7 @@ export class PathModel {
   }
 
   /** The first step of `retain`. Returns true if it changes the live version. */
-  #addAssets(release: Release, isExcluded = (_: string): boolean => false): boolean {
+  #addAssets(release: Release, isExcluded: (name: string) => boolean): boolean {
     const live = this.#live;
     if (live === null || live.health === "unverified" || this.#isRevoked(live)) return false;
     const staying = [...(live.retained ?? [])].filter(

@@ -179,7 +179,10 @@ function* deploy<Wait>(
   const { resume } = predicted;
   const isSignalled = variant === "killed" || variant === "paused";
   const client = yield* startApproved(run, invocation, resume && (isSignalled ? "check" : "after"));
-  if (resume === undefined) return void expectResult(run, yield* client.exit(), predicted);
+  if (resume === undefined) {
+    expectResult(run, yield* client.exit(), predicted);
+    return undefined;
+  }
   function* finish(predict: () => Prediction): Waiting<Wait, void> {
     run.step = `the ${variant} command, after ${run.step}`;
     if (variant === "paused") client.signal("resume");
@@ -196,7 +199,8 @@ function* deploy<Wait>(
     yield* run.driver.start({ command, path: "site", signer: "owner", options: [] }).exit(),
     predicted,
   );
-  return void (yield* finish(resume));
+  yield* finish(resume);
+  return undefined;
 }
 
 function expectResult<Wait>(

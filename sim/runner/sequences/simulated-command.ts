@@ -179,7 +179,7 @@ export function startCommand(
   return result;
 }
 
-function contentOf(files: Files, isExcluded = (_: string): boolean => false): Content {
+function contentOf(files: Files, isExcluded: (name: string) => boolean = () => false): Content {
   const content = new Map<string, ContentEntry>();
   for (const [name, text] of Object.entries(files).filter(([each]) => !isExcluded(each))) {
     if (name.includes("/")) content.set(name.slice(0, name.indexOf("/")), { kind: "directory" });

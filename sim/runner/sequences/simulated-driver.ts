@@ -55,7 +55,7 @@ export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">)
   ): RunningCommand<number> & { readonly result: SimulatedResult } {
     const client = `c${++commands}`;
     // The seed and the position decide which server the user names.
-    const to = [servers[(Number(script.seed) + commands) % (servers.length - Number(hasServerDown))] ?? ""];
+    const to = [servers[(script.seed + commands) % (servers.length - Number(hasServerDown))] ?? ""];
     const hold = held && { event: held, hasStarted: false };
     hookControl.hold = hold ?? null;
     world.trace.note([invocation.command, invocation.path, ...invocation.options].join(" "), client);
