@@ -152,8 +152,8 @@ function handle(state: ReaderState, event: Event): void {
       state.resolving -= 1;
       if (state.blockSources !== null) state.tickAt = state.now.mono; // blocks may be waiting for an address
       if (pending.isDiscovered) return addDiscoveredAddresses(state, event.addresses);
+      state.untried.push(...shuffle(state.prng, event.addresses).filter((each) => !state.initial.has(each)));
       for (const address of event.addresses) state.initial.add(address);
-      state.untried.push(...shuffle(state.prng, event.addresses));
       if (event.addresses.length === 0 && state.blockSources === null)
         state.failures.push({ code: "unreachable", detail: "the host name does not resolve" });
       return;

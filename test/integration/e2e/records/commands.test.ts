@@ -277,7 +277,9 @@ test.concurrent("approvers and users see one ID for a build with retained files"
   };
   const [, own] = /\(served as (\w+)\)/.exec(await concise("rollback")) ?? [];
   expect(await concise("status")).toMatch(new RegExp(`/site/shop +${id} .*served as ${own}`));
-  expect(await concise("history")).toMatch(new RegExp(`${id}\\s.*current.*is serving ${id} \\(${own} `, "s"));
+  expect(await concise("history")).toMatch(
+    new RegExp(`${id}\\s.*current.*is serving ${id} \\(served as ${own}`, "s"),
+  );
   expect(await concise("rollback", "--to", id)).toContain(`${id} (served as ${own}) is already`);
   expect(await concise("rollback", "--dry-run")).toContain(`from ${id} to ${later}`);
 }, 60_000);

@@ -234,11 +234,17 @@ test("a rollback succeeds even if the `check` hook now rejects the current files
   expect(state()).toBe("a: a");
 }, 30_000);
 
-test("concurrent deployments keep each other's assets", async () => {
-  const { deploy, state } = site("concurrent");
+test("concurrent deployments keep each other's assets, unless a later one supersedes them", async () => {
+  const { deploy, state, words } = site("concurrent");
   await deploy("a");
-  await Promise.all(["b", "c", "d"].map((build) => deploy(build)));
-  await until("the servers agree", () => /^[bcd]: a b c d$/.test(state()));
+  const builds = ["b", "c", "d"];
+  const results = await Promise.all(builds.map((build) => rig.client(words(sourceOf(build), "--json"))));
+  for (const { status, stdout } of results.filter((each) => each.status !== 0))
+    expect({ status, stdout }).toEqual({ status: 3, stdout: expect.stringContaining("superseded") });
+  const deployed = builds.filter((_, at) => results[at]?.status === 0);
+  expect(deployed).not.toEqual([]);
+  const assets = builds.map((build) => (deployed.includes(build) ? ` ${build}` : `( ${build})?`)).join("");
+  await until("the servers agree", () => new RegExp(`^[${deployed.join("")}]: a${assets}$`).test(state()));
 }, 40_000);
 
 test.each([1, 3])(

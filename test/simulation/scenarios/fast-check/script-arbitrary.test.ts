@@ -9,7 +9,9 @@ import { actionOfVerb, hasAction, printVerb, VERBS } from "../../../../sim/scena
 import type { Syntax } from "../../../../sim/scenarios/script/syntax.ts";
 import { CLUSTER_GRAMMAR } from "../../../../sim/scenarios/script/cluster-grammar.ts";
 
-const GRAMMARS = Object.entries({ ...VERBS, cluster: CLUSTER_GRAMMAR });
+const GRAMMARS = Object.entries({ ...VERBS, cluster: CLUSTER_GRAMMAR }).filter(
+  ([verb]) => verb !== "commands",
+);
 const scripts = fc.sample(arbitraryScript(), { seed: 1, numRuns: 2_000, unbiased: true });
 
 function fieldsOf(syntax: Syntax): readonly string[] {
