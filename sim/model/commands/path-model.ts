@@ -113,19 +113,15 @@ export class PathModel {
     const finish = (): DeploymentPrediction => this.#activate(release, isRollout, fate);
     if (variant !== "killed" && variant !== "paused") return finish();
     if (!hasTwoSteps) finish();
-    const changes = this.#changes;
-    // A job that started earlier never replaces a later release.
-    return {
-      ...OK,
-      resume: () =>
-        !hasTwoSteps
-          ? changes === this.#changes
-            ? OK
-            : EITHER
-          : changes === this.#changes
-            ? finish()
-            : FAILED,
+    const [changes, failed] = [this.#changes, this.#failed];
+    const resume = (): Prediction => {
+      // A job that started earlier never replaces a later release, and a later rejected one can still be retried.
+      if (changes !== this.#changes) return hasTwoSteps ? FAILED : EITHER;
+      const [rejected, result] = [this.#failed, hasTwoSteps ? finish() : OK];
+      if (rejected !== failed) this.#failed = rejected;
+      return result;
     };
+    return { ...OK, resume };
   }
 
   /** The first step of `retain`. Returns true if it changes the live version. */
