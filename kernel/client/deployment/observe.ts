@@ -6,9 +6,10 @@ import { keyOf, hostOf } from "../../core/model/ids.ts";
 import { ORDER_GAP_MS } from "../../reconciliation/version-role.ts";
 import { type ReportedPeerName, qualifyPeerName } from "../peer-names.ts";
 import { type PathServers, splitServers } from "../records/commands.ts";
-import { parseListedVersions } from "../survey/history-page.ts";
+import { parseListedVersions, parseUnchangedSince } from "../survey/history-page.ts";
 import { mergeReleaseHistories } from "../survey/release-history.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
+import type { SurveyedServer } from "../survey/state.ts";
 import { readableAddressesOf } from "../survey/survey.ts";
 import {
   type UpdateRoutine,
@@ -77,24 +78,20 @@ function* extendView({ responding, silent }: PathView, { path }: Place): UpdateR
   const page =
     witness && (yield* runTask("page", { address: witness.address, target: historyPagePath(path) }));
   if (!page) return null;
-  const rules = parsePathRules(page);
+  const observedAt = yield* currentTime();
+  const [rules, unchangedSince] = [parsePathRules(page), parseUnchangedSince(page, observedAt)];
   const facts = {
     holdings: [],
     refused: null,
     versions: parseListedVersions(page, path),
     ...(rules && { rules }),
+    ...(unchangedSince !== null && { unchangedSince }),
   };
   const servers = responding.map((server) => {
-    const { rules: _, ...shared } = server;
+    const { rules: _, unchangedSince: __, ...shared } = server;
     return { ...shared, ...facts };
   });
-  return {
-    servers: [...servers, ...silent],
-    responding: servers,
-    silent,
-    observedAt: yield* currentTime(),
-    isComplete: false,
-  };
+  return { servers: [...servers, ...silent], responding: servers, silent, observedAt, isComplete: false };
 }
 
 /** Returns the servers with which a command continues if the hosts that the user has named fail. */
@@ -114,7 +111,7 @@ export function findPrecedingTimestamp(
 ): number | null {
   const { versions, arriving } = mergeReleaseHistories(responding);
   const listed = responding.flatMap(({ holdings }) => holdings.map(({ since }) => parseRfc3339(since) ?? 0));
-  const removed = responding.map(({ rules }) => Math.max(rules?.deletedAt ?? 0, rules?.removedUntil ?? 0));
+  const removed = responding.map(removalTimeOf);
   const released = versions.find(({ wasRejected }) => !wasRejected);
   const latest = Math.max(released?.timestamp ?? 0, arriving?.timestamp ?? 0, ...listed, ...removed);
   // A wrong clock explains a timestamp in the future, and that of a version which was live before the command started.
@@ -123,11 +120,23 @@ export function findPrecedingTimestamp(
     latest - aheadMs - request.startedAt,
     request.now - request.startedAt + observedAt - start,
   ];
+  const settled = responding.filter(
+    (server) =>
+      removalTimeOf(server) === latest || server.versions?.some(({ timestamp }) => timestamp === latest),
+  );
+  // An older server does not report when it changed, so its version counts as an earlier one.
+  const since = settled.flatMap(({ unchangedSince }) => unchangedSince ?? []);
   const wasLive =
-    released?.timestamp === latest && released.role !== "cancel" && (released.liveMs ?? 0) > elapsedMs;
+    since.length === 0
+      ? arriving?.timestamp !== latest || settled.length > 0
+      : Math.min(...since) <= observedAt - elapsedMs;
   return signedMs > 2 * ORDER_GAP_MS && signedMs <= elapsedMs && !wasLive
     ? null
     : Math.max(latest, versions[0]?.timestamp ?? 0);
+}
+
+function removalTimeOf({ rules }: SurveyedServer): number {
+  return Math.max(rules?.deletedAt ?? 0, rules?.removedUntil ?? 0);
 }
 
 /** Runs a routine at each place, a few at a time. The tasks of each routine concern its own place. */

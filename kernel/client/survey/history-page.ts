@@ -156,3 +156,8 @@ export type RefusedVersion = Decoded<typeof refusedVersion>;
 export function parseRefusedVersion({ refused }: JsonPage): RefusedVersion | null {
   return orNull(refusedVersion)(refused);
 }
+
+/** Returns the time on the client's monotonic clock since which the path has not changed, or null for an older server. */
+export function parseUnchangedSince({ unchanged_ms: age }: JsonPage, receivedAt: number): number | null {
+  return typeof age === "number" ? receivedAt - age : null;
+}

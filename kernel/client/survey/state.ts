@@ -64,6 +64,8 @@ export type SurveyedServer = {
   readonly refused: RefusedVersion | null;
   /** The path's deletion time, signature threshold and older peers. Absent if all have their defaults. */
   readonly rules?: PathRules;
+  /** See `parseUnchangedSince`. */
+  readonly unchangedSince?: number;
   /** The problems on the server's status page that could explain why it is missing the image. */
   readonly problems: readonly ReportedProblem[];
   /** How many milliseconds the server's clock is ahead of ours, or null if it did not report its time. */
@@ -180,6 +182,7 @@ export type SurveyTarget = {
   versions: readonly ListedVersion[] | null;
   refused: RefusedVersion | null;
   rules: PathRules | null;
+  unchangedSince: number | null;
   readonly listings: Map<VPath, JsonPage>;
 };
 

@@ -45,7 +45,7 @@ import { advanceSurveyRequests, createRoute, isPastFirstAttempts, refetchPage } 
 import { type HttpResponseEvent, receiveSurveyResponse } from "./record-responses.ts";
 import { isSmallCluster, PEERS_PAGE, planPeerLists, recordPeerList } from "./peer-lists.ts";
 import type { DigestedPeer } from "../../boundary/status/peer-digest.ts";
-import { parseRefusedVersion, parseListedVersions } from "./history-page.ts";
+import { parseRefusedVersion, parseListedVersions, parseUnchangedSince } from "./history-page.ts";
 import type {
   SurveyOperation,
   PeerSighting,
@@ -245,6 +245,7 @@ function handlePageResponse(
   const { server } = request;
   for (const { path, base, page, date } of receiveSurveyResponse(state, request, event, now)) {
     if (date !== undefined) server.aheadMs = date - now.wall;
+    if (path.startsWith(HISTORY_ROUTE)) server.unchangedSince = parseUnchangedSince(page, now.mono);
     server.hasResponded = true;
     if (base !== null) server.listings.set(base, page);
     else applyPage(state, server, path, page, out);
@@ -448,6 +449,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     versions: null,
     refused: null,
     rules: null,
+    unchangedSince: null,
     listings: new Map(),
   });
 }

@@ -49,7 +49,7 @@ import {
   retainUnreleased,
   outlivesRemoval,
 } from "../releases/history/retained-versions.ts";
-import { isRetainedStage } from "../state/releases/history.ts";
+import { isRetainedStage, recordPathChange } from "../state/releases/history.ts";
 import { CANARY_FAILED, failCanaryOnAbort, canaryOf } from "../releases/canary/commit-gate.ts";
 import { CHECK_FAILED, CHECK_REFUSED } from "../../core/model/hook-report.ts";
 import {
@@ -163,7 +163,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     logDomainEvent,
     updateReceipts,
   ],
-  resigned: [updateCatalog, updateVotes, retryHooks, updateProblems],
+  resigned: [updateHistory, updateCatalog, updateVotes, retryHooks, updateProblems],
   directory_gone: [
     updateHooks,
     updateHistory,
@@ -254,11 +254,14 @@ function dropDownload(node: NodeState, download: Download): void {
  */
 function updateHistory(
   node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
+  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "resigned" | "directory_gone">,
 ): void {
   switch (event.kind) {
     case "committed":
+      recordPathChange(node.history, event.download.path, node.now);
       return retainReplaced(node, event.download);
+    case "resigned":
+      return recordPathChange(node.history, event.path, node.now);
     case "given_up":
       // A canary or `check` failure may be temporary. Retain the downloaded tree, so that the version can be released
       // again without its uploader.
@@ -270,6 +273,7 @@ function updateHistory(
       if (isRollbackOf(event.by, event.download.pending)) retainUnreleased(node, event.download);
       return;
     case "removed":
+      recordPathChange(node.history, event.removal.path, node.now);
       node.history.switchedAt.delete(event.removal.path);
       return dropRetainedVersions(
         node,

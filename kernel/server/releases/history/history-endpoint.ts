@@ -23,7 +23,7 @@ import { type AnnotationsJson, recordFieldOf } from "../../../boundary/status/re
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import { pathRulesFieldOf, type PathRulesJson } from "../../records/log-endpoint.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
-import { retainedAt, type RetainedVersion } from "../../state/releases/history.ts";
+import { retainedAt, type RetainedVersion, unchangedSince } from "../../state/releases/history.ts";
 
 export type HistoryPage = {
   readonly path: VPath;
@@ -32,6 +32,8 @@ export type HistoryPage = {
   readonly versions: readonly HistoryRow[];
   /** A lower limit on how long the live image has been live here, in milliseconds. Absent unless it has a manifest. */
   readonly live_ms?: number;
+  /** A lower limit on the time since this server committed, re-signed or removed the path, in milliseconds. */
+  readonly unchanged_ms: number;
   readonly records?: PathRulesJson;
   /** The newer version that this server's `check` hook rejected, if any. */
   readonly refused: { readonly image: string; readonly timestamp: string } | null;
@@ -78,7 +80,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const { committed } = getEntry(node.catalog, path);
   const refused = newerRejectedVersionAt(node, path);
   const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
-  const switchedAt = node.history.switchedAt.get(path) ?? node.runtime.startedAt;
+  const ageOf = (time = node.runtime.startedAt): number => Math.max(0, Math.floor(node.now.mono - time));
   const log = logAt(node.records, path);
   const recordOf = (version: VersionRank): Pick<HistoryRow, "record" | "role"> => {
     const role = roleAt(log, path, version);
@@ -111,7 +113,8 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
       })),
     ],
     ...pathRulesFieldOf(node, directory, path),
-    ...(committed?.release && { live_ms: Math.max(0, Math.floor(node.now.mono - switchedAt)) }),
+    ...(committed?.release && { live_ms: ageOf(node.history.switchedAt.get(path)) }),
+    unchanged_ms: ageOf(unchangedSince(node.history, path)),
     refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
   };
 }

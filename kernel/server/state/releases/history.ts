@@ -1,4 +1,5 @@
 /** State of the retained versions: replaced versions that stay on the disk, so that a rollback needs no download. */
+import { setNewest } from "../../../core/base/bounded-map.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
@@ -9,6 +10,8 @@ export type HistoryState = {
   readonly retained: Map<VPath, readonly RetainedVersion[]>;
   /** When this process switched each path to its live image. Only images with a manifest have an entry. */
   readonly switchedAt: Map<VPath, MonoMs>;
+  /** When this process last committed, re-signed or removed each path, oldest first. Only recent paths have an entry. */
+  readonly changedAt: Map<VPath, MonoMs>;
   /** Number of paths that retain each image. Index garbage collection must keep these images' indexes. */
   readonly uses: Map<ImageId, number>;
   /**
@@ -64,10 +67,24 @@ export function createHistoryState(): HistoryState {
   return {
     retained: new Map(),
     switchedAt: new Map(),
+    changedAt: new Map(),
     uses: new Map(),
     enforceLimitsFrom: 0 as MonoMs,
     estimates: new Map(),
   };
+}
+
+const CHANGED_PATHS_MAX = 4_096;
+
+export function recordPathChange({ changedAt }: HistoryState, path: VPath, now: Now): void {
+  setNewest(changedAt, path, now.mono, CHANGED_PATHS_MAX);
+}
+
+/** Returns a time since which the path has not changed, or undefined if this process has never changed it. */
+export function unchangedSince({ changedAt }: HistoryState, path: VPath): MonoMs | undefined {
+  return (
+    changedAt.get(path) ?? (changedAt.size < CHANGED_PATHS_MAX ? undefined : changedAt.values().next().value)
+  );
 }
 
 export function retainedAt({ retained }: HistoryState, path: VPath): readonly RetainedVersion[] {
