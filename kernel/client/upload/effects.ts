@@ -55,8 +55,9 @@ export function sendTransferRequest(
   conn: ConnId,
   request: Request,
   timeoutMs: number,
+  requester?: Requester,
 ): boolean {
-  const tag = { type: request.type, at: transfers.indexOf(transfer), conn };
+  const tag = { type: request.type, at: transfers.indexOf(transfer), conn, ...(requester && { requester }) };
   return sendRpcRequest(links, conn, request, (now.mono + timeoutMs) as MonoMs, tag, effects);
 }
 

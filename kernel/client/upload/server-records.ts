@@ -27,6 +27,8 @@ export type ServerRecord = {
   relayedPoll: RelayedPoll | null;
   /** The result of the latest `/downloading/` poll. */
   downloadPoll: DownloadPoll | null;
+  /** True once the server has reported that its download has no source. */
+  isStranded: boolean;
   /** The download progress from 0 to 1, counting only the blocks that the server has to fetch. */
   progress: number | null;
 };
@@ -76,6 +78,7 @@ const EMPTY_RECORD: Readonly<ServerRecord> = {
   confirmPoll: null,
   relayedPoll: null,
   downloadPoll: null,
+  isStranded: false,
   progress: null,
 };
 

@@ -367,6 +367,8 @@ export type UploaderRequestTag = {
   readonly type: Request["type"];
   readonly at: number;
   readonly conn: ConnId;
+  /** The server on whose behalf we have sent the request (`source/forward-requests.ts`). */
+  readonly requester?: Requester;
 };
 
 /** Identifies a request that a server has sent to us. */

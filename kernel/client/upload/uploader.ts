@@ -86,7 +86,7 @@ import type {
 } from "./state.ts";
 import { handleDeltaRead } from "./source/serve-deltas.ts";
 import { handleChecksumsRead } from "./source/checksums.ts";
-import { transmitResponse } from "./source/send-response.ts";
+import { transmitResponse, sendUploaderResponse } from "./source/send-response.ts";
 import {
   handleDecompressed,
   receiveResponse,
@@ -484,6 +484,8 @@ function routeResponse(state: UploaderState, outcome: ResponseOutcome): void {
   const address = state.links.conns.get(conn)?.address;
   if (tag === null || transfer === undefined || address === undefined) return;
   const { response } = outcome;
+  if (tag.requester !== undefined)
+    return sendUploaderResponse(state, tag.requester, response, transfer.source);
   if (tag.type === "GetIndexAt") return handleConfirmResponse(state, transfer, conn, address, response);
   if (tag.type === "PutRecords") return handleSuccessRecorded(transfer, response);
   if (tag.type !== "Outcome") return handleUploadResponse(state, transfer, conn, address, response);

@@ -72,6 +72,7 @@ export function handleProgressResponse(
       continue;
     }
     server.downloadPoll = { failures: 0, download: downloadIn(page, transfer) };
+    server.isStranded ||= server.downloadPoll.download?.cause === "no_source";
     const before = server.progress ?? 0;
     const reported = progressIn(page, transfer.job.path, transfer.source.index?.image ?? null);
     // A download is absent from `/downloading/` both before it starts and after it finishes, so treat it as finished

@@ -24,6 +24,7 @@ import { findSourceBlock, locateInSource, addBlocks } from "./block-lookup.ts";
 import type { UploadSource, UploaderState, OperationOf, Requester } from "../state.ts";
 import { countChangedBlocks } from "../progress/changed-bytes.ts";
 import { serveChecksums } from "./checksums.ts";
+import { forwardOrRefuse } from "./forward-requests.ts";
 import { serveDeltaRequest } from "./serve-deltas.ts";
 import { sendUploaderResponse, CANT_READ_BLOCK, refuseRequest } from "./send-response.ts";
 import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
@@ -37,14 +38,15 @@ export function serveUploaderRequest(state: UploaderState, requester: Requester,
   if (message.type === "GetSums") return serveChecksums(state, requester, message);
   if (message.type !== "GetBlock") return refuseRequest(state, requester, "not a server");
   if (!readBlock(state, { ...requester, hash: message.hash, tried: [] }, message.hint))
-    refuseRequest(state, requester, NO_SUCH_BLOCK);
+    forwardOrRefuse(state, requester, message, NO_SUCH_BLOCK);
 }
 
 function serveIndex(
   state: UploaderState,
   requester: Requester,
-  { image, sums, limit = Infinity }: Extract<Request, { type: "GetIndex" }>,
+  message: Extract<Request, { type: "GetIndex" }>,
 ): void {
+  const { image, sums, limit = Infinity } = message;
   for (const source of state.sources.values()) {
     const { index, text } = source;
     if (index?.image !== image || text === null) continue;
@@ -53,7 +55,7 @@ function serveIndex(
     const pending = { kind: "index", ...requester, source, text, limit } as const;
     return startDiskRequest(state, pending, { kind: "cut_index", text, sums });
   }
-  refuseRequest(state, requester, INDEX_NOT_FOUND);
+  forwardOrRefuse(state, requester, message, INDEX_NOT_FOUND);
 }
 
 /** Responds with the delta against the server's index, or with the full index if no delta could be computed. */
