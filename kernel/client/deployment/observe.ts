@@ -26,6 +26,7 @@ import type { Place, PathView } from "./outcome.ts";
 import type { DeploymentRun } from "./request.ts";
 
 const HISTORY_TIMEOUT_MS = 60_000;
+const SURVEY_MS_MIN = 3_000;
 const FALLBACKS_MAX = 3;
 /** The number of paths that a command works on at once. A server limits the connections from one address. */
 const CONCURRENT_PLACES_MAX = 8;
@@ -35,8 +36,13 @@ export function* observePath(
   { cluster }: Place,
   timeoutMs = ROLLOUT_SURVEY_TIMEOUT_MS,
 ): UpdateRoutine<PathView> {
-  const deadlineMs = Math.min(timeoutMs, yield* remainingTime(run.deadline));
-  const servers = yield* runTask("survey", { entryPoints: cluster.entryPoints, deadlineMs });
+  const [{ entryPoints }, remainingMs] = [cluster, yield* remainingTime(run.deadline)];
+  const limitMs = Math.min(timeoutMs, remainingMs);
+  // An unresponsive server must not use up a short deadline.
+  const deadlineMs = Math.min(limitMs, Math.max(SURVEY_MS_MIN, Math.ceil(remainingMs / 4)));
+  let servers = yield* runTask("survey", { entryPoints, deadlineMs });
+  if (deadlineMs < limitMs && servers.every(({ isUntried }) => isUntried === true))
+    servers = yield* runTask("survey", { entryPoints, deadlineMs: limitMs - deadlineMs });
   return { servers, ...splitServers(servers), observedAt: yield* currentTime(), isComplete: true };
 }
 
