@@ -82,11 +82,21 @@ export function* applyChange<Exit>(
     { deadline: start + settings.deadlineMs },
     start + (settings.redoMs ?? Infinity),
   ];
+  let { entryPoints } = settings;
   function* remaining(): UpdateRoutine<ChangeSettings> {
-    return { ...settings, deadlineMs: Math.min(settings.deadlineMs, yield* remainingTime(command.deadline)) };
+    return {
+      ...settings,
+      entryPoints,
+      deadlineMs: Math.min(settings.deadlineMs, yield* remainingTime(command.deadline)),
+    };
   }
   for (;;) {
     const base: BaseVersion | FailedRead = yield* readNextBase(yield* remaining(), previous?.base ?? null);
+    const fallbacks = previous?.result.rejectedBy ?? [];
+    if (!base.ok && base.code === "unreachable" && fallbacks.length > 0 && entryPoints !== fallbacks) {
+      entryPoints = fallbacks;
+      continue;
+    }
     if (!base.ok) return { kind: "unreadable", error: base };
     const { image } = base.index;
     if (!image.startsWith(settings.oldImage ?? "")) return { kind: "mismatch", current: image };

@@ -8,7 +8,7 @@ import type { ChangeOutcome, UploaderReport } from "../../boundary/upload-events
 import { unreachable } from "../../core/base/assert.ts";
 import { compareText } from "../../core/base/text.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
-import type { ImageId } from "../../core/model/ids.ts";
+import type { ImageId, Address } from "../../core/model/ids.ts";
 import { qualifyPeerName, type ReportedPeerName } from "../peer-names.ts";
 import {
   areAllConflicts,
@@ -91,6 +91,8 @@ export type ReplaceResult = {
   readonly finished: FinishedReport | null;
   /** The reason codes of rejections, aborted downloads and client errors. */
   readonly refusals: readonly string[];
+  /** The servers that have rejected the upload, and so are reachable. */
+  readonly rejectedBy?: readonly Address[];
   readonly sourceFailed: boolean;
   readonly transfers?: UploadResult["transfers"];
   /** The incomplete newer version that made the servers reject the upload, if any. */
@@ -122,6 +124,7 @@ export function* replaceVersion(
   const { path, deadlineMs, hasOtherClusters } = settings;
   const { image: oldImage, newest, entryPoints, arriving, peers } = replaced;
   const attempt = createReplaceAttempt(oldImage);
+  const rejectedBy: Address[] = [];
   const deadline = (yield* currentTime()) + deadlineMs;
   const upload = yield* startTask("upload", {
     job: {
@@ -137,6 +140,7 @@ export function* replaceVersion(
     rules: { deadlineMs, ...rules },
     onReport(report) {
       recordReplaceReport(attempt, report);
+      if (report.type === "rejected") rejectedBy.push(report.host);
       if (report.type === "unguarded") onUnguarded?.();
     },
   });
@@ -164,6 +168,7 @@ export function* replaceVersion(
       ? { ...finished, ok: false, why: outcome.kind === "failed" ? "deadline" : "rejected" }
       : finished,
     refusals,
+    rejectedBy,
     sourceFailed: uploaded.sourceFailed,
     transfers: uploaded.transfers,
     blockedBy: outcome.kind === "failed" && areAllConflicts(refusals) ? arriving : null,
