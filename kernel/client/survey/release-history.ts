@@ -4,7 +4,7 @@
  * Histories differ between servers, because a server may have been down, have refused a version, or be waiting for
  * canaries. The newest version is the one with the newest signature, whichever server has it.
  */
-import { isRollbackOf } from "../../reconciliation/version-role.ts";
+import { isRollbackOf, inferRole } from "../../reconciliation/version-role.ts";
 import { compareVersions, type VersionRank } from "../../reconciliation/version.ts";
 import type { Address, ImageId } from "../../core/model/ids.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
@@ -66,7 +66,9 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
     const { canarySteps } = reports.find((report) => report.canarySteps !== undefined) ?? {};
     // A server that is missing the record takes every role for `restore`.
     const roles = reports.flatMap((report) => report.role ?? []);
-    const role = roles.find((one) => one !== "restore") ?? roles[0];
+    // A deployment of the build that a rollback has restored signs the derived image again, and states no role.
+    const inferred = each.release?.isDerived === true && each.first !== null ? inferRole(each) : undefined;
+    const role = roles.find((one) => one !== "restore") ?? roles[0] ?? inferred;
     return {
       ...each,
       ...(canarySteps === undefined ? {} : { canarySteps }),

@@ -98,9 +98,15 @@ function removalBoundaryOf(
   // A deployment that fails afterwards signs the restored version again, and is no new use of the path.
   const isRestored =
     current !== undefined && ["restore", "cancel", "assets"].includes(roleOfNewest({ versions }, from));
+  const removedAt = Math.max(
+    latestDeletionOf(responding),
+    ...responding.map(({ rules }) => rules?.expiredAt ?? -1),
+  );
+  // A deletion that has removed no version ends no use of the path.
+  const lastRemoved = Math.max(0, ...responding.map(({ rules }) => rules?.removedUntil ?? 0)) || Infinity;
   const usedSince =
     from === LOST_VERSION
-      ? Math.max(latestDeletionOf(responding), ...responding.map(({ rules }) => rules?.expiredAt ?? -1))
+      ? Math.min(removedAt, lastRemoved)
       : (isRestored ? (current.first ?? current) : from).timestamp;
   return deletions.reduce((latest, time) => (time < usedSince ? Math.max(latest, time) : latest), -1);
 }

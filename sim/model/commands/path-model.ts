@@ -18,7 +18,13 @@ type Release = {
   /** Null unless the version was deployed with `retain`. */
   retained: Map<string, Retention> | null;
   expires: boolean;
+  /** True if the build has been deployed without an expiry before. */
+  wasPermanent?: boolean;
+  /** True if the client was killed, and so has not confirmed the version. */
+  isUnconfirmed?: boolean;
   isByColleague: boolean;
+  /** The state to which a revocation returns, if the colleague has added assets. */
+  withoutColleague?: Pick<Release, "retained" | "health"> | undefined;
   /** An `unverified` version has failed on its canary, which had nothing to return to. */
   health: "healthy" | "unhealthy" | "unverified";
 };
@@ -44,6 +50,9 @@ const assetsOf = (files: Files): readonly string[] =>
 const isSameBuild = (a: Files, b: Files): boolean =>
   Object.keys({ ...a, ...b }).every((name) => a[name] === b[name]);
 
+const unspecified = (retained: Release["retained"]): readonly (readonly [string, Retention])[] =>
+  Array.from(retained?.keys() ?? [], (name) => [name, "unspecified"]);
+
 export class PathModel {
   readonly #conditions: ClusterConditions;
   #live: Release | null = null;
@@ -57,6 +66,7 @@ export class PathModel {
   /** The kept versions that `rollback` skips once the path is used again. */
   #deleted: readonly Release[] = [];
   #isColleagueRevoked = false;
+  #hasUnconfirmedExpiry = false;
 
   constructor(conditions: ClusterConditions) {
     this.#conditions = conditions;
@@ -81,8 +91,9 @@ export class PathModel {
     return [...(this.#live?.retained?.keys() ?? [])].findLast((name) => name.endsWith(".js"));
   }
 
-  /** Returns false if a server that has missed the live version cannot get it, because a key has been revoked. */
+  /** Returns false if a server that has missed the live version cannot get it, or one that has missed an expiry keeps its files. */
   canCatchUp(): boolean {
+    if (this.#live === null && this.#hasUnconfirmedExpiry && this.#conditions.hasServerDown) return false;
     return !this.#isRevoked(this.#live) && !(this.#isColleagueRevoked && this.#conditions.needsApproval);
   }
 
@@ -105,6 +116,7 @@ export class PathModel {
       isByColleague,
       expires: options.includes("expires"),
       health: "healthy",
+      isUnconfirmed: variant === "killed",
     };
     // The first step repeats a failed `after` hook, so the user cannot wait for that of the new build.
     const fate =
@@ -137,7 +149,16 @@ export class PathModel {
     };
     release.retained = retainedBeside(release.files, live.files);
     if (assetsOf(release.files).every((name) => name in live.files)) return false;
-    live.retained = retainedBeside(live.files, release.files);
+    const { retained, health } = live;
+    live.withoutColleague = release.isByColleague
+      ? (live.withoutColleague ?? { retained, health })
+      : undefined;
+    // If the assets are all retained already, the client may skip this step, which then drops nothing.
+    const isOptional = assetsOf(release.files).every((name) => name in live.files || retained?.has(name));
+    live.retained = new Map([
+      ...(isOptional ? unspecified(retained) : []),
+      ...retainedBeside(live.files, release.files),
+    ]);
     live.health = "healthy"; // A failed `after` hook runs again.
     this.#record("assets");
     return true;
@@ -161,6 +182,13 @@ export class PathModel {
     }
     release.health = variant !== "unhealthy" ? "healthy" : isRollout ? "unverified" : "unhealthy";
     this.#switchTo(release, "deployed");
+    // Only `rollback` returns to the permanent versions of an expired path.
+    const permanent = variant === "reverted" ? this.#chooseRollback() : null;
+    if (permanent !== null) {
+      this.#live = null;
+      this.#switchTo({ ...permanent, expires: false }, "rollback");
+      return { ...OK, resume: () => FAILED };
+    }
     // Deleted content stays deleted, so there is nothing to return to, and the rollout continues.
     if (isInterrupted) return { ...FAILED, resume: () => OK };
     const isDropping = previous?.retained && release.retained === null && previous.health !== "unverified";
@@ -250,15 +278,20 @@ export class PathModel {
   /** Lets every period run out. */
   wait(): void {
     if (this.#live?.expires === true) {
+      this.#hasUnconfirmedExpiry = this.#live.isUnconfirmed === true;
       this.#switchTo(null, "removed");
-      this.#kept = this.#kept.filter(({ expires }) => !expires);
+      this.#kept = this.#kept.filter(({ expires, wasPermanent }) => !expires || wasPermanent);
     }
+    // Under a policy, expired files may stay for further deployments.
+    const state = this.#conditions.needsApproval ? "unspecified" : "expired";
     for (const { retained } of this.#releases())
-      for (const name of retained?.keys() ?? []) retained?.set(name, "expired");
+      for (const name of retained?.keys() ?? []) retained?.set(name, state);
   }
 
   revoke(): void {
     this.#isColleagueRevoked = true;
+    for (const release of this.#kept)
+      Object.assign(release, release.withoutColleague, { withoutColleague: undefined });
   }
 
   #isRevoked(release: Release | null): boolean {
@@ -271,14 +304,15 @@ export class PathModel {
 
   #switchTo(release: Release | null, event: PathEvent): void {
     const replaced = this.#live === null || this.#live.health === "unverified" ? [] : [this.#live];
-    const isKnown =
-      release !== null && [...replaced, ...this.#kept].some(({ files }) => isSameBuild(files, release.files));
-    this.#kept = [...replaced, ...this.#kept].filter(
-      ({ files }) => release === null || !isSameBuild(files, release.files),
+    const earlier = [...replaced, ...this.#kept].find(
+      ({ files }) => release !== null && isSameBuild(files, release.files),
     );
+    if (release !== null && earlier !== undefined)
+      release.wasPermanent = !earlier.expires || earlier.wasPermanent === true;
+    this.#kept = [...replaced, ...this.#kept].filter((each) => each !== earlier);
     if (event === "deployed") this.#kept = this.#kept.filter((each) => !this.#deleted.includes(each));
     if (event === "removed" && this.#live !== null) this.#live.health = "healthy";
-    if (event === "removed" || (event === "deployed" && !isKnown)) this.#failed = null;
+    if (event === "removed" || (event === "deployed" && earlier === undefined)) this.#failed = null;
     this.#live = release;
     this.#record(event);
   }
