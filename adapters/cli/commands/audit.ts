@@ -60,7 +60,7 @@ import { lookUpUntrustedSigner } from "../../client/trust/identify-signer.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { markIndex, planExecutables } from "../../client/upload/plan-executables.ts";
 import { describeDenial, isCausedByUserKey, reasonOfDenial } from "../../client/connection/diagnostics.ts";
-import { failRead } from "../output/failures.ts";
+import { failRead, failWithReason } from "../output/failures.ts";
 import { READ_ACCESS_DENIED, formatReadError } from "../../client/read/read-errors.ts";
 import { mapConcurrently } from "../../client/connection/status-client.ts";
 import { printEntry } from "../output/entry-output.ts";
@@ -148,7 +148,7 @@ function parse({ dir, against }: OptionValues<typeof OPTIONS>, hosts: readonly s
 async function audit(command: AuditCommand, reporter: Reporter, trust: TrustPolicy): Promise<number> {
   const deadline = performance.now() + command.deadlineMs;
   const expected = await loadExpectedVersions(command, trust, reporter);
-  if (!expected.ok) return reporter.fail(expected.code, expected.detail, EXIT_STATUS_BY_ERROR[expected.code]);
+  if (!expected.ok) return failWithReason(reporter, expected.code, expected.detail);
   let found = compare(expected.value, await readAllIndexes(command, trust));
   for (const ms of RETRY_DELAYS_MS) {
     const isOutOfTime = performance.now() + ms + SERVER_TIMEOUT_MS > deadline;
@@ -194,7 +194,6 @@ function isUnreachable(reading: ReadResult): boolean {
   return auditServerIndex(NO_EXPECTATION, reading)?.kind === "silent";
 }
 
-const EXIT_STATUS_BY_ERROR = { source: SYSEXIT.noInput, other_cluster: SYSEXIT.unreachable } as const;
 /** Placeholder for the expected version when the user specified none and no server sent a valid index. */
 const NO_EXPECTATION: AuditExpectation = { image: "0".repeat(64) as ImageId, index: null };
 
@@ -203,7 +202,7 @@ async function loadExpectedVersions(
   command: AuditCommand,
   trust: TrustPolicy,
   reporter: Reporter,
-): Promise<Result<ExpectedVersion[], keyof typeof EXIT_STATUS_BY_ERROR>> {
+): Promise<Result<ExpectedVersion[], "source" | "other_cluster">> {
   const { expect, local, index, remember: file, against, path } = command;
   const out: ExpectedVersion[] = [];
   if (expect !== null) out.push({ name: "--expect", image: expect, index: null });
@@ -430,11 +429,7 @@ function saveIndex(
     writeFileSync(temporaryFile, validRead.text, { flag: "wx" });
     renameSync(temporaryFile, file);
   } catch (error) {
-    return reporter.fail(
-      "local_disk",
-      `${quoted(file)} cannot be written (${errnoOf(error)})`,
-      SYSEXIT.local,
-    );
+    return failWithReason(reporter, "local_disk", `${quoted(file)} cannot be written (${errnoOf(error)})`);
   }
   const { image } = validRead.index;
   reporter.note(`${quoted(file)}: saved the index of ${image}`, jsonObject("remembered", { file, image }));

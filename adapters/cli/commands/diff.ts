@@ -6,7 +6,7 @@ import { parseReadArguments } from "../args/path-arguments.ts";
 import { DIR_OPTION, optional, readOptions, parseImageIdPrefix } from "../args/options.ts";
 import { formatSignedBy } from "../../client/read/version-history.ts";
 import { printEntryChanges } from "../output/entry-changes.ts";
-import { failVersionLookup, VERSION_STATUSES } from "../output/failures.ts";
+import { VERSION_STATUSES, failWithReason } from "../output/failures.ts";
 import { diffVersions } from "../../client/read/version-diff.ts";
 
 export default defineCommand({
@@ -36,7 +36,7 @@ export default defineCommand({
   parse: parseReadArguments,
   run: withTrustedKeys(async (command, reporter, trust) => {
     const compared = await diffVersions(command, trust, reporter);
-    if (!compared.ok) return failVersionLookup(reporter, compared);
+    if (!compared.ok) return failWithReason(reporter, compared.code, compared.detail);
     const { older, newer, changes } = compared.value;
     printEntryChanges(changes, reporter);
     reporter.note(`from ${older.image}, ${formatSignedBy(older)}`);

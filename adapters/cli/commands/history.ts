@@ -25,7 +25,7 @@ import { groupByFailureCause, withDenials } from "../../client/connection/access
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { formatSignedBy, formatSignature } from "../../client/read/version-history.ts";
 import { formatChangeTotals } from "../output/entry-changes.ts";
-import { failVersionLookup, VERSION_STATUSES } from "../output/failures.ts";
+import { VERSION_STATUSES, failWithReason } from "../output/failures.ts";
 import { type VersionEntry, listVersions } from "../../client/read/list-versions.ts";
 import {
   type ClusterSelection,
@@ -88,7 +88,7 @@ async function history(
   const found = await listVersions(command, trust, reporter, (entry) => {
     if (reporter.terminal === undefined) printVersion(path, entry, reporter);
   });
-  if (!found.ok) return failVersionLookup(reporter, found);
+  if (!found.ok) return failWithReason(reporter, found.code, found.detail);
   const [{ entries, arriving, responding }, silent] = [found.value, withDenials(found.value.silent)];
   const removal = entries.some(({ isPresent }) => isPresent) ? null : describeRemovalOn(command, responding);
   if (reporter.terminal === undefined) {

@@ -26,7 +26,7 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT, EXIT_BY_READ_ERROR } from "../session/exit-status.ts";
+import { DEFAULT_STATUSES, SYSEXIT, type SysexitReason } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
@@ -91,7 +91,7 @@ import { findFile } from "../../../kernel/core/index/accessors.ts";
 import { formatSuperseded } from "../../client/report/notices/upload-messages.ts";
 import { parseDestination } from "../../client/input/paths.ts";
 import { printDifferences } from "../output/entry-changes.ts";
-import { failRead, replaceExitStatusOf } from "../output/failures.ts";
+import { failRead, replaceExitStatusOf, failWithReason } from "../output/failures.ts";
 
 const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 
@@ -183,12 +183,12 @@ async function patch(
   keys: readonly SigningKey[],
 ): Promise<number> {
   const changes = await loadChanges(command);
-  if (typeof changes === "string") return reporter.fail("usage", changes, SYSEXIT.usage);
+  if (typeof changes === "string") return failWithReason(reporter, "usage", changes);
   const filterTree = createTreeFilters(command, reporter);
   const first = await expandPatch(changes, undefined, filterTree);
-  if (!first.ok) return reporter.fail("source", first.detail, SYSEXIT.noInput);
+  if (!first.ok) return failWithReason(reporter, "source", first.detail);
   const trust = await loadTrustPolicy(command, command.path, keys);
-  if (!trust.ok) return reporter.fail("keys", trust.detail, SYSEXIT.config);
+  if (!trust.ok) return failWithReason(reporter, "keys", trust.detail);
   const run: PatchRun = {
     filterTree,
     command,
@@ -254,28 +254,27 @@ async function applyPatch(run: PatchRun, keys: readonly SigningKey[]): Promise<n
 /** Applies the changes to a version, and copies the local files that they need to a new staging directory. */
 async function stagePatch(run: PatchRun, base: BaseVersion): Promise<PreparedChange<number>> {
   const { command, reporter, expanded } = run;
-  const fail = (...args: Parameters<Reporter["fail"]>): PreparedChange<number> => ({
+  const fail = (code: SysexitReason, message: string): PreparedChange<number> => ({
     kind: "exit",
-    exit: reporter.fail(...args),
+    exit: failWithReason(reporter, code, message),
   });
   const edited = editBaseVersion(run, base);
   if (typeof edited === "number") return { kind: "exit", exit: edited };
   const refusal = await checkSignerOfRead(trustScopeOf(command, command.path), base, run.trust, reporter);
-  if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
+  if (refusal !== null) return fail("not_signed", refusal);
   removeStagingDirectory(run);
   const temporary = createTemporaryDirectory("ciruela-patch-");
-  if (!temporary.ok) return fail(temporary.code, temporary.detail, SYSEXIT.local);
+  if (!temporary.ok) return fail(temporary.code, temporary.detail);
   const directory = temporary.value;
   run.directory = directory;
   const staged = await stagePatchFiles(edited, expanded, directory, run.scans);
-  if (!staged.ok)
-    return fail(staged.code, staged.detail, staged.code === "source" ? SYSEXIT.noInput : SYSEXIT.local);
+  if (!staged.ok) return fail(staged.code, staged.detail);
   if (staged.value !== null) {
     // A local file changed while it was being copied.
     const message = await awaitRescan(staged.value, run.scans++, reporter);
-    if (message !== null) return fail("source_changed", message, SYSEXIT.local);
+    if (message !== null) return fail("source_changed", message);
     const rescanned = await expandPatch(run.changes, expanded, run.filterTree);
-    if (!rescanned.ok) return fail("source", rescanned.detail, SYSEXIT.noInput);
+    if (!rescanned.ok) return fail("source", rescanned.detail);
     run.expanded = rescanned.value;
     return { kind: "retry" };
   }
@@ -291,7 +290,7 @@ async function stagePatch(run: PatchRun, base: BaseVersion): Promise<PreparedCha
   }
   if (command.dryRun) return { kind: "exit", exit: await dryRun(base, edited, directory, reporter) };
   const missing = await stageForLegacyServers(command, base, edited, directory);
-  if (missing !== null) return fail(missing.code, missing.detail, EXIT_BY_READ_ERROR[missing.code]);
+  if (missing !== null) return fail(missing.code, missing.detail);
   const baseText = { text: base.text, runs: edited.runs };
   return { kind: "ready", source: { source: directory as RootName, base: edited.base, baseText } };
 }
@@ -306,7 +305,7 @@ function editBaseVersion(
     return failRead(command, reporter, path, errorResult("unsupported"));
   const suspiciousName = findSuspiciousTarget(changes, index);
   if (suspiciousName !== null)
-    return reporter.fail("usage", `--changes ${quoted(changesFile ?? "")}: ${suspiciousName}`, SYSEXIT.usage);
+    return failWithReason(reporter, "usage", `--changes ${quoted(changesFile ?? "")}: ${suspiciousName}`);
   const edited = applyEdits(index, expanded.edits);
   if (edited.ok) return edited.value;
   const change = changes[expanded.changeOf[Number(edited.detail)] ?? 0];

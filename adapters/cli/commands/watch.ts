@@ -12,7 +12,8 @@ import { variablesOf } from "../../../kernel/core/model/record.ts";
 import { type Version, watchVersions } from "../../../readers/ciruela-reader.js";
 import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT, type ErrorClass, EXIT_BY_READ_ERROR } from "../session/exit-status.ts";
+import { failWithReason } from "../output/failures.ts";
+import { DEFAULT_STATUSES, SYSEXIT, type ErrorClass } from "../session/exit-status.ts";
 import { withClusterAccess } from "../session/load-credentials.ts";
 import { jsonObject, type JsonFields } from "../../client/report/json-schema.ts";
 import { printable, quoted } from "../../client/report/text-formatting.ts";
@@ -145,7 +146,7 @@ async function runOrPrint(
   const program = quoted(args[0] ?? "");
   if (result.kind === "not_started") {
     const message = `${program} ${result.how}`;
-    if (isFatalOnError) return reporter.fail("source", message, SYSEXIT.noInput);
+    if (isFatalOnError) return failWithReason(reporter, "source", message);
     printWarning(reporter, { reason: "source", message });
     return null;
   }
@@ -165,7 +166,7 @@ function watchDirectory(
 ): Promise<number> {
   const problem = validateWatchDirectory(directory);
   if (problem !== null)
-    return Promise.resolve(reporter.fail("source", `${quoted(directory)} ${problem}`, SYSEXIT.noInput));
+    return Promise.resolve(failWithReason(reporter, "source", `${quoted(directory)} ${problem}`));
   return new Promise((done, fail) => {
     let handling: Promise<number | null> = Promise.resolve(null);
     let isStart = true;
@@ -227,10 +228,7 @@ async function watchCluster(
   // Without a listener, a signal would end the process while the user's command is running.
   stop.addEventListener("abort", () => {}, { once: true });
   for await (const found of watchPath(settings, reporter, stop)) {
-    if (!found.ok) {
-      const { code, detail } = found;
-      return reporter.fail(code, detail + (ADVICE[code] ?? ""), EXIT_BY_READ_ERROR[code]);
-    }
+    if (!found.ok) return failWithReason(reporter, found.code, found.detail + (ADVICE[found.code] ?? ""));
     const status = await handleVersion(createVersionEvent(settings.path, found.value));
     if (status !== null) return status;
   }

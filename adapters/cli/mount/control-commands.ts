@@ -43,7 +43,7 @@ import {
 import { rebaseTree, type MountVersionSource, createMountVersionSource } from "./open-and-rebase.ts";
 import { NO_TRUST } from "../../client/trust/trusted-keys.ts";
 import { runWithCleanup } from "../../client/local/temporary-directory.ts";
-import { failRead } from "../output/failures.ts";
+import { failRead, failWithReason } from "../output/failures.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { reportUnchanged } from "./commit/commit.ts";
 
@@ -103,10 +103,10 @@ async function attempt(
     }
     const { isWritable, isCommitOnly = false } = found.record;
     if (kind !== "end" && !isWritable)
-      return reporter.fail(
+      return failWithReason(
+        reporter,
         "usage",
         `${quoted(mountPoint)} is mounted read-only, so it has no changes`,
-        SYSEXIT.usage,
       );
     if (kind === "discard") return await discard(stateDirectory, control, mountPoint, reporter);
     const keepsChanges = kind === "end" && isCommitOnly;
@@ -248,7 +248,7 @@ async function commit(
   if (!opened.ok) return failRead(command, reporter, record.path, opened);
   const version = opened.value;
   const uploadCommand = { ...command, path: record.path, allowEmpty };
-  const { status, image } = await runWithCleanup(
+  const { status, image = null } = await runWithCleanup(
     () => uploadMountChanges(uploadCommand, version, reporter, location, keys, localChanges.draft),
     (exited) => {
       const remedy = "run `ciruela mount commit` again to resume";

@@ -28,7 +28,7 @@ import { loadTrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { findFallbackServers } from "../../../kernel/client/watch/fallback-servers.ts";
 import { statusPerformers } from "../../client/update/cluster-tasks.ts";
 import { runUpdateRoutine } from "../../client/update/run-routine.ts";
-import { failRead } from "../output/failures.ts";
+import { failRead, failWithReason } from "../output/failures.ts";
 
 /**
  * How long to wait for the lock on the mount's state directory. A previous mount process keeps the lock after
@@ -84,7 +84,7 @@ async function openAndServe(
     : await setUpReadAccess(command, context, null);
   if (typeof keys === "number") return keys;
   const trust = await loadTrustPolicy(command, wanted.path, keys ?? undefined);
-  if (!trust.ok) return reporter.fail("keys", trust.detail, SYSEXIT.config);
+  if (!trust.ok) return failWithReason(reporter, "keys", trust.detail);
   const versions = createMountVersionSource(command, wanted.path, trust.value, wanted);
   const first = await (localChanges === null
     ? versions.newest()
@@ -99,7 +99,7 @@ async function openAndServe(
   const refusal = isWritable ? await checkMountedSigner(command, record, trust.value, reporter) : null;
   if (refusal !== null) {
     first.value.close();
-    return reporter.fail("not_signed", refusal, SYSEXIT.data);
+    return failWithReason(reporter, "not_signed", refusal);
   }
   const others =
     localChanges?.record.others ??

@@ -13,6 +13,7 @@ import {
 } from "../../mount/lifecycle/state-directory.ts";
 import { proxyWithoutCredentials } from "../../net/proxy/proxy-url.ts";
 import { errnoOf, isDiskFull } from "../../process/io/os-error.ts";
+import { failWithReason } from "../output/failures.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import type { CommandContext } from "../command.ts";
 import { setUpReadAccess, loadSigningKeys } from "../session/load-credentials.ts";
@@ -67,15 +68,15 @@ export function locateMount(mountPoint: string, reporter: Reporter): MountLocati
   } catch (error) {
     if (errnoOf(error) !== "ENOENT") throw error;
     const remedy = "the working directory was removed: change to another directory, or use an absolute path";
-    return reporter.fail("destination", `${quoted(mountPoint)}: ${remedy}`, SYSEXIT.usage);
+    return failWithReason(reporter, "destination", `${quoted(mountPoint)}: ${remedy}`);
   }
   const stateDirectory = stateDirectoryOf(directory);
   if (stateDirectory !== null) return { directory, stateDirectory };
   const advice = "set HOME or XDG_STATE_HOME to an absolute path";
-  return reporter.fail(
+  return failWithReason(
+    reporter,
     "local_disk",
     `${quoted(mountPoint)}: there is no directory in which to store the mount's state: ${advice}`,
-    SYSEXIT.local,
   );
 }
 
@@ -98,11 +99,7 @@ export function mountToJson(
 }
 
 export function failNotMounted(reporter: Reporter, mountPoint: string): number {
-  return reporter.fail(
-    "not_mounted",
-    `${quoted(mountPoint)} is not mounted, and has no changes`,
-    SYSEXIT.noInput,
-  );
+  return failWithReason(reporter, "not_mounted", `${quoted(mountPoint)} is not mounted, and has no changes`);
 }
 
 export function failStateDirectoryWrite(
@@ -112,11 +109,7 @@ export function failStateDirectoryWrite(
 ): number {
   const errno = errnoOf(error);
   const remedy = `${isDiskFull(error) ? "free some disk space" : "check the disk"}, or set XDG_STATE_HOME to another directory`;
-  return reporter.fail(
-    "local_disk",
-    `${quoted(path)} cannot be written (${errno}): ${remedy}`,
-    SYSEXIT.local,
-  );
+  return failWithReason(reporter, "local_disk", `${quoted(path)} cannot be written (${errno}): ${remedy}`);
 }
 
 /** Makes the file paths in the options absolute, because the mount process changes its working directory. */

@@ -54,7 +54,7 @@ export async function finishUnmount(
     },
   });
   const command = { ...uploadCommand, path };
-  const { status, image } = await uploadMountChanges(command, version, reporter, location, keys);
+  const { status, image = null } = await uploadMountChanges(command, version, reporter, location, keys);
   if (status !== SYSEXIT.ok) return keepChanges(keepReason, status);
   if (image === null) tree.discard();
   else {

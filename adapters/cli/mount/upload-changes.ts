@@ -1,18 +1,19 @@
 /** Reads a mount's uncommitted changes from its state directory, and uploads them. */
 import { existsSync } from "node:fs";
-import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { failWithReason } from "../output/failures.ts";
 import { commitChanges } from "./commit/commit.ts";
 import type { Draft } from "../../mount/commit/draft.ts";
 import type { MountStateDirectory, MountRecord } from "../../mount/lifecycle/state-directory.ts";
 import { readJournal } from "../../mount/tree/journal/journal.ts";
 import { readDraft } from "../../mount/tree/journal/read-draft.ts";
 import type { VersionReader } from "../../client/blocks/version-reader.ts";
-import { SYSEXIT } from "../session/exit-status.ts";
-import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
+import { SYSEXIT, type SysexitReason, SYSEXIT_BY_REASON } from "../session/exit-status.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
+import { type CommitOutcome, failCommit } from "./commit/run-commit.ts";
 import type { MountCommand } from "./options.ts";
 import { surveyFailedUploads } from "../../client/upload/post-upload-queries.ts";
 import { parseTrustedIndex } from "../../client/local/local-index.ts";
@@ -57,10 +58,10 @@ export function failDamagedChanges(
   stateDirectory: MountStateDirectory,
 ): number {
   if (!existsSync(stateDirectory.path))
-    return reporter.fail(
+    return failWithReason(
+      reporter,
       "local_disk",
       `${quoted(stateDirectory.path)} is not accessible: check HOME, or set XDG_STATE_HOME to another directory`,
-      SYSEXIT.local,
     );
   const remedy = "copy any files that you need from that directory, then run `ciruela mount discard`";
   const message = `${quoted(mountPoint)} has changes in ${quoted(stateDirectory.path)} that cannot be read: ${remedy}`;
@@ -76,12 +77,6 @@ export function formatChangesLocation({ directory, stateDirectory }: MountLocati
   return `your changes are kept on this machine (to see them, mount ${path} at ${quoted(directory)} with --write)`;
 }
 
-/**
- * The result of a commit. `image` is the deployed image that contains the changes, or null if there were none or the
- * upload failed.
- */
-export type MountUploadResult = { readonly status: number; readonly image: ImageId | null };
-
 export async function uploadMountChanges(
   command: MountCommand & { readonly path: VPath },
   version: VersionReader,
@@ -89,24 +84,22 @@ export async function uploadMountChanges(
   { directory, stateDirectory }: MountLocation,
   keys: readonly SigningKey[],
   draft: Draft = readDraft(version.index, stateDirectory.changes),
-): Promise<MountUploadResult> {
+): Promise<CommitOutcome> {
   const record = stateDirectory.read()?.record;
   const cacheBytes = record?.cacheBytes ?? 0;
   const { changes, uploadLog } = stateDirectory;
   const keptMessage = formatChangesLocation({ directory, stateDirectory }, command.path);
-  const fail = (code: ClientErrorCode, message: string, status: number): MountUploadResult => {
-    reporter.error(code, `${message}; ${keptMessage}`);
-    return { status, image: null };
-  };
+  const fail = (code: SysexitReason, message: string): CommitOutcome =>
+    failCommit(reporter, code, `${message}; ${keptMessage}`, SYSEXIT_BY_REASON[code]);
   if (record?.unproved !== undefined) {
     const trust = await loadTrustPolicy(command, command.path, keys);
-    if (!trust.ok) return fail(trust.code, trust.detail, SYSEXIT.config);
+    if (!trust.ok) return fail(trust.code, trust.detail);
     const isRevocationHandled = command.oldImage === null;
     const refusal = await checkMountedSigner(command, record, trust.value, reporter, isRevocationHandled);
-    if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
+    if (refusal !== null) return fail("not_signed", refusal);
   }
   const mounted = { directory, keptMessage, version, changes, draft, uploadLog, cacheBytes };
   const result = await commitChanges(command, mounted, reporter, keys);
   if (result.status !== SYSEXIT.ok) await surveyFailedUploads(reporter, command);
-  return { status: result.status, image: result.kind === "made" ? result.image : null };
+  return result;
 }

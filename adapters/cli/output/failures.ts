@@ -1,22 +1,21 @@
 /** Reports the errors of the client's operations, and chooses their exit statuses. */
-import type { ErrorResult } from "../../../kernel/core/base/result.ts";
 import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
-import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
-import { DEFAULT_STATUSES, SYSEXIT, EXIT_BY_READ_ERROR } from "../session/exit-status.ts";
-import type { HistoryErrorCode } from "../../client/read/version-history.ts";
+import { DEFAULT_STATUSES, SYSEXIT, type SysexitReason, SYSEXIT_BY_REASON } from "../session/exit-status.ts";
 import type { ReadSettings } from "../../client/settings.ts";
-import type { Reporter } from "../../client/report/reporter.ts";
+import type { Reporter, ErrorDetails } from "../../client/report/reporter.ts";
 import { formatReadError } from "../../client/read/read-errors.ts";
 import type { ReplaceResult } from "../../../kernel/client/update/replace.ts";
 import { isConflict } from "../../../kernel/client/upload/replace-outcome.ts";
 
-const EXIT_BY_HISTORY_ERROR: Readonly<Record<HistoryErrorCode | ReadErrorCode, number>> = {
-  ...EXIT_BY_READ_ERROR,
-  no_history: SYSEXIT.noInput,
-  servers_silent: SYSEXIT.again,
-  no_such_version: SYSEXIT.noInput,
-  ambiguous: SYSEXIT.usage,
-};
+/** Reports an error, and returns the sysexits(3) status of its reason code. */
+export function failWithReason(
+  reporter: Reporter,
+  code: SysexitReason,
+  message: string,
+  details?: ErrorDetails,
+): number {
+  return reporter.fail(code, message, SYSEXIT_BY_REASON[code], details);
+}
 
 /** Reports why an image could not be read. */
 export function failRead(
@@ -25,18 +24,7 @@ export function failRead(
   where: string,
   result: FailedRead,
 ): number {
-  return reporter.fail(
-    result.code,
-    formatReadError(where, result, access.diagnostics),
-    EXIT_BY_READ_ERROR[result.code],
-  );
-}
-
-export function failVersionLookup(
-  reporter: Reporter,
-  { code, detail }: ErrorResult<HistoryErrorCode | ReadErrorCode>,
-): number {
-  return reporter.fail(code, detail, EXIT_BY_HISTORY_ERROR[code]);
+  return failWithReason(reporter, result.code, formatReadError(where, result, access.diagnostics));
 }
 
 /** Returns the exit status of `ciruela patch` or `ciruela mount commit` after an upload. */

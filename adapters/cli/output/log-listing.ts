@@ -16,6 +16,7 @@ import { printable, shortId } from "../../client/report/text-formatting.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
 import { pluralise } from "../../plural.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
+import { failWithReason } from "./failures.ts";
 import { failRecordCommand } from "./record-results.ts";
 
 const HEADERS = ["TIME", "ACTION", "PATH", "VERSION", "BY", "SIGNATURE", "COMMIT", "MESSAGE"];
@@ -32,10 +33,10 @@ export async function printLog(
   if (silent.length > 0)
     reporter.note(`note: ${listServers(silent)} did not respond, and may have other entries`);
   if (events.length === 0)
-    return reporter.fail(
+    return failWithReason(
+      reporter,
       "no_history",
       `${printable(path)}: the log has no entry for this path: check it with \`ciruela status --all\``,
-      SYSEXIT.noInput,
     );
   const { terminal } = reporter;
   if (terminal === undefined) for (const event of events) printEvent(event, reporter);

@@ -1,5 +1,4 @@
 /** Exit statuses of the client. Scripts rely on them, so they must not change. */
-import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
 import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
 import type { UploadRunResult } from "../../client/upload/run-upload.ts";
 
@@ -63,7 +62,9 @@ export const EXIT_BY_ERROR: ExitStatusMap = {
   bug: EXIT.bug,
 };
 
-export const EXIT_BY_READ_ERROR: Readonly<Record<ReadErrorCode, number>> = {
+/** The exit status for each reason code, in the commands that follow sysexits(3). */
+export const SYSEXIT_BY_REASON = {
+  ...SYSEXIT_BY_ERROR,
   unreachable: SYSEXIT.unreachable,
   may_not_read: SYSEXIT.refused,
   nothing_there: SYSEXIT.noInput,
@@ -81,7 +82,31 @@ export const EXIT_BY_READ_ERROR: Readonly<Record<ReadErrorCode, number>> = {
   stopped: SYSEXIT.again, // The signal's own exit status normally takes precedence.
   local_disk: SYSEXIT.local,
   unsupported_name: SYSEXIT.local,
-};
+  no_history: SYSEXIT.noInput,
+  servers_silent: SYSEXIT.again,
+  no_such_version: SYSEXIT.noInput,
+  ambiguous: SYSEXIT.usage,
+  other_cluster: SYSEXIT.unreachable,
+  not_mounted: SYSEXIT.noInput,
+  source_changed: SYSEXIT.local,
+  unknown_server: SYSEXIT.usage,
+  ambiguous_server: SYSEXIT.usage,
+  invalid_list: SYSEXIT.usage,
+  not_served: SYSEXIT.noInput,
+  server_error: SYSEXIT.unreachable,
+  older_server: SYSEXIT.unreachable,
+  no_majority: SYSEXIT.again,
+  no_new_majority: SYSEXIT.again,
+  server_not_ready: SYSEXIT.again,
+  outdated: SYSEXIT.again,
+  not_master_key: SYSEXIT.refused,
+  already_initialised: SYSEXIT.refused,
+  not_initialised: SYSEXIT.refused,
+  pinned: SYSEXIT.refused,
+  below_voter_count: SYSEXIT.refused,
+  duplicate_machine_id: SYSEXIT.refused,
+} satisfies Partial<Record<ClientErrorCode, number>>;
+export type SysexitReason = keyof typeof SYSEXIT_BY_REASON;
 
 /**
  * Maps each exit status to its description in `--help`. The description for the SIGHUP status is used for all signals.

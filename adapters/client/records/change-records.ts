@@ -6,7 +6,7 @@ import {
   type RecordOutcome,
 } from "../../../kernel/client/records/commands.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
-import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import { errorResult, okResult, type OkResult } from "../../../kernel/core/base/result.ts";
 import { type ImageId, parentOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../../../kernel/client/survey/release-plan.ts";
@@ -31,9 +31,7 @@ import {
 export const OLDER_SERVERS_EFFECT =
   ", and would keep serving the path, so nothing was changed: upgrade first, or add --allow-older-servers";
 
-type RecordResult<Value> =
-  | { readonly ok: true; readonly value: Value }
-  | (RecordError & { readonly isApplied?: true });
+type RecordResult<Value> = OkResult<Value> | (RecordError & { readonly isApplied?: true });
 
 export type DeleteCommand = RecordCommand & {
   readonly deadlineMs: number;
@@ -108,13 +106,10 @@ export async function deleteFromCluster(
     isApplied: true,
   });
   if (refusals.length > 0)
-    return {
-      ...partly(
-        refusals[0]?.reason as ClientErrorCode,
-        `deleted on only some servers, and ${describeRefusals(refusals)}`,
-      ),
-      isRejection: true,
-    } as RecordResult<Deletion>;
+    return partly(
+      refusals[0]?.reason as ClientErrorCode,
+      `deleted on only some servers, and ${describeRefusals(refusals)}`,
+    );
   if (replacedBy !== null)
     return partly(
       "superseded",

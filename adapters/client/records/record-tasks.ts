@@ -13,7 +13,7 @@ import { createKeySigner } from "../../crypto/ssh-keys/key-signer.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { isReadAccessDenied } from "../connection/access-denials.ts";
 import { createStatusClient } from "../connection/status-client.ts";
-import { formatReadError, READ_ACCESS_DENIED } from "../read/read-errors.ts";
+import { formatReadError } from "../read/read-errors.ts";
 import { surveyWithRetry } from "../read/read-image.ts";
 import { groupBy, joinNames } from "../report/format.ts";
 import { type ClientErrorCode, explainUploadReason } from "../report/reason-codes.ts";
@@ -32,7 +32,7 @@ export type RecordCommand = Pick<ReadSettings, "access" | "features" | "entryPoi
 };
 
 /** `code` is a reason code of the client or of a server. */
-export type RecordError = ErrorResult<ClientErrorCode> & { readonly isRejection?: true };
+export type RecordError = ErrorResult<ClientErrorCode>;
 
 export async function runRecordRoutine<Value>(
   { path, access, features }: RecordCommand,
@@ -107,16 +107,10 @@ export function describeRecordFailure(
   const where = printable(path);
   switch (failure.kind) {
     case "may_not_read":
-      return errorResult(failure.kind, formatReadError(where, READ_ACCESS_DENIED, access.diagnostics));
-    case "unreachable":
-      return errorResult(
-        failure.kind,
-        formatReadError(
-          where,
-          errorResult(failure.kind, `no response from ${entryPoints.join(" ")}`),
-          access.diagnostics,
-        ),
-      );
+    case "unreachable": {
+      const error = errorResult(failure.kind, `no response from ${entryPoints.join(" ")}`);
+      return errorResult(error.code, formatReadError(where, error, access.diagnostics));
+    }
     case "no_config":
       return errorResult(
         "not_served",
@@ -130,13 +124,10 @@ export function describeRecordFailure(
       );
     }
     case "rejected":
-      return {
-        ...errorResult(
-          (failure.refusals[0]?.reason ?? "") as ClientErrorCode,
-          `${where}: ${describeRefusals(failure.refusals)}`,
-        ),
-        isRejection: true,
-      };
+      return errorResult(
+        (failure.refusals[0]?.reason ?? "") as ClientErrorCode,
+        `${where}: ${describeRefusals(failure.refusals)}`,
+      );
     default:
       return unreachable(failure);
   }

@@ -23,7 +23,7 @@ import { locally, type StepPerformers } from "../../../client/update/run-routine
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../../../client/trust/trusted-keys.ts";
 import { copyFromVersion } from "../../../client/blocks/copy-version.ts";
 import { areAllServersLegacy } from "../../../client/upload/legacy-servers.ts";
-import { EXIT_BY_READ_ERROR, SYSEXIT } from "../../session/exit-status.ts";
+import { type SysexitReason, SYSEXIT_BY_REASON } from "../../session/exit-status.ts";
 import type { ClientErrorCode } from "../../../client/report/reason-codes.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import { ErrnoError } from "../../../process/libc.ts";
@@ -83,23 +83,20 @@ export function createCommitCluster(
     storage: (disk) => (uploading === null ? disk : withEncodedIndex(storage(disk), uploading)),
     rewriteReport: adaptReport,
   });
-  const failure = (code: ClientErrorCode, message: string, status: number) =>
-    ({ ok: false, failure: { code, message, status } }) as const;
+  const failure = (code: SysexitReason, message: string) =>
+    ({ ok: false, failure: { code, message, status: SYSEXIT_BY_REASON[code] } }) as const;
   return {
     ...createVersionQueries(settings),
     performers: session.performers,
     *newest(entryPoints) {
       const loaded = yield* locally(() => loadTrustPolicy(options, path, keys));
-      if (!loaded.ok) return failure("keys", loaded.detail, SYSEXIT.config);
+      if (!loaded.ok) return failure("keys", loaded.detail);
       trust = loaded.value;
       const base = yield* readBaseVersion({ ...settings, entryPoints });
-      if (!base.ok) {
-        const message = formatReadError(path, base, options.access.diagnostics);
-        return failure(base.code, message, EXIT_BY_READ_ERROR[base.code]);
-      }
+      if (!base.ok) return failure(base.code, formatReadError(path, base, options.access.diagnostics));
       const scope = trustScopeOf(options, path);
       const message = yield* locally(() => checkSignerOfRead(scope, base, loaded.value, reporter, true));
-      return message === null ? base : failure("not_signed", message, SYSEXIT.data);
+      return message === null ? base : failure("not_signed", message);
     },
     *replace(next, replaced, replaceOptions) {
       const file = join(changes, DOWNLOADED_BLOCKS_FILE);

@@ -12,7 +12,7 @@ import type { UploaderReport } from "../../../../kernel/boundary/upload-events.t
 import { SOURCE_EMPTY } from "../../../../kernel/client/upload/uploader.ts";
 import { serialiseTree } from "../../../client/local/local-index.ts";
 import { isWriteError, runWithCleanup } from "../../../client/local/temporary-directory.ts";
-import { EXIT_BY_READ_ERROR, SYSEXIT } from "../../session/exit-status.ts";
+import { SYSEXIT_BY_REASON, SYSEXIT } from "../../session/exit-status.ts";
 import { formatReasonText, SOURCE_REASONS } from "../../../client/report/reason-codes.ts";
 import { printable, quoted, textOfPath } from "../../../client/report/text-formatting.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
@@ -138,7 +138,7 @@ function describeIoError(error: unknown, path: string, changes: string): CommitE
       code === "gone"
         ? "a modified file needs data from the mounted version, which no server has any more"
         : "the unmodified part of a modified file cannot be downloaded from the servers";
-    return { code, message: `${printable(path)}: ${code}: ${description}`, status: EXIT_BY_READ_ERROR[code] };
+    return { code, message: `${printable(path)}: ${code}: ${description}`, status: SYSEXIT_BY_REASON[code] };
   }
   if (osErrorName(error) === null) throw error;
   const [code, problem] = isWriteError(error)

@@ -47,8 +47,8 @@ export type CommitSource = {
 export type CommitOutcome =
   | { readonly kind: "made"; readonly status: 0; readonly image: ImageId }
   /** There was nothing to upload. */
-  | { readonly kind: "unchanged"; readonly status: 0 }
-  | { readonly kind: "failed"; readonly status: number };
+  | { readonly kind: "unchanged"; readonly status: 0; readonly image?: never }
+  | { readonly kind: "failed"; readonly status: number; readonly image?: never };
 
 export async function runCommit(
   options: CommitOptions,

@@ -16,6 +16,7 @@ import { alignColumns, joinNames } from "../../../client/report/format.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import type { ReadSettings } from "../../../client/settings.ts";
+import { failWithReason } from "../failures.ts";
 
 /** `firstView` precedes any change, and includes every peer of the host. */
 export type VotersOutcome = VotersResult & { readonly firstView: VotersView | null };
@@ -33,29 +34,6 @@ const STATE_TEXTS: Readonly<Record<PolledServer["state"], string>> = {
   not_served: "does not have the base directory",
   other_cluster: "belongs to another cluster",
   older_server: "runs an older release",
-};
-
-const EXIT_BY_FAILURE: Readonly<Record<VotersFailure["code"], number>> = {
-  unknown_server: SYSEXIT.usage,
-  ambiguous_server: SYSEXIT.usage,
-  invalid_list: SYSEXIT.usage,
-  not_served: SYSEXIT.noInput,
-  unreachable: SYSEXIT.unreachable,
-  server_error: SYSEXIT.unreachable,
-  older_server: SYSEXIT.unreachable,
-  no_majority: SYSEXIT.again,
-  no_new_majority: SYSEXIT.again,
-  server_not_ready: SYSEXIT.again,
-  outdated: SYSEXIT.again,
-  deadline: SYSEXIT.again,
-  stopped: SYSEXIT.again,
-  may_not_read: SYSEXIT.refused,
-  not_master_key: SYSEXIT.refused,
-  already_initialised: SYSEXIT.refused,
-  not_initialised: SYSEXIT.refused,
-  pinned: SYSEXIT.refused,
-  below_voter_count: SYSEXIT.refused,
-  duplicate_machine_id: SYSEXIT.refused,
 };
 
 export function printVotersResult(
@@ -78,7 +56,7 @@ export function printVotersResult(
         ? "the list has changed, but keep the former voters running"
         : "the list was not changed";
   const message = `${printable(path)}: ${formatFailure(failure, request, view, request.access.diagnostics)}${action === "list" ? "" : `; ${effect}`}`;
-  return reporter.fail(failure.code, message, EXIT_BY_FAILURE[failure.code], { path });
+  return failWithReason(reporter, failure.code, message, { path });
 }
 
 function printSuccess(

@@ -18,6 +18,7 @@ import {
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import type { ReadOptions } from "../../args/options.ts";
+import { failWithReason } from "../../output/failures.ts";
 import { describeObstacle } from "../../output/notices/removal-obstacles.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import type { ExaminedServer } from "../doctor/cluster-facts.ts";
@@ -34,13 +35,8 @@ const POLL_INTERVAL_MS = 2_000;
 /** Independent of `--deadline`, so that even the shortest one allows a complete survey. */
 const SURVEY_TIMEOUT_MS = 15_000;
 const LOOKUPS_PER_SURVEY_MAX = 200;
-/** The exit statuses of the obstacles that waiting does not clear. */
-const PERMANENT_OBSTACLES = [
-  ["may_not_read", SYSEXIT.refused],
-  ["older_server", SYSEXIT.unreachable],
-  ["unknown_server", SYSEXIT.usage],
-  ["ambiguous_server", SYSEXIT.usage],
-] as const;
+/** The obstacles that waiting does not clear. */
+const PERMANENT_OBSTACLES = ["may_not_read", "older_server", "unknown_server", "ambiguous_server"] as const;
 
 export async function awaitSafeRemoval(options: RemovalOptions, reporter: Reporter): Promise<number> {
   const { names, access } = options;
@@ -60,15 +56,15 @@ export async function awaitSafeRemoval(options: RemovalOptions, reporter: Report
       const advice = access.diagnostics.unreachableAdvice(
         "check the names, and that the servers are running",
       );
-      return reporter.fail("unreachable", `no server responded: ${advice}`, SYSEXIT.unreachable);
+      return failWithReason(reporter, "unreachable", `no server responded: ${advice}`);
     }
     const verdict = await assessWithLookups(servers, progress, removals, pages);
     const obstacles = verdict.obstacles.map(describeObstacle);
     const [first] = obstacles;
     if (first === undefined) break;
-    for (const [code, status] of PERMANENT_OBSTACLES) {
+    for (const code of PERMANENT_OBSTACLES) {
       const found = obstacles.find(({ kind }) => kind === code);
-      if (found !== undefined) return reporter.fail(code, `${found.message}: ${found.remedy}`, status);
+      if (found !== undefined) return failWithReason(reporter, code, `${found.message}: ${found.remedy}`);
     }
     for (const obstacle of verdict.obstacles) {
       // An obstacle is not new merely because some of its servers have cleared it.
@@ -82,7 +78,7 @@ export async function awaitSafeRemoval(options: RemovalOptions, reporter: Report
     if (leftMs <= 0) {
       const others = obstacles.length > 1 ? ` (and ${obstacles.length - 1} more)` : "";
       const message = `it is not safe to remove ${listOf(names)}: ${first.message}${others}`;
-      return reporter.fail("deadline", message, SYSEXIT.again);
+      return failWithReason(reporter, "deadline", message);
     }
     progress = verdict;
     await setTimeout(Math.min(POLL_INTERVAL_MS, leftMs));
