@@ -53,7 +53,7 @@ export default defineCommand({
     const root = dirname(target) as RootName;
     const progress = createFetchProgress(command.json, reporter);
     const wanted = { kind: "tree", root, name: basename(target), stage } as const;
-    const result = await readImage(path, wanted, command, trust, stop, (report) => progress.report(report));
+    const result = await readImage(path, wanted, command, trust, { stop, report: progress.report });
     progress.end();
     if (!result.ok) return failRead(command, reporter, path, result);
     await printOrigin(reporter, command, result, trust);

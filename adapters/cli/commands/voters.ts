@@ -8,6 +8,7 @@ import {
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { keyOf, parseVPath, type VPath } from "../../../kernel/core/model/ids.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { now } from "../../runtime/clock.ts";
 import { parseEntryPoints } from "../args/hosts.ts";
@@ -22,7 +23,7 @@ import {
 } from "../output/notices/voters-result.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
-import { withClusterAccess, withoutKeyBanner, requireSigningKeys } from "../session/load-credentials.ts";
+import { withClusterAccess, withRecordKeys } from "../session/load-credentials.ts";
 
 /** The arguments of each subcommand that precede the hosts. */
 const SUBCOMMANDS = [
@@ -78,7 +79,10 @@ export default defineCommand({
     return args.length < count ? null : { before: args.slice(0, count), hosts: args.slice(count) };
   },
   parse,
-  run,
+  run: (command, context) =>
+    command.action === "list"
+      ? withClusterAccess(command, context, true, () => perform(command, context.reporter, [], context))
+      : withRecordKeys(perform, "no private key was found: give a master key with -i")(command, context),
 });
 
 function parse({ dir }: OptionValues<typeof OPTIONS>, words: readonly string[]) {
@@ -115,23 +119,12 @@ function parse({ dir }: OptionValues<typeof OPTIONS>, words: readonly string[]) 
   });
 }
 
-async function run(command: VotersArguments, context: CommandContext): Promise<number> {
-  const { reporter, exits } = context;
-  if (command.action === "list")
-    return withClusterAccess(command, context, true, () => perform(command, context, []));
-  const keys = await requireSigningKeys(command, withoutKeyBanner(reporter));
-  if (keys === null) return exits.keys;
-  if (keys.length === 0)
-    return reporter.fail("keys", "no private key was found: give a master key with -i", exits.keys);
-  return withClusterAccess(command, context, true, () => perform(command, context, keys), keys);
-}
-
 async function perform(
   command: VotersArguments,
-  context: CommandContext,
+  reporter: Reporter,
   keys: readonly SigningKey[],
+  context: CommandContext,
 ): Promise<number> {
-  const { reporter } = context;
   if (command.action === "reset") {
     const { promptOf } = await import("../session/editor-and-prompts.ts");
     const current = await runClient({ ...command, action: "list" }, context, keys);
@@ -150,8 +143,6 @@ async function runClient(
   keys: readonly SigningKey[],
 ): Promise<VotersOutcome> {
   const { runClientMachine } = await import("../../client/connection/client-driver.ts");
-  const { createSourceStorage } = await import("../../client/local/source-storage.ts");
-  const storage = await createSourceStorage(1);
   const state = createVotersClient(command, now());
   let firstView: VotersView | null = null;
   let printed = "";
@@ -169,7 +160,7 @@ async function runClient(
       },
       wakeAt: () => wakeAt(state),
     },
-    { access: command.access, features: command.features, storage, keys, report: () => {}, stop },
+    { access: command.access, features: command.features, keys, stop },
   ).finally(() => clearInterval(progress));
   assert(state.result !== null, "a client that has stopped has a result");
   return { ...state.result, firstView };

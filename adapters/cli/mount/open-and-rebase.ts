@@ -38,11 +38,7 @@ export function createMountVersionSource(
   return {
     newest: () => openVersion(path, from, trust, { ...options, times: times.wanted }),
     byImageId: (image, text) =>
-      openVersion(path, { ...from, version: image }, NO_TRUST, {
-        ...options,
-        times: true,
-        ...(text === undefined ? {} : { text }),
-      }),
+      openVersion(path, { ...from, version: image }, NO_TRUST, { ...options, times: true, text }),
     times,
   };
 }

@@ -39,15 +39,16 @@ export function withSigningKeys<Command extends ClusterOptions>(
   };
 }
 
-/** Wraps a command that signs a record, and uploads nothing. */
+/** Wraps a command that signs a record or a voter list, and uploads nothing. */
 export function withRecordKeys<Command extends AccessOptions & GlobalOptions>(
   perform: SigningCommand<Command>,
+  noKeyMessage = NO_KEY_CAUSE,
 ): CommandRunner<Command> {
   return async (command, context) => {
     const { reporter, exits } = context;
     const keys = await requireSigningKeys(command, withoutKeyBanner(reporter));
     if (keys === null) return exits.keys;
-    if (keys.length === 0) return reporter.fail("keys", NO_KEY_CAUSE, exits.keys);
+    if (keys.length === 0) return reporter.fail("keys", noKeyMessage, exits.keys);
     return withClusterAccess(command, context, true, () => perform(command, reporter, keys, context), keys);
   };
 }

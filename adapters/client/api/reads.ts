@@ -60,7 +60,7 @@ async function readVersion(
       queryPerformers(source, () => trust),
     );
   const readKept = async (prefix: string): Promise<ReadResult> => {
-    const history = unwrap(await fetchVersionHistory(path, source, trust, call.reporter));
+    const history = unwrap(await fetchVersionHistory(source, trust, call.reporter));
     const found = unwrap(await findVersionByPrefix(history, prefix, source, call.reporter));
     if (filterTrustedVersions([found], trust).length === 0)
       unwrap(historyError(source, "not_signed", explainUntrustedVersion(found, trust)));

@@ -2,23 +2,16 @@
  * Opens a version of a directory, and runs a reader that fetches its blocks from the servers until the version is
  * closed.
  */
-import { randomBytes } from "node:crypto";
 import {
-  createReader,
   openedIndexOf,
-  readResultOf,
-  step,
-  wakeAt,
   type VersionRank,
   type ReadErrorCode,
+  type ReadResult,
 } from "../../../kernel/client/read/reader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
-import { type Result, okResult } from "../../../kernel/core/base/result.ts";
-import { runClientMachine } from "../connection/client-driver.ts";
-import { openIndexCache } from "../local/index-cache.ts";
-import { type ReadSource, refineReadFailure, withSignerDetail } from "../read/read-image.ts";
+import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { type ReadSource, refineReadFailure, withSignerDetail, prepareReader } from "../read/read-image.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
-import { now } from "../../runtime/clock.ts";
 import { acquireBlockCache } from "./cache/block-cache.ts";
 import { type RequestBlocks, type BlockStore, createBlockStore } from "./block-store.ts";
 import type { VersionReader } from "./version-reader.ts";
@@ -30,7 +23,7 @@ export type OpenVersionOptions = {
    * The index of the version, if we already have it. The version then opens immediately, and servers are only needed
    * for blocks.
    */
-  readonly text?: Uint8Array;
+  readonly text?: Uint8Array | undefined;
   /**
    * Whether to request file modification times from a server. A `VersionRank` requests them unless the server has exactly that
    * version.
@@ -52,71 +45,49 @@ export async function openVersion(
   trust: TrustPolicy,
   options: OpenVersionOptions = {},
 ): Promise<Result<VersionReader, ReadErrorCode>> {
-  const { entryPoints, deadlineMs, access, features, asksOthers = true, version = null } = from;
-  const usesCache = options.text === undefined && (options.cacheBytes ?? 0) > 0;
-  const { last, storage } = await openIndexCache(path, usesCache);
-  const config = {
-    ...last,
+  const { access } = from;
+  const { text, times = false, cacheBytes = 0, deadlineMs: blockMs = BLOCK_TIMEOUT_MS } = options;
+  const { state, startedAt, run } = await prepareReader(
     path,
-    version,
-    wanted: {
-      kind: "blocks",
-      blockMs: options.deadlineMs ?? BLOCK_TIMEOUT_MS,
-      times: options.times ?? false,
-      ...(options.text === undefined ? {} : { text: options.text }),
-    },
-    entryPoints,
-    deadlineMs,
-    ...trust,
-    mustBeSigned: trust.mustBeSigned && version === null,
-    asksOthers,
-    features,
-  } as const;
-  const startedAt = performance.now();
-  const state = createReader(config, randomBytes(16).toString("hex"), now());
+    { kind: "blocks", blockMs, times, ...(text && { text }) },
+    { ...from, keepsIndex: text === undefined && cacheBytes > 0 },
+    { ...trust, mustBeSigned: trust.mustBeSigned && from.version === undefined },
+  );
   const stop = new AbortController();
-  const cache = await acquireBlockCache(options.cacheBytes ?? 0);
+  const cache = await acquireBlockCache(cacheBytes);
   let store: BlockStore | null = null;
   const close = (): void => {
     store?.close();
     void cache?.close();
   };
-  const opened = await new Promise<VersionReader | null>((done, failed) => {
-    const ended = runClientMachine(
-      { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
-      {
-        access,
-        features,
-        storage,
-        keys: [],
-        report: () => {},
-        stop: stop.signal,
-        taker: { take: (block, given) => store?.deliver(block, given) },
-        ready(feed) {
-          const found = openedIndexOf(state);
-          if (found === null) return;
-          const { index } = found;
-          const requestBlocks: RequestBlocks = (first, count, isAhead) =>
-            feed({ kind: "want_blocks", first, count, isAhead });
-          const blocks = createBlockStore(index, cache, requestBlocks, () => {
-            const known = state.blockSources?.known ?? [];
-            const refusing = known.filter(
-              (address) => access.diagnostics.authFailureAt(address) === "key_not_allowed",
-            );
-            if (refusing.length > 0 && refusing.length === known.length) return "all";
-            // Return "some" only if the first server rejects our key. It accepted the key when it sent the index,
-            // whereas the other servers may never have listed that key.
-            return refusing.length > 0 && refusing[0] === known[0] ? "some" : "none";
-          });
-          store = blocks;
-          done({ ...found, read: (...range) => blocks.read(...range), close: () => stop.abort() });
-        },
+  const opened = await new Promise<VersionReader | ReadResult>((done, failed) => {
+    const ended = run({
+      stop: stop.signal,
+      taker: { take: (block, given) => store?.deliver(block, given) },
+      ready(feed) {
+        const found = openedIndexOf(state);
+        if (found === null) return;
+        const { index } = found;
+        const requestBlocks: RequestBlocks = (first, count, isAhead) =>
+          feed({ kind: "want_blocks", first, count, isAhead });
+        const blocks = createBlockStore(index, cache, requestBlocks, () => {
+          const known = state.blockSources?.known ?? [];
+          const refusing = known.filter(
+            (address) => access.diagnostics.authFailureAt(address) === "key_not_allowed",
+          );
+          if (refusing.length > 0 && refusing.length === known.length) return "all";
+          // Return "some" only if the first server rejects our key. It accepted the key when it sent the index,
+          // whereas the other servers may never have listed that key.
+          return refusing.length > 0 && refusing[0] === known[0] ? "some" : "none";
+        });
+        store = blocks;
+        done({ ...found, read: (...range) => blocks.read(...range), close: () => stop.abort() });
       },
-    );
+    });
     ended.then(
-      () => {
+      (result) => {
         close();
-        done(null);
+        done(result);
       },
       (error: unknown) => {
         close();
@@ -125,9 +96,8 @@ export async function openVersion(
       },
     );
   });
-  if (opened !== null) return okResult(opened);
-  const reading = readResultOf(state);
-  const failure = reading?.ok === false ? reading : ({ ok: false, code: "unreachable", detail: "" } as const);
+  if ("read" in opened) return okResult(opened);
+  const failure = opened.ok ? errorResult("unreachable") : opened;
   if (failure.code === "not_signed") return withSignerDetail(failure, path, from, trust);
   return (await refineReadFailure(failure, startedAt, access)) ?? openVersion(path, from, trust, options);
 }

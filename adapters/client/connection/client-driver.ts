@@ -25,18 +25,17 @@ import type { PageClientOptions } from "../../net/http/page-client.ts";
 import type { Machine, Storage, BlockSink } from "../../runtime/ports.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
 import { createWebSocketLinks } from "../../net/websocket/transport.ts";
-import { createSourceStorage } from "../local/source-storage.ts";
 import { ClusterAccess } from "./cluster-access.ts";
 
 export type ClientDriverOptions = {
   readonly access: ClusterAccess;
   /** The protocol extensions that the client supports in addition to the 0.6.12 protocol. */
   readonly features: Features;
-  readonly storage: Storage;
-  readonly keys: readonly SigningKey[];
-  readonly report: (report: UploaderReport) => void;
+  readonly storage?: Storage;
+  readonly keys?: readonly SigningKey[];
+  readonly report?: (report: UploaderReport) => void;
   /** Stops the state machine early when aborted. */
-  readonly stop?: AbortSignal;
+  readonly stop?: AbortSignal | undefined;
   /**
    * Used only by mounts. Called once the state machine accepts block requests, with the function that submits them. The
    * fetched blocks go to `taker`.
@@ -48,7 +47,7 @@ export type ClientDriverOptions = {
 
 export async function runClientMachine(
   machine: Machine,
-  { access, features, storage, keys, report, stop, ready, taker, pages }: ClientDriverOptions,
+  { access, features, storage, keys = [], report = () => {}, stop, ready, taker, pages }: ClientDriverOptions,
 ): Promise<void> {
   const clock = createClock();
   const digester = await createDigester();
@@ -89,7 +88,7 @@ export async function runClientMachine(
         {
           clock,
           links,
-          storage,
+          storage: storage ?? { run: () => assert(false, "a machine that uses the disk is given storage") },
           digester,
           compressor: createCompressor(),
           names,
@@ -126,7 +125,7 @@ export async function runSurveyMachine(
   const state = createSurvey(config, now());
   await runClientMachine(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
-    { access, features: [], storage: await createSourceStorage(1), keys: [], report: () => {}, pages },
+    { access, features: [], pages },
   );
   return state;
 }

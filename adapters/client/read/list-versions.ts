@@ -44,7 +44,7 @@ export async function listVersions(
   onEntry: (entry: VersionEntry) => void = () => {},
 ): Promise<Result<VersionList, HistoryErrorCode>> {
   const { path } = command;
-  const found = await fetchVersionHistory(path, command, trust, reporter);
+  const found = await fetchVersionHistory(command, trust, reporter);
   if (!found.ok) return found;
   const versions = filterTrustedVersions(found.value.versions, trust);
   const indexes = new Map<ImageId, Promise<PackedIndex | null>>();

@@ -12,7 +12,6 @@ import {
   wakeAt,
 } from "../../../kernel/client/read/reader.ts";
 import { PAGE_TIMEOUT_MS } from "../../../kernel/boundary/status/status-page-parser.ts";
-import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { nextPageTimeoutMs } from "../../../kernel/client/survey/retry-rules.ts";
 import { type SurveyConfig, surveyResults } from "../../../kernel/client/survey/survey.ts";
 import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
@@ -24,6 +23,7 @@ import {
   isReadAccessDenied,
 } from "../connection/access-denials.ts";
 import type { PageClientOptions } from "../../net/http/page-client.ts";
+import type { ClientDriverOptions } from "../connection/client-driver.ts";
 import { describeCurrentSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
 import type { UploadSettings, ReadSettings } from "../settings.ts";
@@ -37,7 +37,7 @@ export type ReadSource = Pick<ReadSettings, "access" | "features" | "entryPoints
     /** The retained version whose index should be read. The default is the current version. */
     readonly version?: ImageId;
     /** If set, the index is cached locally, so that the next command downloads only the difference. */
-    readonly keepsIndex?: true;
+    readonly keepsIndex?: boolean;
   };
 
 /** Reads an image's index, one of its files, or the whole tree from a cluster, and verifies the result. */
@@ -46,28 +46,35 @@ export async function readImage(
   wanted: ReadTarget,
   options: ReadSource,
   trust: TrustPolicy,
-  stop?: AbortSignal,
-  report: (report: UploaderReport) => void = () => {},
+  hooks: Pick<ClientDriverOptions, "stop" | "report"> = {},
 ): Promise<ReadResult> {
+  const { run, startedAt } = await prepareReader(path, wanted, options, trust);
+  const result = await run(hooks);
+  if (result.ok || hooks.stop?.aborted === true) return result;
+  if (result.code === "not_signed" && options.asksOthers !== false)
+    return withSignerDetail(result, path, options, trust);
+  const reason = await refineReadFailure(result, startedAt, options.access);
+  return reason ?? readImage(path, wanted, options, trust, hooks);
+}
+
+/** Creates the kernel's reader, and a function that runs it until it stops. */
+export async function prepareReader(path: VPath, wanted: ReadTarget, source: ReadSource, trust: TrustPolicy) {
   const { runClientMachine } = await import("../connection/client-driver.ts");
   const { openIndexCache } = await import("../local/index-cache.ts");
-  const { entryPoints, deadlineMs, access, features, asksOthers = true, version = null } = options;
+  const { entryPoints, deadlineMs, access, features, attempt, asksOthers = true, version = null } = source;
   const startedAt = performance.now();
-  const seed = randomBytes(16).toString("hex");
-  const from = { entryPoints, deadlineMs, asksOthers, features, wantsNewest: options.wantsNewest === true };
-  const { last, storage } = await openIndexCache(path, options.keepsIndex === true);
-  const attempt = options.attempt === undefined ? {} : { attempt: options.attempt };
-  const config = { path, version, wanted, ...attempt, ...trust, ...from, ...last };
-  const state = createReader(config, seed, now());
-  await runClientMachine(
-    { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
-    { access, features, storage, keys: [], report, ...(stop === undefined ? {} : { stop }) },
-  );
-  const result = readResultOf(state) ?? { ok: false, code: "unreachable", detail: "" };
-  if (result.ok || stop?.aborted === true) return result;
-  if (result.code === "not_signed" && asksOthers) return withSignerDetail(result, path, options, trust);
-  const reason = await refineReadFailure(result, startedAt, access);
-  return reason ?? readImage(path, wanted, options, trust, stop, report);
+  const from = { entryPoints, deadlineMs, asksOthers, features, wantsNewest: source.wantsNewest === true };
+  const { last, storage } = await openIndexCache(path, source.keepsIndex === true);
+  const config = { path, version, wanted, ...(attempt && { attempt }), ...trust, ...from, ...last };
+  const state = createReader(config, randomBytes(16).toString("hex"), now());
+  const run = async (hooks: Partial<ClientDriverOptions>): Promise<ReadResult> => {
+    await runClientMachine(
+      { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
+      { access, features, storage, ...hooks },
+    );
+    return readResultOf(state) ?? errorResult("unreachable");
+  };
+  return { state, startedAt, run };
 }
 
 /**

@@ -104,8 +104,8 @@ export async function diffVersions(
   trust: TrustPolicy,
   reporter: Reporter,
 ): Promise<Result<VersionComparison, HistoryErrorCode | ReadErrorCode>> {
-  const { path, from, to } = command;
-  const found = await fetchVersionHistory(path, command, trust, reporter);
+  const { from, to } = command;
+  const found = await fetchVersionHistory(command, trust, reporter);
   if (!found.ok) return found;
   const history = found.value;
   const current = history.versions.find(({ isPresent }) => isPresent) ?? history.versions[0] ?? null;

@@ -49,20 +49,17 @@ type HistorySource = Pick<ReadSettings, "access"> & {
 
 /** Fetches a path's history from all servers, and verifies its signatures. */
 export async function fetchVersionHistory(
-  path: VPath,
-  options: Pick<ReadSettings, "access" | "entryPoints" | "deadlineMs">,
+  source: HistorySource & Pick<ReadSettings, "entryPoints" | "deadlineMs">,
   trust: TrustPolicy,
   reporter: Reporter,
 ): Promise<Result<VersionHistory, HistoryErrorCode>> {
-  const servers = await surveyWithRetry(path, options);
+  const servers = await surveyWithRetry(source.path, source);
   const { responding } = splitServers(servers);
   noteRelayedResponses(responding, reporter);
   const releases = mergeReleaseHistories(responding);
   const signers = await Promise.all(signingsOf(releases.versions).map((each) => identifySigner(each, trust)));
   const history = buildHistory(servers, releases, signers, trust.mustBeSigned);
-  return "kind" in history
-    ? describeHistoryRefusal({ ...options, path }, history, trust, reporter)
-    : okResult(history);
+  return "kind" in history ? describeHistoryRefusal(source, history, trust, reporter) : okResult(history);
 }
 
 export async function describeHistoryRefusal(

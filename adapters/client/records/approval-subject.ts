@@ -57,7 +57,7 @@ export async function printApprovalSubject(
     return [...new Map(holdings.map((each) => [each.path, each])).values()].slice(0, PATHS_MAX);
   });
   const describe = async ({ path: at, image }: { path: VPath; image: string }): Promise<string> => {
-    const history = await fetchVersionHistory(at, from, NO_TRUST, reporter);
+    const history = await fetchVersionHistory({ ...from, path: at }, NO_TRUST, reporter);
     const version = history.ok ? history.value.versions.find((each) => each.image === image) : undefined;
     const details = version && [printable(formatSignedBy(version)), formatAnnotations(version.annotations)];
     return [`${printable(at)} is serving ${shortId(image)}`, ...(details ?? [])].filter(Boolean).join(", ");

@@ -55,13 +55,7 @@ export async function runRecordRoutine<Value>(
     async submit(submission) {
       const { runClientMachine } = await import("../connection/client-driver.ts");
       const submitter = createSubmitter(submission, features, access.withTunnelTime(SUBMIT_TIMEOUT_MS));
-      await runClientMachine(submitter, {
-        access,
-        features,
-        storage: { run: () => {} },
-        keys: [],
-        report: () => {},
-      });
+      await runClientMachine(submitter, { access, features });
       return submitter.result();
     },
   });

@@ -1,22 +1,17 @@
 /** Performs the tasks of the kernel's update routines against a real cluster. */
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
-import type { Storage } from "../../runtime/ports.ts";
 import { createStatusClient } from "../connection/status-client.ts";
 import { readImage, surveyCluster, withEntryPoints } from "../read/read-image.ts";
 import { type TrustPolicy, NO_TRUST } from "../trust/trusted-keys.ts";
-import { runUpload } from "../upload/run-upload.ts";
+import { runUpload, type UploadOverrides } from "../upload/run-upload.ts";
 import type { UploadSettings } from "../settings.ts";
 import { ClusterAccess } from "../connection/cluster-access.ts";
 import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
 
-export type UploadTaskOptions = {
+export type UploadTaskOptions = UploadOverrides & {
   readonly keys: readonly SigningKey[];
   readonly progressMs: number;
-  /** How many servers receive the upload from the client. With one, the index is sent once and passed on by servers. */
-  readonly connections?: number;
-  /** Wraps the storage port, for an upload whose files do not all come from the local disk. */
-  readonly storage?: (disk: Storage) => Storage;
 };
 
 /** Returns the hosts of the first cluster, which is the one that a change reads its base version from. */

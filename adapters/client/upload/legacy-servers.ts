@@ -7,7 +7,7 @@ import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
 import { escapeBytes } from "../../../kernel/core/index/format/escape.ts";
 import { findNonUtf8File } from "../../../kernel/core/index/format/non-utf8-names.ts";
 import type { Storage } from "../../runtime/ports.ts";
-import { printable } from "../report/text-formatting.ts";
+import { printable, truncatedList } from "../report/text-formatting.ts";
 import { SOURCE_REASONS } from "../report/reason-codes.ts";
 import type { UploadSettings } from "../settings.ts";
 
@@ -93,9 +93,8 @@ async function checkNonUtf8Support(
     for (const path of new Set(paths)) {
       const { old, answered } = await findLegacyServers(path, options, entryPoints);
       if (answered === 0) return `no server responded at ${entryPoints.map(printable).join(", ")}`;
-      const names = old.slice(0, NAMES_MAX).join(", ");
-      const more = old.length > NAMES_MAX ? ` and ${old.length - NAMES_MAX} more` : "";
-      if (old.length > 0) return `0.6.12 is running on ${names}${more}`;
+      const more = ` and ${old.length - NAMES_MAX} more`;
+      if (old.length > 0) return `0.6.12 is running on ${truncatedList(old, NAMES_MAX, more)}`;
     }
   return null;
 }

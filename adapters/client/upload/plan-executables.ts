@@ -76,10 +76,9 @@ export function planUploadExecutables(
   options: UploadSettings & ExecutableOptions,
   reporter: Reporter,
 ): ReturnType<typeof planExecutables> {
-  const caching = options.cache === true ? ({ keepsIndex: true } as const) : {};
   const clusters = options.clusters.map((cluster) => ({
     ...readSourceOf(options, READ_TIMEOUT_MS, cluster),
-    ...caching,
+    keepsIndex: options.cache === true,
   }));
   return planExecutables(uploads, clusters, options.executable, reporter);
 }

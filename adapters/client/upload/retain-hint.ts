@@ -53,7 +53,7 @@ export function createRetainHint(
     const { readImage, readSourceOf } = await import("../read/read-image.ts");
     const { NO_TRUST } = await import("../trust/trusted-keys.ts");
     const from = { ...readSourceOf(settings, READ_TIMEOUT_MS), asksOthers: false };
-    const read = await readImage(job.path, { kind: "index" }, from, NO_TRUST, stop.signal);
+    const read = await readImage(job.path, { kind: "index" }, from, NO_TRUST, { stop: stop.signal });
     if (read.ok) found = { path: job.path, older: read.index, newer: tree };
   }
 

@@ -28,6 +28,12 @@ import { formatApproveCommand } from "../report/notices/record-messages.ts";
 const STATUS_TIMEOUT_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
 
 export type UploadRunResult = Omit<UploadsResult, "transfers">;
+export type UploadOverrides = {
+  /** How many servers receive the upload from the client. With one, the index is sent once and passed on by servers. */
+  readonly connections?: number;
+  /** Wraps the storage port, to apply exclusions or to supply files that are not on the local disk. */
+  readonly storage?: (disk: Storage) => Storage;
+};
 
 function withApproveCommand(
   report: UploaderReport,
@@ -79,12 +85,7 @@ export async function runUpload(
   progressMs: number,
   keys: readonly SigningKey[],
   report: (report: UploaderReport) => void,
-  overrides: {
-    readonly connections?: number;
-    readonly stop?: AbortSignal;
-    /** Wraps the storage port, to apply exclusions or to supply files that are not on the local disk. */
-    readonly storage?: (disk: Storage) => Storage;
-  } = {},
+  overrides: UploadOverrides & { readonly stop?: AbortSignal } = {},
 ): Promise<UploadsResult> {
   const { runClientMachine } = await import("../connection/client-driver.ts");
   const { createSourceStorage } = await import("../local/source-storage.ts");
@@ -126,7 +127,7 @@ export async function runUpload(
       features: config.features,
       storage: withNonUtf8NameGuard(overrides.storage?.(disk) ?? disk, paths, options),
       keys,
-      ...(overrides.stop === undefined ? {} : { stop: overrides.stop }),
+      stop: overrides.stop,
       report(event) {
         // A file name that is not UTF-8 is rejected because servers cannot handle it, so do not count it as a failure
         // to read the source.

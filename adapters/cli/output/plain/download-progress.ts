@@ -13,7 +13,7 @@ import { formatByteProgress } from "../../../client/report/text-formatting.ts";
 const STDERR = 2;
 
 export type FetchProgress = {
-  report(report: UploaderReport): void;
+  readonly report: (report: UploaderReport) => void;
   /** Erases the progress line from the terminal. */
   end(): void;
 };
