@@ -196,22 +196,16 @@ async function createReporter(
   uploads: boolean,
   diagnostics = new ConnectionDiagnostics(),
 ): Promise<Reporter> {
+  const common = { version, stdout, stderr, uploads, elapsedMs, diagnostics };
   if (json === true) {
     const { createJsonReporter } = await import("./output/json-reporter.ts");
-    return createJsonReporter({
-      version,
-      stdout,
-      uploads,
-      diagnostics,
-      progressMs: progressMs ?? JSON_INTERVAL_MS,
-    });
+    return createJsonReporter({ ...common, progressMs: progressMs ?? JSON_INTERVAL_MS });
   }
-  const lines = { version, stdout, stderr, uploads, elapsedMs, diagnostics };
   if (!canRedraw(progressMs)) {
     const { createLineReporter } = await import("./output/plain/line-reporter.ts");
-    return createLineReporter({ ...lines, progressMs: progressMs ?? LINE_INTERVAL_MS });
+    return createLineReporter({ ...common, progressMs: progressMs ?? LINE_INTERVAL_MS });
   }
   const { createProgressBarReporter } = await import("./output/plain/progress-bar-reporter.ts");
   const { currentScreen } = await import("./output/plain/progress-view.ts");
-  return createProgressBarReporter({ ...lines, progressMs: REDRAW_INTERVAL_MS, screen: currentScreen });
+  return createProgressBarReporter({ ...common, progressMs: REDRAW_INTERVAL_MS, screen: currentScreen });
 }

@@ -19,7 +19,7 @@ import {
 } from "../../client/report/json-schema.ts";
 import { deriveOutcome } from "../../client/report/outcome/derive-outcome.ts";
 import { describeOutcome } from "../../client/report/outcome/describe-outcome.ts";
-import type { Output } from "./sync-writer.ts";
+import type { ReporterOptions } from "./sync-writer.ts";
 import { type ClientErrorCode, explainUploadReason } from "../../client/report/reason-codes.ts";
 import { formatUploadFailure, formatInterruption } from "./plain/messages.ts";
 import { missingServerToJson, relayToJson } from "../../client/report/notices/server-descriptions.ts";
@@ -29,22 +29,8 @@ import { ConnectionDiagnostics } from "../../client/connection/diagnostics.ts";
 import { warningOf, isWarningReport, isNewWarning } from "../../client/report/notices/upload-warnings.ts";
 import { formatMembershipChange, formatWaitingLines } from "../../client/report/notices/waiting-messages.ts";
 
-export type JsonReporterOptions = {
-  readonly version: string;
-  readonly stdout: Output;
-  readonly progressMs: number;
-  readonly diagnostics?: ConnectionDiagnostics;
-  /** If true, the final result object lists the uploads. */
-  readonly uploads: boolean;
-};
-
-export function createJsonReporter({
-  version,
-  stdout,
-  progressMs,
-  uploads,
-  diagnostics,
-}: JsonReporterOptions): Reporter {
+export function createJsonReporter(options: ReporterOptions): Reporter {
+  const { version, stdout, progressMs, uploads = false, diagnostics } = options;
   const state = createOutputState(diagnostics);
   let publicKeys: readonly string[] = [];
   let failure: { readonly reason: string; readonly message: string } | null = null;

@@ -6,6 +6,7 @@
  */
 import { writeSync } from "node:fs";
 import { isatty } from "node:tty";
+import { ConnectionDiagnostics } from "../../client/connection/diagnostics.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 
@@ -17,6 +18,16 @@ const RETRY_DELAY_MS = 5;
 const READER_CLOSED_CODES = ["EPIPE", "ECONNRESET", "EOF"];
 
 export type Output = { write(text: string | Uint8Array): void };
+
+/** The options of every output format. */
+export type ReporterOptions = {
+  readonly version: string;
+  readonly stdout: Output;
+  readonly progressMs: number;
+  readonly diagnostics?: ConnectionDiagnostics;
+  /** True if the purpose of the command is to upload. The final JSON object then lists the uploads. */
+  readonly uploads?: boolean;
+};
 
 /**
  * Creates a writer for a file descriptor.

@@ -1,7 +1,6 @@
 /** Describes servers that are unreachable or do not have a version yet. */
-import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { SilenceReport, SurveyedServer as Surveyed } from "../../../kernel/client/survey/survey.ts";
-import type { OutstandingServer } from "../../../kernel/boundary/upload-events.ts";
+import type { OutstandingServer, WaitCause } from "../../../kernel/boundary/upload-events.ts";
 import { type AccessDenial, describeDenial, ConnectionDiagnostics } from "../connection/diagnostics.ts";
 import { formatServerProblems, describeConnectivity } from "./notices/server-descriptions.ts";
 import { groupBy, relativeTime } from "./format.ts";
@@ -20,35 +19,22 @@ export function describeMissingServer(
 ): string {
   const denial = diagnostics.authFailureAt(server.address);
   if (denial !== null) return describeDenial(denial);
-  const problems = formatServerProblems(server.problems);
-  return describeCause(server, names, nowMs) + (problems === "" ? "" : ` (${problems})`);
-}
-
-function describeCause(server: OutstandingServer, names: ServerNames, nowMs: number): string {
   const { cause = "pending", share = 0, waitsFor = [] } = server;
   const percent = `${Math.floor(100 * share)}%`;
-  switch (cause) {
-    case "unreachable":
-      return describeUnusualOutage(server) ?? `unreachable${lastSeen(server.silence, nowMs)}`;
-    case "no_response":
-      return "has not responded to the upload request";
-    case "fetching":
-      return `downloading (${percent})`;
-    case "no_source":
-      return `stalled at ${percent}, with no source for the remaining blocks`;
-    case "check":
-      return "running the check hook";
-    case "canary":
-      return `waiting for the canary ${waitsFor.length === 1 ? "server" : "servers"} ${names.listEntries(waitsFor)}`;
-    case "after":
-      return "running the after hook";
-    case "unconfirmed":
-      return "has the version, but has not confirmed it to this client";
-    case "pending":
-      return describeUnusualOutage(server) ?? "not confirmed yet";
-    default:
-      return unreachable(cause);
-  }
+  const outage = describeUnusualOutage(server);
+  const texts: Readonly<Record<WaitCause, string>> = {
+    unreachable: outage ?? `unreachable${lastSeen(server.silence, nowMs)}`,
+    no_response: "has not responded to the upload request",
+    fetching: `downloading (${percent})`,
+    no_source: `stalled at ${percent}, with no source for the remaining blocks`,
+    check: "running the check hook",
+    canary: `waiting for the canary ${waitsFor.length === 1 ? "server" : "servers"} ${names.listEntries(waitsFor)}`,
+    after: "running the after hook",
+    unconfirmed: "has the version, but has not confirmed it to this client",
+    pending: outage ?? "not confirmed yet",
+  };
+  const problems = formatServerProblems(server.problems);
+  return texts[cause] + (problems === "" ? "" : ` (${problems})`);
 }
 
 /**

@@ -5,11 +5,8 @@
 import type { HookReport } from "../../../kernel/core/model/hook-report.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type {
-  EarlyRule,
-  MajorityNotice,
   OutstandingServer,
   UploaderReport,
-  ServerName,
   UploadSubject,
 } from "../../../kernel/boundary/upload-events.ts";
 import { ConnectionDiagnostics, type AccessDenial } from "../connection/diagnostics.ts";
@@ -17,18 +14,36 @@ import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { isOutcomeUnknown } from "./notices/voter-messages.ts";
 import type { ReportOf } from "./report-types.ts";
 
-export type UploadStatus = {
+/** Returns the fields that each progress report replaces. Those that it omits have their initial values. */
+function progressOf(report: Partial<Omit<ReportOf<"progress">, "type">>) {
+  return {
+    bytes: report.bytes ?? 0,
+    bytesTotal: report.bytesTotal ?? 0,
+    changedBytes: report.changedBytes ?? 0,
+    sentBytes: report.sentBytes ?? 0,
+    /** Percentage of the image's new data that has reached at least one server, or null if that is not known yet. */
+    held: report.held ?? null,
+    bytesPerSecond: report.bytesPerSecond ?? 0,
+    remainingMs: report.remainingMs ?? null,
+    /** Names of the servers that have all blocks of the image. */
+    received: report.received ?? [],
+    waitingFor: report.waitingFor ?? [],
+    /** The servers that have the image, identified by machine ID, address and host name. */
+    holders: report.holders ?? [],
+    /** Servers that do not have the image, including those that the upload does not wait for. */
+    missing: report.missing ?? [],
+    /** Servers that have the image, but whose confirmation `--confirm` is still waiting for. */
+    unconfirmed: report.unconfirmed ?? [],
+    /** The rules for early success (finishing before every server has the image) that the upload does not satisfy yet. */
+    unmet: report.unmet ?? [],
+    ...(report.majority && { majority: report.majority }),
+  };
+}
+
+export type UploadStatus = ReturnType<typeof progressOf> & {
   readonly cluster: string;
   readonly path: VPath;
   readonly image: ImageId;
-  bytes: number;
-  bytesTotal: number;
-  changedBytes: number;
-  sentBytes: number;
-  /** Percentage of the image's new data that has reached at least one server, or null if that is not known yet. */
-  held: number | null;
-  bytesPerSecond: number;
-  remainingMs: number | null;
   /** Addresses of the servers that accepted the upload, in the order in which they responded. */
   readonly accepted: Address[];
   /** The reason code from each server that rejected the upload, keyed by address. */
@@ -39,18 +54,6 @@ export type UploadStatus = {
   readonly aborted: Map<string, string>;
   /** The full report from each server that aborted its download, keyed by machine ID. */
   readonly abortReports: Map<string, ReportOf<"aborted">>;
-  /** Names of the servers that have all blocks of the image. */
-  received: readonly string[];
-  waitingFor: readonly string[];
-  /** The servers that have the image, identified by machine ID, address and host name. */
-  holders: readonly ServerName[];
-  /** Servers that do not have the image, including those that the upload does not wait for. */
-  missing: readonly OutstandingServer[];
-  /** Servers that have the image, but whose confirmation `--confirm` is still waiting for. */
-  unconfirmed: readonly OutstandingServer[];
-  /** The rules for early success (finishing before every server has the image) that the upload does not satisfy yet. */
-  unmet: readonly EarlyRule[];
-  majority?: MajorityNotice;
   /** Addresses of the servers that confirmed, when queried, that they have the image. */
   readonly confirmed: string[];
   /** For each server whose confirmation arrived through a relay, maps its address to that relay. */
@@ -167,21 +170,8 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
       break;
     case "progress":
     case "finished":
-      upload.bytes = report.bytes;
-      upload.bytesTotal = report.bytesTotal;
-      upload.changedBytes = report.changedBytes ?? 0;
-      upload.sentBytes = report.sentBytes ?? 0;
-      upload.held = report.held ?? null;
-      upload.bytesPerSecond = report.bytesPerSecond;
-      upload.remainingMs = report.remainingMs;
-      upload.received = report.received;
-      upload.waitingFor = report.waitingFor;
-      upload.holders = report.holders ?? [];
-      upload.missing = report.missing ?? [];
-      upload.unconfirmed = report.unconfirmed ?? [];
-      upload.unmet = report.unmet ?? [];
-      if (report.majority === undefined) delete upload.majority;
-      else upload.majority = report.majority;
+      delete upload.majority;
+      Object.assign(upload, progressOf(report));
       if (report.type === "progress") break;
       upload.finished = report;
       for (const { cluster, host } of state.connectionFailures.values())
@@ -226,23 +216,11 @@ function getOrCreateUpload(state: OutputState, { cluster, path, image }: UploadS
     cluster,
     path,
     image,
-    bytes: 0,
-    changedBytes: 0,
-    sentBytes: 0,
-    bytesTotal: state.sizes.get(image) ?? 0,
-    held: null,
-    bytesPerSecond: 0,
-    remainingMs: null,
+    ...progressOf({ bytesTotal: state.sizes.get(image) ?? 0 }),
     accepted: [],
     rejected: new Map(),
     aborted: new Map(),
     abortReports: new Map(),
-    received: [],
-    waitingFor: [],
-    holders: [],
-    missing: [],
-    unconfirmed: [],
-    unmet: [],
     confirmed: [],
     relayed: new Map(),
     whole: new Set(),

@@ -6,7 +6,7 @@
 import type { UploadSubject } from "../../../../kernel/boundary/upload-events.ts";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
 import { createOutputState, applyReport, shouldPrintOnce } from "../../../client/report/upload-state.ts";
-import type { Output } from "../sync-writer.ts";
+import type { Output, ReporterOptions } from "../sync-writer.ts";
 import {
   formatUploadResult,
   formatHookFailure,
@@ -36,7 +36,6 @@ import {
   formatSourceWarnings,
   formatConnectionFailure,
 } from "../../../client/report/notices/upload-messages.ts";
-import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import {
   formatWarningLine,
   isNewWarning,
@@ -45,14 +44,8 @@ import {
 import type { ReportOf } from "../../../client/report/report-types.ts";
 import { describeApproval } from "../../../client/report/notices/record-messages.ts";
 
-export type LineReporterOptions = {
-  readonly version: string;
-  readonly stdout: Output;
+export type LineReporterOptions = ReporterOptions & {
   readonly stderr: Output;
-  readonly progressMs: number;
-  readonly diagnostics?: ConnectionDiagnostics;
-  /** True if the purpose of the command is to upload. */
-  readonly uploads?: boolean;
   /** Returns the time since the command started. */
   readonly elapsedMs: () => number;
 };

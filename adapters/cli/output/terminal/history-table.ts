@@ -2,9 +2,9 @@
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../../plural.ts";
 import { formatBytes, printable, shortId } from "../../../client/report/text-formatting.ts";
-import { formatSignerNames, type VersionSigners } from "../../../client/report/notices/version-origin.ts";
+import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
 import { relativeTime, renderTable } from "../../../client/report/format.ts";
-import { type SignedVersion, describeDerivedImage } from "../../../client/report/operation-messages.ts";
+import { describeDerivedImage } from "../../../client/report/operation-messages.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
 import { describeUnresponsiveServers, type SurveyedServer } from "../../../client/report/server-state.ts";
 import type { VersionEntry } from "../../../client/read/list-versions.ts";
@@ -13,19 +13,9 @@ import { annotationCellsOf } from "../../../client/report/notices/record-message
 
 const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES", "COMMIT", "MESSAGE"];
 
-/** The parts of a listed version that the table shows. */
-export type HistoryEntry = SignedVersion &
-  VersionSigners &
-  Pick<VersionEntry, "isPresent" | "isTakenBack" | "wasRejected" | "isUnverified" | "afterFailed"> &
-  Pick<VersionEntry, "servers" | "changes" | "annotations"> & {
-    readonly source?: { readonly image: ImageId };
-    /** The signature of the version's first deployment if it was re-signed later, and otherwise null. */
-    readonly original: (Omit<SignedVersion, "image"> & VersionSigners) | null;
-  };
-
 export type HistoryView = {
   readonly path: VPath;
-  readonly entries: readonly HistoryEntry[];
+  readonly entries: readonly VersionEntry[];
   /** The image that is still being deployed, if any. */
   readonly arriving: ImageId | null;
   readonly silent: readonly SurveyedServer[];
@@ -37,7 +27,7 @@ export type HistoryView = {
 export function renderHistory(view: HistoryView, terminalColumns: number): readonly string[] {
   const { entries, arriving, silent, removal = null, nowMs } = view;
   const path = printable(view.path);
-  const idOf = (entry: HistoryEntry): ImageId => (entry.source ?? entry).image;
+  const idOf = (entry: VersionEntry): ImageId => (entry.source ?? entry).image;
   const images = entries.map(idOf);
   const rows = entries.map((entry) => [
     shortId(idOf(entry), images),
@@ -75,13 +65,13 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
   ];
 }
 
-function stateOf({ isPresent, isTakenBack, wasRejected, isUnverified, afterFailed }: HistoryEntry): string {
+function stateOf({ isPresent, isTakenBack, wasRejected, isUnverified, afterFailed }: VersionEntry): string {
   if (isTakenBack) return wasRejected ? "rejected" : "reverted";
   const state = `${isPresent ? "current" : "kept"}${isUnverified ? ", unverified" : ""}`;
   return afterFailed ? `${state}, hook failed` : state;
 }
 
-function describeChanges({ changes }: HistoryEntry): string {
+function describeChanges({ changes }: VersionEntry): string {
   if (changes === null) return "";
   const counts = (["added", "changed", "removed", "retained"] as const).flatMap((kind) =>
     (changes[kind] ?? 0) === 0 ? [] : `${changes[kind]} ${kind}`,

@@ -19,7 +19,7 @@ import {
   type UploadStatus,
 } from "../../../client/report/upload-state.ts";
 import { createLiveRegion } from "../live-region.ts";
-import type { Output } from "../sync-writer.ts";
+import type { Output, ReporterOptions } from "../sync-writer.ts";
 import { GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-view.ts";
 import { isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
 import { NO_KEY_WARNING } from "../plain/messages.ts";
@@ -39,7 +39,6 @@ import {
   formatSourceError,
   formatSourceWarnings,
 } from "../../../client/report/notices/upload-messages.ts";
-import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import { SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
 import {
   formatWarningLine,
@@ -54,11 +53,8 @@ const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
   [/^(?:Deployed|Rolled back|Stopped)\b/, GREEN],
 ];
 
-export type TerminalReporterOptions = {
-  readonly stdout: Output;
+export type TerminalReporterOptions = Omit<ReporterOptions, "version"> & {
   readonly stderr: Output;
-  readonly progressMs: number;
-  readonly diagnostics?: ConnectionDiagnostics;
   readonly screen: () => Screen;
   /** False for `TERM=dumb` and `--print-progress`, in which case progress is printed as ordinary lines. */
   readonly canRedraw: boolean;

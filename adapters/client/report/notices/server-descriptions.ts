@@ -1,7 +1,6 @@
 /** Describes servers as text and as JSON: their names, why a server is unreachable, and why it is missing an image. */
-import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { formatConnectivityError } from "../../../../kernel/boundary/status/connectivity-errors.ts";
-import type { OutstandingServer, ServerName } from "../../../../kernel/boundary/upload-events.ts";
+import type { OutstandingServer, ServerName, WaitCause } from "../../../../kernel/boundary/upload-events.ts";
 import type {
   ReportedProblem,
   RelayObstacle,
@@ -52,28 +51,19 @@ export function explainMissingServer(server: OutstandingServer, diagnostics: Con
 /**
  * Describes what the server is doing. Returns null if its download progress or connectivity already explains the wait.
  */
-function describeActivity({ cause, share = 0, waitsFor = [] }: OutstandingServer): string | null {
-  switch (cause) {
-    case "no_response":
-      return "it has not responded to the upload request";
-    case "no_source":
-      return `it has ${percentOf(share)}% of the new data, and no source for the rest`;
-    case "check":
-      return "its `check` hook is running";
-    case "after":
-      return "it has the version, but its `after` hook has not finished";
-    case "canary":
-      return `it is waiting for the canary servers (${truncatedList(waitsFor.map(printable), NAMES_MAX)})`;
-    case "unconfirmed":
-      return "it has sent a receipt, but has not confirmed the version to this client";
-    case "unreachable":
-    case "fetching":
-    case "pending":
-    case undefined:
-      return null;
-    default:
-      return unreachable(cause);
-  }
+function describeActivity({ cause = "pending", share = 0, waitsFor = [] }: OutstandingServer): string | null {
+  const texts: Readonly<Record<WaitCause, string | null>> = {
+    no_response: "it has not responded to the upload request",
+    no_source: `it has ${percentOf(share)}% of the new data, and no source for the rest`,
+    check: "its `check` hook is running",
+    after: "it has the version, but its `after` hook has not finished",
+    canary: `it is waiting for the canary servers (${truncatedList(waitsFor.map(printable), NAMES_MAX)})`,
+    unconfirmed: "it has sent a receipt, but has not confirmed the version to this client",
+    unreachable: null,
+    fetching: null,
+    pending: null,
+  };
+  return texts[cause];
 }
 
 function percentOf(share: number): number {

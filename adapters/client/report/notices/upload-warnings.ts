@@ -2,8 +2,9 @@
 import { join } from "node:path";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import type { MissingMajority } from "../../../../kernel/core/model/votes.ts";
 import { formatClockSkewWarning, formatSlowClockWarning } from "./upload-messages.ts";
-import { formatVoterWarning, voterWarningCodeOf } from "./voter-messages.ts";
+import { formatVoterWarning } from "./voter-messages.ts";
 import { type OutputState, shouldPrintOnce } from "../upload-state.ts";
 import type { Warning } from "../reporter.ts";
 import { quoted } from "../text-formatting.ts";
@@ -50,16 +51,14 @@ export function warningOf(report: WarningReport): Warning {
     case "unguarded":
     case "voters": {
       const { cluster, path, image } = report;
-      const reason = voterWarningCodeOf(report);
-      const noMajority =
-        report.type === "unguarded"
-          ? report.noMajority
-          : report.notice.kind === "no_majority"
-            ? report.notice
-            : null;
-      const hosts = noMajority === null ? {} : { hosts: noMajority.missing.map(({ name }) => name) };
-      const cause = report.type === "unguarded" ? { cause: report.reason } : {};
-      return { reason, message: formatVoterWarning(report), cluster, path, image, ...cause, ...hosts };
+      const common = { message: formatVoterWarning(report), cluster, path, image };
+      if (report.type === "unguarded") {
+        const reason = report.isUnconditional ? "unconditional" : "unguarded";
+        return { reason, ...common, cause: report.reason, ...hostsOf(report.noMajority) };
+      }
+      return report.notice.kind === "no_majority"
+        ? { reason: "no_majority", ...common, ...hostsOf(report.notice) }
+        : { reason: "voters_disagree", ...common };
     }
     default:
       return unreachable(report);
@@ -68,4 +67,8 @@ export function warningOf(report: WarningReport): Warning {
 
 function formatIsoTime(ms: number): string {
   return new Date(ms).toISOString();
+}
+
+function hostsOf(majority: MissingMajority | null): Pick<Warning, "hosts"> {
+  return majority === null ? {} : { hosts: majority.missing.map(({ name }) => name) };
 }

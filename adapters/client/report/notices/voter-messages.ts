@@ -39,14 +39,6 @@ const ABSENCE_TEXTS: Readonly<Record<MissingVoter["cause"], string>> = {
   abstains: "cannot vote",
 };
 
-/** Returns the code under which `--json` prints the report as a warning. */
-export function voterWarningCodeOf(
-  report: VoterReport,
-): "unguarded" | "unconditional" | "no_majority" | "voters_disagree" {
-  if (report.type === "unguarded") return report.isUnconditional ? "unconditional" : "unguarded";
-  return report.notice.kind === "no_majority" ? "no_majority" : "voters_disagree";
-}
-
 export function formatVoterWarning(report: VoterReport): string {
   const path = printable(report.path);
   if (report.type === "voters") {

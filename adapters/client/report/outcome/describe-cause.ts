@@ -1,6 +1,5 @@
 /** Names the cause of a failed upload in one phrase, without the rejections that are only its consequences. */
 import { blocksDownloads } from "../../../../kernel/boundary/status/server-status.ts";
-import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { formatServerName } from "../notices/server-descriptions.ts";
 import { formatFirstListHint } from "../notices/voter-messages.ts";
 import { UPLOAD_OUTCOME_TEXTS, uploadReasonMeaningOf } from "../reason-codes.ts";
@@ -27,26 +26,21 @@ export function describeCause(upload: UploadStatus, ending: "cancelled" | "super
   if (ending === "cancelled") return causes.join("; ") || "it was stopped, or it failed on a canary server";
   const proxyFailure = upload.diagnostics.describeProxyFailure();
   const proxy = proxyFailure === null ? "" : `: ${proxyFailure}`;
-  switch (why) {
-    case "received":
-    case "rejected":
-    case "hook":
-      return causes.join("; ") || UPLOAD_OUTCOME_TEXTS[why === "hook" ? why : "rejected"];
-    case "deadline":
-      return [...causes, describeDeadline(upload)].join("; ") + (upload.accepted.length > 0 ? "" : proxy);
-    case "unreachable":
-      if (upload.accepted.length > 0) return `the connection to the servers was lost${proxy}`;
-      return upload.denial ?? `no server is reachable${proxy}`;
-    case "source":
-      return "the source changed during the upload";
-    case "no_majority":
-      return UPLOAD_OUTCOME_TEXTS[why] + formatFirstListHint(upload.finished);
-    case "may_not_read":
-    case "canary_left":
-      return UPLOAD_OUTCOME_TEXTS[why];
-    default:
-      return unreachable(why);
-  }
+  const wasAccepted = upload.accepted.length > 0;
+  const refusal = causes.join("; ") || UPLOAD_OUTCOME_TEXTS[why === "hook" ? why : "rejected"];
+  const texts: Readonly<Record<typeof why, string>> = {
+    ...UPLOAD_OUTCOME_TEXTS,
+    received: refusal,
+    rejected: refusal,
+    hook: refusal,
+    deadline: [...causes, describeDeadline(upload)].join("; ") + (wasAccepted ? "" : proxy),
+    unreachable: wasAccepted
+      ? `the connection to the servers was lost${proxy}`
+      : (upload.denial ?? `no server is reachable${proxy}`),
+    source: "the source changed during the upload",
+    no_majority: UPLOAD_OUTCOME_TEXTS.no_majority + formatFirstListHint(upload.finished),
+  };
+  return texts[why];
 }
 
 /** Returns one phrase for each failed hook, and for each reason code that is not merely a consequence of one. */
