@@ -1,5 +1,6 @@
 /** `ciruela status`: shows which version each server has, and why a server is missing the newest one. */
 import { existsSync } from "node:fs";
+import { createStatusClient } from "../../client/connection/status-client.ts";
 import { PROJECT_FILE_NAME } from "../../client/project/target.ts";
 import {
   affectsCurrentVersion,
@@ -43,7 +44,6 @@ import { surveyStatus } from "../../client/read/read-image.ts";
 import { formatHostHint } from "../project/choose-target.ts";
 import { describeDenial, reasonOfDenial } from "../../client/connection/diagnostics.ts";
 import { failRead } from "../output/failures.ts";
-import { ClusterAccess } from "../../client/connection/cluster-access.ts";
 import type { LiveVersionFacts } from "../workflows/cluster/fetch-status-details.ts";
 import { surveyArgumentParser } from "../args/path-arguments.ts";
 import {
@@ -51,6 +51,8 @@ import {
   recordJsonOf,
   describeRemoval,
 } from "../../client/report/notices/record-messages.ts";
+import { findMissedRemovals } from "../workflows/cluster/missed-removals.ts";
+import type { VoterHealth } from "../workflows/cluster/voter-health.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
@@ -87,10 +89,10 @@ export default defineCommand({
       return failRead(command, reporter, command.path ?? "status", surveyed);
     }
     const servers = surveyed.value;
-    const { fetchClusterDetails, fetchLiveVersionFacts, fetchMissedRemovals } = await import(
+    const { fetchClusterDetails, fetchLiveVersionFacts, fetchVoterHealth } = await import(
       "../workflows/cluster/fetch-status-details.ts"
     );
-    const missedRemovals = await fetchMissedRemovals(servers, command.access);
+    const missedRemovals = await findMissedRemovals(servers, createStatusClient(command.access).getFrom);
     if (reporter.terminal === undefined) {
       const newest = latestSignatureTimes(servers);
       const { annotations, revoked } = await fetchLiveVersionFacts(servers, command.access);
@@ -111,7 +113,7 @@ export default defineCommand({
       const facts = { ...details, servers, missedRemovals, path: command.path, nowMs: Date.now() };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }
-    await printVoters(servers, command.path, command.access, reporter);
+    printVoters(await fetchVoterHealth(servers, command.path, command.access), reporter);
     if (destination !== null) {
       const shown = new Set(servers.flatMap(({ holdings }) => holdings.map(({ path }) => path)));
       const { pathCount } = await fetchInventory(servers, [], command);
@@ -148,15 +150,9 @@ function warnAboutRevokedVersions(revoked: LiveVersionFacts["revoked"], reporter
 }
 
 /** The plain format uses stderr, because scripts expect every line on stdout to describe a server. */
-async function printVoters(
-  servers: readonly SurveyedServerAccess[],
-  path: VPath | null,
-  access: ClusterAccess,
-  reporter: Reporter,
-): Promise<void> {
-  const { fetchVoterHealth } = await import("../workflows/cluster/fetch-status-details.ts");
+function printVoters(voters: readonly VoterHealth[], reporter: Reporter): void {
   const { terminal } = reporter;
-  for (const { list, summary, risk } of await fetchVoterHealth(servers, path, access)) {
+  for (const { list, summary, risk } of voters) {
     if (terminal === undefined) reporter.note(`note: voters of ${summary}`, jsonObject("voters", list));
     // A healthy automatic list needs no attention, and would displace the verdict from the last line.
     else if (

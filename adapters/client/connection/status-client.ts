@@ -10,6 +10,8 @@ export type StatusClient = {
   readonly resolve: (name: string) => Promise<readonly Address[]>;
   /** Fetches a JSON endpoint. Resolves to null if the server does not respond or has no such endpoint. */
   readonly get: (address: Address, target: string) => Promise<JsonPage | null>;
+  /** Fetches a page directly or through the server's relay. An older relay rejects a page that it does not know. */
+  readonly getFrom: (server: SurveyedServer, page: string) => Promise<JsonPage | null>;
 };
 
 export function createStatusClient(
@@ -17,22 +19,17 @@ export function createStatusClient(
   options: Partial<PageClientOptions> = {},
 ): StatusClient {
   const pages = access.createPageClient(options);
+  const get: StatusClient["get"] = (address, target) =>
+    new Promise((done) => pages.get(address, target, (body) => done(parseJsonPage(body))));
   return {
     resolve: (name) => new Promise((done) => access.names.resolve(name, done)),
-    get: (address, target) =>
-      new Promise((done) => pages.get(address, target, (body) => done(parseJsonPage(body)))),
+    get,
+    async getFrom({ address, relayedBy, relayRoute }, page) {
+      if (relayedBy === undefined || relayRoute === undefined) return get(address, page);
+      const request = printRelayRequest({ ...relayRoute.target, pages: [page], isRetry: true });
+      return parseRelayResponse(await get(relayRoute.relay, request), 1)?.[0]?.page ?? null;
+    },
   };
-}
-
-/** Fetches a page directly or through the server's relay. An older relay rejects a page that it does not know. */
-export async function fetchPage(
-  { address, relayedBy, relayRoute }: SurveyedServer,
-  page: string,
-  pages: StatusClient,
-): Promise<JsonPage | null> {
-  if (relayedBy === undefined || relayRoute === undefined) return pages.get(address, page);
-  const request = printRelayRequest({ ...relayRoute.target, pages: [page], isRetry: true });
-  return parseRelayResponse(await pages.get(relayRoute.relay, request), 1)?.[0]?.page ?? null;
 }
 
 const CONCURRENT_REQUESTS_MAX = 16;

@@ -2,7 +2,7 @@
 import { INVENTORY_ROUTE, parseInventory } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import type { SurveyedServerAccess } from "../connection/access-denials.ts";
-import { createStatusClient, fetchPage, mapConcurrently } from "../connection/status-client.ts";
+import { createStatusClient, mapConcurrently } from "../connection/status-client.ts";
 import { surveyWithRetry } from "./read-image.ts";
 
 /** Counts the paths, and finds some that serve `images` or a similar ID. With an older server, `live` has every path. */
@@ -14,7 +14,7 @@ export async function fetchInventory(
   const client = createStatusClient(from.access);
   const target = `${INVENTORY_ROUTE}?image=${images.join("&image=")}`;
   const responding = servers.filter(({ answered }) => answered);
-  const pages = await mapConcurrently(responding, (server) => fetchPage(server, target, client));
+  const pages = await mapConcurrently(responding, (server) => client.getFrom(server, target));
   if (pages.includes(null)) {
     const all = (await surveyWithRetry(null, from)).flatMap(({ holdings }) => holdings);
     const live = all.filter(({ state }) => state === "complete");

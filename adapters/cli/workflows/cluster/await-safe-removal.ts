@@ -12,7 +12,6 @@ import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import {
   createStatusClient,
   type StatusClient,
-  fetchPage,
   mapConcurrently,
 } from "../../../client/connection/status-client.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
@@ -110,7 +109,7 @@ async function assessWithLookups(
   await mapConcurrently(lookups.slice(0, LOOKUPS_PER_SURVEY_MAX), async ({ server, path }) => {
     const survey = servers.find(({ name }) => name === server)?.survey;
     if (survey === undefined) return;
-    const rules = parsePathRules((await fetchPage(survey, historyPagePath(path), pages)) ?? {});
+    const rules = parsePathRules((await pages.getFrom(survey, historyPagePath(path))) ?? {});
     const known = removals.get(survey.machine) ?? new Map<VPath, PathRules>();
     if (rules !== null) removals.set(survey.machine, known.set(path, rules));
   });

@@ -30,12 +30,9 @@ import { type ClusterDetails, signerKey } from "../../output/terminal/status-tab
 import {
   createStatusClient,
   type StatusClient,
-  fetchPage,
   mapConcurrently,
 } from "../../../client/connection/status-client.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
-import type { MissedRemoval } from "../../output/notices/missed-removals.ts";
-import { findMissedRemovals } from "./missed-removals.ts";
 import { assessVoters, type VoterHealth } from "./voter-health.ts";
 import { identifySigner } from "../../../client/trust/identify-signer.ts";
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
@@ -69,14 +66,6 @@ export async function fetchClusterDetails(
   };
 }
 
-export function fetchMissedRemovals(
-  servers: readonly SurveyedServerAccess[],
-  access: ClusterAccess,
-): Promise<readonly MissedRemoval[]> {
-  const pages = createStatusClient(access);
-  return findMissedRemovals(servers, (server, page) => fetchPage(server, page, pages));
-}
-
 /** Fetches the voter lists from a few servers, and then the state of each voter from that voter. */
 export async function fetchVoterHealth(
   servers: readonly SurveyedServerAccess[],
@@ -87,7 +76,7 @@ export async function fetchVoterHealth(
   const fetched = new Map<SurveyedServerAccess, Diagnostics | null>();
   const assessWith = async (queried: readonly SurveyedServerAccess[]): Promise<readonly VoterHealth[]> => {
     await mapConcurrently(queried, async (server) =>
-      fetched.set(server, parseDiagnostics(await fetchPage(server, DIAGNOSTICS_ROUTE, pages))),
+      fetched.set(server, parseDiagnostics(await pages.getFrom(server, DIAGNOSTICS_ROUTE))),
     );
     return assessVoters(
       servers.map((survey) => ({ survey, diagnostics: fetched.get(survey) ?? null })),

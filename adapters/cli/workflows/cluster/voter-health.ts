@@ -1,11 +1,12 @@
 /** Combines the voter lists on the servers' diagnostics pages into the summary that `status` and `doctor` print. */
 import type { Diagnostics, VoterDiagnostics } from "../../../../kernel/boundary/status/diagnostics-page.ts";
-import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
+import { type VPath } from "../../../../kernel/core/model/ids.ts";
 import type { JsonFields, NestedJsonFields } from "../../../client/report/json-schema.ts";
 import { type VoterRisk, voterRiskOf } from "../../../client/report/notices/voter-messages.ts";
 import { compareNames, joinWithAnd } from "../../../client/report/format.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
+import { directoriesOf } from "../doctor/cluster-facts.ts";
 
 export type DiagnosedServer = {
   readonly survey: Pick<
@@ -28,11 +29,8 @@ export function assessVoters(
   path: VPath | null,
 ): readonly VoterHealth[] {
   const newest = new Map<string, VoterDiagnostics>();
-  for (const [key, { voters }] of servers.flatMap(({ diagnostics }) =>
-    Object.entries(diagnostics?.directories ?? {}),
-  ))
-    if (voters && (path === null || key === keyOf(path)) && voters.epoch > (newest.get(key)?.epoch ?? 0))
-      newest.set(key, voters);
+  for (const { key, voters } of servers.flatMap((server) => directoriesOf(server, path)))
+    if (voters && voters.epoch > (newest.get(key)?.epoch ?? 0)) newest.set(key, voters);
   return Array.from(newest, ([key, { cluster_id, epoch, mode, members }]) => {
     const voters = members
       .map(({ machine_id, name, addr }): NestedJsonFields<"voter"> => {

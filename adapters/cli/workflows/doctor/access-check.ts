@@ -3,7 +3,7 @@ import { keyOf, levelOf, type VPath } from "../../../../kernel/core/model/ids.ts
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
-import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
+import { type ClusterFacts, type ExaminedServer, directoriesOf } from "./cluster-facts.ts";
 import {
   type CheckResult,
   failure,
@@ -72,10 +72,10 @@ export function findSelfApprovals(
   { path, up }: ClusterFacts,
   defaultKeys: readonly UserKey[],
 ): readonly Finding[] {
-  const found = up.flatMap((server) =>
-    Object.entries(server.diagnostics?.directories ?? {}).flatMap(([key, directory]) => {
+  const faultsOf = (server: ExaminedServer): readonly string[] =>
+    directoriesOf(server, path).flatMap(({ key, ...directory }) => {
       const required = Number(directory.settings["required-signatures"] ?? 1);
-      if (required <= 1 || (path !== null && key !== keyOf(path))) return [];
+      if (required <= 1) return [];
       const own = new Set(
         defaultKeys.map(({ publicKey }) => publicKey).filter((each) => directory.deploy_keys.includes(each)),
       );
@@ -83,20 +83,17 @@ export function findSelfApprovals(
         ...(own.size >= required ? ["the keys that your client loads by default"] : []),
         ...(directory.self_approving_names ?? []).map((name) => `the keys named ${printable(name)}`),
       ];
-      return holders.map((holder) => ({
-        server,
-        fault: `${holder} meet required-signatures: ${required} for /${printable(key)}`,
-      }));
-    }),
-  );
-  return groupsOf(found, ({ fault }) => fault).map(([fault, members]) => {
-    const servers = members.map(({ server }) => server);
-    return warning(
+      return holders.map(
+        (holder) => `${holder} meet required-signatures: ${required} for /${printable(key)}`,
+      );
+    });
+  return groupsOf(up, faultsOf).map(([fault, servers]) =>
+    warning(
       servers,
       `${fault} on ${namesOf(servers)}, so one person can deploy without an approval`,
       "give each person one deploy key with a name of its own, and move a replaced key to retired-keys/",
-    );
-  });
+    ),
+  );
 }
 
 /** Returns the keys that may deploy to a base directory, or null if the server does not have it or does not report them. */

@@ -4,7 +4,7 @@ import type {
   ListedPeerDiagnostics,
 } from "../../../../kernel/boundary/status/diagnostics-page.ts";
 import type { ServerStatus } from "../../../../kernel/boundary/status/server-status.ts";
-import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import { type VPath, keyOf } from "../../../../kernel/core/model/ids.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
 import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
 import type { MissedRemoval } from "../../output/notices/missed-removals.ts";
@@ -57,3 +57,9 @@ export type ClusterFacts = {
   /** The deleted or expired paths that older servers still serve. */
   readonly missedRemovals: readonly MissedRemoval[];
 };
+
+/** Returns the base directories that a server reports, or only that of `path`. */
+export function directoriesOf({ diagnostics }: Pick<ExaminedServer, "diagnostics">, path: VPath | null) {
+  const all = Object.entries(diagnostics?.directories ?? {}).map(([key, each]) => ({ ...each, key }));
+  return all.filter(({ key }) => path === null || key === keyOf(path));
+}

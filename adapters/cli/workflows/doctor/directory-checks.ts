@@ -1,8 +1,7 @@
 /** The checks of `ciruela doctor` that the servers can write to their base directories and start their hooks. */
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
-import { keyOf } from "../../../../kernel/core/model/ids.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
-import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
+import { type ClusterFacts, type ExaminedServer, directoriesOf } from "./cluster-facts.ts";
 import { type CheckResult, failure, groupsOf, listOf, namesOf, skipped, subjectOf } from "./findings.ts";
 
 /** A base directory on one server. `root` is its path on the server's disk, and `code` is a disk code. */
@@ -62,13 +61,10 @@ function explainWriteError(code: string, roots: readonly string[]): readonly [fa
 export function checkHooks({ up, path }: ClusterFacts): CheckResult {
   if (up.every(({ diagnostics }) => diagnostics === null))
     return skipped("this release of the servers does not report its hooks");
-  const errors = up.flatMap((server) =>
-    Object.entries(server.diagnostics?.directories ?? {})
-      .filter(([key]) => path === null || key === keyOf(path))
-      .flatMap(([, { hook_errors: each = [] }]) => each.map((error) => ({ server, error }))),
-  );
-  const findings = groupsOf(errors, ({ error }) => error).map(([error, members]) => {
-    const servers = [...new Set(members.map(({ server }) => server))];
+  const errorsOf = (server: ExaminedServer): readonly string[] =>
+    directoriesOf(server, path).flatMap(({ hook_errors: errors = [] }) => errors);
+  const findings = groupsOf(up, errorsOf).map(([error, members]) => {
+    const servers = [...new Set(members)];
     const fix = error.startsWith("hook-directory ")
       ? "create the directory for the server's user"
       : "install the program there and make it executable with `chmod a+rx`";

@@ -18,7 +18,6 @@ import type { SurveyedServerAccess } from "../../../client/connection/access-den
 import {
   createStatusClient,
   type StatusClient,
-  fetchPage,
   mapConcurrently,
 } from "../../../client/connection/status-client.ts";
 import { surveyWithRetry } from "../../../client/read/read-image.ts";
@@ -62,12 +61,8 @@ export async function examineCluster(
     servers,
     up,
     blockedLinks: await findBlockedTcpLinks(probed, pages.get),
-    missedRemovals: await findMissedRemovals(probes ? surveyed : [], (server, page) =>
-      fetchPage(server, page, pages),
-    ),
-    unauthorisedPaths: await findUnauthorisedPaths(probed, ({ survey }, page) =>
-      fetchPage(survey, page, pages),
-    ),
+    missedRemovals: await findMissedRemovals(probes ? surveyed : [], pages.getFrom),
+    unauthorisedPaths: await findUnauthorisedPaths(probed, pages.getFrom),
   };
 }
 
@@ -80,7 +75,7 @@ async function examineServer(
 ): Promise<ExaminedServer> {
   const isReachable = survey.answered || survey.denial === "may_not_read";
   const get = async (page: string): Promise<JsonPage | null> =>
-    isReachable ? fetchPage(survey, page, pages) : null;
+    isReachable ? pages.getFrom(survey, page) : null;
   const diagnostics = parseDiagnostics(await get(DIAGNOSTICS_ROUTE));
   const fetchedAt = Date.now();
   const status = await get("/status/");

@@ -71,11 +71,13 @@ export function subjectOf(servers: readonly Named[], singular: string, plural: s
   return `${namesOf(servers)} ${servers.length === 1 ? singular : plural}`;
 }
 
-/** Groups items by a key, with the largest group first. Items whose key is null are left out. */
+/** Groups items by a key, with the largest group first. An item may have several keys, or none if its key is null. */
 export function groupsOf<Item>(
   items: readonly Item[],
-  keyOf: (item: Item) => string | null,
+  keyOf: (item: Item) => string | readonly string[] | null,
 ): readonly (readonly [key: string, members: readonly Item[]])[] {
-  const groups = [...groupBy(items, keyOf)].filter((group): group is [string, Item[]] => group[0] !== null);
+  const pairs = items.flatMap((item) => [keyOf(item) ?? []].flat().map((key) => ({ key, item })));
+  const byKey = groupBy(pairs, ({ key }) => key);
+  const groups = Array.from(byKey, ([key, group]) => [key, group.map(({ item }) => item)] as const);
   return groups.toSorted(([, a], [, b]) => b.length - a.length);
 }

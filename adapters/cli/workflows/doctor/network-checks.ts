@@ -36,17 +36,13 @@ export function checkNames(cluster: ClusterFacts): CheckResult {
       ),
     ),
   );
-  const failedLookups = up.flatMap((server) =>
-    (server.status?.unresolved ?? []).map((name) => ({ server, name })),
-  );
-  const remote = groupsOf(failedLookups, ({ name }) => name).map(([name, members]) => {
-    const servers = members.map(({ server }) => server);
-    return failure(
+  const remote = groupsOf(up, ({ status }) => status?.unresolved ?? []).map(([name, servers]) =>
+    failure(
       servers,
       `${printable(name)} does not resolve on ${namesOf(servers)}`,
       "check its spelling in peers.txt, and its entry in DNS or /etc/hosts on the servers",
-    );
-  });
+    ),
+  );
   const findings = [...local, ...remote];
   if (isProxied && up.length === 0 && findings.length === 0) return skipped("the proxy resolves the names");
   const here = isProxied ? "at the proxy" : "here";

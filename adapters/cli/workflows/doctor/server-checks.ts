@@ -6,7 +6,7 @@ import { pluralise } from "../../../plural.ts";
 import { describeMissedRemovals } from "../../output/notices/missed-removals.ts";
 import { findStalledDownloads } from "../../output/notices/stalled-downloads.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
-import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
+import { type ClusterFacts, type ExaminedServer, directoriesOf } from "./cluster-facts.ts";
 import { unwritableDirectoriesOf } from "./directory-checks.ts";
 import {
   type CheckResult,
@@ -54,17 +54,12 @@ function describeSkew(aheadMs: number): string {
 }
 
 export function checkSpace({ up, path }: ClusterFacts): CheckResult {
-  const disks = up.flatMap((server) =>
-    Object.entries(server.diagnostics?.directories ?? {})
-      .filter(([key]) => path === null || key === keyOf(path))
-      .map(([, { free_bytes: freeBytes, is_full: isFull }]) => ({ server, freeBytes, isFull })),
-  );
-  const full = [...new Set(disks.flatMap(({ server, isFull }) => (isFull ? [server] : [])))];
+  const full = up.filter((server) => directoriesOf(server, path).some((each) => each.is_full));
   const message = `${subjectOf(full, "has", "have")} too little free disk space to accept deployments`;
   const remedy =
     "free up space on the disks of the base directory and the database (see `df -h` and `df -i`)";
   if (full.length > 0) return { findings: [failure(full, message, remedy)], summary: "" };
-  const sizes = disks.flatMap(({ freeBytes }) => freeBytes ?? []);
+  const sizes = up.flatMap((server) => directoriesOf(server, path)).flatMap((each) => each.free_bytes ?? []);
   if (sizes.length === 0) return skipped("the servers do not report their free space");
   return { findings: [], summary: `at least ${formatBytes(sizes.reduce((a, b) => Math.min(a, b)))} free` };
 }

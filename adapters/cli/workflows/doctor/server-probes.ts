@@ -3,7 +3,7 @@
  * the signers of the current versions. A server notices neither fault by itself until a deployment or a new peer needs it.
  */
 import { parseRelayResponse, printRelayRequest } from "../../../../kernel/boundary/status/relay.ts";
-import { historyPagePath, type JsonPage } from "../../../../kernel/boundary/status/status-page-parser.ts";
+import { historyPagePath } from "../../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
 import { type StatusClient, mapConcurrently } from "../../../client/connection/status-client.ts";
 import type { BrokenLink, ExaminedServer } from "./cluster-facts.ts";
@@ -54,7 +54,7 @@ export async function findBlockedTcpLinks(
 /** Returns the paths whose current version is not signed by any key that its server still accepts from a peer. */
 export async function findUnauthorisedPaths(
   up: readonly ExaminedServer[],
-  get: (server: ExaminedServer, page: string) => Promise<JsonPage | null>,
+  get: StatusClient["getFrom"],
 ): Promise<readonly VPath[]> {
   const holdings = up
     .filter(({ diagnostics }) => diagnostics !== null)
@@ -63,7 +63,7 @@ export async function findUnauthorisedPaths(
     .toSorted((a, b) => b.since.localeCompare(a.since, "en"));
   const newest = groupsOf(holdings, ({ path }) => path).flatMap(([, [first]]) => first ?? []);
   const results = await mapConcurrently(newest.slice(0, VERIFIED_PATHS_MAX), async ({ server, path }) =>
-    (await get(server, historyPagePath(path)))?.["is_authorised"] === false ? [path] : [],
+    (await get(server.survey, historyPagePath(path)))?.["is_authorised"] === false ? [path] : [],
   );
   return results.flat().toSorted();
 }

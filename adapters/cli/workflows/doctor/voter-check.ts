@@ -1,10 +1,9 @@
 /** The check of `ciruela doctor` that each base directory has one voter list, with a majority to spare. */
 import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts";
-import { keyOf } from "../../../../kernel/core/model/ids.ts";
 import { formatPeerLineRemedy } from "../../../client/report/notices/voter-messages.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import { assessVoters } from "../cluster/voter-health.ts";
-import type { ClusterFacts } from "./cluster-facts.ts";
+import { type ClusterFacts, directoriesOf } from "./cluster-facts.ts";
 import {
   type CheckResult,
   failure,
@@ -65,11 +64,10 @@ export function checkVoters(facts: ClusterFacts): CheckResult {
 
 /** Returns the directories for which some server has no voter list, and would derive one from `peers.txt`. */
 function findUndecidedDirectories({ up, path }: ClusterFacts): readonly string[] {
-  const keys = up
-    .flatMap(({ diagnostics }) => Object.entries(diagnostics?.directories ?? {}))
-    .filter(([, { voters, settings }]) => voters === null && (settings["voters"] ?? NOT_SET) === NOT_SET)
-    .map(([key]) => key);
-  return [...new Set(keys)].filter((key) => path === null || key === keyOf(path));
+  const undecided = up
+    .flatMap((server) => directoriesOf(server, path))
+    .filter(({ voters, settings }) => voters === null && (settings["voters"] ?? NOT_SET) === NOT_SET);
+  return [...new Set(undecided.map(({ key }) => key))];
 }
 
 /** Returns the entries of `peers.txt` whose server is down. The address is null if the name does not resolve. */
