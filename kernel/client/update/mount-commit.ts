@@ -26,7 +26,7 @@ import {
 } from "./replace.ts";
 import { findRefusedBase } from "./revoked-base.ts";
 import { SURVEY_TIMEOUT_MS } from "./unguarded-race.ts";
-import { notify, runTask, sleep, type UpdateRoutine } from "./routine.ts";
+import { notify, runTask, sleep, type UpdateRoutine, currentTime, remainingTime } from "./routine.ts";
 
 /** An earlier commit of the same mount whose outcome is not known. */
 export type EarlierCommit = {
@@ -82,6 +82,8 @@ type MountedStanding = {
 type CommitSettings = {
   readonly entryPoints: readonly string[];
   readonly redo: number;
+  /** The time for all reads and uploads of the commit together. */
+  readonly deadlineMs: number;
   /** The ID of the only image that may be replaced (`--old-image`), or a prefix of it. */
   readonly oldImage?: string | null;
 };
@@ -107,12 +109,14 @@ export type CommitCluster<Sealed, Failure> = VersionQueries & {
   /** Reads the newest version through these hosts, with `readBaseVersion`. */
   newest(
     entryPoints: readonly string[],
+    deadlineMs: number,
   ): UpdateRoutine<BaseVersion | { readonly ok: false; readonly failure: Failure }>;
   /** Uploads a tree with `replaceVersion`. `index` is the index of the version that it replaces. */
   replace(
     next: Sealed,
     replaced: ReplacedVersion & { readonly index: PackedIndex },
     options: ReplaceOptions,
+    deadlineMs: number,
   ): UpdateRoutine<ReplaceResult>;
 };
 
@@ -135,7 +139,7 @@ const LAGGING_READS_MAX = 10;
 const LAGGING_READ_DELAY_MS = 500;
 
 export function* commitMountChanges<Sealed extends SealedTree, Failure>(
-  { entryPoints, redo, oldImage = null }: CommitSettings,
+  { entryPoints, redo, deadlineMs, oldImage = null }: CommitSettings,
   changes: MountChanges<Sealed>,
   cluster: CommitCluster<Sealed, Failure>,
 ): UpdateRoutine<MountCommitResult<Failure>> {
@@ -146,6 +150,7 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
   // it would overwrite that version.
   const surveyed = yield* cluster.surveyMounted(mounted.image);
   let { aheadServers } = surveyed;
+  const deadline = (yield* currentTime()) + deadlineMs;
   // Also merge if an earlier upload attempt may have reached the servers. Before a merge, we wait for any canary rollout
   // and check the newest version, so the cases that need either take this route too.
   let needsMerge = earlier.length > 0 || aheadServers.length > 0 || surveyed.needsCheck || oldImage !== null;
@@ -159,12 +164,15 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       entryPoints,
     };
     if (needsMerge) {
-      let current = yield* cluster.newest(aheadServers.length > 0 ? aheadServers : entryPoints);
+      let current = yield* cluster.newest(
+        aheadServers.length > 0 ? aheadServers : entryPoints,
+        yield* remainingTime(deadline),
+      );
       // Without voters, the response may come from a lagging server, and a merge with its version would revert the
       // mounted one. If the version stays, the cluster has been restored from a backup.
       for (let reads = 0; reads < LAGGING_READS_MAX && current.ok && predates(current, changes); reads++) {
         if (reads > 0) yield* sleep(LAGGING_READ_DELAY_MS);
-        current = yield* cluster.newest(entryPoints);
+        current = yield* cluster.newest(entryPoints, yield* remainingTime(deadline));
       }
       if (!current.ok) return { kind: "unreadable", failure: current.failure };
       const { index, origin } = current;
@@ -203,7 +211,12 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
     const attempt = { id: changes.newAttemptId(), image, after };
     log.add(image, attempt); // Log the attempt before anything is sent.
     const options = { redosLeft, attempt: attempt.id, onUnguarded: () => log.dropAttempts(image) };
-    const result = yield* cluster.replace(next, { ...replaced, image: replaced.index.image }, options);
+    const result = yield* cluster.replace(
+      next,
+      { ...replaced, image: replaced.index.image },
+      options,
+      yield* remainingTime(deadline),
+    );
     const { outcome } = result;
     if (outcome.kind === "made")
       return { kind: standing === "undecided" ? "present" : "made", image: next.image };
@@ -213,7 +226,8 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
     if (outcome.kind === "failed") return { kind: "failed", result };
     if (outcome.isIn === true)
       earlier = [{ index: changed.tree, images: [next.image], hasArrived: true, attempts: [] }, ...earlier];
-    if (outcome.kind === "superseded") return { kind: "superseded", by: outcome.by };
+    const isLate = outcome.isIn !== true && (yield* currentTime()) >= deadline;
+    if (outcome.kind === "superseded" || isLate) return { kind: "superseded", by: outcome.by };
     yield* notify({ kind: "merging", winner: outcome.by });
     [needsMerge, aheadServers] = [true, []];
   }

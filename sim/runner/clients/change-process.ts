@@ -105,12 +105,12 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
   let current: BaseVersion = mounted;
   const cluster: CommitCluster<MountTree, null> = {
     ...createVersionQueries(settings),
-    *newest(entryPoints) {
-      const base = yield* readBaseVersion({ ...settings, entryPoints });
+    *newest(entryPoints, deadlineMs) {
+      const base = yield* readBaseVersion({ ...settings, entryPoints, deadlineMs });
       if (base.ok) current = base;
       return base.ok ? base : { ok: false, failure: null };
     },
-    *replace(next, replaced, options) {
+    *replace(next, replaced, options, deadlineMs) {
       run.content = next.content;
       const others = new Map([...next.content].filter(([path]) => !ownFiles.has(path)));
       const part = buildPartialUpload(next.content, others);
@@ -118,7 +118,7 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
         source: writeSource(run, part.files),
         prepared: preparedTreeOf(part, run.crypto),
       };
-      return yield* replaceVersion(settings, source, replaced, options);
+      return yield* replaceVersion({ ...settings, deadlineMs }, source, replaced, options);
     },
   };
   const images = new Set<ImageId>();

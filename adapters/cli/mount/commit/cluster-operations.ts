@@ -88,23 +88,23 @@ export function createCommitCluster(
   return {
     ...createVersionQueries(settings),
     performers: session.performers,
-    *newest(entryPoints) {
+    *newest(entryPoints, deadlineMs) {
       const loaded = yield* locally(() => loadTrustPolicy(options, path, keys));
       if (!loaded.ok) return failure("keys", loaded.detail);
       trust = loaded.value;
-      const base = yield* readBaseVersion({ ...settings, entryPoints });
+      const base = yield* readBaseVersion({ ...settings, entryPoints, deadlineMs });
       if (!base.ok) return failure(base.code, formatReadError(path, base, options.access.diagnostics));
       const scope = trustScopeOf(options, path);
       const message = yield* locally(() => checkSignerOfRead(scope, base, loaded.value, reporter, true));
       return message === null ? base : failure("not_signed", message);
     },
-    *replace(next, replaced, replaceOptions) {
+    *replace(next, replaced, replaceOptions, deadlineMs) {
       const file = join(changes, DOWNLOADED_BLOCKS_FILE);
       const from = withEntryPoints(options, replaced.entryPoints);
       const runs = yield* locally(() => downloadLegacyBlocks(next, replaced.index, from, file));
       uploading = next;
       const source = { source: resolve(changes) as RootName, prepared: { tree: next.tree, runs } };
-      const result = yield* replaceVersion(settings, source, replaced, replaceOptions);
+      const result = yield* replaceVersion({ ...settings, deadlineMs }, source, replaced, replaceOptions);
       session.reportResult(result, null);
       return result;
     },

@@ -74,7 +74,7 @@ export async function runCommit(
   };
   const earlier = await source.uploadLog.read(mounted.image);
   const routine = commitMountChanges(
-    { entryPoints: entryPointsOf(options), redo, oldImage },
+    { entryPoints: entryPointsOf(options), redo, oldImage, deadlineMs: options.deadlineMs },
     {
       mounted,
       changed: replacementOf(changed.tree, changed.printed),

@@ -78,7 +78,7 @@ function change(oldImage: string | null): UpdateRoutine<{ readonly kind: string 
   return applyChange({ ...SETTINGS, oldImage }, { prepare: () => constant(prepared), beforeRedo() {} });
 }
 
-function commit(oldImage: string | null): UpdateRoutine<{ readonly kind: string }> {
+function commit(oldImage: string | null, deadlines: number[] = []): UpdateRoutine<{ readonly kind: string }> {
   const changed = { tree: INDEX, image: "cd".repeat(32) as ImageId };
   const log = { add() {}, drop() {}, dropAttempts() {} };
   return commitMountChanges(
@@ -99,7 +99,8 @@ function commit(oldImage: string | null): UpdateRoutine<{ readonly kind: string 
         const base = yield* readBaseVersion(SETTINGS);
         return base.ok ? base : { ok: false, failure: null };
       },
-      *replace() {
+      *replace(_next, _replaced, _options, deadlineMs) {
+        deadlines.push(deadlineMs);
         yield { kind: "start", task: { kind: "upload", request: {} as never } };
         throw new Error("the run ends at the upload");
       },
@@ -130,6 +131,12 @@ test.each<[string, JsonPage | null, string | null, string]>([
 test("a mount that was started on a canary version commits only after the rollout", () => {
   expect(run(commit(null), { history: null, rolloutEndsAt: 10_000 })).toBe("uploaded");
   expect(run(commit(null), { history: null, rolloutEndsAt: Infinity })).toBe("unreadable");
+});
+
+test("the upload of a mount's commit gets only the time that its wait has left", () => {
+  const deadlines = [];
+  run(commit(null, deadlines), { history: null, rolloutEndsAt: 40_000 });
+  expect(deadlines[0]).toBeLessThanOrEqual(20_000);
 });
 
 test("a change finds a revoked author that only other servers know", () => {
