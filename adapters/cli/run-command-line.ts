@@ -92,7 +92,9 @@ async function reportUsageError(
 
 async function executeCommand(parsed: CommandInvocation): Promise<number> {
   const { ClusterAccess } = await import("../client/connection/cluster-access.ts");
-  const invocation = { ...parsed, access: new ClusterAccess(parsed.port) };
+  // Loading the program takes long on a busy machine, and must not cost a deployment its place in the order.
+  const startedAt = Math.floor(Date.now() - performance.now());
+  const invocation = { ...parsed, access: new ClusterAccess(parsed.port, undefined, startedAt) };
   const command = await loadCommand(invocation.kind);
   const { exits = SYSEXIT_BY_ERROR, uploads = false } = command;
   const reporter = usesConciseFormat(invocation)

@@ -67,7 +67,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 
 export class ClusterAccess {
   /** The start of the command or the call that owns this object, in Unix milliseconds. */
-  readonly createdAt = Date.now();
+  readonly startedAt: number;
   readonly diagnostics = new ConnectionDiagnostics();
   /** Closes every socket, and makes all running and later work fail with the signal's reason. */
   readonly signal: AbortSignal;
@@ -86,7 +86,8 @@ export class ClusterAccess {
   #promptEndedAt = 0;
   #promptFinished: Promise<unknown> = Promise.resolve();
 
-  constructor(port: number, signal = new AbortController().signal) {
+  constructor(port: number, signal = new AbortController().signal, startedAt = Date.now()) {
+    this.startedAt = startedAt;
     this.port = port;
     this.signal = signal;
     setMaxListeners(0, signal); // Each socket adds a listener.

@@ -90,7 +90,7 @@ export class DeploymentSession {
         : command;
     const request = {
       ...content,
-      startedAt: command.access.createdAt,
+      startedAt: command.access.startedAt,
       now: Date.now(),
       mustBeSigned: command.trustedKeys !== null,
     };
