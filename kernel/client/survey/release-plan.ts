@@ -175,9 +175,15 @@ export function planRetry(
   const current = releases.versions.find(({ isPresent }) => isPresent);
   return {
     ...planSignature(releases, "retry", target, now),
-    oldImage: current?.image ?? null,
+    oldImage: conditionOf(releases, current?.image ?? null),
     newest: Math.max(target.timestamp, current?.timestamp ?? 0),
   };
+}
+
+/** If a path's first rollout has not passed, only its canaries have a version, and the voters would reject any condition. */
+function conditionOf(releases: ReleaseView<VersionSummary>, current: ImageId | null): ImageId | null {
+  const served = new Set(releases.responding.map(servedImageOf));
+  return isInRollout(releases) && served.has(null) && served.size === 2 ? null : current;
 }
 
 function planSignature(
@@ -228,7 +234,12 @@ export function planRollback<Version extends VersionSummary>(
   return {
     kind,
     from,
-    job: { ...signature, oldImage: from.image, newest: from.timestamp, withoutMajority: "unconditional" },
+    job: {
+      ...signature,
+      oldImage: conditionOf(releases, from.image),
+      newest: from.timestamp,
+      withoutMajority: "unconditional",
+    },
   };
 }
 
