@@ -27,7 +27,7 @@ export type ServerRecord = {
   relayedPoll: RelayedPoll | null;
   /** The result of the latest `/downloading/` poll. */
   downloadPoll: DownloadPoll | null;
-  /** True once the server has reported that its download has no source. */
+  /** True once the server has reported that its download has no source, or has needed a direct offer. */
   isStranded: boolean;
   /** The download progress from 0 to 1, counting only the blocks that the server has to fetch. */
   progress: number | null;

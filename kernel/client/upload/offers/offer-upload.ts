@@ -123,6 +123,7 @@ export function announceTransfer(state: UploaderState, transfer: UploadTransfer)
   for (const address of directOfferTargets(state, transfer)) {
     if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
     transfer.cluster.named.add(address); // notifications are accepted only from known addresses
+    ensureServer(transfer, address).isStranded = true;
     const conn = connectTo(state, address);
     if (conn !== null) sendOffer(state, transfer, conn, null);
   }

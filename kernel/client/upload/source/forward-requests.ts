@@ -1,8 +1,8 @@
 /**
  * Supplies a server that is cut off from its peers with data that the client does not have.
  *
- * A change, a rollback or a deployment with `retain` has only a part of its image. If a server reports that it has no source
- * for the rest, its requests are forwarded to a server that has committed the version. The requester verifies the data.
+ * A change, a rollback or a deployment with `retain` has only a part of its image. If a server cannot get
+ * the rest from its peers, its requests are forwarded to a server that has committed the version. The requester verifies the data.
  *
  * A forwarded request uses our read access, so it must name the path or the image of an upload that the requester has accepted.
  */
