@@ -35,7 +35,7 @@ const TIMEOUT_MS_MAX = 30_000;
  */
 export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
   return transfers.flatMap(
-    ({ job: { path, record, inheritedExpiry, peers }, source, signed, receipts, finished }) => {
+    ({ job: { path, record, inheritedExpiry, peers, down }, source, signed, receipts, finished }) => {
       const plan = signed?.canary;
       const image = source.index?.image;
       if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
@@ -52,6 +52,7 @@ export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"
           oldImage: image,
           ...timestamps,
           ...(peers && { peers }),
+          ...(down && { down }),
           role: "finalise",
           inheritedExpiry: ROLES.finalise.expiry ? (record?.expires ?? inheritedExpiry) : undefined,
           record: annotationsOf({ environment: record?.environment }),

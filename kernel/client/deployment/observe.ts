@@ -21,6 +21,7 @@ import {
   hasEnded,
   startTask,
 } from "../update/routine.ts";
+import type { UploadJob } from "../upload/state.ts";
 import { type VersionHistory, type HistoryRefusal, signingsOf, buildHistory } from "./history.ts";
 import type { Place, PathView } from "./outcome.ts";
 import type { DeploymentRun } from "./request.ts";
@@ -39,7 +40,7 @@ export function* observePath(
   const [{ entryPoints }, remainingMs] = [cluster, yield* remainingTime(run.deadline)];
   const limitMs = Math.min(timeoutMs, remainingMs);
   // An unresponsive server must not use up a short deadline.
-  const deadlineMs = Math.min(limitMs, Math.max(SURVEY_MS_MIN, Math.ceil(remainingMs / 4)));
+  const deadlineMs = Math.min(limitMs, Math.max(SURVEY_MS_MIN, Math.ceil(remainingMs / 2)));
   let servers = yield* runTask("survey", { entryPoints, deadlineMs });
   if (deadlineMs < limitMs && servers.every(({ isUntried }) => isUntried === true))
     servers = yield* runTask("survey", { entryPoints, deadlineMs: limitMs - deadlineMs });
@@ -105,6 +106,15 @@ export function fallbacksOf({ responding }: PathServers): readonly ReportedPeerN
   return readableAddressesOf(responding)
     .slice(0, FALLBACKS_MAX)
     .map((address) => qualifyPeerName(address, hostOf(address)));
+}
+
+/** Returns what an upload need not find out again about the servers. */
+export function knownServersOf(view: PathServers): Required<Pick<UploadJob, "peers" | "down">> {
+  // If no server has responded, the fault may lie with our own connection.
+  const down = (view.responding.length === 0 ? [] : view.silent).filter(
+    ({ isUntried, silence }) => !isUntried && (silence?.contact ?? "unreachable") === "unreachable",
+  );
+  return { peers: fallbacksOf(view), down: down.flatMap(({ addresses }) => addresses) };
 }
 
 /**

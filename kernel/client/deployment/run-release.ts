@@ -10,7 +10,7 @@ import { type UpdateRoutine, remainingTime, startTask, runTask, awaitTask } from
 import { checkFindings, checkSigner, checkStoredFiles, checkRollout } from "./checks.ts";
 import { examineVersion } from "./guards.ts";
 import { filterTrustedVersions } from "./history.ts";
-import { observeHistory, fallbacksOf, findPrecedingTimestamp } from "./observe.ts";
+import { observeHistory, findPrecedingTimestamp, knownServersOf } from "./observe.ts";
 import { type DeploymentOutcome, refuse, type RestoreObstacle, type Place } from "./outcome.ts";
 import { planRelease } from "./plan.ts";
 import { type DeploymentRun, type DeploymentRequest, type ReleaseIntent, wallTime } from "./request.ts";
@@ -65,7 +65,7 @@ export function* runRelease(
   if ("kind" in rollout && request.dryRun !== true) return refuse(place, rollout);
 
   const { path, startedAt, record = {} } = request;
-  const common = { path, mode, record, startedAt, source: "" as RootName, peers: fallbacksOf(view) };
+  const common = { path, mode, record, startedAt, source: "" as RootName, ...knownServersOf(view) };
   const job = { ...common, ...plan.job, ...("canary" in rollout && rollout) };
   function* resign(cause: RestoreObstacle | null, overrides = {}): UpdateRoutine<DeploymentOutcome> {
     if (cause !== null) host.notify(place, { kind: "restored_as_kept", cause });

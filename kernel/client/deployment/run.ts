@@ -34,10 +34,10 @@ import {
 import {
   atPlace,
   observePaths,
-  fallbacksOf,
   atPlaces,
   observeHistory,
   findPrecedingTimestamp,
+  knownServersOf,
 } from "./observe.ts";
 import {
   type DeploymentOutcome,
@@ -172,7 +172,7 @@ function* planTargets(
       ...(newest !== undefined && { startedAt, newest }),
       ...target.upload,
       ...rollout,
-      ...(view && { peers: fallbacksOf(view) }),
+      ...(view && knownServersOf(view)),
       ...(withoutMajority === true && { withoutMajority: "conditional" }),
     });
   }

@@ -23,6 +23,7 @@ const BALANCED_ATTEMPTS_MAX = 5;
  * If peers have been reachable only through relays so far, a direct request gets this long before we also try a relay.
  */
 const HEAD_START_MS = 250;
+const DOWN_SERVER_TIMEOUT_MS = 500;
 
 export function createRoute(): SurveyRoute {
   return { inFlight: new Set(), attempts: 0, state: "unused", hasTimedOut: false };
@@ -58,6 +59,9 @@ export function advanceSurveyRequests(
     server.needed.set("/downloading/", null);
   }
   if (hasUsedHeadStart(state, server, now) && isAlias(state, server)) return finish(state, server, "silent");
+  const isStillDown = !server.hasResponded && state.config.down?.includes(server.address) === true;
+  if (isStillDown && now.mono - server.firstRequestAt >= DOWN_SERVER_TIMEOUT_MS)
+    return finish(state, server, "silent");
   advanceDirect(state, server, out);
   const isRelaying = advanceRelayed(state, server, now, out);
   if (isRelaying || !hasFailed(server.direct)) return;

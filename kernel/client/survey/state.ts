@@ -27,6 +27,8 @@ export type SurveyConfig = {
    * responses.
    */
   readonly prefersDirect?: boolean;
+  /** The servers that an earlier survey of the same command has found to be down. They get only a short time to respond. */
+  readonly down?: readonly Address[];
 };
 
 /**

@@ -54,6 +54,8 @@ export type UploadJob = {
   readonly withoutMajority?: "conditional" | "conditional_on_most" | "unconditional";
   /** Servers that the command has already discovered. They are used only if every entry point fails. */
   readonly peers?: readonly ReportedPeerName[];
+  /** The servers that the command has found to be down. The first survey does not wait for them again. */
+  readonly down?: readonly Address[];
   /** If true, the uploader stops once it has the source's index. All jobs of an uploader must agree on this. */
   readonly isScanOnly?: boolean;
   /** The ID of a conditional change, as 32 hex digits. By default, it is random. */

@@ -14,13 +14,14 @@
 import { findLeaf } from "../../../core/index/accessors.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
 import { ownTreeOf, readManifest } from "../../../core/index/retain-manifest.ts";
+import { isSameTree } from "../../../core/index/trees/same-tree.ts";
 import type { ImageId, MonoMs } from "../../../core/model/ids.ts";
 import { annotationsOf } from "../../../core/model/record.ts";
 import { ORDER_GAP_MS } from "../../../reconciliation/version-role.ts";
 import { splitServers } from "../../records/commands.ts";
 import { inheritedExpiryOf } from "../../survey/expiry-plan.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../../survey/release-plan.ts";
-import { servedImageOf, mergeReleaseHistories } from "../../survey/release-history.ts";
+import { servedImageOf, mergeReleaseHistories, type ClusterVersion } from "../../survey/release-history.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { isConflict } from "../../upload/replace-outcome.ts";
 import type { UploadJob } from "../../upload/uploader.ts";
@@ -40,7 +41,7 @@ import {
   replaceVersion,
 } from "../../update/replace.ts";
 import { checkSigner } from "../checks.ts";
-import { fallbacksOf, findPrecedingTimestamp } from "../observe.ts";
+import { fallbacksOf, findPrecedingTimestamp, knownServersOf } from "../observe.ts";
 import type { PathView, Place, RetainNotice, RetainResult, RetainStep } from "../outcome.ts";
 import { type DeploymentRun, wallTime } from "../request.ts";
 import {
@@ -63,6 +64,7 @@ import {
 
 /** How many times a deployment starts again because other changes came first. */
 const REDOS_MAX = 100;
+const REREADS_MAX = 3;
 const POLL_MS = 100;
 const POLL_MS_MAX = 2_000;
 const WAIT_NOTICE_DELAY_MS = 3_000;
@@ -104,6 +106,7 @@ type Deployment = {
   readonly approved: Set<ImageId | null>;
   readonly notified: Set<RetainNotice["kind"]>;
   redosLeft: number;
+  rereadsLeft: number;
   /** The expiry of the latest base. The interim image has its build, and a failed rollout returns to that. */
   baseExpiry: number | undefined;
   /** Our latest upload of an interim image. */
@@ -137,6 +140,7 @@ export function* deployWithRetention(
     approved: new Set(),
     notified: new Set(),
     redosLeft: settings.job.oldImage === null ? REDOS_MAX : 0,
+    rereadsLeft: REREADS_MAX,
     baseExpiry: undefined,
     interim: null,
     superseded: null,
@@ -182,8 +186,16 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   const now = yield* wallTime(run.command);
   run.baseExpiry = inheritedExpiryOf("assets", servers, image, now);
   const { plan, notices, cause } = planRetainedImages(settings, build, base, servers, now);
-  if (!plan.isSameBuild && isOvertaken(run, base, servers, plan)) return { kind: "overtaken", current };
-  if (cause === "unverified" && isRollingOut(servers, image)) return { kind: "wait", servers: [] };
+  const isInRollout = cause === "unverified" && isRollingOut(servers, image);
+  const isOurBuild = plan.isSameBuild || (isInRollout && isSameTree(ownTreeOf(base.index), build));
+  if (!isOurBuild && isOvertaken(run, base, servers, plan)) {
+    // The role of the signature decides, and is unknown if another job has signed between the read and the survey.
+    const isListed = listedSignatureOf(base, servers) !== undefined;
+    return !isListed && run.rereadsLeft-- > 0
+      ? { kind: "wait", servers: [] }
+      : { kind: "overtaken", current };
+  }
+  if (isInRollout) return { kind: "wait", servers: [] };
   if (cause === null && !approved.has(image)) {
     const version = { ...(yield* run.command.host.identifyBase(settings.place, base)), image };
     if (checkSigner(run.command, settings.place, version) !== null) return { kind: "untrusted", version };
@@ -211,21 +223,30 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
 /** Returns true if a command that started later than ours has signed the current version. */
 function isOvertaken(
   run: Deployment,
-  { index, origin }: BaseVersion,
+  base: BaseVersion,
   servers: readonly SurveyedServer[],
   plan: RetainPlan,
 ): boolean {
-  const [timestamp, listed] = [
-    origin.timestamp ?? 0,
-    mergeReleaseHistories(servers).versions.find(({ image }) => image === index.image),
+  const [{ index }, timestamp, role] = [
+    base,
+    base.origin.timestamp ?? 0,
+    listedSignatureOf(base, servers)?.role,
   ];
-  const role = listed?.timestamp === timestamp ? listed.role : undefined;
   if (run.approved.has(index.image) && timestamp <= run.signedAt) return false;
   // The other job may have the same build. If not, it still builds on ours, because our next timestamp is a tie with its own.
   if (role === "assets" && plan.interim === null) return false;
   const place = Math.max(run.command.request.startedAt, (run.precededBy ?? 0) + ORDER_GAP_MS);
   const mayBeTie = readManifest(index) !== null && role !== "cancel" && role !== "restore";
   return timestamp > place + (mayBeTie ? ORDER_GAP_MS / 2 : 0);
+}
+
+function listedSignatureOf(
+  { index, origin }: BaseVersion,
+  servers: readonly SurveyedServer[],
+): ClusterVersion | undefined {
+  return mergeReleaseHistories(servers).versions.find(
+    ({ image, timestamp }) => image === index.image && timestamp === origin.timestamp,
+  );
 }
 
 /** A server that is installing a version can have the files in place before it reports them. */
@@ -252,8 +273,9 @@ function* observe(
   run: Deployment,
 ): UpdateRoutine<{ readonly base: BaseVersion | FailedRead; readonly servers: readonly SurveyedServer[] }> {
   const target = yield* targetOf(run);
-  const entryPoints = [...new Set([...target.entryPoints, ...(run.view ? fallbacksOf(run.view) : [])])];
-  const request = { entryPoints, deadlineMs: Math.min(ROLLOUT_SURVEY_TIMEOUT_MS, target.deadlineMs) };
+  const { peers = [], down = [] } = run.view ? knownServersOf(run.view) : {};
+  const entryPoints = [...new Set([...target.entryPoints, ...peers])];
+  const request = { entryPoints, down, deadlineMs: Math.min(ROLLOUT_SURVEY_TIMEOUT_MS, target.deadlineMs) };
   const isRecent =
     run.view?.isComplete === true && (yield* currentTime()) - run.view.observedAt < VIEW_AGE_MS_MAX;
   // The history pages suffice if every server has one, and serves the base. That halves the requests.
@@ -469,7 +491,7 @@ function* upload(
     run.precededBy === null
       ? {}
       : { startedAt, newest: Math.max(replaced.newest ?? 0, run.signedAt, run.precededBy + ORDER_GAP_MS) };
-  const fields = { ...options, ...order, peers: run.view ? fallbacksOf(run.view) : [] };
+  const fields = { ...options, ...order, ...(run.view && knownServersOf(run.view)) };
   const mustConfirm = target.mustConfirm || typeof rules.confirm === "number";
   const result =
     image === null

@@ -101,7 +101,8 @@ function startSurvey(state: UploaderState, cluster: UploadCluster): void {
   const fallback = [...new Set(accepting)].filter((address) => !cluster.initial.has(address));
   const entryPoints = [...job.entryPoints, ...fallback.slice(-FALLBACK_ENTRY_POINTS_MAX)];
   const deadlineMs = SURVEY_DEADLINE_MS + (state.config.tunnelMs ?? 0);
-  const config = { path: null, entryPoints, deadlineMs, holdings: false };
+  const down = surveys.completedCount > 0 ? [] : state.config.uploads.flatMap((each) => each.down ?? []);
+  const config = { path: null, entryPoints, deadlineMs, holdings: false, down };
   surveys.survey = createSurvey(config, state.now);
   stepSurvey(state, cluster, { kind: "wake" });
 }
