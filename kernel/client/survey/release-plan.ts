@@ -326,11 +326,11 @@ export function findVersionToRerelease<Version extends VersionSummary>(
   const versions = kept.filter(({ timestamp }) => timestamp > deletedAt);
   const current = versions.find(({ isPresent }) => isPresent) ?? null;
   const reverted = isRollout && current !== null ? findVersionRolledBackBy({ versions }, current) : null;
-  if (reverted !== null && behind.every((server) => servedImageOf(server) === current?.image))
-    return reverted;
-  if (behind.length > 0 && current !== null) return current;
+  const isRepeated = reverted !== null && behind.every((server) => servedImageOf(server) === current?.image);
+  if (!isRepeated && behind.length > 0 && current !== null) return current;
   if (refused !== null && refused.timestamp > (current?.timestamp ?? 0))
     return versions.find(({ image }) => image === refused.image) ?? null;
+  if (isRepeated) return reverted;
   // A later upload counts even if it has been rolled back since.
   const released = versions.filter(
     (each) =>

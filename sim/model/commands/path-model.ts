@@ -18,9 +18,11 @@ type Release = {
   /** Null unless the version was deployed with `retain`. */
   retained: Map<string, Retention> | null;
   expires: boolean;
-  /** True if the build has been deployed without an expiry before. */
-  wasPermanent?: boolean;
-  /** True if the client was killed, and so has not confirmed the version. */
+  /** The latest earlier deployment of the build without an expiry. */
+  permanent?: Release | undefined;
+  /** True if the build was deployed without `retain`. Deploying it with `retain` is then a new upload. */
+  readonly isPlain?: boolean;
+  /** True if the client has not confirmed the version, because it was killed or has failed. */
   isUnconfirmed?: boolean;
   isByColleague: boolean;
   /** The state to which a revocation returns, if the colleague has added assets. */
@@ -66,7 +68,8 @@ export class PathModel {
   /** The kept versions that `rollback` skips once the path is used again. */
   #deleted: readonly Release[] = [];
   #isColleagueRevoked = false;
-  #hasUnconfirmedExpiry = false;
+  /** The version whose expiry has last removed the path. */
+  #expired: Release | null = null;
 
   constructor(conditions: ClusterConditions) {
     this.#conditions = conditions;
@@ -93,7 +96,8 @@ export class PathModel {
 
   /** Returns false if a server that has missed the live version cannot get it, or one that has missed an expiry keeps its files. */
   canCatchUp(): boolean {
-    if (this.#live === null && this.#hasUnconfirmedExpiry && this.#conditions.hasServerDown) return false;
+    const missesExpiry = this.#expired?.isUnconfirmed === true || this.#isRevoked(this.#expired);
+    if (missesExpiry && this.servedBy(false) === null) return false;
     return !this.#isRevoked(this.#live) && !(this.#isColleagueRevoked && this.#conditions.needsApproval);
   }
 
@@ -116,7 +120,7 @@ export class PathModel {
       isByColleague,
       expires: options.includes("expires"),
       health: "healthy",
-      isUnconfirmed: variant === "killed",
+      isPlain: retained === null,
     };
     // The first step repeats a failed `after` hook, so the user cannot wait for that of the new build.
     const fate =
@@ -181,6 +185,7 @@ export class PathModel {
       return isInterrupted ? { ...OK, resume: () => FAILED } : FAILED;
     }
     release.health = variant !== "unhealthy" ? "healthy" : isRollout ? "unverified" : "unhealthy";
+    release.isUnconfirmed = variant === "killed" || variant === "unhealthy";
     this.#switchTo(release, "deployed");
     // Only `rollback` returns to the permanent versions of an expired path.
     const permanent = variant === "reverted" ? this.#chooseRollback() : null;
@@ -231,13 +236,14 @@ export class PathModel {
     const due = assetsOf(isUsable ? served : {}).filter((name) => !(name in target.files));
     if (this.#conditions.needsApproval)
       return due.every((name) => target.retained?.has(name)) ? {} : { warning: "not_retained" };
+    const added = assetsOf(target.files).filter((name) => !(name in served));
+    if (target.retained === null && due.length + added.length + (live.retained?.size ?? 0) === 0) return {};
     const returning = isUsable ? [...(live.retained ?? [])] : own;
     const others = returning.map(([name, state]) => [name, isUsable ? state : "unspecified"] as const);
     target.retained = new Map(
       [...others, ...due.map((name) => [name, "due"] as const)].filter(([name]) => !(name in target.files)),
     );
     // The first step has added the target's assets to the version that it replaces.
-    const added = assetsOf(target.files).filter((name) => !(name in served));
     if (added.length === 0 || !isUsable) return {};
     live.health = "healthy";
     live.retained = new Map([...(live.retained ?? []), ...added.map((name) => [name, "due"] as const)]);
@@ -278,9 +284,9 @@ export class PathModel {
   /** Lets every period run out. */
   wait(): void {
     if (this.#live?.expires === true) {
-      this.#hasUnconfirmedExpiry = this.#live.isUnconfirmed === true;
+      this.#expired = this.#live;
       this.#switchTo(null, "removed");
-      this.#kept = this.#kept.filter(({ expires, wasPermanent }) => !expires || wasPermanent);
+      this.#kept = this.#kept.flatMap((each) => (each.expires ? (each.permanent ?? []) : each));
     }
     // Under a policy, expired files may stay for further deployments.
     const state = this.#conditions.needsApproval ? "unspecified" : "expired";
@@ -308,11 +314,14 @@ export class PathModel {
       ({ files }) => release !== null && isSameBuild(files, release.files),
     );
     if (release !== null && earlier !== undefined)
-      release.wasPermanent = !earlier.expires || earlier.wasPermanent === true;
+      release.permanent = earlier.expires ? earlier.permanent : earlier;
+    const isKnown =
+      earlier !== undefined &&
+      (release?.isPlain ? earlier.isPlain : earlier === this.#live && earlier.retained !== null);
     this.#kept = [...replaced, ...this.#kept].filter((each) => each !== earlier);
     if (event === "deployed") this.#kept = this.#kept.filter((each) => !this.#deleted.includes(each));
     if (event === "removed" && this.#live !== null) this.#live.health = "healthy";
-    if (event === "removed" || (event === "deployed" && earlier === undefined)) this.#failed = null;
+    if (event === "removed" || (event === "deployed" && !isKnown)) this.#failed = null;
     this.#live = release;
     this.#record(event);
   }

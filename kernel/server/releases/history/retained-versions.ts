@@ -332,8 +332,12 @@ function enforcePathLimit(node: NodeState, path: VPath, live: Version | null): v
     ...(live === null ? [] : [live]),
     ...retainedAt(node.history, path).map(({ version }) => version),
   ];
+  // An expiring image cannot stand in for a permanent one, which must be restorable after the expiry.
+  const supersedes = (other: Version, version: Version): boolean =>
+    supersedesInRelease(other, version) &&
+    (wasPermanent(node, path, other) || !wasPermanent(node, path, version));
   const all = retainedAt(node.history, path)
-    .filter(({ version }) => !known.some((other) => supersedesInRelease(other, version)))
+    .filter(({ version }) => !known.some((other) => supersedes(other, version)))
     .toSorted(compareRetained);
   const liveRelease = live?.release === undefined ? null : live.release.id;
   const others = new Set(all.map(({ version }) => releaseIdOf(version)).filter((id) => id !== liveRelease));
