@@ -131,6 +131,7 @@ export class PathModel {
     if (!hasTwoSteps) finish();
     const [changes, failed] = [this.#changes, this.#failed];
     const resume = (): Prediction => {
+      if (changes !== this.#changes) release.isUnconfirmed = true;
       // A job that started earlier never replaces a later release, and a later rejected one can still be retried.
       if (changes !== this.#changes) return hasTwoSteps ? FAILED : EITHER;
       const [rejected, result] = [this.#failed, hasTwoSteps ? finish() : OK];
