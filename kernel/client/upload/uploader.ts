@@ -49,6 +49,7 @@ import {
 } from "./progress/poll-confirmation.ts";
 import { handleSuccessRecorded } from "./progress/record-success.ts";
 import { pollThroughRelays, handleRelayedPollResponse } from "./progress/relayed-confirm.ts";
+import { failForwardedRequests } from "./source/forward-requests.ts";
 import { placeholderIndexFor } from "./source/re-sign.ts";
 import { createClusterMembership } from "./cluster/track-peer-lists.ts";
 import { createThroughputMeter, recordThroughputSample } from "./progress/throughput.ts";
@@ -347,8 +348,9 @@ function handleWake(state: UploaderState): void {
   }
   state.tickAt = (state.now.mono + TICK_MS) as MonoMs;
   // Close connections with overdue requests. They are then redialled like any other lost connection.
-  for (const { conn } of expireRpcRequests(state.links, state.now.mono))
-    state.effects.push({ kind: "close", conn });
+  const overdue = expireRpcRequests(state.links, state.now.mono);
+  failForwardedRequests(state, overdue);
+  for (const { conn } of overdue) state.effects.push({ kind: "close", conn });
   for (const transfer of state.transfers)
     if (transfer.signed !== null && transfer.finished === null)
       recordThroughputSample(transfer.meter, transfer.servedBytes, state.now.mono);

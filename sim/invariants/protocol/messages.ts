@@ -106,8 +106,17 @@ export const correctMessages: InvariantFactory = ({ model, crypto }) => {
 function countRequestsInProgress(host: Host, conn: ConnId): number | undefined {
   const client: Partial<UploaderState> | null = host.inspect();
   if (client?.ended !== false) return runningStateOf(host)?.connections.conns.get(conn)?.incomingRequests;
-  return sum(client.waiting?.values() ?? [], (each) =>
-    sum<object>(each.kind === "sums" ? each.requesters : [each], (one) => "conn" in one && one.conn === conn),
+  const forwarded = sum(client.links?.conns.values() ?? [], ({ calls }) =>
+    sum(calls.values(), ({ tag }) => tag.requester?.conn === conn),
+  );
+  return (
+    forwarded +
+    sum(client.waiting?.values() ?? [], (each) =>
+      sum<object>(
+        each.kind === "sums" ? each.requesters : [each],
+        (one) => "conn" in one && one.conn === conn,
+      ),
+    )
   );
 }
 

@@ -22,6 +22,7 @@ import {
 } from "../conditional/attempt.ts";
 import { guardedConditionOf } from "../conditional/state.ts";
 import { isConflict } from "../replace-outcome.ts";
+import { failForwardedRequests } from "../source/forward-requests.ts";
 import { isLaggingRejection } from "./lagging-servers.ts";
 import { TIMESTAMP_IN_FUTURE } from "../cluster/clock-skew.ts";
 import { DIRECT_OFFERS_MAX, directOfferTargets } from "./reoffer-after-abort.ts";
@@ -378,7 +379,7 @@ function reasonOf(
 export function handleUploadConnectionClosed(state: UploaderState, conn: ConnId): void {
   const address = state.links.conns.get(conn)?.address;
   const wasOpen = state.links.conns.get(conn)?.open === true;
-  handleConnClosed(state.links, conn, state.now.mono);
+  failForwardedRequests(state, handleConnClosed(state.links, conn, state.now.mono));
   for (const transfer of state.transfers) {
     const change = changeOf(state, transfer);
     if (change !== null) handleRequestLost(change, conn);

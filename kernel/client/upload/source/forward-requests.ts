@@ -9,8 +9,8 @@
 import type { Request } from "../../../core/wire/messages/message-types.ts";
 import { sendTransferRequest } from "../effects.ts";
 import { serverAt } from "../server-records.ts";
-import type { Requester, UploaderState, UploadTransfer } from "../state.ts";
-import { refuseRequest } from "./send-response.ts";
+import type { Requester, UploaderState, UploadTransfer, UploaderRequestTag } from "../state.ts";
+import { refuseRequest, CANT_READ_BLOCK } from "./send-response.ts";
 
 type DataRequest = Extract<Request, { type: "GetIndex" | "GetBlock" }>;
 
@@ -37,4 +37,10 @@ function concerns(request: DataRequest, { job, source }: UploadTransfer): boolea
   return request.type === "GetBlock"
     ? request.hint?.path === job.path
     : request.image === source.index?.image;
+}
+
+/** Fails the forwarded requests among those that will get no response, so that their servers try again. */
+export function failForwardedRequests(state: UploaderState, lost: readonly UploaderRequestTag[]): void {
+  for (const { requester } of lost)
+    if (requester !== undefined) refuseRequest(state, requester, CANT_READ_BLOCK);
 }
