@@ -179,13 +179,19 @@ function statusOf(
       typeof directoryFor(node.config, each.path) !== "string" &&
       holdsVersion(node, each),
   );
+  // The proposer's seat may have no address. After a restart, it can then be any entry that has not responded yet.
+  const mayListVoter =
+    listed.has(null) &&
+    directory.stored.epoch?.members.some(
+      ({ machine, address }) => address === null && !listed.has(machine),
+    ) === true;
   const member = {
     hostname: node.config.hostname,
     isFetching: isFetching(node, directory),
     voterCount: voterCountOf(node, directory),
     listed: machines.filter((machine) => listed.has(machine)),
     held: held.map(({ path }) => path),
-    isListComplete: isPeerListComplete(node),
+    isListComplete: isPeerListComplete(node) && !mayListVoter,
     isProvisional: directory.stored.epoch?.isManual !== true && directory.records.size === 0,
   };
   return { kind: "status", listedAs, member };
