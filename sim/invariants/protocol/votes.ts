@@ -26,6 +26,8 @@ export const durableVotes: InvariantFactory = ({ model }) => {
   const voterOf = (host: string): Voter =>
     getOrCreate(voters, host, () => ({ tokens: new Map(), granted: new Map(), known: new Set() }));
   const storedAt = perProcess(() => new Map<string, VoteRecord>());
+  /** The records of the last write, even if it has failed. A later write makes their grants durable in the same order. */
+  const writtenAt = perProcess(() => new Map<string, VoteRecord>());
   const requestsAt = perProcess(() => new Map<string, Reservation>());
   function fail(host: string, detail: string): void {
     if (hasTrueMessages(model)) throw new Violation("vote_forgotten", `${host} ${detail}`);
@@ -65,11 +67,14 @@ export const durableVotes: InvariantFactory = ({ model }) => {
       if (received?.kind === "request" && received.type === "Vote") {
         const request = reservationIn(received.body);
         requestsAt(host).set(`${received.conn} ${received.id}`, request);
-        for (const key of grantsIn(storedAt(host).get(request.path))) voterOf(host.name).known.add(key);
+        for (const key of [storedAt, writtenAt].flatMap((at) => grantsIn(at(host).get(request.path))))
+          voterOf(host.name).known.add(key);
       }
       for (const effect of effects)
         if (effect.kind === "disk" && effect.request.kind === "save_votes")
           for (const path of effect.request.deleted ?? []) checkDeleted(host.name, path);
+      if (finished?.request.kind === "save_votes")
+        for (const record of finished.request.records) writtenAt(host).set(record.path, record);
       if (finished?.result.ok === true) {
         const [{ request }, { value }] = [finished, finished.result];
         const records =
