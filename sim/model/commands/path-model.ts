@@ -246,6 +246,7 @@ export class PathModel {
     );
     // The first step has added the target's assets to the version that it replaces.
     if (added.length === 0 || !isUsable) return {};
+    target.withoutColleague = undefined;
     live.health = "healthy";
     live.retained = new Map([...(live.retained ?? []), ...added.map((name) => [name, "due"] as const)]);
     return {};
@@ -297,6 +298,11 @@ export class PathModel {
 
   revoke(): void {
     this.#isColleagueRevoked = true;
+    // A rollback does not vouch for the colleague's interim image, but the author's own one remains.
+    if (this.#live?.withoutColleague !== undefined) {
+      this.#kept.splice(1, 0, this.#live);
+      this.#live = { ...this.#live, isByColleague: true, withoutColleague: undefined };
+    }
     for (const release of this.#kept)
       Object.assign(release, release.withoutColleague, { withoutColleague: undefined });
   }
@@ -319,7 +325,9 @@ export class PathModel {
     const isKnown =
       earlier !== undefined &&
       (release?.isPlain ? earlier.isPlain : earlier === this.#live && earlier.retained !== null);
-    this.#kept = [...replaced, ...this.#kept].filter((each) => each !== earlier);
+    this.#kept = [...replaced, ...this.#kept].filter(
+      ({ files }) => release === null || !isSameBuild(files, release.files),
+    );
     if (event === "deployed") this.#kept = this.#kept.filter((each) => !this.#deleted.includes(each));
     if (event === "removed" && this.#live !== null) this.#live.health = "healthy";
     if (event === "removed" || (event === "deployed" && !isKnown)) this.#failed = null;

@@ -15,8 +15,10 @@
  * `keep-versions: 0`, because no other server may have it or be reachable.
  */
 import { getEntry, heldVersionAt, headOf } from "../../../reconciliation/catalog.ts";
-import { isRollbackOf } from "../../../reconciliation/version-role.ts";
+import { roleAt } from "../../../reconciliation/logged-version.ts";
+import { isRollbackOf, type VersionRole } from "../../../reconciliation/version-role.ts";
 import { wasPermanent } from "../../records/removal-rules.ts";
+import { logAt } from "../../state/replication/records.ts";
 import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
 import { canaryOf, isRollbackTarget, isUnverified } from "../canary/commit-gate.ts";
 import {
@@ -332,9 +334,12 @@ function enforcePathLimit(node: NodeState, path: VPath, live: Version | null): v
     ...(live === null ? [] : [live]),
     ...retainedAt(node.history, path).map(({ version }) => version),
   ];
-  // An expiring image cannot stand in for a permanent one, which must be restorable after the expiry.
+  const roleOf = (version: Version): VersionRole => roleAt(logAt(node.records, path), path, version);
+  // An expiring image cannot stand in for a permanent one, which must be restorable after the expiry. Nor can an interim
+  // image stand in for a rollback: if its key is revoked, the release must keep its place in the history.
   const supersedes = (other: Version, version: Version): boolean =>
     supersedesInRelease(other, version) &&
+    !(roleOf(other) === "assets" && roleOf(version) === "restore") &&
     (wasPermanent(node, path, other) || !wasPermanent(node, path, version));
   const all = retainedAt(node.history, path)
     .filter(({ version }) => !known.some((other) => supersedes(other, version)))
