@@ -9,7 +9,7 @@ import type { LogLine } from "../boundary/log-events.ts";
 import type { Prng } from "../core/base/prng.ts";
 import type { CompressedData } from "../core/wire/compression.ts";
 import type { PersistedHookState } from "../core/wire/files/hook-file.ts";
-import type { Request } from "../core/wire/messages/message-types.ts";
+import type { Request, PushedChange } from "../core/wire/messages/message-types.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
 import {
   type BlockSourceId,
@@ -125,6 +125,14 @@ export type ThroughputEstimate = {
 };
 
 export type Download = {
+  /** The change that came with the offer. `data` is null once it is used, and `acceptedAt` until the upload record is durable. */
+  pushed:
+    | (Omit<PushedChange, "data"> & {
+        readonly holder: BlockSourceId;
+        data: Uint8Array | null;
+        acceptedAt: MonoMs | null;
+      })
+    | null;
   readonly path: VPath;
   readonly directory: DirectoryConfig;
   pending: PendingUpload;

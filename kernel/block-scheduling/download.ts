@@ -24,7 +24,12 @@ import type { MonoMs, VPath } from "../core/model/ids.ts";
 import { logLine } from "../boundary/log-events.ts";
 import type { CompressedData } from "../core/wire/compression.ts";
 import type { Notification } from "../core/wire/messages/message-types.ts";
-import { handleBlockResponse, handleWriteResult, handleBlockFailure } from "./blocks/block-transfer.ts";
+import {
+  handleBlockResponse,
+  handleWriteResult,
+  handleBlockFailure,
+  writePushedBlock,
+} from "./blocks/block-transfer.ts";
 import { createNeighbours, recordAnnouncement } from "./sources/neighbours.ts";
 import { createCrossZoneState } from "./sources/zones.ts";
 import {
@@ -143,6 +148,7 @@ export function startDownload(
     text: null,
     indexBytes: 0,
     indexFetch: { uploadedIndex: null, deltaBase: null, sharedIndexUntil: null, indexTimeouts: 0 },
+    pushed: null,
     slots: null,
     blocks: new Uint32Array(0),
     stored: new Uint8Array(0),
@@ -202,6 +208,7 @@ export function planDownload(download: Download, view: DownloadContext): void {
   if (download.phase.kind !== "blocks") return;
   assert(hasSlots(download), "a download in the blocks phase has an index and slots");
   refreshSources(download, view);
+  writePushedBlock(download, view);
   planDeltaTransfer(download, view);
   if (!download.scheduler.isFollowing) return;
   if (!allStored(download.slots)) {
@@ -218,7 +225,8 @@ export function planDownload(download: Download, view: DownloadContext): void {
  * announced to peers.
  */
 export function handleRecordStored(download: Download, view: DownloadContext): void {
-  const { early, phase, index } = download;
+  const { early, phase, index, pushed } = download;
+  if (pushed !== null) pushed.acceptedAt = view.now;
   announceStart(download, view);
   if (early !== null) early.isRecordDurable = true;
   if (index !== null && (phase.kind === "preparing" || phase.kind === "blocks"))

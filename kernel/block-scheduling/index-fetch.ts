@@ -4,6 +4,7 @@
  * A request includes the checksums of an older index, so that the source can send a delta. A received index is
  * untrusted until a storage thread has hashed and parsed it.
  */
+import { copyOfBytes } from "../core/base/text.ts";
 import { type BlockSourceId, SLOT_BYTES } from "./blocks/block-states.ts";
 import {
   type Download,
@@ -26,7 +27,7 @@ import { bytesOfIndex } from "../core/index/cache.ts";
 import { findNonUtf8File } from "../core/index/format/non-utf8-names.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
 import type { MonoMs } from "../core/model/ids.ts";
-import type { Request } from "../core/wire/messages/message-types.ts";
+import type { Request, PushedIndex } from "../core/wire/messages/message-types.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../core/wire/packets/packet-codec.ts";
 import type { DiskRequest } from "../storage/disk-requests.ts";
 import type { DiskResult } from "../storage/disk-results.ts";
@@ -132,9 +133,11 @@ export function handleIndexFailure(
 export function acceptUploadedIndex(
   download: Download,
   holder: BlockSourceId,
-  text: Uint8Array,
+  { text, change }: PushedIndex,
   view: DownloadContext,
 ): void {
+  if (change !== undefined)
+    download.pushed = { ...change, holder, data: copyOfBytes(change.data), acceptedAt: null };
   if (download.phase.kind === "loading") download.indexFetch.uploadedIndex = { holder, text };
   else handleIndexText(download, holder, text, view);
 }

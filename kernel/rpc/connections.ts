@@ -232,6 +232,17 @@ export function handleConnClosed<Tag>(table: ConnectionTable<Tag>, id: ConnId, n
   return Array.from(conn.calls.values(), (call) => call.tag);
 }
 
+/** Prepares a connection for a client's next user. Returns the tags of our outstanding requests, which it will not answer. */
+export function resetConn<Tag>(table: ConnectionTable<Tag>, id: ConnId): readonly Tag[] {
+  const conn = table.conns.get(id);
+  if (conn === undefined) return [];
+  const tags = Array.from(conn.calls.values(), (call) => call.tag);
+  table.calls -= tags.length;
+  conn.calls.clear();
+  conn.compression.sendLevel = conn.compression.receiveLevel = COMPRESSION_LEVEL_MAX;
+  return tags;
+}
+
 /**
  * Sends a request. Returns false if the connection is closed or has reached its limit of outstanding requests.
  * @param now  the current time, if the response is to be used to measure the link

@@ -127,6 +127,7 @@ const KERNEL_INTERFACE = [
   "api.ts",
   "boundary/",
   "client/deployment/",
+  "client/pool/",
   "client/read/reader.ts",
   "client/records/",
   "client/survey/audit.ts",

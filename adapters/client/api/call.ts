@@ -1,6 +1,6 @@
 /**
- * One call of the library. Like a command, it has its own connections and its own reporter, so that concurrent calls cannot affect each
- * other's errors, and ending it closes every socket that it opened.
+ * One call of the library. Like a command, it has its own reporter and diagnostics, so that concurrent calls cannot affect each
+ * other's errors. It leases connections from its cluster's pool, and an interruption closes those.
  */
 import { setMaxListeners } from "node:events";
 import type { ServerName, UploaderReport } from "../../../kernel/boundary/upload-events.ts";
@@ -51,6 +51,9 @@ import type * as api from "./declarations.d.ts";
 const PROGRESS_INTERVAL_MS = 1_000;
 const READ_TIMEOUT_MS = 60_000;
 
+/** The default reason of an abort would capture a stack trace at the end of every call. */
+const CALL_ENDED = new DOMException("the call has ended", "AbortError");
+
 type ReportedError = { readonly code: string; readonly message: string };
 
 export class Call {
@@ -75,7 +78,12 @@ export class Call {
   constructor(configuration: Configuration, closed: AbortSignal, options: api.WriteOptions) {
     if (closed.aborted) throw usageError("the cluster is closed: call connect again");
     const { accessOptions, environment, keys, entryPoints, project } = configuration;
-    const access = new ClusterAccess(accessOptions.port, this.#controller.signal);
+    const access = new ClusterAccess(
+      accessOptions.port,
+      this.#controller.signal,
+      Date.now(),
+      configuration.pool,
+    );
     const warn = ({ reason, message }: AgentWarning | TlsNoticeMessage): void => this.#warn(reason, message);
     const notify = (notice: TlsNoticeMessage): void => {
       if (notice.reason !== "new_cluster" && notice.reason !== "outdated_fingerprint")
@@ -115,7 +123,7 @@ export class Call {
   /** Closes the call's connections, and stops its work. */
   readonly end = (): void => {
     for (const signal of [this.#closed, this.#options.signal]) signal?.removeEventListener("abort", this.end);
-    this.#controller.abort();
+    this.#controller.abort(CALL_ENDED);
   };
 
   /** Returns the user's keys, or throws if they cannot sign. */

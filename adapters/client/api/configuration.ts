@@ -1,6 +1,7 @@
 /** Resolves the options of `connect`: applies the project file, and loads the keys. */
 import { resolve } from "node:path";
 import { FEATURES } from "../../../kernel/core/features/feature.ts";
+import { ClientPool } from "../connection/client-pool.ts";
 import { ClusterAccess, type ClusterAccessOptions } from "../connection/cluster-access.ts";
 import { DEFAULT_PORT, HOST_EXAMPLES, validateHost } from "../input/hosts.ts";
 import { NO_KEY_CAUSE } from "../report/notices/upload-messages.ts";
@@ -23,6 +24,7 @@ import type * as api from "./declarations.d.ts";
 export type Configuration = Omit<ReadSettings, "access" | "deadlineMs"> & {
   readonly accessOptions: Omit<ClusterAccessOptions, "notify" | "warn" | "keys">;
   readonly environment: Readonly<Record<string, string | undefined>>;
+  readonly pool: ClientPool;
   readonly keys: readonly SigningKey[];
   /** Why nothing can be signed, or null. It is no error until a call deploys, because reading from an open cluster needs no key. */
   readonly keyProblem: string | null;
@@ -82,6 +84,7 @@ export async function loadConfiguration(options: api.ConnectOptions): Promise<Co
     entryPoints,
     features: FEATURES,
     project,
+    pool: new ClientPool(),
     accessOptions,
     environment,
     keys,

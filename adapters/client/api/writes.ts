@@ -160,7 +160,7 @@ export async function updateFile(
   const result = await changeFile(settings, reporter, call.signingKeys(), {
     mustExist: false,
     needsContent: true,
-    async prepare({ staged }, _, base) {
+    async prepare(_paths, _before, base) {
       call.mayHaveSent = false; // Every earlier attempt is known to have lost.
       const old = base.file === null ? undefined : decodeContent(base.file.bytes, file, options);
       [attempts, image] = [attempts + 1, base.index.image];
@@ -171,8 +171,7 @@ export async function updateFile(
       const bytes = encodeContent(returned, options.binary === true ? undefined : base.file?.bytes);
       if (base.file !== null && bytes.equals(base.file.bytes) && isConfirmedNewest(base))
         return { kind: "unchanged", message: "" };
-      writeFileSync(staged, bytes);
-      return null;
+      return bytes;
     },
   });
   const known = result.isApplied === undefined ? undefined : result.isApplied ? "applied" : "not_applied";

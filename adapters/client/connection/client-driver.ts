@@ -22,10 +22,10 @@ import { createDriver, type Driver } from "../../runtime/driver.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { createKeySigner, type Signature } from "../../crypto/ssh-keys/key-signer.ts";
 import type { PageClientOptions } from "../../net/http/page-client.ts";
-import type { Machine, Storage, BlockSink } from "../../runtime/ports.ts";
+import type { Machine, Storage, BlockSink, Ports } from "../../runtime/ports.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
-import { createWebSocketLinks } from "../../net/websocket/transport.ts";
 import { ClusterAccess } from "./cluster-access.ts";
+import { PooledSockets } from "./pooled-sockets.ts";
 
 export type ClientDriverOptions = {
   readonly access: ClusterAccess;
@@ -45,28 +45,27 @@ export type ClientDriverOptions = {
   readonly pages?: Pick<PageClientOptions, "onForbidden" | "pageMs" | "onTimeout">;
 };
 
+type SharedPorts = Pick<Ports, "digester" | "compressor" | "verifier">;
+let sharedPorts: Promise<SharedPorts> | null = null;
+
+async function createSharedPorts(): Promise<SharedPorts> {
+  return { digester: await createDigester(), compressor: createCompressor(), verifier: createVerifier() };
+}
+
 export async function runClientMachine(
   machine: Machine,
   { access, features, storage, keys = [], report = () => {}, stop, ready, taker, pages }: ClientDriverOptions,
 ): Promise<void> {
   const clock = createClock();
-  const digester = await createDigester();
-  const { dialler, names, signal } = access;
+  const shared = await (sharedPorts ??= createSharedPorts());
+  const { dialler, names, signal, pool } = access;
   signal.throwIfAborted();
   let abort = (): void => {};
   let driver: Driver | null = null;
   const requestStop = (): void => driver?.feed({ kind: "stop" });
-  const links = createWebSocketLinks({
-    localHost: "0.0.0.0",
-    features,
-    dialler,
-    events: {
-      open: (conn, address, side, offer) => driver?.feed({ kind: "conn_open", conn, address, side, offer }),
-      arriving: (conn) => driver?.feed({ kind: "arriving", conn }),
-      frame: (conn, bytes) => driver?.feed({ kind: "frame", conn, bytes }),
-      closed: (conn, why) => driver?.feed({ kind: "conn_closed", conn, why }),
-    },
-  });
+  const sockets = pool.sockets.get(features.join()) ?? new PooledSockets(features, pool.memory);
+  pool.sockets.set(features.join(), sockets);
+  const lease = sockets.lease(machine, dialler, (event) => driver?.feed(event));
   try {
     await new Promise<void>((stopped, reject) => {
       access.onFailure = reject;
@@ -75,7 +74,7 @@ export async function runClientMachine(
       const step: Machine["step"] = (event, at) => {
         if (driver === null) return []; // Ports still complete their work after the run has ended.
         try {
-          return machine.step(event, at);
+          return lease.step(event, at);
         } catch (bug) {
           // In a socket's callback, this would be uncaught, and would end the program that uses the library.
           driver = null;
@@ -87,10 +86,9 @@ export async function runClientMachine(
         { ...machine, step },
         {
           clock,
-          links,
+          links: lease.links,
           storage: storage ?? { run: () => assert(false, "a machine that uses the disk is given storage") },
-          digester,
-          compressor: createCompressor(),
+          ...shared,
           names,
           signer: {
             sign: (payloads, done) => void signAll(keys, payloads, access).then(done, reject),
@@ -100,7 +98,6 @@ export async function runClientMachine(
           ...(taker === undefined ? {} : { taker }),
           ready: () => ready?.((event) => driver?.feed(event)),
           stopped,
-          verifier: createVerifier(),
           pages: access.createPageClient({ bytesMax: LIST_PAGE_BYTES_MAX, ...pages }),
           datagrams: { send: () => assert(false, "only servers send datagrams") },
         },
@@ -112,7 +109,8 @@ export async function runClientMachine(
     signal.removeEventListener("abort", abort);
     stop?.removeEventListener("abort", requestStop);
     driver = null;
-    links.closeAll();
+    lease.end();
+    if (!signal.aborted) pool.markUsed();
     clock.close();
   }
 }
@@ -122,12 +120,14 @@ export async function runSurveyMachine(
   access: ClusterAccess,
   pages: ClientDriverOptions["pages"] = {},
 ): Promise<SurveyState> {
-  const state = createSurvey(config, now());
-  await runClientMachine(
-    { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
-    { access, features: [], pages },
-  );
-  return state;
+  return access.pool.limit("survey", config.deadlineMs, access.signal, async (deadlineMs) => {
+    const state = createSurvey({ ...config, deadlineMs }, now());
+    await runClientMachine(
+      { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
+      { access, features: [], pages },
+    );
+    return state;
+  });
 }
 
 async function signAll(

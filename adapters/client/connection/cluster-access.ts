@@ -28,6 +28,7 @@ import { quoted } from "../report/text-formatting.ts";
 import { type PageClientOptions, createPageClient } from "../../net/http/page-client.ts";
 import { type TlsNoticeMessage, formatTlsNotice } from "../report/notices/tls-notices.ts";
 import { createHostResolver } from "../../net/dns/host-lookup.ts";
+import { ClientPool } from "./client-pool.ts";
 import { ConnectionDiagnostics } from "./diagnostics.ts";
 
 export type ClusterAccessOptions = KeySelection & {
@@ -69,7 +70,8 @@ export class ClusterAccess {
   /** The start of the command or the call that owns this object, in Unix milliseconds. */
   readonly startedAt: number;
   readonly diagnostics = new ConnectionDiagnostics();
-  /** Closes every socket, and makes all running and later work fail with the signal's reason. */
+  readonly pool: ClientPool;
+  /** Closes the sockets in use, and makes all running and later work fail with the signal's reason. */
   readonly signal: AbortSignal;
   /** The port for hosts that are given without one. */
   port: number;
@@ -86,7 +88,13 @@ export class ClusterAccess {
   #promptEndedAt = 0;
   #promptFinished: Promise<unknown> = Promise.resolve();
 
-  constructor(port: number, signal = new AbortController().signal, startedAt = Date.now()) {
+  constructor(
+    port: number,
+    signal = new AbortController().signal,
+    startedAt = Date.now(),
+    pool = new ClientPool(),
+  ) {
+    this.pool = pool;
     this.startedAt = startedAt;
     this.port = port;
     this.signal = signal;
@@ -107,7 +115,8 @@ export class ClusterAccess {
   };
 
   createPageClient(options: Partial<PageClientOptions>): HttpPort {
-    return createPageClient({ localHost: "0.0.0.0", ...options, dialler: this.dialler, signal: this.signal });
+    const { dialler, signal, pool } = this;
+    return createPageClient({ localHost: "0.0.0.0", ...options, dialler, signal, idleAgents: pool.agents });
   }
 
   /** Extends the time limit of a query by the time that a proxy, if there is one, may take to open its tunnels. */

@@ -4,6 +4,8 @@
  * The next command then downloads and parses only the difference. The reconstructed index is verified against its own
  * digest.
  */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { ParsedIndexText } from "../../../kernel/core/index/format/incremental-parse.ts";
@@ -15,10 +17,9 @@ import {
 } from "../../../kernel/storage/source/scan-cache-file.ts";
 import { byteString } from "../../../kernel/core/base/text.ts";
 import { selectFileSystem } from "../../disk/select-file-system.ts";
-import type { Storage } from "../../runtime/ports.ts";
 import type { RealFileSystem } from "../../disk/port/file-system.ts";
 import { createCacheDirectory, touchCacheFile, indexCacheFileOf } from "./scan-cache.ts";
-import { createSourceStorage } from "./source-storage.ts";
+import { createSourceStorage, type SourceStorage } from "./source-storage.ts";
 
 /** An index smaller than this is not cached, because downloading it in full is as fast as downloading a delta. */
 const CACHED_BYTES_MIN = 64 * 1024;
@@ -27,19 +28,32 @@ const FOOTER_BYTES = 65;
 /**
  * The cached index text to pass to a reader, and a storage wrapper that caches the index which the reader downloads.
  */
-export type PathIndexCache = { readonly last: { readonly last?: Uint8Array }; readonly storage: Storage };
+export type PathIndexCache = {
+  readonly last: { readonly last?: Uint8Array };
+  readonly storage: SourceStorage;
+};
+
+let fileSystem: Promise<RealFileSystem> | null = null;
+
+/** One instance serves all caches, because each use is synchronous. */
+function cacheFileSystem(): Promise<RealFileSystem> {
+  return (fileSystem ??= selectFileSystem());
+}
 
 /** Opens the index cache for a path. If `isEnabled` is false, the cache directory is neither read nor written. */
 export async function openIndexCache(path: VPath, isEnabled: boolean): Promise<PathIndexCache> {
   const disk = await createSourceStorage(1);
   const cacheFile = isEnabled ? indexCacheFileOf(path) : null;
   if (cacheFile === null) return { last: {}, storage: disk };
-  const fs = await selectFileSystem();
-  const cached = runRoutine(fs, readScanCache(cacheFile));
+  const fs = await cacheFileSystem();
+  const cached = existsSync(join(cacheFile.folder, cacheFile.file))
+    ? runRoutine(fs, readScanCache(cacheFile))
+    : null;
   fs.closeRoots();
   let previous: ParsedIndexText | null =
     cached === null || cached.text.length === 0 ? null : { text: cached.text, index: cached.tree };
-  const storage: Storage = {
+  const storage: SourceStorage = {
+    close: disk.close,
     run(request, done) {
       if (request.kind !== "check_index") return disk.run(request, done);
       const { text } = request;
@@ -65,8 +79,8 @@ export async function openIndexCache(path: VPath, isEnabled: boolean): Promise<P
  * or parse it.
  */
 export async function cacheUploadedIndex(path: VPath, uploaded: ParsedIndexText): Promise<void> {
-  const cacheFile = indexCacheFileOf(path);
-  if (cacheFile !== null) writeToCache(await selectFileSystem(), cacheFile, uploaded);
+  const cacheFile = uploaded.text.length < CACHED_BYTES_MIN ? null : indexCacheFileOf(path);
+  if (cacheFile !== null) writeToCache(await cacheFileSystem(), cacheFile, uploaded);
 }
 
 /** Writes an index to the cache. Returns false if the index is too small or has an unsupported format. */

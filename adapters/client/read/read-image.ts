@@ -48,8 +48,11 @@ export async function readImage(
   trust: TrustPolicy,
   hooks: Pick<ClientDriverOptions, "stop" | "report"> = {},
 ): Promise<ReadResult> {
-  const { run, startedAt } = await prepareReader(path, wanted, options, trust);
-  const result = await run(hooks);
+  const [{ pool, signal }, startedAt] = [options.access, performance.now()];
+  const result = await pool.limit("read", options.deadlineMs, signal, async (deadlineMs) => {
+    const { run } = await prepareReader(path, wanted, { ...options, deadlineMs }, trust);
+    return run(hooks);
+  });
   if (result.ok || hooks.stop?.aborted === true) return result;
   if (result.code === "not_signed" && options.asksOthers !== false)
     return withSignerDetail(result, path, options, trust);
@@ -65,13 +68,22 @@ export async function prepareReader(path: VPath, wanted: ReadTarget, source: Rea
   const startedAt = performance.now();
   const from = { entryPoints, deadlineMs, asksOthers, features, wantsNewest: source.wantsNewest === true };
   const { last, storage } = await openIndexCache(path, source.keepsIndex === true);
-  const config = { path, version, wanted, ...(attempt && { attempt }), ...trust, ...from, ...last };
+  const config = {
+    path,
+    version,
+    wanted,
+    ...(attempt && { attempt }),
+    ...trust,
+    ...from,
+    ...last,
+    memory: access.pool.memory,
+  };
   const state = createReader(config, randomBytes(16).toString("hex"), now());
   const run = async (hooks: Partial<ClientDriverOptions>): Promise<ReadResult> => {
     await runClientMachine(
       { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
       { access, features, storage, ...hooks },
-    );
+    ).finally(storage.close);
     return readResultOf(state) ?? errorResult("unreachable");
   };
   return { state, startedAt, run };

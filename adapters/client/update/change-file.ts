@@ -5,7 +5,7 @@
  * changed meanwhile. The other files are not downloaded, because the servers already have them.
  * `kernel/client/update/change.ts` decides when to read, upload and redo.
  */
-import { statSync } from "node:fs";
+import { lstatSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
@@ -15,6 +15,7 @@ import {
   type ChangeSettings,
   type PreparedChange,
   type SupersededAttempt,
+  isSmallChange,
 } from "../../../kernel/client/update/change.ts";
 import type { BaseVersion } from "../../../kernel/client/update/read-base.ts";
 import type { ReplaceResult } from "../../../kernel/client/update/replace.ts";
@@ -82,6 +83,7 @@ export type FileChangeResult = {
   | { readonly kind: "uploaded"; readonly ended: UploadRunResult }
 );
 
+/** The temporary directory is created when one of its paths is first used. */
 export type StagingPaths = {
   /** The path of the file within the deployed directory. */
   readonly name: string;
@@ -99,14 +101,14 @@ export type FileChangeStrategy = {
   readonly needsContent?: boolean;
   readonly prompt?: Prompt | undefined;
   /**
-   * Writes the staged copy, and resolves to null if it is ready to upload. `before` is the base version of the
+   * Resolves to the new contents, or to null after writing them to the staged copy. `before` is the base version of the
    * previous, superseded attempt.
    */
   readonly prepare: (
     paths: StagingPaths,
     before: BaseVersion | null,
     now: BaseVersion,
-  ) => Promise<FileChangeResult | null>;
+  ) => Promise<FileChangeResult | Uint8Array | null>;
   /** Called after a failure. If it returns a message about unsaved edits, the temporary directory is kept. */
   readonly describeUnsavedEdits?: (paths: StagingPaths) => string | null;
   /** Rewrites a report before it is shown to the user. */
@@ -129,23 +131,33 @@ export async function changeFile(
   strategy: FileChangeStrategy,
 ): Promise<FileChangeResult> {
   const name = textOfByteString(command.file) ?? command.file;
-  const temporary = createTemporaryDirectory("ciruela-file-");
-  if (!temporary.ok) return { kind: "failed", code: "source", message: temporary.detail };
-  const directory = temporary.value;
+  let directory = null as string | null;
+  function ensureDirectory(): string {
+    if (directory !== null) return directory;
+    const temporary = createTemporaryDirectory("ciruela-file-");
+    if (!temporary.ok) throw new UnstageablePath(temporary.detail);
+    directory = temporary.value;
+    createPathStager(join(directory, "tree"))(command.file);
+    return directory;
+  }
   const context: FileChangeContext = {
     ...strategy,
     command,
     keys,
     reporter,
     name,
-    directory,
     isIncluded: false,
-    staged: join(directory, "tree", name),
+    get directory() {
+      return ensureDirectory();
+    },
+    get staged() {
+      return join(ensureDirectory(), "tree", name);
+    },
   };
   let isDone = false;
   const attempt = async (): Promise<FileChangeResult> => {
     try {
-      createPathStager(join(directory, "tree"))(command.file);
+      if (strategy.needsContent !== true) ensureDirectory();
       const result = await applyAndUpload(context);
       isDone = result.kind === "unchanged" || (result.kind === "uploaded" && result.ended.succeeded);
       return result;
@@ -156,6 +168,7 @@ export async function changeFile(
     }
   };
   const result = await runWithCleanup(attempt, (exited) => {
+    if (directory === null) return;
     const message = isDone ? null : (strategy.describeUnsavedEdits?.(context) ?? null);
     if (message === null) removeQuietly(directory);
     // After a signal, the final JSON object has already been printed, and nothing may follow it.
@@ -233,14 +246,24 @@ async function stageChange(
   previous: SupersededAttempt | null,
   trust: TrustPolicy,
 ): Promise<PreparedChange<FileChangeResult>> {
-  const { directory, staged } = context;
   const { index, text, file } = base;
-  const source = join(directory, "tree") as RootName;
+  const inMemory = "" as RootName;
   const refusal = await checkSigner(context, base, trust);
   if (refusal === null && previous?.isIncluded === true)
-    return { kind: "ready", source: { source, prepared: { tree: index, runs: [] } } };
-  const exit = refusal ?? (await context.prepare(context, previous?.base ?? null, base));
-  if (exit !== null) return { kind: "exit", exit };
+    return { kind: "ready", source: { source: inMemory, prepared: { tree: index, runs: [] } } };
+  const prepared = refusal ?? (await context.prepare(context, previous?.base ?? null, base));
+  if (prepared !== null && "kind" in prepared) return { kind: "exit", exit: prepared };
+  const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
+  if (
+    file !== null &&
+    isSmallChange(base, context.command.file, prepared?.length ?? sizeOfRegularFile(context.staged))
+  ) {
+    const bytes = new Uint8Array(prepared ?? readFileSync(context.staged));
+    const content = { file: context.command.file, bytes, executable: file.executable };
+    return { kind: "ready", source: { source: inMemory, base: index, baseText, content } };
+  }
+  const { directory, staged } = context;
+  if (prepared !== null) writeFileSync(staged, prepared);
   const isExecutable = file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
   setExecutable(staged, isExecutable);
   if (file === null && previous === null && context.name.startsWith(`${context.command.path}/`))
@@ -254,8 +277,12 @@ async function stageChange(
       "`ciruela patch --set-exec PATH`",
       context.reporter,
     );
-  const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
-  return { kind: "ready", source: { source, base: index, baseText } };
+  return { kind: "ready", source: { source: join(directory, "tree") as RootName, base: index, baseText } };
+}
+
+function sizeOfRegularFile(path: string): number {
+  const stats = lstatSync(path);
+  return stats.isFile() ? stats.size : 0;
 }
 
 /** Checks the signer of the base version, prompting if possible. Returns null if the change may proceed. */
@@ -264,6 +291,7 @@ async function checkSigner(
   { index, origin }: BaseVersion,
   trust: TrustPolicy,
 ): Promise<FileChangeResult | null> {
+  if (origin.signers.length > 0) return null;
   const scope = trustScopeOf(command, command.path);
   const { image } = index;
   const base = { scope, image, trust, signer: await lookUpSigner(scope, image, origin, trust) };

@@ -79,7 +79,13 @@ function sourceOptionsOf(
   return retention.dropsRetained ? [...words, "--drop-retained"] : words;
 }
 
-export async function runUpload(
+/** Runs the uploader as soon as the pool's limit allows. */
+export const runUpload: typeof runUploader = (uploads, options, ...rest) =>
+  options.access.pool.limit("upload", options.deadlineMs, options.access.signal, (deadlineMs) =>
+    runUploader(uploads, { ...options, deadlineMs }, ...rest),
+  );
+
+async function runUploader(
   uploads: readonly UploadJob[],
   options: UploadSettings,
   progressMs: number,
@@ -108,6 +114,7 @@ export async function runUpload(
     deadlineMs: options.deadlineMs,
     confirm: options.confirm,
     progressMs,
+    memory: options.access.pool.memory,
     features: options.features,
     lookMs: Math.min(options.access.withTunnelTime(STATUS_TIMEOUT_MS), options.deadlineMs),
     tunnelMs: options.access.withTunnelTime(0),

@@ -44,6 +44,8 @@ const { O_CLOEXEC, O_NOFOLLOW, O_DIRECTORY, O_NONBLOCK, O_RDONLY, O_RDWR, O_CREA
 };
 const FILE_MODE = 0o644;
 const DIRECTORY_MODE = 0o755;
+/** Scratch space within one call, which all instances of a thread share. */
+const buffer = Buffer.alloc(READ_BUFFER_BYTES);
 
 export type RealFileSystem = FileSystem & {
   /**
@@ -73,7 +75,6 @@ export async function createFileSystem(
   const unpinnedRoots = new Map<RootName, OpenRoot>();
   const staleHandles: Handle[] = [];
   const syncWatches = createSyncWatches(watchMemory);
-  const buffer = Buffer.alloc(READ_BUFFER_BYTES);
   const performContentCall = createContentCallHandler(blake2b, buffer, onRead);
   const manyFiles = createBatchCallHandler(blake2b, buffer, {
     lastStat,

@@ -2,20 +2,20 @@
  * HTTP client that fetches a server's status pages, with limits on time and size. Any status other than 200 counts as a
  * failure.
  */
-import { Agent, type ClientRequestArgs, request as ask } from "node:http";
+import { Agent, request as ask } from "node:http";
 import { isIP } from "node:net";
 import type { Duplex } from "node:stream";
 import { BASES_PAGE_BYTES_MAX, PAGE_TIMEOUT_MS } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { type Address, parseMachineId, type UnixMs } from "../../../kernel/core/model/ids.ts";
 import { MACHINE_HEADER, type ResponseInfo } from "../../../kernel/boundary/status/relay.ts";
-import { isUsablePort, splitAddress, normaliseAddress } from "../address.ts";
-import type { Tunnel } from "../proxy/tunnel.ts";
+import { isUsablePort, splitAddress } from "../address.ts";
 import { startTimeout } from "../pause-aware-timeout.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
 import { isHandshakeTimeout } from "../tls/connect.ts";
 import { type Dialler, learnClusterKeys, shouldRetryRequest } from "../tls/dialler.ts";
 import { PROOF_HEADER } from "../../crypto/auth/proof-header.ts";
-import { destroyOnAbort } from "../abort.ts";
+import { destroyOnAbort, keepAfterAbort } from "../abort.ts";
+import { type IdleAgents, PageAgents } from "./page-agents.ts";
 
 /** Extended timeout for a large page, if at least `SHORT_PAGE_BYTES` have arrived within the normal timeout. */
 const LONG_PAGE_TIMEOUT_MS = 20_000;
@@ -25,8 +25,7 @@ const LONG_PAGE_TIMEOUT_MS = 20_000;
  */
 const SHORT_PAGE_BYTES = 1024 * 1024;
 const HEADER_BYTES_MAX = 8 * 1024;
-/** An idle keep-alive connection is closed after this time. */
-const IDLE_TIMEOUT_MS = 20_000;
+const IDLE_AGENTS_MAX = 2;
 /** Node throws if a path or host contains characters outside this range. */
 const PRINTABLE_ASCII = /^[!-~]+$/;
 
@@ -41,6 +40,8 @@ export type PageClientOptions = {
   readonly localHost: string;
   /** Reuses connections for later requests to the same server, which halves the CPU time. */
   readonly keepAlive?: boolean;
+  /** The client takes its agents from this list, and returns them whenever it has no request in flight. */
+  readonly idleAgents?: IdleAgents;
   /** Maximum size of a page. Defaults to the limit that applies between servers. */
   readonly bytesMax?: number;
   /** Timeout for a small page. Defaults to `PAGE_TIMEOUT_MS`. */
@@ -57,99 +58,38 @@ export type PageClientOptions = {
   readonly onForbidden?: (address: Address, path: string) => void;
 };
 
-/**
- * Maximum number of TLS sessions to one server. Each session needs a signature, for which an SSH agent may prompt the
- * user.
- */
-const SESSIONS_MAX = 2;
-
-/**
- * An HTTP agent whose connections are TLS sessions, each with its own proof. It always uses keep-alive, since
- * handshakes are costly.
- */
-class SessionAgent extends Agent {
-  readonly #dialler: Dialler;
-  readonly #proofs = new WeakMap<Duplex, string>();
-
-  constructor(dialler: Dialler) {
-    super({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1, maxSockets: SESSIONS_MAX });
-    this.#dialler = dialler;
-  }
-
-  override createConnection(
-    { host, port, localAddress }: ClientRequestArgs,
-    created: (error: Error | null, socket: Duplex) => void,
-  ): undefined {
-    this.#dialler.open(normaliseAddress(host ?? "", Number(port)), localAddress).then(
-      ({ socket, proof }) => {
-        if (proof !== null) this.#proofs.set(socket, proof);
-        created(null, socket);
-      },
-      (error: Error) => created(error, undefined as never),
-    );
-  }
-
-  proofOf(socket: Duplex): string | undefined {
-    return this.#proofs.get(socket);
-  }
-}
-
-/** An HTTP agent for plaintext requests through a proxy. It always uses keep-alive, since a tunnel may be slow to open. */
-class TunnelAgent extends Agent {
-  readonly #tunnel: Tunnel;
-
-  constructor(tunnel: Tunnel) {
-    super({ keepAlive: true, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: SESSIONS_MAX });
-    this.#tunnel = tunnel;
-  }
-
-  override createConnection(
-    { host, port }: ClientRequestArgs,
-    created: (error: Error | null, socket: Duplex) => void,
-  ): undefined {
-    this.#tunnel(normaliseAddress(host ?? "", Number(port))).then(
-      (socket) => created(null, socket),
-      (error: Error) => created(error, undefined as never),
-    );
-  }
-}
+/** Connections that have carried a request. Node's `reusedSocket` is wrongly false if the request had to wait for the socket. */
+const used = new WeakSet<Duplex>();
 
 export function createPageClient(options: PageClientOptions): HttpPort {
-  const { dialler, signal, keepAlive = false, pageMs = PAGE_TIMEOUT_MS } = options;
+  const { dialler, signal, idleAgents, keepAlive = false, pageMs = PAGE_TIMEOUT_MS } = options;
   const bytesMax = options.bytesMax ?? BASES_PAGE_BYTES_MAX;
-  const direct = keepAlive ? new Agent({ keepAlive, timeout: IDLE_TIMEOUT_MS, maxFreeSockets: 1 }) : false;
-  const plain = dialler?.tunnel === undefined ? direct : new TunnelAgent(dialler.tunnel);
-  const secure = dialler === undefined ? null : new SessionAgent(dialler);
-  /**
-   * Connections that have carried a request. Node's `reusedSocket` is wrongly false if the request had to wait for the
-   * socket.
-   */
-  const used = new WeakSet<Duplex>();
+  let current: PageAgents | null = null;
+  let requests = 0;
   let buffered = 0;
   const isWildcardHost = options.localHost === "0.0.0.0" || options.localHost === "::";
 
   function get(
     address: Address,
     path: string,
-    agent: SessionAgent | null,
+    agents: PageAgents,
+    agent: Agent | null,
     timeoutMs: number,
     done: Parameters<HttpPort["get"]>[2],
   ): void {
     const { host, port } = splitAddress(address);
+    const { plain, secure } = agents;
     let isFinished = false;
     let size = 0;
     let cancelTimeout = (): void => {};
     let info: ResponseInfo = {};
-    const finish = (
-      body: Uint8Array | null,
-      date?: UnixMs,
-      retryAgent: SessionAgent | "no" | null = "no",
-    ) => {
+    const finish = (body: Uint8Array | null, date?: UnixMs, retryAgent: Agent | "no" | null = "no") => {
       if (isFinished) return;
       isFinished = true;
       cancelTimeout();
       buffered -= size;
-      if (retryAgent !== "no" && signal?.aborted !== true) get(address, path, retryAgent, timeoutMs, done);
+      if (retryAgent !== "no" && signal?.aborted !== true)
+        get(address, path, agents, retryAgent, timeoutMs, done);
       else done(body, date, info);
       if ((agent === null && plain === false) || body === null) request.destroy();
     };
@@ -184,7 +124,11 @@ export function createPageClient(options: PageClientOptions): HttpPort {
         else parts.push(part);
       });
       const date = parseDateHeader(response.headers.date);
-      response.on("end", () => complete(new Uint8Array(Buffer.concat(parts)), date));
+      const { socket } = response;
+      response.on("end", () => {
+        if (idleAgents !== undefined) keepAfterAbort(socket);
+        complete(new Uint8Array(Buffer.concat(parts)), date);
+      });
       response.on("error", () => finish(null));
     });
     // This timeout covers the whole exchange. A socket timeout would restart with every byte received.
@@ -205,15 +149,15 @@ export function createPageClient(options: PageClientOptions): HttpPort {
     request.once("socket", (socket) => {
       isReused = used.has(socket);
       used.add(socket);
-      if (!isReused) destroyOnAbort(socket, signal);
+      destroyOnAbort(socket, signal);
     });
     request.on("error", (error) =>
       isHandshakeTimeout(error) ? onTimeout() : finish(null, undefined, isReused ? agent : "no"),
     );
-    if (agent === null && plain === direct) return begin();
+    if (agent === null && dialler?.tunnel === undefined) return begin();
     // A TLS session or a tunnel has its own time limit, so start ours once it is open.
     request.once("socket", (socket) => {
-      const proof = agent?.proofOf(socket);
+      const proof = agents.proofs.get(socket);
       if (proof !== undefined) request.setHeader(PROOF_HEADER, proof);
       begin();
     });
@@ -231,8 +175,18 @@ export function createPageClient(options: PageClientOptions): HttpPort {
         setImmediate(done, null);
         return;
       }
-      const agent = dialler?.wantsTls(address, tls) === true ? secure : null;
-      get(address, path, agent, extendedTimeout ? 2 * pageMs : pageMs, done);
+      const agents = (current ??=
+        idleAgents?.pop() ?? new PageAgents(dialler, idleAgents ? "pooled" : keepAlive));
+      agents.dialler = dialler;
+      requests += 1;
+      const agent = dialler?.wantsTls(address, tls) === true ? agents.secure : null;
+      get(address, path, agents, agent, extendedTimeout ? 2 * pageMs : pageMs, (...result) => {
+        done(...result);
+        if (--requests > 0 || idleAgents === undefined) return;
+        current = null;
+        if (signal?.aborted === true || idleAgents.length >= IDLE_AGENTS_MAX) agents.destroy();
+        else idleAgents.push(agents);
+      });
     },
   };
 }

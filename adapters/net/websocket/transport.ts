@@ -19,6 +19,7 @@ import {
 import type { Features } from "../../../kernel/core/features/feature.ts";
 import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
+import { keepAfterAbort } from "../abort.ts";
 import { formatAddress, networkOf, unmapIPv4, splitAddress } from "../address.ts";
 import { createConnectionLimiter } from "../tcp/connection-limiter.ts";
 import { bytesSentOf } from "../tcp/socket-internals.ts";
@@ -57,6 +58,7 @@ const PARTIAL_ALLOWANCE_BYTES = 64 * 1024; // Partial-message allowance per conn
 const PARTIAL_BYTES_MAX = 16 * 1024 * 1024; // Shared limit for partial messages beyond that allowance.
 const INDEX_BYTES_MAX = 160 * 1024 * 1024; // Shared limit when an index is expected: 1.5 times the largest message.
 const INDEX_WAIT_MS = 90_000; // After this time, no download still waits for a requested index.
+const IDLE_PING = Buffer.from("idle");
 
 export type LinkEvents = {
   /**
@@ -78,7 +80,10 @@ export type LinkEvents = {
   readonly closed: (conn: ConnId, why: CloseReason) => void;
 };
 
-export type WebSocketLinks = ConnectionPort & {
+export type WebSocketLinks = Omit<ConnectionPort, "dial"> & {
+  dial(conn: ConnId, address: Address, tls?: boolean, dialler?: Dialler): void;
+  /** Allows the server to close the connection if it needs the slot. The next message revokes that. */
+  markIdle(conn: ConnId): void;
   /**
    * Accepts an HTTP upgrade of the path `/`. Any request that is not one of our WebSockets gets an HTTP error.
    *
@@ -114,6 +119,8 @@ export type LinkOptions = {
   readonly dialler?: Dialler | undefined;
   /** Returns extra headers for the upgrade response to a client with this proof. */
   readonly headersFor?: (proof: AuthProof | null) => Readonly<Record<string, string>>;
+  /** If true, an open connection outlives its dialler's signal, and does not keep the process alive. */
+  readonly isPooled?: boolean;
   readonly events: LinkEvents;
 };
 
@@ -150,7 +157,7 @@ type WebSocketConnection = {
 type MemoryBudget = { bytes: number; readonly bytesMax: number };
 
 export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
-  const { events, dialler, localHost } = options;
+  const { events, localHost } = options;
   const localAddress = localHost === "0.0.0.0" || localHost === "::" ? undefined : localHost;
   const links = new Map<ConnId, WebSocketConnection>();
   const acceptor = new WebSocketServer({
@@ -287,6 +294,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   function listen(link: WebSocketConnection, wire: Duplex): void {
     link.wire = wire;
     link.raw = rawSocketOf(wire);
+    if (options.isPooled === true) {
+      keepAfterAbort(wire);
+      link.raw?.unref();
+    }
     wire.on("error", () => {
       if (link.why === "closed") link.why = "broken"; // `ws` reports a reset as an ordinary close.
     });
@@ -355,7 +366,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     return link;
   }
 
-  function dial(conn: ConnId, address: Address, tls: boolean): void {
+  function dial(conn: ConnId, address: Address, tls: boolean, dialler: Dialler | undefined): void {
     let offer: string | undefined;
     let proved: AuthProof | null = null;
     let deadline: NodeJS.Timeout | undefined;
@@ -390,7 +401,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     socket.on("close", () => clearTimeout(deadline));
     socket.on("unexpected-response", (_, { statusCode }) => {
       if (dialler !== undefined && shouldRetryRequest(dialler, address, statusCode, tls))
-        dial(conn, address, true);
+        dial(conn, address, true, dialler);
       terminate(link, "refused");
     });
     let wire: Duplex | null = null;
@@ -409,9 +420,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   }
 
   return {
-    dial(conn, address, tls = false) {
-      dial(conn, address, dialler?.wantsTls(address, tls) === true);
+    dial(conn, address, tls = false, dialler = options.dialler) {
+      dial(conn, address, dialler?.wantsTls(address, tls) === true, dialler);
     },
+    markIdle: (conn) => links.get(conn)?.socket.ping(IDLE_PING),
     send(conn, bytes, sent, requestsIndex) {
       const link = links.get(conn);
       if (link === undefined || link.socket.readyState !== WebSocket.OPEN) return;
@@ -456,11 +468,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
         const { remoteAddress = "0.0.0.0", remotePort = 0 } = request.socket;
         const link = register({ conn, host: networkOf(unmapIPv4(remoteAddress)) }, upgraded, "closed", 0);
         listen(link, socket);
-        slot.markIdle(() => terminate(link, "broken"));
-        upgraded.once("message", () => {
-          slot.markBusy();
-          onFirstMessage();
-        });
+        const markIdle = (): void => slot.markIdle(() => terminate(link, "broken"));
+        markIdle();
+        upgraded.on("ping", (data) => data.equals(IDLE_PING) && markIdle());
+        upgraded.on("message", slot.markBusy).once("message", onFirstMessage);
         const offer = featureOfferOf(request);
         if (offer === undefined) lastLegacyAcceptAt = link.lastSeenAt;
         events.open(conn, formatAddress(remoteAddress, remotePort), "accepted", offer, proof);

@@ -175,6 +175,23 @@ export function handleBlockResponse(
   writeReceivedBlocks(download, holder, parts, response, view);
 }
 
+/** Writes the block that came with the offer. Like any other, it is verified by the write, and requested if that fails. */
+export function writePushedBlock(download: FetchingDownload, view: DownloadContext): void {
+  const { pushed, index } = download;
+  if (!pushed?.data || pushed.block >= index.blockCount) return;
+  const { holder, block, data } = pushed;
+  const location = locateBlock(index, block);
+  pushed.data = null;
+  if (location.length === data.length)
+    writeReceivedBlocks(
+      download,
+      holder,
+      [{ block, location, start: 0 }],
+      { presentBits: null, data, stream: undefined },
+      view,
+    );
+}
+
 /** Handles a failed block request: requeues its blocks, and backs off its source or falls back to single requests. */
 export function handleBlockFailure(
   download: Download,

@@ -116,6 +116,11 @@ export function beginBlockFetch(state: ReaderState, found: VerifiedIndex): void 
   const entry = findFile(index, wanted.file);
   if (entry < 0 && wanted.mustExist) return failRead(state, "no_such_file", name);
   if (entry < 0) return completeRead(state, found, null);
+  if (found.content?.file === wanted.file)
+    return completeRead(state, found, {
+      bytes: found.content.bytes.slice(),
+      executable: found.content.executable,
+    });
   const first = firstBlockOf(index, entry);
   const count = wanted.mustExist || wanted.needsContent === true ? firstBlockOf(index, entry + 1) - first : 0;
   state.fetching = createReaderFetchState(first, count);

@@ -1,10 +1,13 @@
 /**
  * Finds out whether the version that a server returned is the newest among a majority of the voters, so that a change is
- * not based on the copy of a lagging server. The request runs in parallel with the request for the index.
+ * not based on the copy of a lagging server. The request runs in parallel with the request for the index. If this client
+ * has deployed a version of the path, the index is requested only after the voters have named another one.
  */
 import type { ConnId } from "../../core/model/ids.ts";
 import type { Response } from "../../core/wire/messages/message-types.ts";
+import { compareVersions } from "../../reconciliation/version.ts";
 import { connSupports, sendRpcRequest } from "../../rpc/connections.ts";
+import type { WrittenVersion } from "../pool/server-memory.ts";
 import { beginBlockFetch } from "./block-fetcher.ts";
 import { type ReaderState, type VerifiedIndex, requestDeadlineOf } from "./state.ts";
 
@@ -18,15 +21,25 @@ export function beginQuorumRead(state: ReaderState, conn: ConnId): void {
   if (wantsNewest !== true || !connSupports(links, conn, "votes")) return;
   const request = { type: "Outcome", path, attempt, waitMs: WAIT_MS } as const;
   if (sendRpcRequest(links, conn, request, requestDeadlineOf(state), { conn, what: "newest" }, effects))
-    state.quorumRead = { kind: "pending", verified: null };
+    state.quorumRead = { kind: "pending", verified: null, written: writtenVersionOf(state, conn) };
 }
 
-export function handleQuorumResponse(state: ReaderState, response: Response): void {
-  if (state.quorumRead?.kind !== "pending") return;
-  const { verified } = state.quorumRead;
+/** Handles the voters' response. Returns the client's own version if the server has it and it is still the newest. */
+export function handleQuorumResponse(state: ReaderState, response: Response): WrittenVersion | null {
+  if (state.quorumRead?.kind !== "pending") return null;
+  const { verified, written } = state.quorumRead;
   const read = response.type === "Outcome" && response.outcome.kind === "read" ? response.outcome : null;
   state.quorumRead = read?.newest ? { kind: "read", newest: read.newest, verdict: read.verdict } : null;
   if (verified !== null) continueAfterQuorumRead(state, verified);
+  if (written === undefined || read?.newest?.address !== null || read.arriving !== null) return null;
+  return compareVersions(read.newest, written.version) === 0 ? written : null;
+}
+
+/** Returns the version that the client has deployed, if the voters can confirm it on this connection. */
+export function writtenVersionOf({ config, links }: ReaderState, conn: ConnId): WrittenVersion | undefined {
+  return config.wantsNewest === true && connSupports(links, conn, "votes")
+    ? config.memory?.written.get(config.path)
+    : undefined;
 }
 
 /** Continues with a verified index, as soon as the quorum read has finished. */

@@ -15,9 +15,17 @@
  */
 import type { Effect } from "../../boundary/effect.ts";
 import type { CloseReason, Event } from "../../boundary/event.ts";
-import { type ConnId, type MonoMs, type Now, type OpId, parentOf } from "../../core/model/ids.ts";
+import {
+  type ConnId,
+  type MonoMs,
+  type Now,
+  type OpId,
+  parentOf,
+  type Address,
+} from "../../core/model/ids.ts";
 import { parseJsonPage } from "../../boundary/status/status-page-parser.ts";
 import { shuffle } from "../../core/base/prng.ts";
+import { forgetWritten } from "../pool/server-memory.ts";
 import {
   handleSourceResponse,
   handleBlockDigest,
@@ -55,7 +63,7 @@ import {
   failRead,
   requestDeadlineOf,
 } from "./state.ts";
-import { beginQuorumRead, handleQuorumResponse } from "./quorum-read.ts";
+import { beginQuorumRead, handleQuorumResponse, writtenVersionOf } from "./quorum-read.ts";
 import { storeMtimeBatch } from "./fetch-mtimes.ts";
 import {
   completeRpcRequest,
@@ -104,6 +112,7 @@ import {
   handleDownloadingPage,
   handleListing,
   requestListing,
+  verifySignatures,
 } from "./verify-signatures.ts";
 
 /** Delay before retrying a server whose error suggests that it was in the middle of switching versions. */
@@ -162,7 +171,7 @@ function handle(state: ReaderState, event: Event): void {
       recordSourceActivity(state, event.conn);
       handleConnOpened(state.links, event, state.now.mono, state.effects);
       if (event.conn !== state.conn) return;
-      requestIndex(state, event.conn);
+      if (writtenVersionOf(state, event.conn) === undefined) requestIndex(state, event.conn);
       return beginQuorumRead(state, event.conn);
     case "conn_closed":
       if (state.blockSources !== null) return handleSourceClosed(state, event.conn);
@@ -251,7 +260,9 @@ function plan(state: ReaderState): void {
   if (state.pendingResult !== null || state.finishing || state.blockSources !== null) return;
   if (suppliedIndexText(state.config) !== null || state.sums === "coming") return;
   while (state.conn === null) {
-    const [address] = state.untried;
+    const failedAt = (each: Address): number => state.config.memory?.unresponsiveAt.get(each) ?? 0;
+    const [address] = state.untried.sort((a, b) => failedAt(a) - failedAt(b));
+    if (address !== undefined && failedAt(address) > 0 && state.resolving > 0) return;
     if (address === undefined) {
       if (state.resolving > 0 || resolveDiscoveredNames(state)) return;
       if (retryUnresponsiveServer(state)) {
@@ -313,7 +324,7 @@ function handleResponse(state: ReaderState, tag: ReaderRequestTag, response: Res
   if (blocks !== undefined) return handleBatchResponse(state, conn, blocks, response);
   if (what === "index") return handleIndexResponse(state, conn, response);
   if (what === "listing") return handleListing(state, conn, response);
-  if (what === "newest") return handleQuorumResponse(state, response);
+  if (what === "newest") return handleNewestVersion(state, conn, response);
   if (what === "times") {
     if (state.mtimeFetch !== null && !storeMtimeBatch(state, state.mtimeFetch, response))
       openForBlocks(state);
@@ -329,6 +340,18 @@ function handleResponse(state: ReaderState, tag: ReaderRequestTag, response: Res
   if (response.type !== "Error") return abandonCurrentServer(state, "unreachable", RESPONSE_MISMATCH);
   if (isTransientError(response.text)) return deferBlockRequests(state, conn, [what]);
   handleBlockRefusal(state, conn, response.text);
+}
+
+function handleNewestVersion(state: ReaderState, conn: ConnId, response: Response): void {
+  const isIndexDeferred = state.quorumRead?.kind === "pending" && state.quorumRead.written !== undefined;
+  const written = handleQuorumResponse(state, response);
+  if (written !== null) {
+    state.candidate = written;
+    verifySignatures(state, conn, written.version, null);
+  } else if (isIndexDeferred) {
+    forgetWritten(state.config.memory, state.config.path);
+    requestIndex(state, conn);
+  }
 }
 
 /**

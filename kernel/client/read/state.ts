@@ -18,6 +18,7 @@ import type { VersionRank } from "../../reconciliation/version.ts";
 import type { Hosts, Request } from "../../core/wire/messages/message-types.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import type { ChangeAttempt, ChangeVerdict, LocatedVersion } from "../../core/wire/messages/vote-types.ts";
+import type { ServerMemory, WrittenVersion, SmallFile } from "../pool/server-memory.ts";
 import { type ReaderFetchState, requeueConnectionBlocks, type BlockLookupMethod } from "./block-queue.ts";
 import type { DiskRequest } from "../../storage/disk-requests.ts";
 
@@ -41,6 +42,7 @@ export type ReaderConfig = TrustedSigners & {
   readonly attempt?: ChangeAttempt;
   /** The protocol extensions beyond 0.6.12 that this client offers. */
   readonly features: Features;
+  readonly memory?: ServerMemory;
 };
 
 export type ReadTarget =
@@ -103,6 +105,8 @@ export type IndexOrigin = {
   readonly arriving: IncomingVersion | null;
   /** Present if the server lists a canary plan for the path, so that a rollout may be in progress. */
   readonly hasCanaryPlan?: true;
+  /** Present if this client has deployed the version itself, without a rollout or an expiry. */
+  readonly isOwn?: true;
   /** Present if a majority of the voters was asked. A non-null `address` is a server that has a newer version. */
   readonly newest?: { readonly address: Address | null };
   /** The outcome of the configured `attempt`. Absent unless a majority of the voters was asked. */
@@ -111,7 +115,7 @@ export type IndexOrigin = {
 
 export type QuorumRead =
   /** `verified` is the index that is waiting for the response, if any. */
-  | { readonly kind: "pending"; verified: VerifiedIndex | null }
+  | { readonly kind: "pending"; verified: VerifiedIndex | null; readonly written: WrittenVersion | undefined }
   | { readonly kind: "read"; readonly newest: LocatedVersion; readonly verdict: ChangeVerdict };
 
 /** A newer version that is being downloaded. `hasSource` is true if a client or peer can supply its missing blocks. */
@@ -186,6 +190,8 @@ export type CandidateIndex = {
   readonly text: Uint8Array;
   readonly hosts: Hosts;
   readonly hasCanaryPlan?: true;
+  /** Present if this client has deployed the version: the file that it changed. */
+  readonly content?: SmallFile;
 };
 
 export type VerifiedIndex = CandidateIndex & { readonly origin: IndexOrigin };

@@ -81,7 +81,7 @@ export function handleDownloadingPage(
   verifySignatures(state, conn, committed, { ...rank, hasSource: download.hasSource });
 }
 
-function verifySignatures(
+export function verifySignatures(
   state: ReaderState,
   conn: ConnId,
   version: Version | null,
@@ -120,7 +120,15 @@ export function acceptIndex(
     return abandonCurrentServer(state, "not_signed", reason);
   }
   const { hasCanaryPlan, ...verified } = candidate;
-  const origin = { address, timestamp, signatures, signers, hosts: candidate.hosts, arriving: newer };
+  const origin = {
+    address,
+    timestamp,
+    signatures,
+    signers,
+    hosts: candidate.hosts,
+    arriving: newer,
+    ...(candidate.content && { isOwn: true as const }),
+  };
   continueAfterQuorumRead(state, {
     ...verified,
     origin: hasCanaryPlan ? { ...origin, hasCanaryPlan } : origin,

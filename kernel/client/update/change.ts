@@ -5,9 +5,12 @@
  *
  * A change is redone only if it is known to be missing from the winning version, so that it is never applied twice.
  */
+import type { ByteString } from "../../core/base/text.ts";
+import { findFile } from "../../core/index/accessors.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { adoptWrittenFiles } from "../../core/index/retain-manifest.ts";
 import type { ImageId } from "../../core/model/ids.ts";
+import { PUSHED_BLOCK_BYTES_MAX } from "../../core/wire/limits.ts";
 import type { ListedVersion } from "../survey/history-page.ts";
 import { type BaseReadOptions, type BaseVersion, type FailedRead, readNextBase } from "./read-base.ts";
 import {
@@ -135,8 +138,15 @@ export function* applyChange<Exit>(
   }
 }
 
+/** Returns true if a file's new content can be uploaded from memory. A scan must first have checked a new file's name. */
+export function isSmallChange({ index }: BaseVersion, file: ByteString, bytes: number): boolean {
+  return bytes > 0 && bytes <= PUSHED_BLOCK_BYTES_MAX && findFile(index, file) >= 0;
+}
+
 /** Covers the files that a change has renamed or copied. The uploader adopts those that it finds in the source. */
 function withAdoptedFiles(change: ReplaceSource, current: IndexBody): ReplaceSource {
   const base = change.base && adoptWrittenFiles(change.base, current);
-  return base === undefined || base === change.base ? change : { source: change.source, base };
+  return base === undefined || base === change.base
+    ? change
+    : { source: change.source, base, ...(change.content && { content: change.content }) };
 }

@@ -43,7 +43,7 @@ export type ReplaceSettings = UpdateTarget & {
 };
 
 /** Where the uploader finds the new image. */
-export type ReplaceSource = Pick<UploadJob, "source" | "base" | "baseText" | "prepared">;
+export type ReplaceSource = Pick<UploadJob, "source" | "base" | "baseText" | "prepared" | "content">;
 
 export type ReplaceOptions = Pick<
   UploadJob,

@@ -20,7 +20,7 @@ export function* findRefusedBase(
   { index, origin, entryPoints }: BaseVersion,
   named: string | null,
 ): UpdateRoutine<ListedVersion | null> {
-  if (named !== null && index.image.startsWith(named)) return null;
+  if (origin.isOwn === true || (named !== null && index.image.startsWith(named))) return null;
   const page = yield* runTask("page", { address: origin.address, target: historyPagePath(path) });
   const listed = parseListedVersions(page ?? {}, path).find(({ image }) => image === index.image);
   const isRefused = (version: ListedVersion, servers: readonly SurveyedServer[]): boolean =>

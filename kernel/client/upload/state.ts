@@ -31,6 +31,7 @@ import type { TrustedSigners } from "../../signatures/signers.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
 import type { ScanStep, SourceScan, ScannedTree } from "../../storage/source/source-scan.ts";
 import type { ByteString } from "../../core/base/text.ts";
+import type { SmallFile, ServerMemory } from "../pool/server-memory.ts";
 import type { SurveyedServer, SurveyState } from "../survey/survey.ts";
 import type { ReportedPeerName } from "../peer-names.ts";
 import type { AddressBook, ClusterMembership, PollSchedule, WaitLog } from "./cluster/cluster-view.ts";
@@ -71,6 +72,8 @@ export type UploadJob = {
    * The index text that `base` was derived from, if available, so that unchanged lines need not be serialised again.
    */
   readonly baseText?: ReusableIndexText;
+  /** The only file that differs from `base`. No source directory is read. */
+  readonly content?: SmallFile;
   /**
    * A tree whose hashes are already known, so no scan is needed. The source holds some of its blocks, under other file
    * names.
@@ -161,6 +164,7 @@ export type UploaderConfig = {
   /** The protocol extensions beyond 0.6.12 that this client offers. */
   readonly features: Features;
   readonly limits: Limits;
+  readonly memory?: ServerMemory;
 };
 
 /** A set of block numbers. The bitmap is allocated when the first block is added. */
@@ -170,6 +174,7 @@ export type UploadSource = {
   readonly root: RootName;
   readonly base: IndexBody | null;
   readonly baseText: ReusableIndexText | null;
+  readonly content: SmallFile | null;
   readonly prepared: PreparedTree | null;
   phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
   readonly scan: SourceScan;
@@ -385,11 +390,14 @@ type ServedRequest =
   /** `tried` lists the source directories that we have tried to read this block from, including the current one. */
   | { readonly kind: "block"; readonly hash: BlockHash; readonly tried: readonly UploadSource[] };
 
+export type SourceTree = Pick<ScannedTree, "tree"> & Partial<ScannedTree>;
+
 export type UploaderOperation =
   | { readonly kind: "scan"; readonly source: UploadSource; readonly step: ScanStep }
   /** `scanned` is null for a prepared tree. */
-  | { readonly kind: "seal"; readonly source: UploadSource; readonly scanned: ScannedTree | null }
+  | { readonly kind: "seal"; readonly source: UploadSource; readonly scanned: SourceTree | null }
   | { readonly kind: "keep" }
+  | { readonly kind: "hash"; readonly source: UploadSource; readonly content: SmallFile }
   | (ServedRequest & Requester & { readonly source: UploadSource })
   | ({
       readonly kind: "compress";

@@ -66,6 +66,7 @@ import {
   reportScan,
   handleScanStep,
   handleIndexSealed,
+  handleContentHashed,
 } from "./source/scan-and-sign.ts";
 import {
   handleBlockRead,
@@ -184,11 +185,19 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
   };
 }
 
-function newSource({ source: root, base, baseText, prepared, known: image }: UploadJob): UploadSource {
+function newSource({
+  source: root,
+  base,
+  baseText,
+  content,
+  prepared,
+  known: image,
+}: UploadJob): UploadSource {
   return {
     root,
     base: base ?? null,
     baseText: baseText ?? null,
+    content: content ?? null,
     prepared: prepared ?? null,
     phase: image === undefined ? "walking" : "sealed",
     scan: createScan(root),
@@ -283,6 +292,11 @@ function handle(state: UploaderState, event: Event): void {
       return handleFrame(state, event.conn, event.bytes);
     case "disk_done":
       return handleDiskResult(state, event.op, event.result);
+    case "digested": {
+      const pending = takeOperation(state, event.op);
+      if (pending?.kind === "hash") handleContentHashed(state, pending, event.digest);
+      return;
+    }
     case "compressed": {
       const pending = takeOperation(state, event.op);
       if (pending?.kind === "compress") transmitResponse(state, pending, event.bytes);

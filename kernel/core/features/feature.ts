@@ -21,6 +21,8 @@ export const FEATURES = [
   "membership", // epochs have a cluster ID, travel with versions, and can be changed by `ciruela voters`
   "delta-recipes", // a server reuses the block deltas that a peer with the same old version has found
   "records", // signed records: annotations, a replicated log, deletion, expiry and approvals
+  "reset", // a client clears the state of its uploads, and reuses the connection
+  "small-changes", // a small change travels with its offer, and the voters' receipts decide it
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

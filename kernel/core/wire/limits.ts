@@ -57,6 +57,9 @@ export const PUSHED_INDEX_BYTES_MAX = 64 * 1024;
  * into the first flight of a TCP connection anyway.
  */
 export const PUSHED_INDEX_COMPRESSION_BYTES_MAX = 12 * 1024;
+/** Maximum size of the changed file that a client pushes with its index, and of the list of servers that receive it. */
+export const PUSHED_BLOCK_BYTES_MAX = 8 * 1024;
+export const RECIPIENTS_MAX = 16;
 /** The highest brotli quality that we use. Higher ones are much slower and save little more. */
 export const COMPRESSION_LEVEL_MAX = 5;
 /** Base-2 logarithm of the largest brotli window, which a decoder must allocate. It covers a long response. */

@@ -39,6 +39,7 @@ import {
   proofOf,
   sendRpcMessage,
   takeIdleConnections,
+  resetConn,
 } from "../../rpc/connections.ts";
 import { recordResponseTime } from "../../rpc/request-timeout.ts";
 import {
@@ -57,7 +58,7 @@ import {
 import { handleRecordsResponse } from "../records/reconcile-logs.ts";
 import { hasFullAccess } from "../cluster/auth/read-authorisation.ts";
 import { decodeFrame, isResponse } from "../../core/wire/messages/frame-codec.ts";
-import type { Response, Notification } from "../../core/wire/messages/message-types.ts";
+import type { Response, Notification, RequestId } from "../../core/wire/messages/message-types.ts";
 
 export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
   const connection = node.connections.conns.get(conn);
@@ -68,6 +69,16 @@ export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
   releaseConnectionCredit(node.serving.credit, conn);
   dropSubscriptions(node, conn);
   noteConnectionChange(node);
+  forgetUploader(node, conn, tags);
+}
+
+function handleReset(node: NodeState, conn: ConnId, id: RequestId): void {
+  forgetUploader(node, conn, resetConn(node.connections, conn));
+  sendRpcMessage(node.connections, conn, { kind: "response", id, response: { type: "Reset" } }, node.effects);
+}
+
+/** @param tags  our requests that the connection has left unanswered */
+function forgetUploader(node: NodeState, conn: ConnId, tags: readonly RequestTag[]): void {
   discardPushedIndex(node.downloads, conn);
   const images = removeClientWatches(node.receipts, conn, node.now.mono);
   for (const tag of tags) handleRequestFailure(node, tag, "lost");
@@ -122,6 +133,7 @@ export function handleFrame(node: NodeState, conn: ConnId, bytes: Uint8Array): v
   const { message } = decoded;
   switch (message.kind) {
     case "request":
+      if (message.request.type === "Reset") return handleReset(node, conn, message.id);
       recordRequestArrival(node.connections, conn, message.id, node.now.mono);
       return handleRequest(node, conn, message.id, message.request);
     case "response": {

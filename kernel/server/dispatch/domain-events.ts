@@ -76,7 +76,7 @@ import { discardAntiEntropyState, invalidateReconciledBase } from "../state/repl
 import { isInKeepList, type ImageRemoval, resetRetentionDecisions } from "../state/maintenance/retention.ts";
 import { scrubFirst, clearScrubState } from "../state/maintenance/scrub.ts";
 import { clearDownloadStall } from "../monitoring/stalls/stalled-downloads.ts";
-import { countCommitted } from "../replication/votes/register.ts";
+import { countCommitted, receiptCountOf } from "../replication/votes/register.ts";
 import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { reportIfMissing, resolveMissing } from "../maintenance/scrub/missing-paths.ts";
@@ -466,7 +466,7 @@ function updateReceipts(
 ): void {
   if (event.kind === "removed") return notifyRemoved(node, event.removal);
   const { path, pending } = event.download;
-  if (event.kind === "committed") return sendReceipts(node, path, pending.image);
+  if (event.kind === "committed") return sendReceipts(node, path, pending.image, receiptCountOf(node, path));
   const reason = event.kind === "given_up" ? event.reason : replacementReason(node, path, pending, event.by);
   // A canary that applies a removal first reports its abort as a failure.
   const removal = reason === CANARY_FAILED ? removalCauseOf(node, path, pending) : null;
@@ -491,7 +491,8 @@ function updateGossip(
       ? [event.removal.path, event.removal.version.image]
       : [event.download.path, event.download.pending.image];
   if (event.kind !== "committed") return advertiseDeletion(node.gossip, path, image, node.now);
-  if (!hasPendingHook(node, path, image)) broadcastGossip(node, path, completeMessageOf(node, path, image));
+  if (!hasPendingHook(node, path, image))
+    broadcastGossip(node, path, completeMessageOf(node, path, image), event.download);
 }
 
 function updateAntiEntropy(node: NodeState, event: EventOfKind<"removed" | "directory_gone">): void {

@@ -1,9 +1,10 @@
 /** Shorthands with which a server's modules use the network: each supplies the node's tables, clock and effect list. */
+import type { Download } from "../../block-scheduling/download-state.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import type { Address, ConnId, MonoMs, VPath } from "../../core/model/ids.ts";
 import type { Notification, Request } from "../../core/wire/messages/message-types.ts";
 import type { GossipMessage } from "../../core/wire/packets/packet-codec.ts";
-import { type Peer, isPeerHost } from "../../gossip/peer-table.ts";
+import { type Peer, isPeerHost, peersOf } from "../../gossip/peer-table.ts";
 import { broadcastChange, sendTo } from "../../gossip/rounds.ts";
 import { connectionTo, sendRpcMessage, sendRpcRequest } from "../../rpc/connections.ts";
 import type { NodeState, PendingOperation, RequestTag } from "./node-state.ts";
@@ -34,8 +35,24 @@ export function sendGossip(node: NodeState, peer: Peer, message: GossipMessage):
   sendTo(node.gossip.view, peer, message, node.effects);
 }
 
-export function broadcastGossip(node: NodeState, path: VPath, message: GossipMessage): void {
-  broadcastChange(node.gossip.view, path, message, node.runtime.prng, node.effects);
+/** A small change that takes longer than this has met an obstacle, so its other recipients may need our news after all. */
+const DIRECT_DELIVERY_MS = 250;
+
+/**
+ * @param cause  the download that the message is about. Peers to which its client sends the same change are left out. If
+ *   that client fails, they learn of the change in the next gossip round.
+ */
+export function broadcastGossip(
+  node: NodeState,
+  path: VPath,
+  message: GossipMessage,
+  cause?: Download,
+): void {
+  const isRecent = cause !== undefined && node.now.mono < cause.progress.startedAt + DIRECT_DELIVERY_MS;
+  const informed = (isRecent ? cause.pushed?.recipients : undefined) ?? [];
+  if (informed.length > 0 && peersOf(node.gossip.view).every(({ address }) => informed.includes(address)))
+    return;
+  broadcastChange(node.gossip.view, path, message, node.runtime.prng, node.effects, informed);
 }
 
 /** Returns the remote address of a connection if it belongs to a listed peer's host, and otherwise null. */

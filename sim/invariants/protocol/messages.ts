@@ -32,6 +32,7 @@ const TYPES_BY_FEATURE: Readonly<Record<string, readonly string[]>> = {
   membership: ["Epoch", "Voters"],
   records: ["PutRecords", "GetRecords"],
   compression: ["Compression"],
+  reset: ["Reset"],
 };
 /** An index ends with its image ID and a newline. */
 const IMAGE_ID_OFFSET = -65;

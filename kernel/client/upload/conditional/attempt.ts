@@ -5,18 +5,19 @@
  *     ^        |-> conflict ---------------^    |
  *     '--- sign a later timestamp <-------------'  the base is still current, or our version cannot be counted
  *
- * Receipts and refusals of single servers decide nothing here. Only the outcome that a majority of the voters reports
- * does. If the cluster cannot vote, the upload becomes unguarded, and the uploader's ordinary rules apply.
+ * No single server decides anything here. Only a majority of the voters does, in the response to a query or in their own
+ * receipts. If the cluster cannot vote, the upload becomes unguarded, and the uploader's ordinary rules apply.
  */
 import type { ChangeOutcome, VotersNotice } from "../../../boundary/upload-events.ts";
 import { randomBelow } from "../../../core/base/prng.ts";
 import { compareText } from "../../../core/base/text.ts";
 import type { Address, ConnId, MonoMs } from "../../../core/model/ids.ts";
-import type { UnguardedReason } from "../../../core/model/votes.ts";
+import { type UnguardedReason, majorityOf } from "../../../core/model/votes.ts";
 import {
   isTransientError,
   type Response,
   type UploadResponse,
+  type Notification,
 } from "../../../core/wire/messages/message-types.ts";
 import type { LocatedVersion, OutcomeResponse } from "../../../core/wire/messages/vote-types.ts";
 import { isRollbackOf, nextUploadTimestamp, ORDER_GAP_MS } from "../../../reconciliation/version-role.ts";
@@ -210,6 +211,25 @@ export function noteProgress({ state, condition }: Change): void {
   if (condition.next !== "query") return;
   condition.nextAt = state.now.mono;
   condition.hasNews = true;
+}
+
+/** Records that a voter has counted our change. Returns false if only a query can show what the receipt means. */
+export function recordCount(
+  change: Change,
+  { machine, forwarded, count }: Extract<Notification, { type: "ReceivedImage" }>,
+): boolean {
+  const { transfer, condition } = change;
+  if (forwarded) return condition.counts.has(machine);
+  const isOurs = count?.attempt === condition.attempt && count.timestamp === transfer.signed?.timestamp;
+  if (!isOurs || !condition.isReserved || condition.overtaken.size > 0 || transfer.job.canary !== undefined)
+    return false;
+  condition.counts.set(machine, count);
+  const same = [...condition.counts.values()].filter(
+    ({ epoch, timestamp }) => epoch === count.epoch && timestamp === count.timestamp,
+  );
+  if (condition.outcome === null && same.every(({ size }) => same.length >= majorityOf(size)))
+    handleMade(change, null);
+  return true;
 }
 
 function handleMissingMajority(

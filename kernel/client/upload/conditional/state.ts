@@ -1,9 +1,9 @@
 /** The uploader's state for a conditional change, which is an upload that names the image it expects to replace. */
 import type { ChangeOutcome } from "../../../boundary/upload-events.ts";
 import { nextUint32, type Prng } from "../../../core/base/prng.ts";
-import type { Address, ConnId, ImageId, MonoMs } from "../../../core/model/ids.ts";
+import type { Address, ConnId, ImageId, MonoMs, MachineId } from "../../../core/model/ids.ts";
 import type { MissingMajority, UnguardedReason } from "../../../core/model/votes.ts";
-import type { OutcomeResponse } from "../../../core/wire/messages/vote-types.ts";
+import type { OutcomeResponse, ReceiptCount } from "../../../core/wire/messages/vote-types.ts";
 import { VOTE_ID_BYTES } from "../../../core/wire/vote-codec.ts";
 
 /** How long the entry server first waits for a majority. The wait doubles, so that slow links succeed too. */
@@ -31,6 +31,8 @@ export type ConditionState = {
   published: { readonly first: number; readonly last: number } | null;
   /** True if a majority has reserved the current signature. It may then be offered to any server without a condition. */
   isReserved: boolean;
+  /** The latest count that each voter has reported in its receipt. */
+  readonly counts: Map<MachineId, ReceiptCount>;
   /** The servers that have a later version than the current signature. */
   readonly overtaken: Set<Address>;
   /** True if the cluster stopped voting after the change was made, so that no query can name a later version. */
@@ -66,6 +68,7 @@ export function createConditionState(
     firstSignedAt: null,
     published: null,
     isReserved: false,
+    counts: new Map(),
     overtaken: new Set(),
     hasVotingEnded: false,
     preferred: [],

@@ -3,14 +3,11 @@
  *
  * Peers that servers have reported as configured for the path are tried before the remaining entry points.
  */
-import { findDirectory } from "../../../core/index/accessors.ts";
-import { MANIFEST_DIRECTORY } from "../../../core/index/retain-manifest.ts";
 import { escapeBytes } from "../../../core/index/format/escape.ts";
 import { findNonUtf8File } from "../../../core/index/format/non-utf8-names.ts";
 import type { Address, ConnId, ImageId, MachineId, MonoMs } from "../../../core/model/ids.ts";
 import { shuffle } from "../../../core/base/prng.ts";
 import { handleConnClosed, mayDial, connSupports } from "../../../rpc/connections.ts";
-import { PUSHED_INDEX_BYTES_MAX, PUSHED_INDEX_COMPRESSION_BYTES_MAX } from "../../../core/wire/limits.ts";
 import { hasDialFailed, machineAtAddress, machineIdentifiedAt, serverNameOf } from "../cluster/addresses.ts";
 import {
   advanceChange,
@@ -19,12 +16,14 @@ import {
   handleRequestLost,
   noteOvertaken,
   noteProgress,
+  recordCount,
 } from "../conditional/attempt.ts";
 import { guardedConditionOf } from "../conditional/state.ts";
 import { isConflict } from "../replace-outcome.ts";
 import { failForwardedRequests } from "../source/forward-requests.ts";
 import { isLaggingRejection } from "./lagging-servers.ts";
 import { TIMESTAMP_IN_FUTURE } from "../cluster/clock-skew.ts";
+import { pushIndex } from "./push-index.ts";
 import { DIRECT_OFFERS_MAX, directOfferTargets } from "./reoffer-after-abort.ts";
 import { outstandingServerNames } from "../progress/completion-rules.ts";
 import type { Notification, Request, Response } from "../../../core/wire/messages/message-types.ts";
@@ -202,20 +201,7 @@ function sendOffer(
   transfer.announced = true;
   // Assign shares before sending the index, so that the server knows which blocks to request from us before it starts.
   assignShares(state, transfer);
-  const { text } = source;
-  const pushedBytesMax = connSupports(state.links, conn, "compression")
-    ? PUSHED_INDEX_COMPRESSION_BYTES_MAX
-    : PUSHED_INDEX_BYTES_MAX;
-  if (text === null || text.length > pushedBytesMax || !connSupports(state.links, conn, "follow")) return;
-  // The server has most of an index with retained files already, and requests a delta.
-  if (
-    transfer.job.oldImage !== null &&
-    source.index !== null &&
-    findDirectory(source.index, MANIFEST_DIRECTORY) >= 0
-  )
-    return;
-  sendNotification(state, conn, { type: "Index", image, text });
-  transfer.sentBytes += text.length;
+  pushIndex(state, transfer, conn);
 }
 
 /**
@@ -294,7 +280,8 @@ export function handleUploadNotification(state: UploaderState, conn: ConnId, mes
     if (!discoverServer(transfer, machine, qualifiedName(transfer.cluster, address, hostname))) continue;
     if (!forwarded) ensureServer(transfer, address).machine = machine;
     const change = changeOf(state, transfer);
-    if (change !== null) noteProgress(change);
+    if (change !== null && !(message.type === "ReceivedImage" && recordCount(change, message)))
+      noteProgress(change);
     if (message.type === "ReceivedImage") handleReceipt(state, transfer, address, message);
     else if (change === null || !isConflict(message.reason))
       handleAbort(state, transfer, conn, address, message);

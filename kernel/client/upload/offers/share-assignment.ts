@@ -35,7 +35,7 @@ export function connectionLimitFor(state: UploaderState, transfer: UploadTransfe
  */
 export function assignShares(state: UploaderState, transfer: UploadTransfer): void {
   const image = transfer.source.index?.image;
-  if (image === undefined) return;
+  if (image === undefined || transfer.source.content !== null) return;
   const connections = connectionLimitFor(state, transfer);
   const sharing = [...transfer.conns.keys()].filter((conn) => connSupports(state.links, conn, "follow"));
   const connecting = usableConnections(state, transfer).filter(

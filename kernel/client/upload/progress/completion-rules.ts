@@ -13,6 +13,7 @@ import type { EarlyRule, UploadProgress, UploadEndReason } from "../../../bounda
 import { needsApproval } from "../../../core/model/record-reasons.ts";
 import { ROLES } from "../../../reconciliation/version-role.ts";
 import { unqualifiedPeerName, type ReportedPeerName } from "../../peer-names.ts";
+import { isKnownDown } from "../../pool/server-memory.ts";
 import { addressesOfMachine, machineIdentifiedAt, hasDialFailed } from "../cluster/addresses.ts";
 import { awaitsClocks, awaitsPeerDiscovery, awaitsFailureDiagnosis } from "../cluster/periodic-surveys.ts";
 import { reportLaggingRejections } from "../offers/lagging-servers.ts";
@@ -26,6 +27,7 @@ import { finalOutcomeOf, guardedConditionOf } from "../conditional/state.ts";
 import { hasConfirmedMajority, haveLiveServersDecided, isServerDown, majorityNoticeOf } from "./majority.ts";
 import { isHeldForDepartedCanary } from "../cluster/apply-membership-changes.ts";
 import { awaitsSuccessRecord } from "./record-success.ts";
+import { rememberTransfer } from "./remember.ts";
 import { bytesPerSecond, estimateRemainingMs } from "./throughput.ts";
 import {
   countAcceptingServers,
@@ -111,6 +113,7 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
   if (hasUnexplainedServers && awaitsFailureDiagnosis(state, transfer)) return;
   if (finished.ok && awaitsSuccessRecord(state, transfer)) return;
   transfer.unreportedSince = null;
+  rememberTransfer(state, transfer);
   if (transfer.receipts.size === 0 || finished.why === "rejected") reportLaggingRejections(state, transfer);
   emitTransferReport(state, transfer, {
     type: "finished",
@@ -256,12 +259,13 @@ function isReceived({ config, now }: UploaderState, transfer: UploadTransfer): b
   return isAnyNeeded && unmetCounts(config, countReceipts(transfer), known).length === 0;
 }
 
-/** Returns true if every known server has reported, or is down according to the latest survey. */
-function haveLiveServersReported(transfer: UploadTransfer): boolean {
+/** Returns true if every known server has reported, or is down according to the latest survey, which an earlier upload may have made. */
+function haveLiveServersReported({ config, now }: UploaderState, transfer: UploadTransfer): boolean {
   if (transfer.receipts.size === 0) return false;
   return outstandingServersOf(transfer).every(([machine]) => {
     const server = transfer.surveyed.byMachine.get(machine);
-    return server !== undefined && isServerDown(transfer, server);
+    if (server !== undefined) return isServerDown(transfer, server);
+    return addressesOfMachine(transfer, machine).some((each) => isKnownDown(config.memory, each, now.mono));
   });
 }
 
@@ -280,7 +284,7 @@ function decideOutcome(state: UploaderState, transfer: UploadTransfer): UploadEn
       (outcome.replacedBy !== null || isOvertaken) &&
       signed?.canary === undefined;
     const isEnough = !needsMostServers(transfer) || 2 * countReceipts(transfer) > countKnownServers(transfer);
-    const isDone = isReplaced || (isEnough && haveLiveServersReported(transfer));
+    const isDone = isReplaced || (isEnough && haveLiveServersReported(state, transfer));
     // The first step of `retain` need not wait for confirmations that can no longer come, because its command plans again.
     if (isReplaced && transfer.job.role === "assets") return "received";
     return state.config.confirm === null && isDone ? "received" : why;

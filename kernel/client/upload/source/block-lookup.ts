@@ -58,11 +58,12 @@ export type SourceByteRange = { readonly file: ByteString; readonly offset: numb
 
 /** Returns where the source stores `count` consecutive blocks of one file, or null if any of them is missing. */
 export function locateInSource(
-  { prepared }: UploadSource,
+  { prepared, content }: UploadSource,
   index: PackedIndex,
   block: number,
   count = 1,
 ): SourceByteRange | null {
+  if (content !== null) return null;
   const { entry, offset } = locateBlock(index, block);
   const last = locateBlock(index, block + count - 1);
   const length = last.offset + last.length - offset;

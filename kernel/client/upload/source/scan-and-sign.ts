@@ -7,24 +7,21 @@
  * Walking is the first directory walk, and digesting is the rest of the scan, including any rescans. Sealing serialises
  * and hashes the index. A sealed source is signed once the latest timestamp of its paths is known.
  */
-import type { IndexBody } from "../../../core/index/builder.ts";
-import { KIND_LINK } from "../../../core/index/packed.ts";
+import { registerOperation } from "../../../boundary/pending-operations.ts";
+import { type IndexBody, createBuilder, addDirectory, addFile, build } from "../../../core/index/builder.ts";
+import { KIND_LINK, BLOCK_BYTES } from "../../../core/index/packed.ts";
 import { adoptWrittenFiles } from "../../../core/index/retain-manifest.ts";
 import { overlayWithRanges } from "../../../core/index/trees/overlay.ts";
 import type { ReusableIndexText } from "../../../core/index/format/print.ts";
 import { composeRanges } from "../../../core/index/trees/common-ranges.ts";
 import { fileCount } from "../../../core/index/accessors.ts";
+import type { Digest } from "../../../core/model/ids.ts";
 import { ORDER_GAP_MS } from "../../../reconciliation/version-role.ts";
-import {
-  finishScanStep,
-  planScan,
-  type ScannedTree,
-  scanProgress,
-} from "../../../storage/source/source-scan.ts";
-import { type ByteString, textOfByteString } from "../../../core/base/text.ts";
+import { finishScanStep, planScan, scanProgress } from "../../../storage/source/source-scan.ts";
+import { type ByteString, textOfByteString, fromHex } from "../../../core/base/text.ts";
 import { chooseSigningTime } from "./query-latest-signature.ts";
 import { blockTableOfFiles, blockTableOfRanges } from "./block-lookup.ts";
-import type { UploadSource, UploaderState, OperationOf } from "../state.ts";
+import type { UploadSource, UploaderState, OperationOf, SourceTree } from "../state.ts";
 import { emitReport, startDiskRequest } from "../effects.ts";
 import { INDEX_FRAME_BYTES_MAX } from "../../../core/wire/limits.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
@@ -41,6 +38,12 @@ type SourceFailure = { readonly code: string; readonly detail: string };
 export function advanceScan(state: UploaderState, source: UploadSource): void {
   if (source.phase !== "walking" && source.phase !== "digesting") return;
   if (source.prepared !== null) return beginSeal(state, source, null, source.prepared.tree);
+  const { content } = source;
+  if (content !== null) {
+    source.phase = "sealing";
+    const op = registerOperation(state, { kind: "hash", source, content });
+    return void state.effects.push({ kind: "digest", op, bytes: content.bytes });
+  }
   for (const { step, request } of planScan(source.scan, state.now.mono))
     startDiskRequest(state, { kind: "scan", source, step }, request);
 }
@@ -48,7 +51,7 @@ export function advanceScan(state: UploaderState, source: UploadSource): void {
 function beginSeal(
   state: UploaderState,
   source: UploadSource,
-  scanned: ScannedTree | null,
+  scanned: SourceTree | null,
   tree: IndexBody,
   older?: ReusableIndexText,
 ): void {
@@ -71,7 +74,20 @@ export function handleScanStep(
   return outcome.kind === "failed" ? outcome : null;
 }
 
-function sealScanned(state: UploaderState, source: UploadSource, scanned: ScannedTree): void {
+export function handleContentHashed(
+  state: UploaderState,
+  { source, content }: OperationOf<"hash">,
+  hash: Digest,
+): void {
+  const builder = createBuilder("blake2b/256", BLOCK_BYTES, true, { entries: 4, directories: 4, blocks: 1 });
+  const names = content.file.split("/");
+  for (let depth = 1; depth < names.length; depth++)
+    addDirectory(builder, (names.slice(0, depth).join("/") || "/") as ByteString);
+  addFile(builder, names.at(-1) as ByteString, content.executable, content.bytes.length);
+  sealScanned(state, source, { tree: { ...build(builder), hashes: fromHex(hash) } });
+}
+
+function sealScanned(state: UploaderState, source: UploadSource, scanned: SourceTree): void {
   const { base, baseText } = source;
   if (base === null) return beginSeal(state, source, scanned, scanned.tree, scanned.known?.older);
   const { tree, runs } = overlayWithRanges(base, scanned.tree);

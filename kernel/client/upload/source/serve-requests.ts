@@ -142,6 +142,10 @@ function readBlock(state: UploaderState, pending: PendingBlockRead, hint: BlockH
   if (source === undefined || source.index === null) return false;
   const block = findSourceBlock(source, hash, hint);
   countChangedBlocks(state, source, pending.conn, [block]);
+  if (source.content !== null) {
+    sendUploaderResponse(state, pending, { type: "GetBlock", data: source.content.bytes.slice() }, source);
+    return true;
+  }
   const location = locateInSource(source, source.index, block);
   assert(location !== null, "a source can locate every block in its table");
   const request = { kind: "read_source", root: source.root, ...location, hash } as const;

@@ -48,6 +48,10 @@ export function isResponse(bytes: Uint8Array): boolean {
   return bytes[1] === RESPONSE; // the message kind follows the one-byte array header
 }
 
+export function isRequest(bytes: Uint8Array): boolean {
+  return bytes[1] === REQUEST;
+}
+
 export function decodeFrame(bytes: Uint8Array): DecodedFrame {
   const streamed = readStreamedListing(bytes);
   const decoded = decodeMessage(streamed?.head ?? bytes);

@@ -63,6 +63,8 @@ import {
   PUSHED_INDEX_BYTES_MAX,
   RECORDS_PER_MESSAGE_MAX,
   SIGNATURES_MAX,
+  PUSHED_BLOCK_BYTES_MAX,
+  RECIPIENTS_MAX,
 } from "../limits.ts";
 import { ATTACHED_RECORD, RECORD_DIGEST, SIGNED_PAYLOADS } from "../record-codec.ts";
 import { LISTING } from "../signed-state.ts";
@@ -74,6 +76,7 @@ import {
   RESERVATION_STATUS,
   VOTE_REQUEST,
   VOTE_RESPONSE,
+  RECEIPT_COUNT,
 } from "./vote-types.ts";
 
 /** Identifies a request. The requester chooses it, and it is unique per connection and direction. */
@@ -160,6 +163,8 @@ export const REQUESTS = messages({
     change: optional(CHANGE_OPTIONS),
     record,
   },
+  /** Makes the server forget the uploads on this connection, as if it had closed. Requires the `reset` feature. */
+  Reset: {},
   /** Submits a deletion or approvals. Requires the `records` feature. */
   PutRecords: { path, records: where(SIGNED_PAYLOADS, ({ length }) => length <= RECORDS_PER_MESSAGE_MAX) },
   /**
@@ -253,6 +258,7 @@ const canaries: typeof plansByName = {
 export const RESPONSES = messages({
   AppendDir: UPLOAD_RESPONSE,
   ReplaceDir: UPLOAD_RESPONSE,
+  Reset: {},
   /** `reason` is null once the records are durable. */
   PutRecords: { reason: keyed("reject_reason", nullable(shortText)) },
   GetRecords: { digests: mapOf(text, RECORD_DIGEST, "refuse"), records: SIGNED_PAYLOADS },
@@ -363,6 +369,14 @@ const availability: Codec<BlockAvailability> = {
   },
 };
 
+/** The only block that a change adds, and the other servers to which the client sends it. Requires `small-changes`. */
+const pushedChange = struct({
+  block: unsigned,
+  data: dataUpTo(PUSHED_BLOCK_BYTES_MAX),
+  recipients: listOf(shortText, RECIPIENTS_MAX),
+});
+export type PushedChange = Decoded<typeof pushedChange>;
+
 export const NOTIFICATIONS = messages({
   Epoch: EPOCH_ANNOUNCEMENT,
   /**
@@ -373,7 +387,11 @@ export const NOTIFICATIONS = messages({
   /**
    * A small index that a client pushes after its upload request, to save a round trip. Requires the `follow` feature.
    */
-  Index: { image: keyed("id", image), text: keyed("data", dataUpTo(PUSHED_INDEX_BYTES_MAX)) },
+  Index: {
+    image: keyed("id", image),
+    text: keyed("data", dataUpTo(PUSHED_INDEX_BYTES_MAX)),
+    change: advisory(pushedChange),
+  },
   /**
    * Subscribes to `BlockAvailability` updates for an image on this connection, identified by `number`. Requires the `follow`
    * feature. A server that does not know the image yet admits it based on these signatures, as it would a listing
@@ -385,7 +403,8 @@ export const NOTIFICATIONS = messages({
   Compression: { level: unsigned },
   /** `isCompressible` advises the follower to request long pieces, which the sender can forward without compressing. */
   Have: { number: unsigned, have: inline(availability), isCompressible: keyed("compressible", marker) },
-  ReceivedImage: RECEIPT,
+  /** `count` requires the `small-changes` feature. */
+  ReceivedImage: { ...RECEIPT, count: advisory(RECEIPT_COUNT) },
   AbortedImage: {
     ...RECEIPT,
     reason: shortText,
@@ -394,6 +413,7 @@ export const NOTIFICATIONS = messages({
   },
 });
 export type Notification = Decoded<typeof NOTIFICATIONS>;
+export type PushedIndex = Extract<Notification, { type: "Index" }>;
 
 /** Describes the `data` of a response. Only sent to a side that supports the `compression` feature. */
 export type DataEncoding = {

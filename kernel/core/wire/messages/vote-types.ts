@@ -54,6 +54,10 @@ export type MemberStatus = Decoded<typeof memberStatus>;
 const attempt = struct({ id, first: unsigned, last: unsigned });
 export type ChangeAttempt = Decoded<typeof attempt>;
 
+/** States that one of the `size` voters of an epoch has counted a version, which it had granted only to this attempt. */
+export const RECEIPT_COUNT = struct({ epoch: id, size: unsigned, timestamp: unsigned, attempt: id });
+export type ReceiptCount = Decoded<typeof RECEIPT_COUNT>;
+
 /** A request from one server to another. `path` is a configured directory, or an image path for operations on one. */
 export const VOTE_REQUEST = {
   path,

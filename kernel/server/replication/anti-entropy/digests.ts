@@ -6,7 +6,7 @@ import { revisionOf, takeDirty, takeRegressed } from "../../../reconciliation/ca
 import { listingBytes } from "../../../reconciliation/listing-cache.ts";
 import { watchesWithin } from "../../../gossip/rounds.ts";
 import { setInSyncMessage } from "../../../gossip/state.ts";
-import { type Digest, keyOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
+import { type Digest, keyOf, type MonoMs, type VPath, parentOf } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { digestOf, digestOfListing } from "../../../core/wire/files/state-file.ts";
@@ -66,7 +66,10 @@ export function setOwnDigest(node: NodeState, base: VPath, digest: Digest, revis
     });
   }
   const watches = watchesWithin(node.gossip.view, base, node.receipts.paths.keys());
-  broadcastGossip(node, base, { type: "Reconcile", path: base, digest, watches });
+  const cause = [...node.downloads.running.values()].find(
+    ({ pushed, path }) => pushed?.acceptedAt === node.now.mono && parentOf(path) === base,
+  );
+  broadcastGossip(node, base, { type: "Reconcile", path: base, digest, watches }, cause);
 }
 
 /** Returns the digest of our listing of a base directory, or null while it is being computed. */

@@ -56,8 +56,8 @@ import { reserveTransfer, finishTransfer } from "../../../rpc/rate-limiter.ts";
 import {
   BUSY,
   INDEX_OVER_LIMIT,
-  type Notification,
   type Request,
+  type PushedIndex,
 } from "../../../core/wire/messages/message-types.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import {
@@ -164,28 +164,25 @@ export function startEarlyDownload(
   if (client === null) subscribeToNeighbours(node, download);
   applyDownloadActions(node, view.out);
   const sent = client === null ? undefined : node.downloads.pushedIndexes.get(client);
-  if (client !== null && sent?.image === pending.image) deliverIndex(node, download, client, sent.text);
+  if (client !== null && sent?.image === pending.image) deliverIndex(node, download, client, sent);
 }
 
 /**
  * Handles an index that a client pushes right after its upload request. It is buffered until the signature is verified.
  */
-export function handlePushedIndex(
-  node: NodeState,
-  conn: ConnId,
-  { image, text }: Extract<Notification, { type: "Index" }>,
-): void {
+export function handlePushedIndex(node: NodeState, conn: ConnId, pushed: PushedIndex): void {
+  const { image } = pushed;
   for (const download of node.downloads.early.values())
     if (download.pending.image === image && isUploader(node.receipts, conn, image))
-      return deliverIndex(node, download, conn, text);
+      return deliverIndex(node, download, conn, pushed);
   for (const { origin, version } of node.admission.uploads.values())
     if (origin.kind === "client" && origin.conn === conn && version.image === image)
-      node.downloads.pushedIndexes.set(conn, { image, text });
+      node.downloads.pushedIndexes.set(conn, pushed);
 }
 
-function deliverIndex(node: NodeState, download: Download, conn: ConnId, text: Uint8Array): void {
+function deliverIndex(node: NodeState, download: Download, conn: ConnId, pushed: PushedIndex): void {
   node.downloads.pushedIndexes.delete(conn);
-  runScheduler(node, (view) => acceptUploadedIndex(download, `conn:${conn}`, text, view));
+  runScheduler(node, (view) => acceptUploadedIndex(download, `conn:${conn}`, pushed, view));
 }
 
 /** Cancels a download that was started early, because its upload was rejected. */
@@ -448,7 +445,7 @@ export function gossipProgress(node: NodeState, download: Download): void {
     ...watchersOf(node.gossip.view, path).map((peer) => peer.machine),
   ].slice(0, 16);
   const message: GossipMessage = { type: "Downloading", path, image: pending.image, mask, source, watches };
-  broadcastGossip(node, path, message);
+  broadcastGossip(node, path, message, download);
 }
 
 function sendSourceRequest(

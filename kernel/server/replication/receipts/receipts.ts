@@ -1,4 +1,5 @@
 /** Sends receipts to clients: notifications that an image was committed or aborted, on this server or on a peer. */
+import type { ReceiptCount } from "../../../core/wire/messages/vote-types.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import type { Peer } from "../../../gossip/peer-table.ts";
 import { hasPendingHook, hookReportOf } from "../../releases/hooks/persistent-state.ts";
@@ -88,11 +89,13 @@ export function notifyRemoved(node: NodeState, { path, version, cause }: ImageRe
 }
 
 /** Sends receipts for a committed image to the waiting clients, unless its `after` hook is still pending. */
-export function sendReceipts(node: NodeState, path: VPath, image: ImageId): void {
+export function sendReceipts(node: NodeState, path: VPath, image: ImageId, count?: ReceiptCount): void {
   if (hasPendingHook(node, path, image)) return;
   const hooks = hookReportOf(node, path, image);
-  for (const conn of receiptRecipients(node.receipts, path, image))
-    notifyClient(node, conn, { type: "ReceivedImage", ...receiptOf(node, path, image) }, hooks);
+  for (const conn of receiptRecipients(node.receipts, path, image)) {
+    const counted = count !== undefined && connSupports(node.connections, conn, "small-changes") && { count };
+    notifyClient(node, conn, { type: "ReceivedImage", ...receiptOf(node, path, image), ...counted }, hooks);
+  }
 }
 
 /** The hook results that a peer includes in its `Complete` message. */

@@ -56,7 +56,9 @@ import { mayRead, mayUploadTo, hasFullAccess } from "../../cluster/auth/read-aut
 import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
 import { peerAddressOf } from "../../state/network-effects.ts";
 
-export function handleRequest(node: NodeState, conn: ConnId, id: number, message: Request): void {
+type ServedRequest = Exclude<Request, { type: "Reset" }>;
+
+export function handleRequest(node: NodeState, conn: ConnId, id: number, message: ServedRequest): void {
   const requester: Requester = { conn, request: id, credit: 0 };
   if (!beginIncomingRequest(node.connections, conn)) {
     const response: Response = { type: "Error", text: TOO_MANY_REQUESTS };
@@ -181,7 +183,7 @@ function queueVoteRequest(
  * Returns true if the connection is authorised for the request. In a closed cluster, reads and uploads each need
  * permission.
  */
-function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
+function isAllowed(node: NodeState, conn: ConnId, message: ServedRequest): boolean {
   const proof = proofOf(node.connections, conn);
   switch (message.type) {
     case "AppendDir":

@@ -12,6 +12,7 @@ import type {
   ChangeAttempt,
   PathReading,
   ReservationVerdict,
+  ReceiptCount,
 } from "../../../core/wire/messages/vote-types.ts";
 import { getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
@@ -96,6 +97,28 @@ export function countCommitted(node: NodeState, path: VPath): void {
   const activity = activityOf(directory, path);
   if (activity.counted.some((each) => compareVersions(each, committed) === 0)) return;
   activity.counted = [...activity.counted, rankOf(committed)].slice(-COUNTED_MAX);
+}
+
+/** Returns the count of the committed version for a receipt. Like a reading, it may rest only on durable state. */
+export function receiptCountOf(node: NodeState, path: VPath): ReceiptCount | undefined {
+  const directory = node.votes.directories.get(keyOf(path));
+  const { committed } = getEntry(node.catalog, path);
+  const [epoch, record] = [directory?.stored?.epoch, directory?.records.get(path)];
+  if (!directory || !epoch || !record || !committed || !isActiveVoter(directory)) return undefined;
+  if (
+    [directory.unsaved, directory.saving].some((batch) => batch && (batch.hasState || batch.paths.has(path)))
+  )
+    return undefined;
+  const isCommitted = (version: VersionId): boolean => compareVersions(version, committed) === 0;
+  const [grant, rival] = record.grants.filter(({ version }) => isCommitted(version));
+  if (!grant?.attempt || rival !== undefined || record.forgotten >= committed.timestamp) return undefined;
+  if (directory.activity.get(path)?.counted.some(isCommitted) !== true) return undefined;
+  return {
+    epoch: epoch.id,
+    size: epoch.members.length,
+    timestamp: committed.timestamp,
+    attempt: grant.attempt,
+  };
 }
 
 /** Returns true if something later than the version is reserved. An inherited grant may share its timestamp. */

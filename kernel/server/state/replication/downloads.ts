@@ -9,6 +9,7 @@ import type {
 import { setNewest } from "../../../core/base/bounded-map.ts";
 import type { RecipeTable } from "../../../core/delta/recipes.ts";
 import type { Address, ConnId, ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
+import type { PushedIndex } from "../../../core/wire/messages/message-types.ts";
 import { type CompressedCache, createCompressedCache } from "../../../rpc/compressed-cache.ts";
 import { createRateLimiter, type RateLimiter } from "../../../rpc/rate-limiter.ts";
 
@@ -17,7 +18,7 @@ export type DownloadsState = {
   /** Downloads that started early, while their upload records are still being written. */
   readonly early: Map<VPath, Download>;
   /** Indexes pushed by clients, buffered while the signatures of their uploads are verified. */
-  readonly pushedIndexes: Map<ConnId, { readonly image: ImageId; readonly text: Uint8Array }>;
+  readonly pushedIndexes: Map<ConnId, PushedIndex>;
   readonly subscriptions: BlockSubscriptions;
   readonly recent: RecentBlockCache;
   readonly compressed: CompressedCache;

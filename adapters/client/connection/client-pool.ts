@@ -1,0 +1,67 @@
+/** What the steps of one command, or the calls of one `Cluster`, share: connections, facts about servers, and concurrency limits. */
+import { CONCURRENT_RUNS_MAX } from "../../../kernel/client/pool/connection-pool.ts";
+import { createServerMemory } from "../../../kernel/client/pool/server-memory.ts";
+import type { MonoMs } from "../../../kernel/core/model/ids.ts";
+import type { IdleAgents } from "../../net/http/page-agents.ts";
+import { createClock } from "../../runtime/clock.ts";
+import { PooledSockets } from "./pooled-sockets.ts";
+
+type RunKind = keyof typeof CONCURRENT_RUNS_MAX;
+
+/** A program may call `connect` for every request and never close, so only the most recently used pools keep connections. */
+const WARM_POOLS_MAX = 8;
+const warmPools = new Set<ClientPool>();
+
+export class ClientPool {
+  readonly memory = createServerMemory();
+  /** The WebSockets, by the features that they offer. */
+  readonly sockets = new Map<string, PooledSockets>();
+  readonly agents: IdleAgents = [];
+  readonly #runs = new Map<RunKind, { count: number; readonly waiting: Set<() => void> }>();
+
+  /** Runs `work` when its kind is below its limit, or at its deadline, so that it can fail in its own way. */
+  async limit<Value>(
+    kind: RunKind,
+    deadlineMs: number,
+    signal: AbortSignal,
+    work: (remainingMs: number) => Promise<Value>,
+  ): Promise<Value> {
+    const runs = this.#runs.get(kind) ?? { count: 0, waiting: new Set() };
+    this.#runs.set(kind, runs);
+    const queuedAt = performance.now();
+    if (runs.count < CONCURRENT_RUNS_MAX[kind] || signal.aborted) runs.count += 1;
+    else
+      await new Promise<void>((admit) => {
+        const clock = createClock();
+        const start = (): void => {
+          runs.waiting.delete(start);
+          runs.count += 1;
+          clock.close();
+          signal.removeEventListener("abort", start);
+          admit();
+        };
+        runs.waiting.add(start);
+        signal.addEventListener("abort", start);
+        clock.setAlarm((queuedAt + deadlineMs) as MonoMs, start);
+      });
+    try {
+      signal.throwIfAborted();
+      return await work(Math.max(0, deadlineMs - Math.floor(performance.now() - queuedAt)));
+    } finally {
+      const [next] = runs.waiting;
+      if (--runs.count < CONCURRENT_RUNS_MAX[kind]) next?.();
+    }
+  }
+
+  markUsed(): void {
+    warmPools.delete(this);
+    const [oldest] = warmPools.add(this);
+    if (warmPools.size > WARM_POOLS_MAX) oldest?.closeIdle();
+  }
+
+  closeIdle(): void {
+    warmPools.delete(this);
+    for (const each of this.sockets.values()) each.closeIdle();
+    for (const each of this.agents.splice(0)) each.destroy();
+  }
+}
