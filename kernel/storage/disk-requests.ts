@@ -22,7 +22,7 @@ import type { ReusableIndexText } from "../core/index/format/print.ts";
 import type { ByteString } from "../core/base/text.ts";
 import type { VersionRef } from "../core/wire/files/floor-file.ts";
 import type { CanaryPlan } from "../core/model/canary-plan.ts";
-import type { VoteRecord, VoterState } from "../core/model/votes.ts";
+import type { VoterState } from "../core/model/votes.ts";
 import type { PersistedHookState } from "../core/wire/files/hook-file.ts";
 import type { SignedState } from "../core/wire/signed-state.ts";
 import type { Release } from "../core/model/release.ts";
@@ -330,7 +330,7 @@ type DiskRequestFields = {
   /** Durably writes and deletes vote records, and then writes the voter state unless it is null. */
   save_votes: {
     key: string;
-    records: readonly VoteRecord[];
+    records: readonly { readonly path: VPath; readonly bytes: Uint8Array }[];
     deleted?: readonly VPath[];
     state: VoterState | null;
   };

@@ -22,15 +22,18 @@ import {
 import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
 import { floorFile } from "../io/on-disk-names.ts";
+import { memoiseByContent } from "../../core/base/memoise.ts";
 
 const FLOOR_BYTES_MAX = 4_096; // Two versions and a checksum take fewer than 250 bytes.
 const TAG = "floor";
 const EMPTY_FLOOR: FloorFile = { removed: null, published: null, treeTime: null };
 
+const decodeRecentFloor = memoiseByContent(decodeFloor);
+
 /** Reads the floor file of a path. A missing or corrupt file is treated as empty. */
 export function* readFloor(states: Handle, name: string): StorageRoutine<FloorFile> {
   const file = yield* readBoundedFile(states, floorFile(name), FLOOR_BYTES_MAX);
-  const floor = file.kind === "bytes" ? decodeFloor(file.bytes) : null;
+  const floor = file.kind === "bytes" ? decodeRecentFloor(file.bytes) : null;
   return floor?.ok === true ? floor.value : EMPTY_FLOOR;
 }
 

@@ -7,12 +7,7 @@
 import { type VPath, nameOf } from "../../core/model/ids.ts";
 import { compareVersions, versionOf, type UploadMode } from "../../reconciliation/version.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
-import {
-  decodeState,
-  decodeStateFile,
-  encodeState,
-  type StateFile,
-} from "../../core/wire/files/state-file.ts";
+import { decodeStateFile, encodeState, type StateFile } from "../../core/wire/files/state-file.ts";
 import { discardTree, readBoundedFile, replaceFile, putFile } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { raiseFloor } from "./replay-protection.ts";
@@ -46,6 +41,7 @@ import type { CanaryPlan } from "../../core/model/canary-plan.ts";
 import { usingBaseIfPresent } from "../io/base-directory.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
 import type { Release } from "../../core/model/release.ts";
+import { memoiseByContent } from "../../core/base/memoise.ts";
 
 /**
  * Size limit for a state file. It is generous because 0.6.12 appends about 80 bytes per upload and never trims the
@@ -59,6 +55,8 @@ export const STATE_BYTES_MAX = 4 * 1024 * 1024;
 const STATE_TAG = "state";
 /** Tag in the name of the backup (a hard link) that preserves the old upload record while it is being replaced. */
 const BACKUP_TAG = "before";
+
+const decodeRecentFile = memoiseByContent(decodeStateFile);
 
 export type StoredUploadRecord = {
   readonly state: SignedState;
@@ -79,7 +77,7 @@ export function encodeUploadRecord(
 }
 
 export function decodeUploadRecord(bytes: Uint8Array): StoredUploadRecord | null {
-  const file = decodeStateFile(bytes);
+  const file = decodeRecentFile(bytes);
   return file.ok ? uploadRecordOf(file.value) : null;
 }
 
@@ -203,8 +201,8 @@ export function* putState(db: RootName, request: DiskRequest<"put_state">): Stor
 /** Reads the state file of a path. Returns null if it is missing or corrupt. */
 export function* readState(dir: Handle, name: string): StorageRoutine<SignedState | null> {
   const contents = yield* readBoundedFile(dir, stateFile(name), STATE_BYTES_MAX);
-  const state = contents.kind === "bytes" ? decodeState(contents.bytes) : null;
-  return state?.ok === true ? state.value : null;
+  const file = contents.kind === "bytes" ? decodeRecentFile(contents.bytes) : null;
+  return file?.ok === true ? file.value.state : null;
 }
 
 /** Reads the upload record of a path. Returns null if it is missing or corrupt. */

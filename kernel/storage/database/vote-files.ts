@@ -6,11 +6,11 @@
  * file is missing or corrupt.
  */
 import { blake2b } from "@noble/hashes/blake2.js";
-import { byteStringOfText, bytesOf, toHex } from "../../core/base/text.ts";
-import type { VoteRecord, VoterState } from "../../core/model/votes.ts";
-import { encodeCbor } from "../../core/wire/cbor/codec.ts";
+import { byteStringOfText, bytesOf, toHex, concatChunks } from "../../core/base/text.ts";
+import type { Grant, VoteRecord, VoterState } from "../../core/model/votes.ts";
+import { encodeCbor, ARRAY, cborHead } from "../../core/wire/cbor/codec.ts";
 import { type Codec, decodeFile } from "../../core/wire/cbor/schema.ts";
-import { VOTE_ID_BYTES, VOTE_RECORD, VOTER_STATE } from "../../core/wire/vote-codec.ts";
+import { VOTE_ID_BYTES, VOTE_RECORD, VOTER_STATE, grant } from "../../core/wire/vote-codec.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import { SIGNATURES, TEMPORARY_PREFIX, VOTES, votesPathOf } from "../io/on-disk-names.ts";
@@ -30,6 +30,7 @@ import {
   usingMadePath,
 } from "../io/syscalls.ts";
 import { removeTree } from "../io/remove-tree.ts";
+import { memoiseByContent } from "../../core/base/memoise.ts";
 
 const TOKEN = "token" as FileName;
 const STATE = "state" as FileName;
@@ -106,6 +107,34 @@ export function* loadVotes(
   });
 }
 
+type EncodedRecord = DiskRequest<"save_votes">["records"][number];
+const encodedGrants = new WeakMap<Grant, Uint8Array>();
+
+/**
+ * Encodes a record before its write is requested. Consecutive records of a path share all but one of their grants, so
+ * each grant is encoded only once, and one buffer passes to the storage thread instead of hundreds of objects.
+ */
+export function encodeVoteRecord(record: VoteRecord): EncodedRecord {
+  const empty = encodeCbor(VOTE_RECORD.encode({ ...record, grants: [] }));
+  // The empty list and the last field are as long as an array of that field's key and value.
+  const listAt = empty.length - encodeCbor(["forgotten", record.forgotten]).length;
+  const parts = [empty.subarray(0, listAt), cborHead(ARRAY, record.grants.length)];
+  return {
+    path: record.path,
+    bytes: concatChunks([...parts, ...record.grants.map(encodeGrant), empty.subarray(listAt + 1)]),
+  };
+}
+
+function encodeGrant(each: Grant): Uint8Array {
+  let bytes = encodedGrants.get(each);
+  if (bytes === undefined) encodedGrants.set(each, (bytes = encodeCbor(grant.encode(each))));
+  return bytes;
+}
+
+export function decodeVoteRecord({ bytes }: EncodedRecord): VoteRecord | null {
+  return decodeFile(VOTE_RECORD, bytes);
+}
+
 /** Durably writes the records and then the state, which may declare that the records are complete. */
 export function* saveVotes(
   db: RootName,
@@ -116,7 +145,7 @@ export function* saveVotes(
       yield* using(openDirectory(dir, PATHS), function* (paths) {
         for (const path of deleted) yield* unless("missing", unlink(paths, hashOf(path) as FileName));
         for (const record of records)
-          yield* putFile(paths, hashOf(record.path) as FileName, encodeCbor(VOTE_RECORD.encode(record)), TAG);
+          yield* putFile(paths, hashOf(record.path) as FileName, record.bytes, TAG);
         yield* sync(paths);
       });
     if (state !== null) yield* replaceFile(dir, STATE, encodeCbor(VOTER_STATE.encode(state)), TAG);
@@ -160,5 +189,6 @@ function* readToken(dir: Handle): StorageRoutine<string> {
 }
 
 function hashOf(text: string): string {
-  return toHex(blake2b(bytesOf(byteStringOfText(text)), { dkLen: VOTE_ID_BYTES }));
+  return hashOfBytes(bytesOf(byteStringOfText(text)));
 }
+const hashOfBytes = memoiseByContent((bytes) => toHex(blake2b(bytes, { dkLen: VOTE_ID_BYTES })));

@@ -6,6 +6,7 @@ import { type InvariantFactory, perProcess } from "../invariant.ts";
 import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
+import { decodeVoteRecord } from "../../../kernel/storage/database/vote-files.ts";
 
 type Reservation = { readonly path: string; readonly timestamp: number; readonly image: string | null };
 type Voter = {
@@ -73,12 +74,13 @@ export const durableVotes: InvariantFactory = ({ model }) => {
       for (const effect of effects)
         if (effect.kind === "disk" && effect.request.kind === "save_votes")
           for (const path of effect.request.deleted ?? []) checkDeleted(host.name, path);
-      if (finished?.request.kind === "save_votes")
-        for (const record of finished.request.records) writtenAt(host).set(record.path, record);
+      const saved = (finished?.request.kind === "save_votes" ? finished.request.records : []).flatMap(
+        (each) => decodeVoteRecord(each) ?? [],
+      );
+      for (const record of saved) writtenAt(host).set(record.path, record);
       if (finished?.result.ok === true) {
         const [{ request }, { value }] = [finished, finished.result];
-        const records =
-          request.kind === "save_votes" ? request.records : value.kind === "votes" ? value.records : [];
+        const records = value.kind === "votes" ? value.records : saved;
         for (const record of records) storedAt(host).set(record.path, record);
         if (request.kind === "load_votes" && value.kind === "votes")
           checkLoaded(host.name, request.key, value.state.token, records);

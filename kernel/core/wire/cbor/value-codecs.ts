@@ -17,6 +17,7 @@ import { copyOfBytes, fromHex, toHex, utf8Decode, utf8Encode } from "../../base/
 import { BLOCKS_PER_LONG_REQUEST_MAX, TEXT_LENGTH_MAX, TIMESTAMP_MAX } from "../limits.ts";
 import { type Cbor, encodeCbor } from "./codec.ts";
 import { advisory, BAD_FIELD, type Codec, convert, oneOf, refine, scalar, where } from "./schema.ts";
+import { memoiseByContent } from "../../base/memoise.ts";
 
 export function readUnsigned(value: unknown): number | null {
   const number = typeof value === "bigint" && value <= TIMESTAMP_MAX ? Number(value) : value;
@@ -111,5 +112,6 @@ const CHECKSUM_BYTES = 16;
 export const checksum = where(bytes, ({ length }) => length === CHECKSUM_BYTES);
 
 export function checksumOfCbor(value: Cbor): Uint8Array {
-  return blake2b(encodeCbor(value), { dkLen: CHECKSUM_BYTES });
+  return checksumOfBytes(encodeCbor(value));
 }
+const checksumOfBytes = memoiseByContent((encoded) => blake2b(encoded, { dkLen: CHECKSUM_BYTES }));

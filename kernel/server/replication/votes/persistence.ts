@@ -19,6 +19,7 @@ import { sendErrorResponse, sendResponse } from "../serving/send-response.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { randomVoteId, recordReply } from "./rounds.ts";
 import { holdsSeat, seatsOf } from "./lineage.ts";
+import { encodeVoteRecord } from "../../../storage/database/vote-files.ts";
 
 const LOAD_RETRY_MS = 5_000;
 
@@ -103,7 +104,9 @@ export function saveChanges(node: NodeState, directory: LoadedVotes): void {
   unsaved.hasEpoch = stored.epoch !== null;
   directory.saving = unsaved;
   directory.unsaved = noUnsavedVotes();
-  const records = [...unsaved.paths].flatMap((path) => directory.records.get(path) ?? []);
+  const records = [...unsaved.paths]
+    .flatMap((path) => directory.records.get(path) ?? [])
+    .map(encodeVoteRecord);
   const deleted = [...unsaved.paths].filter((path) => !directory.records.has(path));
   requestDisk(
     node,

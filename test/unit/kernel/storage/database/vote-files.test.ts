@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import type { ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
 import * as calls from "../../../../../kernel/storage/io/syscalls.ts";
 import {
   fileName,
@@ -8,8 +9,11 @@ import {
   STORAGE_WORLDS,
   useFreshWorld,
 } from "../storage-fixtures.ts";
+import { encodeVoteRecord } from "../../../../../kernel/storage/database/vote-files.ts";
+import { encodeCbor } from "../../../../../kernel/core/wire/cbor/codec.ts";
+import { VOTE_RECORD } from "../../../../../kernel/core/wire/vote-codec.ts";
 
-const RECORD = { path: "/key/group/app", reserved: 10, base: null, grants: [], forgotten: 0 };
+const RECORD = { path: "/key/group/app" as VPath, reserved: 10, base: null, grants: [], forgotten: 0 };
 const EPOCH = {
   number: 1,
   id: "1".repeat(32),
@@ -21,13 +25,24 @@ const EPOCH = {
   isManual: false,
 };
 
+test.each([0, 1, 24, 64])("encodes a record with %i grants exactly as its codec does", (length) => {
+  const versionAt = (at: number) => ({ timestamp: 2 ** 40 + at, image: "a".repeat(64) as ImageId });
+  const grants = Array.from({ length }, (_, at) => ({
+    version: versionAt(at + 1),
+    base: versionAt(at),
+    attempt: null,
+  }));
+  const record = { ...RECORD, grants, forgotten: length ** 7 };
+  expect(encodeVoteRecord(record).bytes).toEqual(encodeCbor(VOTE_RECORD.encode(record)));
+});
+
 describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   const world = useFreshWorld(make);
   let loads = 0;
   const load = () => mustRun(world, "votes", { kind: "load_votes", key: "key", random: `random ${loads++}` });
   function storeActiveVoter() {
     const state = { ...load().state, epoch: EPOCH, activeIn: EPOCH.id };
-    mustRun(world, "done", { kind: "save_votes", key: "key", records: [RECORD], state });
+    mustRun(world, "done", { kind: "save_votes", key: "key", records: [encodeVoteRecord(RECORD)], state });
     return state;
   }
 
