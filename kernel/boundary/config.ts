@@ -111,6 +111,8 @@ export type ServerSettings = {
 export type DirectorySettings = ByHookEvent<Hook | null> & {
   /** Number of replaced versions to retain. */
   readonly keepVersions: number;
+  /** The resolution at which new content gets a later modification time: 1, or by default 1,000. */
+  readonly mtimeStepMs?: number;
   /** Number of entries that the directory's log keeps. The default is `DEFAULT_KEEP_LOG`. */
   readonly keepLog?: number;
   /** Number of distinct keys that must sign or approve a deployment. The default is 1. */

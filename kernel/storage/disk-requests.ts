@@ -186,6 +186,8 @@ type DiskRequestFields = {
      * give them a new modification time.
      */
     wall?: UnixMs;
+    /** The step that the commit will use. */
+    mtimeStepMs?: number;
     /**
      * For a large image: the version being replaced, and a spare tree whose unchanged parts are moved into the new
      * stage.
@@ -459,6 +461,8 @@ type StagedImage = { readonly place: ImageLocation; readonly image: ImageId; rea
 type StageToFinalise = StagedImage & {
   /** The current wall-clock time. The commit never sets a file's modification time far beyond it. */
   wall: UnixMs;
+  /** The `mtime-step` setting. The default is one second. */
+  mtimeStepMs?: number;
   comeback?: RestoreSource;
   /**
    * For a large image: the value that `prepare_stage` returned, or empty lists. If set, the result includes the file

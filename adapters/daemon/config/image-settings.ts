@@ -1,4 +1,4 @@
-/** Parses the per-image settings of `server.yaml`: hooks, the number of replaced versions to retain, voters and policies. */
+/** Parses the per-image settings of `server.yaml`: hooks, the number of replaced versions to retain, file times, voters and policies. */
 import { resolve } from "node:path";
 import { isMap, isScalar, type Node } from "yaml";
 import type { DirectorySettings, Hook, ServerSettings } from "../../../kernel/boundary/config.ts";
@@ -27,6 +27,7 @@ export const IMAGE_OPTIONS = [
   "hook-timeout",
   "hook-directory",
   "keep-versions",
+  "mtime-step",
   ...VOTER_OPTIONS,
   ...RECORD_OPTIONS,
 ] as const;
@@ -51,6 +52,7 @@ type RawImageSettings = {
   readonly timeoutMs: number;
   readonly directory: string | null;
   readonly keepVersions: number;
+  readonly mtimeStepMs: number | null;
   readonly voting: VoterSettings;
   readonly records: RecordSettings;
 };
@@ -59,6 +61,7 @@ const DEFAULT_RAW_SETTINGS: RawImageSettings = {
   timeoutMs: DEFAULT_HOOK_TIMEOUT_MS,
   directory: null,
   keepVersions: 0,
+  mtimeStepMs: null,
   voting: {},
   records: {},
 };
@@ -89,10 +92,16 @@ export function readImageSettings<Other extends string>(
 }
 
 function resolveSettings(raw: RawImageSettings): DirectorySettings {
-  const { commands, timeoutMs, directory, keepVersions, voting, records } = raw;
+  const { commands, timeoutMs, directory, keepVersions, mtimeStepMs, voting, records } = raw;
   const hookOf = (command: readonly string[] | null): Hook | null =>
     command === null ? null : { command, timeoutMs, ...(directory === null ? {} : { directory }) };
-  return { ...byHookEvent((event) => hookOf(commands[event])), keepVersions, ...voting, ...records };
+  return {
+    ...byHookEvent((event) => hookOf(commands[event])),
+    keepVersions,
+    ...(mtimeStepMs !== null && { mtimeStepMs }),
+    ...voting,
+    ...records,
+  };
 }
 
 /**
@@ -141,6 +150,7 @@ function readRawSettings<Other extends string>(
           ? null
           : resolve(baseDirectory, directory),
     keepVersions: number("keep-versions", parseCount) ?? inherited.keepVersions,
+    mtimeStepMs: number("mtime-step", parseMtimeStep) ?? inherited.mtimeStepMs,
     voting: readVoterSettings(values, report, inherited.voting),
     records: readRecordSettings(values, report, inherited.records),
   };
@@ -165,6 +175,12 @@ function parseTimeout(text: string): Result<number, string> {
   const duration = parseDuration(text);
   if (!duration.ok || (duration.value >= 1_000 && duration.value <= HOOK_TIMEOUT_MS_MAX)) return duration;
   return errorResult("bad_duration", "use a duration from 1 second to 1 day");
+}
+
+function parseMtimeStep(text: string): Result<number, string> {
+  const duration = parseDuration(text);
+  if (duration.ok && (duration.value === 1 || duration.value === 1_000)) return duration;
+  return errorResult("bad_duration", "use 1s, or 1ms for files that no HTTP cache serves");
 }
 
 function parseCount(text: string): Result<number, string> {

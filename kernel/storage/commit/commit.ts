@@ -36,7 +36,6 @@ import {
   orElse,
   rename,
   root,
-  stat,
   statName,
   sync,
   unless,
@@ -45,7 +44,14 @@ import {
 } from "../io/syscalls.ts";
 import { hiddenTreesOf } from "../reuse/restore-retained.ts";
 import type { FileGenerations } from "../reuse/file-generations.ts";
-import { type FileTimes, openPreviousDirectory, computeFileTimes } from "./file-times.ts";
+import {
+  type FileTimes,
+  openPreviousDirectory,
+  computeFileTimes,
+  probeStep,
+  readSeenTime,
+  timeBoundsOf,
+} from "./file-times.ts";
 import { raiseFloor, readFloor } from "../database/replay-protection.ts";
 import { writeHookState } from "../database/hook-state.ts";
 import { loadIndex } from "../database/index-file.ts";
@@ -181,18 +187,21 @@ function* commitPendingUpload(
   return yield* usingBase(place, (base) => commitIn(base, states, index, pending.state, progress));
 }
 
-/** Computes the modification times for the stage's files, given the time of the tree that it replaces. */
-type FileTimesFactory = (before: number) => FileTimes;
+/** Computes the modification times for the files of a stage that replaces the tree `before`. */
+type FileTimesFactory = (stage: Handle, before: Handle | null) => StorageRoutine<FileTimes>;
 
 function* loadFileTimesFactory(
   states: Handle,
   name: string,
   state: SignedState,
-  { wall }: Pick<CommitRequest, "wall">,
+  { wall, mtimeStepMs }: Pick<CommitRequest, "wall" | "mtimeStepMs">,
 ): StorageRoutine<FileTimesFactory> {
   const signed = versionOf(state)?.timestamp ?? wall;
-  const { treeTime } = yield* readFloor(states, name);
-  return (before) => computeFileTimes(signed, wall, Math.max(treeTime ?? 0, before));
+  const floor = yield* readFloor(states, name);
+  return function* (stage, before) {
+    const seenMs = yield* readSeenTime(floor, before);
+    return computeFileTimes(signed, timeBoundsOf(wall, seenMs, yield* probeStep(stage, mtimeStepMs)));
+  };
 }
 
 function* commitIn(
@@ -236,8 +245,8 @@ export function* recordCommit(
 ): StorageRoutine<VersionRef | null> {
   yield* sync(base);
   const version = versionOf(state);
-  const { modified } = yield* statName(base, imageName(name));
-  const floor = version === null ? null : yield* raiseFloor(states, name, version, modified);
+  const { modifiedMs } = yield* statName(base, imageName(name));
+  const floor = version === null ? null : yield* raiseFloor(states, name, version, modifiedMs);
   yield* rename(states, uploadRecordFile(name), states, stateFile(name), "replace");
   yield* sync(states);
   return floor;
@@ -255,7 +264,7 @@ function* finaliseNamedStage(
   name: string,
   request: Pick<CommitRequest, "stage" | "comeback" | "inherited" | "verifiedCache" | "copyBytesMax">,
   index: PackedIndex,
-  timesAfter: (before: number) => FileTimes,
+  timesAfter: FileTimesFactory,
   largeBytes: number,
 ): StorageRoutine<FinalisedStage | null> {
   const { stage, comeback, inherited = null, copyBytesMax = Infinity } = request;
@@ -265,10 +274,12 @@ function* finaliseNamedStage(
   // A restore links files that it may not have read, so they must not be recorded as verified.
   const cache = hidden === null ? (request.verifiedCache ?? null) : null;
   try {
-    const times = timesAfter(before === null ? 0 : (yield* stat(before)).modified);
-    const descent = yield* using(openDirectory(base, stageDirectory), (dir) =>
-      apart(finaliseStage(dir, index, { times, before, largeBytes, hidden, inherited, cache, copyBytesMax })),
-    );
+    const descent = yield* using(openDirectory(base, stageDirectory), function* (dir) {
+      const times = yield* timesAfter(dir, before);
+      return yield* apart(
+        finaliseStage(dir, index, { times, before, largeBytes, hidden, inherited, cache, copyBytesMax }),
+      );
+    });
     return descent === null ? {} : { descent };
   } catch (failure) {
     const isIncomplete =

@@ -2,16 +2,17 @@
  * Chooses the modification times of an image's files. Web servers, browsers, package managers and interpreters detect
  * new content by its mtime, so on any one server, different content at a path must always have a later time.
  *
- *   new content at its path    the signature time in milliseconds, but in a later second than any earlier version
+ *   new content at its path    the signature time in milliseconds, but in a later step than any earlier version
  *   unchanged file             hard-linked, and keeps its time
  *   file from another path     hard-linked if its time is later than that of every earlier version, otherwise copied
  *
- * Web servers compare whole seconds, so "later" means a later second. The milliseconds are for tools such as `make`,
- * which must see output built earlier in the same second as older.
+ * Web servers compare whole seconds, so a step is one second unless `mtime-step` makes it a millisecond. Within a step,
+ * the milliseconds are for tools such as `make`, which must see output built earlier in the same second as older.
  *
  * The image's root directory gets the latest of these times, and `NAME.floor` records it. A file or image that is
  * removed and later returns therefore gets a later time. A file shared with other images is never modified.
  */
+import type { FloorFile } from "../../core/wire/files/floor-file.ts";
 import {
   type FileName,
   type FileStat,
@@ -27,6 +28,8 @@ import {
   orElse,
   read,
   rename,
+  setTimes,
+  stat,
   statName,
   unless,
   unlessMounted,
@@ -42,7 +45,7 @@ import { refuse } from "../io/storage-error.ts";
 const AHEAD_SECONDS_MAX = 60;
 /**
  * Maximum time that a commit waits for the clock to catch up, which is needed when versions arrive faster than one per
- * second.
+ * step.
  */
 const WAIT_SECONDS_MAX = 5;
 /**
@@ -50,17 +53,21 @@ const WAIT_SECONDS_MAX = 5;
  * later. Beyond this, we treat their time as an error.
  */
 const SET_BACK_SECONDS_MAX = 600;
+const SECOND_MS = 1_000;
+/** A time that only a file system with a resolution of a millisecond or better can store. */
+const PROBE_TIME_MS = 1_000_000_000_001;
 const COPY_BYTES = 1024 * 1024;
 
 /**
- * The inputs and running state for dating the files of one commit. Times are in seconds since 1970, unless the name
+ * The inputs and running state for dating the files of one commit. Times are in steps since 1970, unless the name
  * ends in `Ms`.
  */
 export type FileTimes = {
+  readonly stepMs: number;
   /** The time at which the image was signed, in milliseconds. */
   readonly signedMs: number;
   /**
-   * The latest modification time that applications can have seen in earlier versions of this image, in seconds, or 0 if
+   * The latest modification time that applications can have seen in earlier versions of this image, or 0 if
    * this is the first version.
    */
   readonly seen: number;
@@ -78,31 +85,50 @@ export type FileTimes = {
 };
 
 /** The parts of a file's status that decide its time in a new version. */
-type DatedFile = Pick<FileStat, "identity" | "modified" | "modifiedMs">;
+type DatedFile = Pick<FileStat, "identity" | "modifiedMs">;
 
-export type TimeBounds = Pick<FileTimes, "seen" | "limit">;
+export type TimeBounds = Pick<FileTimes, "stepMs" | "seen" | "limit">;
 
 /**
  * Returns conservative time limits for predicting a commit: one that runs at `wallMs` or later has the same `seen` and
  * at least this `limit`.
  */
-export function timeBoundsOf(wallMs: number, seen: number): TimeBounds {
-  return { seen, limit: Math.max(1, Math.floor(wallMs / 1_000) + AHEAD_SECONDS_MAX) };
+export function timeBoundsOf(wallMs: number, seenMs: number, stepMs = SECOND_MS): TimeBounds {
+  const limitMs = Math.max(SECOND_MS, wallMs + AHEAD_SECONDS_MAX * SECOND_MS);
+  return { stepMs, seen: Math.floor(seenMs / stepMs), limit: Math.floor(limitMs / stepMs) };
+}
+
+/** Returns the latest time, in milliseconds, of any earlier version at a path, or 0. `current` is the tree at the path. */
+export function* readSeenTime(floor: FloorFile | null, current: Handle | null): StorageRoutine<number> {
+  const currentMs = current === null ? 0 : (yield* stat(current)).modifiedMs;
+  if (floor === null || floor.treeTime === null) return Math.max(0, currentMs);
+  return Math.max(currentMs, floor.treeTime * SECOND_MS + (floor.treeMillis ?? SECOND_MS - 1));
+}
+
+/**
+ * Returns the configured step, or one second if the stage's file system would round it away. Versions would then have
+ * equal times, and neither readers nor crash recovery could distinguish their trees.
+ */
+export function* probeStep(stage: Handle, stepMs = SECOND_MS): StorageRoutine<number> {
+  if (stepMs === SECOND_MS) return stepMs;
+  yield* setTimes(stage, PROBE_TIME_MS);
+  return (yield* stat(stage)).modifiedMs === PROBE_TIME_MS ? stepMs : SECOND_MS;
 }
 
 /**
  * Computes the file times for a commit. Fails with `clock_behind` if the commit must wait a few seconds for the clock.
  * @param signedMs  when the image was signed, in milliseconds since 1970
- * @param wallMs  the current wall-clock time
  */
-export function computeFileTimes(signedMs: number, wallMs: number, seen: number): FileTimes {
-  const clockLimit = timeBoundsOf(wallMs, seen).limit;
-  const later = Math.max(Math.min(Math.floor(signedMs / 1_000), clockLimit), seen + 1);
-  const ahead = later - clockLimit;
+export function computeFileTimes(
+  signedMs: number,
+  { stepMs, seen, limit: clockLimit }: TimeBounds,
+): FileTimes {
+  const later = Math.max(Math.min(Math.floor(signedMs / stepMs), clockLimit), seen + 1);
+  const ahead = ((later - clockLimit) * stepMs) / SECOND_MS;
   if (ahead > 0 && ahead <= WAIT_SECONDS_MAX)
     refuse("clock_behind", `${ahead} s until new files can have later times than the previous version`);
   const fresh = ahead > SET_BACK_SECONDS_MAX ? clockLimit : later;
-  return { signedMs, seen, fresh, limit: Math.max(fresh, clockLimit), latest: fresh, linkedMs: 0 };
+  return { stepMs, signedMs, seen, fresh, limit: Math.max(fresh, clockLimit), latest: fresh, linkedMs: 0 };
 }
 
 /**
@@ -136,7 +162,7 @@ const NOT_A_DIRECTORY_CODES: readonly string[] = ["missing", "not_a_directory", 
  * replaces.
  */
 export function assignNewFileTime(times: FileTimes, before: DatedFile | null): number {
-  return msOf(times, recordTime(times, Math.max(times.fresh, (before?.modified ?? 0) + 1)));
+  return msOf(times, recordTime(times, Math.max(times.fresh, timeOf(times, before) + 1)));
 }
 
 /**
@@ -147,8 +173,12 @@ export function rootDirectoryTimeOf(times: FileTimes): number {
   return Math.max(msOf(times, times.latest), times.linkedMs);
 }
 
-function msOf({ signedMs }: FileTimes, seconds: number): number {
-  return Math.floor(signedMs / 1_000) === seconds ? signedMs : seconds * 1_000;
+function msOf({ signedMs, stepMs }: FileTimes, time: number): number {
+  return Math.floor(signedMs / stepMs) === time ? signedMs : time * stepMs;
+}
+
+function timeOf({ stepMs }: TimeBounds, file: DatedFile | null): number {
+  return Math.floor((file?.modifiedMs ?? 0) / stepMs);
 }
 
 /**
@@ -156,8 +186,9 @@ function msOf({ signedMs }: FileTimes, seconds: number): number {
  */
 export function canStayLinked(times: TimeBounds, file: DatedFile, before: DatedFile | null): boolean {
   const isSame = file.identity === before?.identity;
-  const isLater = file.modified > Math.max(times.seen, before?.modified ?? 0);
-  return isSame || (isLater && file.modified <= times.limit);
+  const time = timeOf(times, file);
+  const isLater = time > Math.max(times.seen, timeOf(times, before));
+  return isSame || (isLater && time <= times.limit);
 }
 
 /**
@@ -166,15 +197,16 @@ export function canStayLinked(times: TimeBounds, file: DatedFile, before: DatedF
  */
 export function acceptSharedFile(times: FileTimes, file: DatedFile, before: DatedFile | null): boolean {
   if (!canStayLinked(times, file, before)) return false;
-  if (recordTime(times, file.modified) === file.modified)
+  const time = timeOf(times, file);
+  if (recordTime(times, time) === time)
     times.linkedMs = Math.max(times.linkedMs, Math.floor(file.modifiedMs));
   return true;
 }
 
 function recordTime(times: FileTimes, wanted: number): number {
-  const seconds = Math.min(wanted, times.limit);
-  times.latest = Math.max(times.latest, seconds);
-  return seconds;
+  const time = Math.min(wanted, times.limit);
+  times.latest = Math.max(times.latest, time);
+  return time;
 }
 
 /** Atomically replaces a hard link with a private copy of the file. After a failure, the link is still in place. */

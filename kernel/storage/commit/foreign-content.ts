@@ -11,7 +11,7 @@ import { hashesOf, kindOf, sizeOf } from "../../core/index/accessors.ts";
 import { KIND_LINK, type PackedIndex } from "../../core/index/packed.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import { loadIndex } from "../database/index-file.ts";
-import { readFloor } from "../database/replay-protection.ts";
+import { hasRecordedTime, readFloor } from "../database/replay-protection.ts";
 import { readState } from "../database/state-files.ts";
 import { digestFile } from "../io/hash-blocks.ts";
 import {
@@ -95,7 +95,7 @@ export function* committedImageOf(states: Handle, name: string): StorageRoutine<
 
 /** Returns true if a tree's directory no longer has the modification time that its commit recorded. */
 export function* isTreeTouched(states: Handle, name: string, status: FileStat): StorageRoutine<boolean> {
-  return !hasAssignedTime(status) || status.modified !== (yield* readFloor(states, name)).treeTime;
+  return !hasAssignedTime(status) || !hasRecordedTime(yield* readFloor(states, name), status);
 }
 
 /** A commit assigns whole milliseconds, which a write almost never does. */

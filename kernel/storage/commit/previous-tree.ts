@@ -4,8 +4,8 @@
  */
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { ImageId } from "../../core/model/ids.ts";
-import type { FloorFile } from "../../core/wire/files/floor-file.ts";
-import { readFloor } from "../database/replay-protection.ts";
+import type { FloorFile, TreeTime } from "../../core/wire/files/floor-file.ts";
+import { hasRecordedTime, readFloor } from "../database/replay-protection.ts";
 import { imageName } from "../io/on-disk-names.ts";
 import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
 import { statName, unless } from "../io/syscalls.ts";
@@ -21,12 +21,13 @@ import { isDurableImage } from "./sync-tree.ts";
 export function* isPreviousTree(
   base: Handle,
   name: string,
-  { published, treeTime }: Pick<FloorFile, "published" | "treeTime">,
+  floor: Pick<FloorFile, "published"> & TreeTime,
   committed: ImageId | null,
   next: ImageId,
 ): StorageRoutine<boolean> {
-  if (committed === null || committed === next || published?.image !== committed) return false;
-  return (yield* unless("missing", statName(base, imageName(name))))?.modified === treeTime;
+  if (committed === null || committed === next || floor.published?.image !== committed) return false;
+  const status = yield* unless("missing", statName(base, imageName(name)));
+  return status !== null && hasRecordedTime(floor, status);
 }
 
 /** Returns true if the image is already at its path, and makes it durable. */

@@ -18,15 +18,16 @@ import {
   type VersionRef,
   type FloorFile,
   type Tombstone,
+  type TreeTime,
 } from "../../core/wire/files/floor-file.ts";
 import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
-import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
+import type { FileStat, Handle, StorageRoutine } from "../io/syscall-types.ts";
 import { floorFile } from "../io/on-disk-names.ts";
 import { memoiseByContent } from "../../core/base/memoise.ts";
 
 const FLOOR_BYTES_MAX = 4_096; // Two versions and a checksum take fewer than 250 bytes.
 const TAG = "floor";
-const EMPTY_FLOOR: FloorFile = { removed: null, published: null, treeTime: null };
+const EMPTY_FLOOR: FloorFile = { removed: null, published: null, treeTime: null, treeMillis: null };
 
 const decodeRecentFloor = memoiseByContent(decodeFloor);
 
@@ -54,20 +55,34 @@ export function* putFloor(states: Handle, name: string, floor: FloorFile): Stora
  * The write becomes durable when the caller syncs the directory for the state file. Until then, the upload record holds
  * the same version.
  *
- * @param treeTime  modification time of the tree now at the path; null if the tree has not changed
+ * @param treeTimeMs  modification time of the tree now at the path; null if the tree has not changed
  * @returns the resulting high-water mark
  */
 export function* raiseFloor(
   states: Handle,
   name: string,
   version: VersionRef,
-  treeTime: number | null,
+  treeTimeMs: number | null,
 ): StorageRoutine<VersionRef> {
   const before = yield* readFloor(states, name);
   const isRaised = before.published === null || compareVersions(version, before.published) > 0;
   const published = isRaised ? { timestamp: version.timestamp, image: version.image } : before.published;
-  const floor = { ...before, published, treeTime: treeTime ?? before.treeTime };
-  if (isRaised || floor.treeTime !== before.treeTime)
+  const floor = { ...before, published, ...(treeTimeMs !== null && splitTime(treeTimeMs)) };
+  if (isRaised || floor.treeTime !== before.treeTime || floor.treeMillis !== before.treeMillis)
     yield* putFile(states, floorFile(name), encodeFloor(floor), TAG);
   return published;
+}
+
+/**
+ * Returns true if a tree's directory has the modification time that the last commit recorded. A whole second matches any
+ * time within it, because `tar` and other backup tools drop the fraction.
+ */
+export function hasRecordedTime(recorded: TreeTime, { modifiedMs }: FileStat): boolean {
+  const { treeTime, treeMillis } = splitTime(modifiedMs);
+  if (treeTime !== recorded.treeTime) return false;
+  return treeMillis === 0 || recorded.treeMillis === null || treeMillis === recorded.treeMillis;
+}
+
+function splitTime(ms: number): TreeTime {
+  return { treeTime: Math.floor(ms / 1_000), treeMillis: Math.floor(ms) % 1_000 };
 }

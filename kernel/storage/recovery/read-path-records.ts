@@ -43,6 +43,7 @@ export type PathRecords = {
   floor: Tombstone | null;
   published: VersionRef | null;
   treeTime: number | null;
+  treeMillis: number | null;
   /** True if a floor file exists but could not be read, so a missing image may have been removed on purpose. */
   floorUnread: boolean;
   /** True if a state file exists but could not be read. */
@@ -110,6 +111,7 @@ function emptyRecordsOf(path: VPath): PathRecords {
     floor: null,
     published: null,
     treeTime: null,
+    treeMillis: null,
     floorUnread: false,
     stateUnread: false,
   };
@@ -154,6 +156,7 @@ function decodeInto(record: PathRecords, of: StateFileRole["of"], bytes: Uint8Ar
     record.floor = floor.value.removed;
     record.published = floor.value.published;
     record.treeTime = floor.value.treeTime;
+    record.treeMillis = floor.value.treeMillis;
     return null;
   }
   const file = decodeStateFile(bytes);

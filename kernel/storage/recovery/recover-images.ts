@@ -10,6 +10,7 @@ import { unlessRefused } from "../io/storage-error.ts";
 import type { FileName, FileStat, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { checkpoint, imagesRoot, statName, sync, unless, usingPath, list, orElse } from "../io/syscalls.ts";
 import { recordCommit, preserveForeignTree } from "../commit/commit.ts";
+import { hasRecordedTime } from "../database/replay-protection.ts";
 import { loadIndex } from "../database/index-file.ts";
 import type { StoredUploadRecord } from "../database/state-files.ts";
 import {
@@ -146,8 +147,9 @@ function* recoverImage(
  * Returns true if the image's directory seems to have been replaced, because its mtime differs from the one that the
  * last commit recorded.
  */
-function isOtherTree({ committed, treeTime }: PathRecords, status: FileStat | null): boolean {
-  return committed !== null && treeTime !== null && status !== null && status.modified !== treeTime;
+function isOtherTree(record: PathRecords, status: FileStat | null): boolean {
+  const { committed, treeTime } = record;
+  return committed !== null && treeTime !== null && status !== null && !hasRecordedTime(record, status);
 }
 
 /** Returns true if a removal was interrupted after it wrote the tombstone but before it deleted the state file. */

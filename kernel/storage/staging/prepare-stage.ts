@@ -52,7 +52,7 @@ import { findDeltaCandidates } from "../reuse/shifted-block-search.ts";
 import { isStored, type PreparedStage, setStored } from "./block-bitmap.ts";
 import type { RestoreSource, DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { hiddenTreesOf } from "../reuse/restore-retained.ts";
-import { openPreviousDirectory, timeBoundsOf } from "../commit/file-times.ts";
+import { openPreviousDirectory, readSeenTime, timeBoundsOf } from "../commit/file-times.ts";
 import { readFloor } from "../database/replay-protection.ts";
 import { discardTree } from "../io/atomic-file.ts";
 import { hasCandidates, LINKED_EARLIER, predictCopies } from "./copy-prediction.ts";
@@ -295,16 +295,16 @@ function isWorthAnotherSource({ index, prepared }: ReuseTarget, loaded: readonly
 
 function* predict(target: ReuseTarget, preparation: Preparation, isNewStage: boolean): StorageRoutine<void> {
   const { base, stage, index, prepared, copyCandidates } = target;
-  const { db, place, restore, wall = Infinity } = preparation;
+  const { db, place, restore, wall = Infinity, mtimeStepMs } = preparation;
   const name = nameOf(place.path);
   const floor = yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) => readFloor(dir, name));
   yield* using(openPreviousDirectory(base, target.current), function* (current) {
-    const seen = Math.max(floor?.treeTime ?? 0, current === null ? 0 : (yield* stat(current)).modified);
+    const seenMs = yield* readSeenTime(floor, current);
     // Skip the prediction for the first version at a path. Its commit only copies linked files whose mtime is in the
     // future, which is too rare to justify examining every link.
-    if (seen === 0 && isNewStage) return;
+    if (seenMs === 0 && isNewStage) return;
     const hidden = restore === null ? null : hiddenTreesOf(base, name, restore);
-    const times = timeBoundsOf(wall, seen);
+    const times = timeBoundsOf(wall, seenMs, mtimeStepMs);
     yield* predictCopies(stage, current, { index, candidates: copyCandidates, times, hidden, prepared });
   });
 }

@@ -33,8 +33,11 @@ const FIELDS = {
    * lets us detect that the directory was replaced by another one.
    */
   treeTime: omitWhen((time) => time === null, orNull(unsigned)),
+  /** The milliseconds within that second, which older releases do not record. */
+  treeMillis: omitWhen((time) => time === null, orNull(unsigned)),
 };
 export type FloorFile = Struct<typeof FIELDS>;
+export type TreeTime = Pick<FloorFile, "treeTime" | "treeMillis">;
 const FILE = struct({ ...FIELDS, check: checksum });
 
 /** Encodes a floor file. Absent values are omitted, so a file with only a tombstone is readable by older releases. */
@@ -56,7 +59,7 @@ export function decodeFloor(bytes: Uint8Array): Result<FloorFile, "floor_invalid
 }
 
 /**
- * Computes the checksum of a floor file. It does not cover `treeTime`, because a wrong value there only causes the
+ * Computes the checksum of a floor file. It does not cover the tree's time, because a wrong value there only causes the
  * image's tree to be read again.
  */
 function checksumOf({ removed, published }: FloorFile): Uint8Array {

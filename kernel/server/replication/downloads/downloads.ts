@@ -68,6 +68,7 @@ import {
   withSpaceLimit,
 } from "../../maintenance/gc/space-reservations.ts";
 import { recordRecyclingResult, withSpareTree } from "../../maintenance/gc/tree-recycling.ts";
+import { withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
@@ -427,7 +428,7 @@ function sendDiskRequest(
   const { path, pending } = download;
   const sourced = withSpareTree(node, download, withRetainedTree(node, path, request));
   const cached = withVerifiedCache(node, download, sourced, hookSettingsAt(node, path).check !== null);
-  const limited = withSpaceLimit(node, download, cached);
+  const limited = withSpaceLimit(node, download, withMtimeStep(node, download, cached));
   cacheWrittenBlocks(node.downloads.recent, download, limited);
   requestDisk(node, { kind: "fetch", path, stage: pending.stage, purpose }, limited);
   if (purpose.kind === "commit") setPathActivity(node.catalog, path, "committing");

@@ -132,22 +132,24 @@ describe("floor file encoding", () => {
   const published = { timestamp: 9, image: "cd".repeat(32) as ImageId };
 
   test.each([
-    { removed, published: null, treeTime: null },
-    { removed: null, published, treeTime: null },
-    { removed, published, treeTime: 1_700_000_000 },
+    { removed, published: null, treeTime: null, treeMillis: null },
+    { removed: null, published, treeTime: null, treeMillis: null },
+    { removed, published, treeTime: 1_700_000_000, treeMillis: 7 },
   ])("round-trips %j", (floor) => {
     expect(decodeFloor(encodeFloor(floor))).toEqual({ ok: true, value: floor });
   });
 
   test("uses the original file format when there is only a tombstone", () => {
-    const hex = Buffer.from(encodeFloor({ removed, published: null, treeTime: null })).toString("hex");
+    const hex = Buffer.from(
+      encodeFloor({ removed, published: null, treeTime: null, treeMillis: null }),
+    ).toString("hex");
     expect(hex).toBe(
       `a465696d6167655820${OTHER}6974696d657374616d70056872656d6f76696e67f565636865636b50d825a04805c8e69a2650b99d25b54748`,
     );
   });
 
   test("is rejected by the decoder when any single bit is flipped", () => {
-    const bytes = encodeFloor({ removed, published, treeTime: null });
+    const bytes = encodeFloor({ removed, published, treeTime: null, treeMillis: null });
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       const broken = Uint8Array.from(bytes);
       broken[bit >> 3] = (broken[bit >> 3] ?? 0) ^ (1 << (bit & 7));
