@@ -1,5 +1,5 @@
 /**
- * Verifies Ed25519 signatures with OpenSSL on Node's thread pool, never on the main thread, at about 10,000 per second
+ * Verifies Ed25519 signatures with OpenSSL on Node's thread pool, at about 10,000 per second
  * per core. Results are cached, because every peer that announces an image presents the same signatures.
  */
 import { createHash, createPublicKey, type KeyObject, verify } from "node:crypto";
@@ -10,12 +10,15 @@ import { tryOr } from "../../process/io/os-error.ts";
 
 const RESULT_CACHE_MAX = 65_536; // Result cache size. At 64 characters per entry, it uses at most 10 MiB.
 const KEY_CACHE_MAX = 1_024; // Key cache size. Each directory uses only a few keys.
+/** An occasional signature is verified on the calling thread, which costs less than waking another one. */
+const INLINE_INTERVAL_MS = 5;
 const KEY_BYTES = 32;
 const SIGNATURE_BYTES = 64;
 
 export function createVerifier(): Verifier {
   const results = new BoundedMap<boolean>(RESULT_CACHE_MAX);
   const keys = new BoundedMap<KeyObject | null>(KEY_CACHE_MAX);
+  let inlineAt = 0;
 
   function keyOf(bytes: Uint8Array): KeyObject | null {
     const x = Buffer.from(bytes).toString("base64url");
@@ -37,11 +40,15 @@ export function createVerifier(): Verifier {
     if (cached !== undefined) return done(cached);
     const key = keyOf(item.publicKey);
     if (key === null) return done(false);
-    verify(null, item.payload, key, item.signature, (error, valid) => {
-      const verified = error === null && valid;
-      results.set(cacheKey, verified);
-      done(verified);
-    });
+    const finish = (valid: boolean): void => {
+      results.set(cacheKey, valid);
+      done(valid);
+    };
+    const { payload, signature } = item;
+    if (performance.now() < inlineAt)
+      return verify(null, payload, key, signature, (error, valid) => finish(error === null && valid));
+    inlineAt = performance.now() + INLINE_INTERVAL_MS;
+    finish(tryOr(false, () => verify(null, payload, key, signature)));
   }
 
   return {

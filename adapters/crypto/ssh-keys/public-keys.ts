@@ -277,8 +277,7 @@ export function printFingerprint(key: PublicKey): string {
 
 /** Returns the fingerprint of a hex-encoded key, as found in kernel events. Any other text is returned unchanged. */
 export function fingerprintOf(key: string): string {
-  const parsed = parsePublicKey(Buffer.from(key, "hex"));
-  return parsed.ok ? printFingerprint(parsed.value) : key;
+  return /^[0-9a-f]{64}$/.test(key) ? printFingerprint(key as PublicKey) : key;
 }
 
 function blobOf(key: PublicKey): Buffer {

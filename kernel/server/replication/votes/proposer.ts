@@ -232,6 +232,8 @@ function finishReservation(
 
 /** Ends a consultation. With `keepsSending`, voters that we are still dialling receive the request too. */
 function end(directory: DirectoryVotes, consultation: Consultation, keepsSending = false): void {
-  if (!keepsSending) endRound(directory, consultation.round);
+  const { round } = consultation;
+  const isDialling = round !== null && [...round.replies.values()].some(({ kind }) => kind === "dialling");
+  if (!keepsSending || !isDialling) endRound(directory, round);
   directory.consultations = directory.consultations.filter((each) => each !== consultation);
 }
