@@ -234,6 +234,9 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
   }
 
   function chooseThread(slow: boolean, read: boolean): PoolThread {
+    // A small upload stays on one thread, whose code is already compiled and in the CPU's caches.
+    const second = threads[1];
+    if (!read && second !== undefined && second.slow + second.quick === 0) return second;
     const candidates = slow && threads.length > 1 ? threads.slice(1) : threads;
     const slowWeight = slow || read ? QUICK_PER_THREAD_MAX * SLOW_WEIGHT : SLOW_WEIGHT;
     let best: PoolThread | null = null;

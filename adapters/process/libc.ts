@@ -33,12 +33,13 @@ export function cString(bytes: string): Buffer {
  * most of these system calls.
  */
 const NAME_BUFFER = Buffer.alloc(NAME_BYTES_MAX + 1);
-function encodeName(bytes: string): Buffer {
+const SECOND_NAME_BUFFER = Buffer.alloc(NAME_BYTES_MAX + 1);
+function encodeName(bytes: string, into = NAME_BUFFER): Buffer {
   if (bytes.length > NAME_BYTES_MAX) return cString(bytes); // Let the operating system reject the overlong name.
   // For short names, a loop is faster than a call into native code.
-  for (let at = 0; at < bytes.length; at++) NAME_BUFFER[at] = bytes.charCodeAt(at);
-  NAME_BUFFER[bytes.length] = 0;
-  return NAME_BUFFER;
+  for (let at = 0; at < bytes.length; at++) into[at] = bytes.charCodeAt(at);
+  into[bytes.length] = 0;
+  return into;
 }
 
 function checkResult(result: number): number {
@@ -92,7 +93,7 @@ export function tryLinkName(fromDir: number, toDir: number, name: string): boole
   return linkatC(fromDir, encoded, toDir, encoded, 0) >= 0;
 }
 export function mkdirat(dir: number, name: string, mode: number): void {
-  checkResult(mkdiratC(dir, cString(name), mode));
+  checkResult(mkdiratC(dir, encodeName(name), mode));
 }
 /**
  * Creates a hard link to an open file. Before Linux 6.10, AT_EMPTY_PATH needs a capability and fails with ENOENT
@@ -115,11 +116,13 @@ export function unlinkat(dir: number, name: string): void {
   checkResult(unlinkatC(dir, encodeName(name), 0));
 }
 export function rmdirat(dir: number, name: string): void {
-  checkResult(unlinkatC(dir, cString(name), AT_REMOVEDIR));
+  checkResult(unlinkatC(dir, encodeName(name), AT_REMOVEDIR));
 }
 export function renameat2(fromDir: number, from: string, toDir: number, to: string, flags: number): void {
   const name = encodeName(from);
-  checkResult(renameat2C(fromDir, name, toDir, to === from ? name : cString(to), flags));
+  checkResult(
+    renameat2C(fromDir, name, toDir, to === from ? name : encodeName(to, SECOND_NAME_BUFFER), flags),
+  );
 }
 const AT_SYMLINK_NOFOLLOW = 0x100;
 const STATX_BASIC_STATS = 0x7ff;
@@ -135,6 +138,11 @@ export function loadStatByFd(fd: number): void {
 /** Loads the status of a directory entry, without following a symbolic link. */
 export function loadStatAt(dir: number, name: string): void {
   checkResult(statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, STATX_RESULT));
+}
+/** Like `loadStatAt`, but returns false if the name is missing. */
+export function loadStatIfPresent(dir: number, name: string): boolean {
+  const result = statxC(dir, encodeName(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, STATX_RESULT);
+  return !(result < 0 && wasMissing()) && checkResult(result) === 0;
 }
 /**
  * Like `loadStatAt`, or like `loadStatByFd` if the name is empty. Returns false on any error.

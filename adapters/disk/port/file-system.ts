@@ -37,6 +37,7 @@ import { lastStat, statAt, statOpen } from "../linux/stat.ts";
 import { checkWriteBack, syncFileSystem } from "../linux/sync-file-system.ts";
 import { createSyncWatches } from "./sync-watches.ts";
 import { SYNC_WATCH_TABLE_BYTES } from "./sync-watch-table.ts";
+import { createDirectoryCache } from "./directory-cache.ts";
 
 const { O_CLOEXEC, O_NOFOLLOW, O_DIRECTORY, O_NONBLOCK, O_RDONLY, O_RDWR, O_CREAT, O_EXCL } = {
   ...fs.constants,
@@ -57,7 +58,7 @@ export type RealFileSystem = FileSystem & {
   closeRoots(): void;
 };
 
-type OpenRoot = { readonly handle: Handle; readonly dev: bigint; readonly ino: bigint };
+type OpenRoot = { readonly handle: Handle; readonly path: Buffer; readonly identity: string };
 
 /**
  * @param watchMemory  `SYNC_WATCH_TABLE_BYTES` of zeroed memory, shared by all threads of one storage pool
@@ -74,6 +75,7 @@ export async function createFileSystem(
   const pinnedRoots = new Map<RootName, Handle>();
   const unpinnedRoots = new Map<RootName, OpenRoot>();
   const staleHandles: Handle[] = [];
+  const directories = createDirectoryCache((handle) => void staleHandles.push(handle));
   const syncWatches = createSyncWatches(watchMemory);
   const performContentCall = createContentCallHandler(blake2b, buffer, onRead);
   const manyFiles = createBatchCallHandler(blake2b, buffer, {
@@ -112,8 +114,8 @@ export async function createFileSystem(
   function currentRoot(name: RootName): Handle {
     const previous = unpinnedRoots.get(name);
     if (previous !== undefined) {
-      const { dev, ino } = fs.statSync(name, { bigint: true });
-      if (dev === previous.dev && ino === previous.ino) return previous.handle;
+      libc.loadStatFollowingLinks(previous.path);
+      if (lastStat.identity() === previous.identity) return previous.handle;
     }
     const opened = openRootWithIdentity(name);
     if (previous !== undefined) {
@@ -142,6 +144,13 @@ export async function createFileSystem(
       case "root":
         if (call.repins === true) unpinIfReplaced(call.root);
         return call.isPinned ? root(call.root) : currentRoot(call.root);
+      case "find_directory":
+        return directories.find(root(call.root), call.path.join("/"));
+      case "cache_directory": {
+        const path = call.path.join("/");
+        const handle = directories.add(root(call.root), path, call.dir);
+        return handle === null ? undefined : files.add(handle, root(call.root), path as FileName);
+      }
       case "open_directory":
         return files.open(call, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) as Handle;
       case "open_file":
@@ -159,7 +168,8 @@ export async function createFileSystem(
       case "stat":
         return statOpen(call.handle);
       case "stat_name":
-        return statAt(call.dir, call.name);
+        if (call.mayBeMissing !== true) return statAt(call.dir, call.name);
+        return libc.loadStatIfPresent(call.dir, call.name) ? lastStat.status() : undefined;
       case "list":
         return listDirectory(call.dir);
       case "list_mounts":
@@ -238,8 +248,12 @@ export async function createFileSystem(
         throw new FsFailure(codeOfErrno(errno), call.call, errno, files.locationOf(call));
       }
     },
-    onIdle: closeStaleHandles,
+    onIdle() {
+      directories.onIdle();
+      closeStaleHandles();
+    },
     closeRoots() {
+      directories.clear();
       staleHandles.push(
         ...pinnedRoots.values(),
         ...Array.from(unpinnedRoots.values(), ({ handle }) => handle),
@@ -267,8 +281,7 @@ function openRoot(name: RootName): Handle {
 function openRootWithIdentity(name: RootName): OpenRoot {
   const handle = openRoot(name);
   try {
-    const { dev, ino } = fs.fstatSync(handle, { bigint: true });
-    return { handle, dev, ino };
+    return { handle, path: Buffer.from(`${name}\0`), identity: statOpen(handle).identity };
   } catch (error) {
     closeQuietly(handle);
     throw error;
@@ -290,6 +303,8 @@ function createAt(dir: number, name: FileName): Handle {
 /** Creates a directory, and sets its mode in a separate call because the umask would clear some bits. */
 function makeDirectoryAt(dir: number, name: FileName): void {
   libc.mkdirat(dir, name, DIRECTORY_MODE);
+  libc.loadStatAt(dir, name);
+  if (lastStat.mode() === DIRECTORY_MODE) return;
   const fd = libc.openat(dir, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC, 0);
   try {
     fs.fchmodSync(fd, DIRECTORY_MODE);

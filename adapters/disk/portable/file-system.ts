@@ -180,6 +180,8 @@ export async function createPortableFileSystem(
       case "export_verified":
       case "import_verified":
         throw new ErrnoError("ENOTSUP");
+      case "cache_directory":
+      case "find_directory":
       case "watch":
       case "take_watch":
       case "check_written": // Without `sync_file_system`, each file's own `sync` has reported its errors.

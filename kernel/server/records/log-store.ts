@@ -48,7 +48,6 @@ export function openLog(
     unsaved: new Set(),
     isPolicyUnsaved: false,
     saving: null,
-    hasSaved: false,
     failure: null,
     waiting: [],
     pinned: { count: 0, until: node.now.mono },
@@ -117,11 +116,7 @@ export function saveLogs(node: NodeState): void {
     directory.isPolicyUnsaved = false;
     unsaved.clear();
     const policy = isPolicyUnsaved ? directory.policy : null;
-    requestDisk(
-      node,
-      { kind: "save_log", key, directory },
-      { kind: "save_log", key, buckets, policy, isFirst: !directory.hasSaved },
-    );
+    requestDisk(node, { kind: "save_log", key, directory }, { kind: "save_log", key, buckets, policy });
   }
 }
 
@@ -136,7 +131,6 @@ export function handleLogSaved(
     directory.isPolicyUnsaved = directory.policy !== null;
   }
   directory.saving = null;
-  directory.hasSaved = result.ok;
   directory.failure = result.ok
     ? null
     : { code: result.code, retryAt: (node.now.mono + SAVE_RETRY_MS) as MonoMs };

@@ -35,12 +35,11 @@ import {
   openDirectory,
   orElse,
   rename,
-  root,
   statName,
   sync,
   unless,
   using,
-  usingPath,
+  statIfPresent,
 } from "../io/syscalls.ts";
 import { hiddenTreesOf } from "../reuse/restore-retained.ts";
 import type { FileGenerations } from "../reuse/file-generations.ts";
@@ -66,11 +65,12 @@ import {
 } from "../io/on-disk-names.ts";
 import { finaliseStage } from "./finalise-stage.ts";
 import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
-import type { DiskRequest } from "../disk-requests.ts";
+import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
 import { firstDifference } from "../recovery/verify-tree.ts";
 import type { DiskValue, DiskValueFields } from "../disk-results.ts";
 import { committedImageOf, foreignNameFor, unusedForeignName } from "./foreign-content.ts";
+import { usingDatabase } from "../io/database-directory.ts";
 
 export type CommitRequest = DiskRequest<"commit">;
 type FinaliseRequest = DiskRequest<"ready_stage">;
@@ -86,7 +86,7 @@ export function* commitStage(
   try {
     const index = yield* loadIndex(db, image);
     if (request.mark !== undefined) yield* writeHookState(db, place.path, request.mark);
-    const descent = yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
+    const descent = yield* usingDatabase(db, statePathOf(place.path), (states) =>
       commitPendingUpload(states, index, progress),
     );
     if (progress.foreign !== null) return { kind: "done", foreign: progress.foreign };
@@ -115,25 +115,26 @@ export function* finishInterruptedCommit(
   { place, mode }: UploadRecordRequest,
 ): StorageRoutine<void> {
   if (mode === "append") return; // An append never replaces the first image, so a missing state file does no harm.
-  const name = nameOf(place.path);
-  const finishIn = function* (states: Handle): StorageRoutine<void> {
-    if ((yield* unless("missing", statName(states, uploadRecordFile(name)))) === null) return;
-    if ((yield* unless("missing", statName(states, stateFile(name)))) !== null) return;
-    const earlier = yield* readUploadRecord(states, name);
-    if (earlier === null) return;
-    yield* usingBase(place, function* (base) {
-      if ((yield* unless("missing", statName(base, imageName(name)))) === null) return;
-      const index = yield* loadIndex(db, earlier.state.image);
-      if (yield* isDurableImage(base, imageName(name), index))
-        yield* recordCommit(base, states, name, earlier.state);
-    });
-  };
   try {
-    yield* usingPath(yield* root(db), statePathOf(place.path), finishIn);
+    yield* usingDatabase(db, statePathOf(place.path), (states) => finishFirstCommit(db, states, place));
   } catch (failure) {
     // Finishing the earlier upload's commit is best-effort: the newer upload is accepted even if that fails.
     if (!(failure instanceof FsFailure || failure instanceof StorageRefusal)) throw failure;
   }
+}
+
+function* finishFirstCommit(db: RootName, states: Handle, place: ImageLocation): StorageRoutine<void> {
+  const name = nameOf(place.path);
+  if ((yield* statIfPresent(states, uploadRecordFile(name))) === null) return;
+  if ((yield* statIfPresent(states, stateFile(name))) !== null) return;
+  const earlier = yield* readUploadRecord(states, name);
+  if (earlier === null) return;
+  yield* usingBase(place, function* (base) {
+    if ((yield* statIfPresent(base, imageName(name))) === null) return;
+    const index = yield* loadIndex(db, earlier.state.image);
+    if (yield* isDurableImage(base, imageName(name), index))
+      yield* recordCommit(base, states, name, earlier.state);
+  });
 }
 
 /** Finalises, syncs and verifies a stage without making it visible. */
@@ -144,7 +145,7 @@ export function* finaliseWithoutCommit(
 ): StorageRoutine<DiskValueFields<"ready">> {
   const { place, image, stage } = request;
   const index = yield* loadIndex(db, image);
-  return yield* usingPath(yield* root(db), statePathOf(place.path), function* (states) {
+  return yield* usingDatabase(db, statePathOf(place.path), function* (states) {
     const name = nameOf(place.path);
     const pending = yield* readUploadRecord(states, name);
     if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
@@ -163,7 +164,7 @@ export function* finaliseWithoutCommit(
  * Use `syncfs` for stages of at least this size. Smaller ones are quick to re-read, and `syncfs` also waits for other
  * processes' writes.
  */
-const SYNCFS_BYTES_MIN = 8 * 1024 * 1024;
+export const SYNCFS_BYTES_MIN = 8 * 1024 * 1024;
 
 function* commitPendingUpload(
   states: Handle,
@@ -214,7 +215,7 @@ function* commitIn(
   const { request, largeBytes } = progress;
   const { place, stage, mode, again, isReady } = request;
   const name = nameOf(place.path);
-  const hasStateFile = (yield* unless("missing", statName(states, stateFile(name)))) !== null;
+  const hasStateFile = (yield* statIfPresent(states, stateFile(name))) !== null;
   const isInPlace = again && (yield* isSwitchedIn(base, states, name, index));
   const timesAfter = yield* loadFileTimesFactory(states, name, state, request);
   const finalise = finaliseNamedStage(base, states, name, request, index, timesAfter, largeBytes);
@@ -311,7 +312,7 @@ function* switchIntoPlace(
   index: PackedIndex,
 ): StorageRoutine<void> {
   const [stageDirectory, to] = [stageName(name, stage), imageName(name)];
-  if ((yield* unless("missing", statName(base, to))) === null) {
+  if ((yield* statIfPresent(base, to)) === null) {
     yield* rename(base, stageDirectory, base, to, "keep");
     return;
   }

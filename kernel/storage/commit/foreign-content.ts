@@ -39,8 +39,8 @@ import {
   openDirectory,
   openFile,
   statName,
-  unless,
   using,
+  statIfPresent,
 } from "../io/syscalls.ts";
 import { entryDiffersFromIndex } from "../recovery/verify-tree.ts";
 
@@ -56,7 +56,7 @@ export function* foreignNameFor(
   stage: string,
   next: ImageId | null,
 ): StorageRoutine<FileName | null> {
-  const status = yield* unless("missing", statName(base, imageName(name)));
+  const status = yield* statIfPresent(base, imageName(name));
   const image = status === null ? null : yield* committedImageOf(states, name);
   if (status === null || image === null) return null;
   const isTouched = yield* isTreeTouched(states, name, status);
@@ -85,7 +85,7 @@ export function* foreignNameFor(
 export function* unusedForeignName(base: Handle, name: string, stage: string): StorageRoutine<FileName> {
   for (let attempt = 0; ; attempt++) {
     const unused = foreignName(name, attempt === 0 ? stage : `${stage}${attempt}`);
-    if ((yield* unless("missing", statName(base, unused))) === null) return unused;
+    if ((yield* statIfPresent(base, unused)) === null) return unused;
   }
 }
 

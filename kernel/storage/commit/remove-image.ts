@@ -15,7 +15,7 @@ import { decodeState } from "../../core/wire/files/state-file.ts";
 import { usingBase } from "../io/base-directory.ts";
 import { readBoundedFile } from "../io/atomic-file.ts";
 import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
-import { orElse, rename, root, statName, sync, unless, unlink, usingPath } from "../io/syscalls.ts";
+import { orElse, rename, statName, sync, unless, unlink } from "../io/syscalls.ts";
 import { putFloor, writeTombstone, readFloor } from "../database/replay-protection.ts";
 import { STATE_BYTES_MAX, readUploadRecord } from "../database/state-files.ts";
 import { imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
@@ -24,6 +24,7 @@ import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import type { DiskValue } from "../disk-results.ts";
 import { foreignNameFor } from "./foreign-content.ts";
+import { usingDatabase } from "../io/database-directory.ts";
 
 /**
  * Removes the image at a path, and leaves its tree under the name of `stage`.
@@ -32,7 +33,7 @@ import { foreignNameFor } from "./foreign-content.ts";
  * directory does not exist, because its disk may not be mounted.
  */
 export function* removeImage(db: RootName, request: DiskRequest<"remove">): StorageRoutine<DiskValue> {
-  return yield* usingPath(yield* root(db), statePathOf(request.place.path), (states) =>
+  return yield* usingDatabase(db, statePathOf(request.place.path), (states) =>
     usingBase(request.place, (base) => removeFrom(db, base, states, request)),
   );
 }

@@ -95,7 +95,7 @@ export function* syncStage(
   unsynced: UnsyncedEntries & VerifiedWrites,
   largeBytes: number,
 ): StorageRoutine<string | null> {
-  const watch = yield* takeWatch(dir);
+  const watch = isWorthWatching(index, largeBytes) ? yield* takeWatch(dir) : null;
   if (watch !== null) {
     try {
       const isWorthIt = isLarge(unsynced) || unsynced.bytes >= largeBytes;
@@ -108,6 +108,11 @@ export function* syncStage(
     }
   }
   return yield* syncTree(dir, index, unsynced, unsynced.known);
+}
+
+/** Returns false if the stage is synced file by file even if all of its files are new, and so needs no watch descriptor. */
+export function isWorthWatching({ entryCount, totalBytes }: PackedIndex, largeBytes: number): boolean {
+  return entryCount > INDIVIDUAL_SYNCS_MAX || totalBytes >= largeBytes;
 }
 
 function isLarge({ files, folders: directories }: UnsyncedEntries): boolean {

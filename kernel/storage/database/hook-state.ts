@@ -11,22 +11,12 @@ import {
   isEmptyHookState,
 } from "../../core/wire/files/hook-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import {
-  checkpoint,
-  list,
-  openDirectory,
-  root,
-  statName,
-  sync,
-  unlink,
-  using,
-  usingDatabaseIfPresent,
-  usingMadePath,
-} from "../io/syscalls.ts";
+import { checkpoint, list, openDirectory, statName, sync, unlink, using } from "../io/syscalls.ts";
 import { hookFile, hookPathOf, HOOK_SUFFIX } from "../io/on-disk-names.ts";
 import { childPathOf } from "./num-levels-conflicts.ts";
 import { readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import type { DiskRequest } from "../disk-requests.ts";
+import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
 
 const HOOK_STATE_BYTES_MAX = 4_096; // A hook state file describes only a few versions.
 const TAG = "hook";
@@ -40,7 +30,7 @@ export function* writeHookState(
   const file = hookFile(nameOf(path));
   const directories = hookPathOf(path);
   if (!isEmptyHookState(hookState)) {
-    yield* usingMadePath(yield* root(db), directories, (dir) =>
+    yield* usingCreatedDatabase(db, directories, (dir) =>
       replaceFile(dir, file, encodeHookState(hookState), TAG),
     );
     return;

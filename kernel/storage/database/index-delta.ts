@@ -8,6 +8,7 @@ import { loadIndex, readUnverifiedIndex } from "./index-file.ts";
 import { refuse, StorageRefusal } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import type { DiskValue } from "../disk-results.ts";
+import { indexInMemory } from "./parsed-index-cache.ts";
 
 /**
  * Loads an index or, if it is missing, returns the section checksums of an older one. The older text is not verified,
@@ -21,6 +22,7 @@ export function* loadIndexOrChecksums(
     return { kind: "index", index: yield* loadIndex(db, image) };
   } catch (failure) {
     if (!(failure instanceof StorageRefusal) || orSumsOf === undefined) throw failure;
+    if ((indexInMemory(orSumsOf.like)?.textBytes ?? Infinity) < orSumsOf.bytesMin) throw failure;
     const text = yield* readUnverifiedIndex(db, orSumsOf.like);
     if (text === null || text.length < orSumsOf.bytesMin) throw failure;
     return { kind: "sums", sums: sectionChecksumsOf(text) };

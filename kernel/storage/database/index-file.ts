@@ -23,17 +23,8 @@ import { okResult, type Result } from "../../core/base/result.ts";
 import { byteString, compareText, toHex } from "../../core/base/text.ts";
 import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
 import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import {
-  digest,
-  list,
-  orElse,
-  root,
-  unlink,
-  usingDatabaseIfPresent,
-  usingMadePath,
-  usingPath,
-} from "../io/syscalls.ts";
-import { cacheParsedIndex, lentIndex, findParsedIndex } from "./parsed-index-cache.ts";
+import { digest, list, orElse, unlink } from "../io/syscalls.ts";
+import { cacheParsedIndex, indexInMemory, findParsedIndex } from "./parsed-index-cache.ts";
 import {
   INDEXES_PATH,
   isIndexDirectoryName,
@@ -46,6 +37,7 @@ import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import type { Release } from "../../core/model/release.ts";
 import { ownTreeOf, readManifest, isDerivedImage } from "../../core/index/retain-manifest.ts";
+import { usingDatabase, usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
 
 const TAG = "index";
 const LF = 0x0a;
@@ -114,9 +106,7 @@ export function* storeIndex(db: RootName, request: DiskRequest<"store_index">): 
   const { image, text, like } = request;
   const parsed = yield* parseText(text, image, yield* readSimilarIndex(db, like));
   if (!parsed.ok) return refuse("index_invalid", `${parsed.code} ${parsed.detail}`);
-  yield* usingMadePath(yield* root(db), indexPathOf(image), (dir) =>
-    replaceFile(dir, indexFile(image), text, TAG),
-  );
+  yield* usingCreatedDatabase(db, indexPathOf(image), (dir) => replaceFile(dir, indexFile(image), text, TAG));
   return parsed.value;
 }
 
@@ -125,11 +115,11 @@ export function* loadIndex(db: RootName, image: ImageId): StorageRoutine<PackedI
 }
 
 /**
- * Returns a parsed index, from the shared cache if possible, so it does not prove that the file is intact. Commits and
+ * Returns a parsed index, from memory if possible, so it does not prove that the file is intact. Commits and
  * scrubs must use `loadIndex`.
  */
 export function* loadCachedIndex(db: RootName, image: ImageId): StorageRoutine<PackedIndex> {
-  return lentIndex(image) ?? (yield* loadIndex(db, image));
+  return indexInMemory(image) ?? (yield* loadIndex(db, image));
 }
 
 /**
@@ -198,9 +188,7 @@ function* readSimilarIndex(
 export function* readUnverifiedIndex(db: RootName, image: ImageId): StorageRoutine<Uint8Array | null> {
   const file = yield* orElse(
     null,
-    usingPath(yield* root(db), indexPathOf(image), (dir) =>
-      readBoundedFile(dir, indexFile(image), INDEX_BYTES_MAX),
-    ),
+    usingDatabase(db, indexPathOf(image), (dir) => readBoundedFile(dir, indexFile(image), INDEX_BYTES_MAX)),
   );
   return file?.kind === "bytes" ? file.bytes : null;
 }

@@ -7,10 +7,20 @@
  */
 import { type VPath, joinVPath, keyOf, nameOf, suffixOf } from "../../core/model/ids.ts";
 import { type ByteString, textOfByteString } from "../../core/base/text.ts";
-import type { FileName, Handle, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, list, openDirectory, statName, unless, using, usingMadePath } from "../io/syscalls.ts";
+import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import {
+  checkpoint,
+  list,
+  openDirectory,
+  statName,
+  unless,
+  using,
+  usingMadePath,
+  statIfPresent,
+} from "../io/syscalls.ts";
 import { imageName, uploadRecordFile, keyPathOf, stateFile } from "../io/on-disk-names.ts";
 import { refuse } from "../io/storage-error.ts";
+import { usingCreatedDatabase } from "../io/database-directory.ts";
 
 export type StateFileRole = { readonly name: ByteString; readonly of: "state" | "promised" | "floor" };
 
@@ -51,7 +61,7 @@ export function* findRecordedImageBelow(
   name: FileName,
   path: VPath,
 ): StorageRoutine<VPath | null> {
-  const status = yield* unless("missing", statName(dir, name));
+  const status = yield* statIfPresent(dir, name);
   if (status?.kind !== "directory") return null;
   return yield* using(openDirectory(dir, name), (handle) => findFirstRecordedImage(handle, path));
 }
@@ -84,12 +94,12 @@ export function* rejectIfContainsImages(states: Handle, path: VPath): StorageRou
  * an image, because the new image would be written inside that image's tree.
  */
 export function* usingStateDirectory<T>(
-  db: Handle,
+  db: RootName,
   path: VPath,
   use: (states: Handle) => StorageRoutine<T>,
 ): StorageRoutine<T> {
   const ancestors = suffixOf(path).slice(0, -1);
-  return yield* usingMadePath(db, keyPathOf(path), (dir) =>
+  return yield* usingCreatedDatabase(db, keyPathOf(path), (dir) =>
     usingAncestors(dir, `/${keyOf(path)}`, ancestors, use),
   );
 }
@@ -110,7 +120,7 @@ function* usingAncestors<T>(
 
 function* hasStateOrUploadRecord(dir: Handle, name: string): StorageRoutine<boolean> {
   for (const file of [stateFile(name), uploadRecordFile(name)])
-    if ((yield* unless("missing", statName(dir, file)))?.kind === "file") return true;
+    if ((yield* statIfPresent(dir, file))?.kind === "file") return true;
   return false;
 }
 

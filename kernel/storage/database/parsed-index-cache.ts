@@ -2,8 +2,8 @@
  * Per-thread cache of recently parsed indexes. Every step of an upload reads its index and that of the previous
  * version. The text is hashed again each time, but identical bytes need not be parsed twice.
  *
- * The cache only saves time. No disk call or result may depend on its contents, which is why simulated servers can
- * share it.
+ * The cache only saves time. Except through `indexInMemory`, no disk call or result may depend on its contents, which is
+ * why simulated servers can share it.
  *
  * On a server, large indexes go to a cache in shared memory instead (`setIndexSharer`), which lends them to later requests on
  * any thread, so that each is stored and parsed once. Indexes are immutable.
@@ -12,12 +12,15 @@ import type { ImageId } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { findCommonRanges, type CommonRange } from "../../core/index/trees/common-ranges.ts";
 import { markShared } from "../../core/base/shared-buffers.ts";
+import { setNewest } from "../../core/base/bounded-map.ts";
 
 /**
  * Per-thread cache limit, measured in index text. It fits an index of 100,000 files, or the indexes of an image and its
  * predecessor.
  */
 const CACHE_BYTES_MAX = 8 * 1024 * 1024;
+/** A parsed index takes kilobytes of heap however short its text is, so the number of indexes is limited too. */
+const CACHE_ENTRIES_MAX = 64;
 /** Minimum text size for sharing a parsed index between threads. A smaller index is parsed in a millisecond or two. */
 const SHARED_BYTES_MIN = 256 * 1024;
 
@@ -59,11 +62,11 @@ export function findParsedIndex(image: ImageId, around: string): PackedIndex | n
 }
 
 /**
- * Returns the index of `image` if this thread has borrowed it from the cache shared between threads, or null. Always
- * null in the simulator.
+ * Returns the index of `image` if this storage thread has borrowed or recently parsed it, or null. Always null in the
+ * simulator, whose servers share one cache.
  */
-export function lentIndex(image: ImageId): PackedIndex | null {
-  return lent.get(image)?.from.index ?? null;
+export function indexInMemory(image: ImageId): PackedIndex | null {
+  return (share === null ? lent.get(image)?.from : find(image))?.index ?? null;
 }
 
 /** Caches a newly parsed index. Returns the index that the caller should use, which may be a copy in shared memory. */
@@ -74,8 +77,7 @@ export function cacheParsedIndex(entry: CachedIndex): PackedIndex {
   // The previous version's index is needed until this version is committed, but the one before that is not.
   const obsolete = entry.since === undefined ? undefined : parsed.get(entry.since.image)?.since?.image;
   if (obsolete !== undefined) parsed.delete(obsolete);
-  parsed.delete(index.image);
-  parsed.set(index.image, entry);
+  setNewest(parsed, index.image, entry, CACHE_ENTRIES_MAX);
   markShared(index);
   let bytes = 0;
   for (const each of parsed.values()) bytes += each.index.textBytes;

@@ -19,18 +19,8 @@ import { SIGNED_PAYLOADS, encodeSignedPayloads } from "../../core/wire/record-co
 import { type BackupReporter, moveToBackup, putFile, readBoundedFile } from "../io/atomic-file.ts";
 import { logPathOf, TEMPORARY_PREFIX } from "../io/on-disk-names.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import {
-  checkpoint,
-  digest,
-  list,
-  orElse,
-  root,
-  sync,
-  unless,
-  unlink,
-  usingMadePath,
-  usingPath,
-} from "../io/syscalls.ts";
+import { checkpoint, digest, list, orElse, sync, unless, unlink, usingPath } from "../io/syscalls.ts";
+import { usingCreatedDatabase } from "../io/database-directory.ts";
 
 const POLICY_FILE = "policy" as FileName;
 const FILE_BYTES_MAX = 64 * 1024 * 1024;
@@ -61,12 +51,11 @@ export type StoredLog = {
   readonly policy: EnforcedPolicy | null;
 };
 
-/** The files to replace. `isFirst` is true if the log's directory may not exist yet, or may not be durable. */
+/** The files to replace. */
 export type LogWrite = {
   readonly key: string;
   readonly buckets: readonly { readonly number: number; readonly body: Uint8Array }[];
   readonly policy: EnforcedPolicy | null;
-  readonly isFirst: boolean;
 };
 
 /** Reads a directory's log. A corrupt file is moved aside, and peers then supply its records. */
@@ -107,13 +96,16 @@ export function encodeBucket(records: readonly SignedPayload[]): Uint8Array {
   return encodeSignedPayloads(records);
 }
 
-export function* saveLog(db: RootName, { key, buckets, policy, isFirst }: LogWrite): StorageRoutine<void> {
-  function* save(dir: Handle, name: string, body: Uint8Array): StorageRoutine<void> {
-    yield* putFile(dir, name as FileName, concatChunks([body, yield* digest("blake2b/256", body)]), TAG);
-  }
-  yield* (isFirst ? usingMadePath : usingPath)(yield* root(db), logPathOf(key), function* (dir) {
-    for (const { number, body } of buckets) yield* save(dir, String(number), body);
-    if (policy !== null) yield* save(dir, POLICY_FILE, encodeCbor(POLICY.encode(policy)));
-    yield* sync(dir);
-  });
+export function saveLog(db: RootName, write: LogWrite): StorageRoutine<void> {
+  return usingCreatedDatabase(db, logPathOf(write.key), (dir) => saveLogIn(dir, write));
+}
+
+function* saveLogIn(dir: Handle, { buckets, policy }: LogWrite): StorageRoutine<void> {
+  for (const { number, body } of buckets) yield* putHashedFile(dir, String(number), body);
+  if (policy !== null) yield* putHashedFile(dir, POLICY_FILE, encodeCbor(POLICY.encode(policy)));
+  yield* sync(dir);
+}
+
+function* putHashedFile(dir: Handle, name: string, body: Uint8Array): StorageRoutine<void> {
+  yield* putFile(dir, name as FileName, concatChunks([body, yield* digest("blake2b/256", body)]), TAG);
 }

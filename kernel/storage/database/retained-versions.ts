@@ -14,18 +14,7 @@ import { compareVPath, keyOf, nameOf, type VPath } from "../../core/model/ids.ts
 import { decodeStateFile, encodeState } from "../../core/wire/files/state-file.ts";
 import { usingBase, usingBaseIfPresent } from "../io/base-directory.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import {
-  checkpoint,
-  list,
-  root,
-  statName,
-  sync,
-  unless,
-  unlink,
-  usingDatabaseIfPresent,
-  usingMadePath,
-  usingPath,
-} from "../io/syscalls.ts";
+import { checkpoint, list, statName, sync, unless, unlink, usingPath } from "../io/syscalls.ts";
 import { removeEach, type UndeletedEntry } from "../recovery/leftover-cleanup.ts";
 import {
   imageName,
@@ -37,6 +26,7 @@ import {
 import { readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest, RetainedTree, ImageLocation } from "../disk-requests.ts";
+import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
 
 /**
  * Tag for the temporary file used to write a record. A fixed tag is safe because the path's lock excludes other
@@ -70,7 +60,7 @@ export function* retainVersion(db: RootName, request: DiskRequest<"keep_version"
     retreat: null,
   };
   const bytes = encodeState(path, state, { stage, mode }, plan, isRejected);
-  yield* usingMadePath(yield* root(db), retainedRecordsPathOf(keyOf(path)), (records) =>
+  yield* usingCreatedDatabase(db, retainedRecordsPathOf(keyOf(path)), (records) =>
     replaceFile(records, retainedRecordFile(path, stage), bytes, TAG),
   );
 }
@@ -80,10 +70,14 @@ export function* retainVersion(db: RootName, request: DiskRequest<"keep_version"
  * could treat it as still retained.
  */
 export function* deleteRetainedRecord(db: RootName, path: VPath, stage: string): StorageRoutine<void> {
-  yield* usingDatabaseIfPresent(db, retainedRecordsPathOf(keyOf(path)), function* (records) {
-    yield* unlink(records, retainedRecordFile(path, stage));
-    yield* sync(records);
-  });
+  yield* usingDatabaseIfPresent(db, retainedRecordsPathOf(keyOf(path)), (records) =>
+    unlinkRecord(records, path, stage),
+  );
+}
+
+function* unlinkRecord(records: Handle, path: VPath, stage: string): StorageRoutine<void> {
+  yield* unlink(records, retainedRecordFile(path, stage));
+  yield* sync(records);
 }
 
 /**

@@ -13,12 +13,13 @@ import { nameOf, type VPath } from "../../core/model/ids.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
 import { encodeState } from "../../core/wire/files/state-file.ts";
 import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { root, sync, unless, unlink, usingPath } from "../io/syscalls.ts";
+import { sync, unless, unlink } from "../io/syscalls.ts";
 import { putFloor, readFloor } from "./replay-protection.ts";
 import { uploadRecordFile, stateFile, statePathOf } from "../io/on-disk-names.ts";
 import { replaceFile } from "../io/atomic-file.ts";
 import { encodeUploadRecord, readState, readUploadRecord } from "./state-files.ts";
 import type { DiskRequest } from "../disk-requests.ts";
+import { usingDatabase } from "../io/database-directory.ts";
 
 type RevertRequest = DiskRequest<"revert_records">;
 
@@ -26,7 +27,7 @@ const TEMPORARY_TAG = "revert";
 
 export function* revertRecords(db: RootName, request: RevertRequest): StorageRoutine<void> {
   const { path } = request.place;
-  const revert = usingPath(yield* root(db), statePathOf(path), function* (states) {
+  const revert = usingDatabase(db, statePathOf(path), function* (states) {
     const stored = yield* readState(states, nameOf(path));
     yield* revertUploadRecord(states, path, stored, request);
     yield* revertState(states, path, stored, request);

@@ -16,14 +16,12 @@ import {
   openFile,
   orElse,
   rename,
-  root,
   statName,
   sync,
   unless,
   unlink,
   using,
-  usingDatabaseIfPresent,
-  usingMadePath,
+  statIfPresent,
 } from "../io/syscalls.ts";
 import {
   imageName,
@@ -42,6 +40,7 @@ import { usingBaseIfPresent } from "../io/base-directory.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
 import type { Release } from "../../core/model/release.ts";
 import { memoiseByContent } from "../../core/base/memoise.ts";
+import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
 
 /**
  * Size limit for a state file. It is generous because 0.6.12 appends about 80 bytes per upload and never trims the
@@ -97,7 +96,7 @@ export function uploadRecordOf({ state, pending, canary }: StateFile): StoredUpl
  * - Images stored under another `num-levels` are never overwritten.
  */
 export function* writeUploadRecord(db: RootName, request: UploadRecordRequest): StorageRoutine<void> {
-  yield* usingStateDirectory(yield* root(db), request.place.path, (dir) => writeUploadRecordIn(dir, request));
+  yield* usingStateDirectory(db, request.place.path, (dir) => writeUploadRecordIn(dir, request));
 }
 type UploadRecordRequest = DiskRequest<"put_promise">;
 
@@ -149,7 +148,7 @@ function* restoreOnFailure(dir: Handle, file: FileName, routine: StorageRoutine<
  * not exist.
  */
 function* linkBackup(dir: Handle, file: FileName, name: FileName): StorageRoutine<boolean> {
-  if ((yield* unless("missing", statName(dir, file))) === null) return false;
+  if ((yield* statIfPresent(dir, file)) === null) return false;
   yield* unless("missing", unlink(dir, name));
   yield* using(openFile(dir, file), (handle) => link(handle, dir, name));
   return true;
@@ -167,8 +166,7 @@ function* rejectConflictingTree(
   { place: { path }, state: offered, stage, mode }: UploadRecordRequest,
 ): StorageRoutine<void> {
   const name = nameOf(path);
-  const isUnrecorded =
-    mode === "append" && (yield* unless("missing", statName(dir, stateFile(name)))) === null;
+  const isUnrecorded = mode === "append" && (yield* statIfPresent(dir, stateFile(name))) === null;
   if (isUnrecorded && (yield* readUploadRecord(dir, name))?.stage !== stage)
     refuse("already_exists", `${path} exists without an upload record`);
   const state = yield* readState(dir, name);
@@ -189,7 +187,7 @@ function* imageExists(place: ImageLocation): StorageRoutine<boolean> {
 export function* putState(db: RootName, request: DiskRequest<"put_state">): StorageRoutine<void> {
   const { place, state, supersedes, canary } = request;
   const { path } = place;
-  yield* usingMadePath(yield* root(db), statePathOf(path), function* (dir) {
+  yield* usingCreatedDatabase(db, statePathOf(path), function* (dir) {
     const name = nameOf(path);
     const version = versionOf(state);
     if (version !== null) yield* raiseFloor(dir, name, version, null);
@@ -239,12 +237,15 @@ export function* deleteReplacedTree(
   { place, stage }: DiskRequest<"delete_old">,
 ): StorageRoutine<void> {
   const name = nameOf(place.path);
-  const record = yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) =>
-    readUploadRecord(dir, name),
-  );
-  if (record?.stage === stage) refuse("stage_incomplete", `${stage} is not committed`);
+  yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) => rejectPendingStage(dir, name, stage));
   yield* deleteRetainedRecord(db, place.path, stage);
   yield* discardStage(place, stage);
+}
+
+function* rejectPendingStage(dir: Handle, name: string, stage: string): StorageRoutine<void> {
+  if ((yield* statIfPresent(dir, uploadRecordFile(name))) === null) return;
+  const record = yield* readUploadRecord(dir, name);
+  if (record?.stage === stage) refuse("stage_incomplete", `${stage} is not committed`);
 }
 
 function* discardStage(place: ImageLocation, stage: string): StorageRoutine<void> {

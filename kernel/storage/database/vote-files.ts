@@ -21,16 +21,17 @@ import {
   openDirectory,
   openFile,
   orElse,
-  root,
   stat,
   sync,
   unless,
   unlink,
   using,
   usingMadePath,
+  usingPath,
 } from "../io/syscalls.ts";
 import { removeTree } from "../io/remove-tree.ts";
 import { memoiseByContent } from "../../core/base/memoise.ts";
+import { usingCreatedDatabase } from "../io/database-directory.ts";
 
 const TOKEN = "token" as FileName;
 const STATE = "state" as FileName;
@@ -75,7 +76,7 @@ export function* loadVotes(
   db: RootName,
   { key, random }: DiskRequest<"load_votes">,
 ): StorageRoutine<StoredVotes> {
-  return yield* usingMadePath(yield* root(db), votesPathOf(key), function* (dir) {
+  return yield* usingCreatedDatabase(db, votesPathOf(key), function* (dir) {
     yield* removeTemporaryFiles(dir);
     const stored = yield* readFile(dir, STATE, VOTER_STATE);
     const found = yield* unless("missing", using(openDirectory(dir, PATHS), readRecords));
@@ -107,7 +108,8 @@ export function* loadVotes(
   });
 }
 
-type EncodedRecord = DiskRequest<"save_votes">["records"][number];
+type SaveRequest = DiskRequest<"save_votes">;
+type EncodedRecord = SaveRequest["records"][number];
 const encodedGrants = new WeakMap<Grant, Uint8Array>();
 
 /**
@@ -136,20 +138,21 @@ export function decodeVoteRecord({ bytes }: EncodedRecord): VoteRecord | null {
 }
 
 /** Durably writes the records and then the state, which may declare that the records are complete. */
-export function* saveVotes(
-  db: RootName,
-  { key, records, deleted = [], state }: DiskRequest<"save_votes">,
-): StorageRoutine<void> {
-  yield* usingMadePath(yield* root(db), votesPathOf(key), function* (dir) {
-    if (records.length + deleted.length > 0)
-      yield* using(openDirectory(dir, PATHS), function* (paths) {
-        for (const path of deleted) yield* unless("missing", unlink(paths, hashOf(path) as FileName));
-        for (const record of records)
-          yield* putFile(paths, hashOf(record.path) as FileName, record.bytes, TAG);
-        yield* sync(paths);
-      });
-    if (state !== null) yield* replaceFile(dir, STATE, encodeCbor(VOTER_STATE.encode(state)), TAG);
-  });
+export function saveVotes(db: RootName, request: SaveRequest): StorageRoutine<void> {
+  return usingCreatedDatabase(db, votesPathOf(request.key), (dir) => saveVotesIn(dir, request));
+}
+
+function* saveVotesIn(dir: Handle, request: SaveRequest): StorageRoutine<void> {
+  const { records, deleted = [], state } = request;
+  if (records.length + deleted.length > 0)
+    yield* usingPath(dir, [PATHS], (paths) => saveRecords(paths, request));
+  if (state !== null) yield* replaceFile(dir, STATE, encodeCbor(VOTER_STATE.encode(state)), TAG);
+}
+
+function* saveRecords(paths: Handle, { records, deleted = [] }: SaveRequest): StorageRoutine<void> {
+  for (const path of deleted) yield* unless("missing", unlink(paths, hashOf(path) as FileName));
+  for (const { path, bytes } of records) yield* putFile(paths, hashOf(path) as FileName, bytes, TAG);
+  yield* sync(paths);
 }
 
 function* readRecords(paths: Handle): StorageRoutine<{ records: VoteRecord[]; corrupt: FileName[] }> {

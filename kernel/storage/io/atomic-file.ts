@@ -104,6 +104,7 @@ export function* readBoundedFile(
 export function* discardTree(dir: Handle, tree: FileName, name: string, tag: string): StorageRoutine<void> {
   assert(tree !== name, "a visible image is never discarded");
   const trash = trashName(name, tag);
+  if (yield* orElse(false, renameIfExists(dir, tree, trash))) return yield* removeTree(dir, trash);
   try {
     yield* removeTree(dir, trash);
   } catch (failure) {

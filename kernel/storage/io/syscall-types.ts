@@ -5,7 +5,7 @@
  * `FsFailure`, so that `finally` blocks close whatever it opened. The same routine runs against real file descriptors
  * and against the simulator's disk.
  *
- * No call takes a path. Every name is a single component (no `/` or NUL, and not `.` or `..`), is resolved relative to
+ * No call opens a path. Every name is a single component (no `/` or NUL, and not `.` or `..`), is resolved relative to
  * an open directory, and never follows a symbolic link. `MountPolicy` determines which calls cross mount points.
  */
 import type { Brand } from "../../core/base/brand.ts";
@@ -60,6 +60,18 @@ export type FsCall =
    * Otherwise it resolves the path again. With `repins`, the directory that is now at the path becomes the pinned one.
    */
   | { readonly call: "root"; readonly root: RootName; readonly isPinned: boolean; readonly repins?: true }
+  /**
+   * Lets the port keep its own descriptor of `dir`, the directory at `path` below a pinned root, until the process exits.
+   * The port may drop it whenever no routine is running.
+   */
+  | {
+      readonly call: "cache_directory";
+      readonly root: RootName;
+      readonly path: readonly FileName[];
+      readonly dir: Handle;
+    }
+  /** Returns the Handle of a cached directory if that is still at its path, or nothing. Do not close it. */
+  | { readonly call: "find_directory"; readonly root: RootName; readonly path: readonly FileName[] }
   /** Opens a directory with O_DIRECTORY | O_NOFOLLOW. Returns a Handle. */
   | {
       readonly call: "open_directory";
@@ -76,8 +88,16 @@ export type FsCall =
   | { readonly call: "close"; readonly handle: Handle }
   /** Returns the FileStat of an open file or directory, like fstat(2). */
   | { readonly call: "stat"; readonly handle: Handle }
-  /** Returns the FileStat of a name without following a symbolic link, like lstat(2). */
-  | { readonly call: "stat_name"; readonly dir: Handle; readonly name: FileName }
+  /**
+   * Returns the FileStat of a name without following a symbolic link, like lstat(2). With `mayBeMissing`, the port may
+   * return nothing instead of failing with `missing`, because the exception costs several times as much as the call.
+   */
+  | {
+      readonly call: "stat_name";
+      readonly dir: Handle;
+      readonly name: FileName;
+      readonly mayBeMissing?: true;
+    }
   /** Lists a directory. Returns FileName[] in byte order, without `.` and `..`. */
   | { readonly call: "list"; readonly dir: Handle }
   /** Returns ByteString[]: the outermost mount points at any depth below the directory, as sorted paths like `/a/b`. */

@@ -86,6 +86,15 @@ export function stat(handle: Handle): StorageRoutine<FileStat> {
 export function statName(dir: Handle, name: FileName): StorageRoutine<FileStat> {
   return statOf({ call: "stat_name", dir, name });
 }
+/** Like `statName`, but returns null if the name is missing. */
+export function* statIfPresent(dir: Handle, name: FileName): StorageRoutine<FileStat | null> {
+  try {
+    return ((yield { call: "stat_name", dir, name, mayBeMissing: true }) as FileStat | undefined) ?? null;
+  } catch (failure) {
+    if (failure instanceof FsFailure && failure.code === "missing") return null;
+    throw failure;
+  }
+}
 export function* list(dir: Handle): StorageRoutine<readonly FileName[]> {
   const value = yield { call: "list", dir };
   assert(Array.isArray(value), "list returns names");
@@ -240,7 +249,7 @@ export function* using<T, Opened extends Handle | null = Handle>(
   try {
     return yield* use(handle);
   } finally {
-    if (handle !== null) yield* close(handle);
+    if (handle !== null) yield { call: "close", handle };
   }
 }
 
@@ -251,20 +260,14 @@ export function* usingPath<T>(
   use: (dir: Handle) => StorageRoutine<T>,
   mounts?: MountPolicy,
 ): StorageRoutine<T> {
-  const [first, ...rest] = names;
-  if (first === undefined) return yield* use(dir);
-  return yield* using(openDirectory(dir, first, mounts), (inner) =>
-    rest.length === 0 ? apart(use(inner)) : usingPath(inner, rest, use, mounts),
-  );
-}
-
-/** Like `usingPath` from the database's root. Returns null if the directory, or a name that `use` needs, is missing. */
-export function* usingDatabaseIfPresent<T>(
-  db: RootName,
-  names: readonly FileName[],
-  use: (dir: Handle) => StorageRoutine<T>,
-): StorageRoutine<T | null> {
-  return yield* unless("missing", usingPath(yield* root(db), names, use));
+  const first = names[0];
+  if (first === undefined) return (yield { call: "apart", program: use(dir) }) as T;
+  const inner = yield* openDirectory(dir, first, mounts);
+  try {
+    return yield* usingPath(inner, names.slice(1), use, mounts);
+  } finally {
+    yield { call: "close", handle: inner };
+  }
 }
 
 /**
@@ -277,12 +280,12 @@ export function* usingMadePath<T>(
   use: (dir: Handle) => StorageRoutine<T>,
   mounts?: MountPolicy,
 ): StorageRoutine<T> {
-  const [first, ...rest] = names;
-  if (first === undefined) return yield* use(dir);
+  const first = names[0];
+  if (first === undefined) return yield* apart(use(dir));
   yield* unless("exists", makeDirectory(dir, first));
   yield* sync(dir);
   return yield* using(openDirectory(dir, first, mounts), (inner) =>
-    rest.length === 0 ? apart(use(inner)) : usingMadePath(inner, rest, use, mounts),
+    usingMadePath(inner, names.slice(1), use, mounts),
   );
 }
 

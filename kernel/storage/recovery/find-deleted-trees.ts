@@ -11,18 +11,9 @@ import { allNamesIn, rootDirectoryOf } from "../io/index-directories.ts";
 import { imageName, stageName, statePathOf } from "../io/on-disk-names.ts";
 import { unlessRefused } from "../io/storage-error.ts";
 import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import {
-  checkpoint,
-  list,
-  openDirectory,
-  orElse,
-  statName,
-  unless,
-  using,
-  root,
-  usingPath,
-} from "../io/syscalls.ts";
+import { checkpoint, list, openDirectory, orElse, statName, unless, using, root } from "../io/syscalls.ts";
 import { isTreeTouched } from "../commit/foreign-content.ts";
+import { usingDatabase } from "../io/database-directory.ts";
 
 const TREES_PER_CHECKPOINT = 64;
 
@@ -79,7 +70,7 @@ export function* isDeleted(
     // A commit also sets the ctime, and an index is expensive to load.
     const isTouched = (states: Handle): StorageRoutine<boolean> =>
       isTreeTouched(states, nameOf(path), status);
-    if (isRoutine && !(yield* usingPath(yield* root(db), statePathOf(path), isTouched))) return false;
+    if (isRoutine && !(yield* usingDatabase(db, statePathOf(path), isTouched))) return false;
   }
   const index = yield* unlessRefused(loadCachedIndex(db, image));
   return index !== null && allNamesIn(rootDirectoryOf(index)).some((name) => !present.has(name));

@@ -47,6 +47,15 @@ type LinkContext = {
   readonly copyCandidates: Uint8Array | null;
 };
 
+/** Returns false if the image has neither subdirectories nor unchanged files, so that the source need not be opened. */
+export function mayHaveUnchangedFiles(context: LinkContext): boolean {
+  const top = rootDirectoryOf(context.index);
+  return (
+    top.end < context.index.entryCount ||
+    unchangedEntriesIn(context, rootDirectoryOf(context.source), top).length > 0
+  );
+}
+
 /** Links the unchanged files of the source tree `from` into the stage `to`. Files that cannot be linked are skipped. */
 export function linkUnchangedFiles(from: Handle, to: Handle, context: LinkContext): StorageRoutine<void> {
   return linkDirectory(from, to, context, rootDirectoryOf(context.source), rootDirectoryOf(context.index));

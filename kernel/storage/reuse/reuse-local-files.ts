@@ -33,7 +33,7 @@ import { checkpoint, close, digest, openFile, orElse, read, using, usingPath } f
 import { copyShiftedTail } from "../deltas/copy-shifted-tail.ts";
 import { sameHash } from "../io/hash-blocks.ts";
 import { loadCachedIndex } from "../database/index-file.ts";
-import { linkUnchangedFiles } from "./link-unchanged.ts";
+import { linkUnchangedFiles, mayHaveUnchangedFiles } from "./link-unchanged.ts";
 import { isLinkable, linkOpenFile } from "./link-file.ts";
 import type { VerifiedCacheMode } from "./verified-files.ts";
 import { imageName, partsOfPath } from "../io/on-disk-names.ts";
@@ -100,6 +100,7 @@ export function* linkSamePaths(
 ): StorageRoutine<void> {
   const candidates = source.name === current ? null : copyCandidates;
   const context = { index, source: source.index, prepared, cache, copyCandidates: candidates };
+  if (!mayHaveUnchangedFiles(context)) return;
   const linking = usingPath(base, [source.name], (from) => linkUnchangedFiles(from, stage, context));
   yield* orElse(undefined, linking);
 }

@@ -23,19 +23,17 @@ import {
   openForWrite,
   orElse,
   read,
-  root,
   setMode,
   stat,
   statName,
   truncate,
   unless,
   using,
-  usingDatabaseIfPresent,
-  usingPath,
   watch,
   write,
+  statIfPresent,
 } from "../io/syscalls.ts";
-import { preserveForeignTree } from "../commit/commit.ts";
+import { preserveForeignTree, SYNCFS_BYTES_MIN } from "../commit/commit.ts";
 import { agesAfter, type RecyclingInput, type SpareTree } from "../reuse/file-generations.ts";
 import { digestFile, sameHash } from "../io/hash-blocks.ts";
 import { identifyRelease, loadCachedIndex, rejectNonUtf8Paths } from "../database/index-file.ts";
@@ -70,6 +68,8 @@ import { fitsIn, missingBytes, missingFiles, PAGE_BYTES, remainingBytes } from "
 import { recycleSpareTree } from "../reuse/recycle-tree.ts";
 import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { treeMatchesImage } from "../recovery/verify-tree.ts";
+import { usingDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
+import { isWorthWatching } from "../commit/sync-tree.ts";
 
 /**
  * The mode of a stage directory until its commit, which changes it before the first sync. Linux reports lost writes
@@ -88,6 +88,7 @@ const SOURCE_INDEX_FACTOR = 16;
 export function* prepareStage(
   db: RootName,
   request: DiskRequest<"prepare_stage">,
+  largeBytes = SYNCFS_BYTES_MIN,
 ): StorageRoutine<PreparedStage> {
   const { place, image, sources, textOnly, movedBytesMin, kept, hidden = [], heritage } = request;
   const index = yield* loadCachedIndex(db, image);
@@ -104,7 +105,16 @@ export function* prepareStage(
   const restore = kept === undefined ? null : { kept, hidden };
   const predecessor = heritage === undefined ? null : yield* loadPredecessor(db, place, index, heritage);
   const cache = request.verifiedCache ?? null;
-  const preparation: Preparation = { ...request, db, index, prepared, restore, predecessor, cache };
+  const preparation: Preparation = {
+    db,
+    index,
+    prepared,
+    restore,
+    predecessor,
+    cache,
+    largeBytes,
+    ...request,
+  };
   yield* usingCreatedBase(place, (base) => prepareIn(base, preparation));
   if (movedBytesMin !== undefined)
     prepared.movable = yield* findDeltaCandidates(db, index, sources, prepared.stored, movedBytesMin);
@@ -114,6 +124,7 @@ export function* prepareStage(
 
 type Preparation = DiskRequest<"prepare_stage"> & {
   readonly db: RootName;
+  readonly largeBytes: number;
   readonly index: PackedIndex;
   readonly prepared: PreparedStage;
   /** Set when a retained version is being restored. */
@@ -177,7 +188,7 @@ function* isAlreadyInPlace(
   name: FileName,
   { db, place, stage, index }: Preparation,
 ): StorageRoutine<boolean> {
-  const before = yield* unless("missing", statName(base, name));
+  const before = yield* statIfPresent(base, name);
   if (before?.kind !== "directory" || before.mode === FILLING_MODE) return false;
   const imageBaseName = nameOf(place.path);
   if (
@@ -185,8 +196,8 @@ function* isAlreadyInPlace(
     (yield* treeMatchesImage(base, name, index))
   )
     return false;
-  const state = yield* usingPath(yield* root(db), statePathOf(place.path), (states) =>
-    unless("missing", statName(states, stateFile(imageBaseName))),
+  const state = yield* usingDatabase(db, statePathOf(place.path), (states) =>
+    statIfPresent(states, stateFile(imageBaseName)),
   );
   if (state === null) yield* preserveForeignTree(base, imageBaseName, stage);
   // Ignore errors in deleting the replaced tree, because the cleanup after the commit retries the deletion and reports
@@ -208,7 +219,7 @@ function* fillStage(
   const copyCandidates = new Uint8Array(index.entryCount);
   const resumed: Resumption = { index, prepared, cache, copyCandidates, directories: 0 };
   // Only watch a new stage for write-back errors. A resumed stage may have lost data before we could start watching it.
-  if (before === null) yield* orElse(undefined, watch(dir));
+  if (before === null && isWorthWatching(index, preparation.largeBytes)) yield* orElse(undefined, watch(dir));
   const isSynced = (yield* stat(dir)).mode !== FILLING_MODE;
   if (before !== null) yield* resumeDirectory(dir, before, isSynced, resumed);
   if (isSynced) yield* setMode(dir, FILLING_MODE);

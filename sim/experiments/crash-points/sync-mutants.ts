@@ -142,6 +142,8 @@ function recordSteps(scenario: SweepScenario): readonly DiskStep[] {
       if (isModifyingCall(call)) steps.push({ request, ...describeCall(call, pathsByHandle, lastChanges) });
       const value = disk.perform(call);
       if (call.call === "root") pathsByHandle.set(value, call.root);
+      if (call.call === "find_directory" && value !== undefined)
+        pathsByHandle.set(value, [call.root, ...call.path].join("/"));
       if (OPENING_CALLS.has(call.call) && "dir" in call && "name" in call)
         pathsByHandle.set(value, `${pathsByHandle.get(call.dir) ?? ""}/${normaliseName(call.name)}`);
       return value;

@@ -17,8 +17,6 @@ export type DirectoryLog = {
   isPolicyUnsaved: boolean;
   /** The buckets of the write that is in flight, or null. */
   saving: ReadonlySet<number> | null;
-  /** True once this process has written the log, and its last write has not failed. */
-  hasSaved: boolean;
   /** The error code of the last write if it failed, and the time of the next attempt. */
   failure: { readonly code: string; readonly retryAt: MonoMs } | null;
   /** The clients whose response waits for a bucket to be durable. */

@@ -240,6 +240,16 @@ export function createDiskCalls(
         rootHandles.set(key, handle);
         return handle;
       }
+      case "cache_directory": {
+        const handle = open(directory(call.dir), false, handleState(call.dir), true);
+        return void rootHandles.set(`cached ${call.root} ${call.path.join("/")}`, handle);
+      }
+      case "find_directory": {
+        const handle = rootHandles.get(`cached ${call.root} ${call.path.join("/")}`);
+        let node: Inode | undefined = roots.get(call.root);
+        for (const name of call.path) node = node?.kind === "directory" ? node.entries.get(name) : undefined;
+        return handle !== undefined && handleState(handle).node === node ? handle : undefined;
+      }
       case "open_directory":
       case "open_file":
       case "open_for_write": {
