@@ -11,7 +11,7 @@ import { allNamesIn, rootDirectoryOf } from "../io/index-directories.ts";
 import { imageName, stageName, statePathOf } from "../io/on-disk-names.ts";
 import { unlessRefused } from "../io/storage-error.ts";
 import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, list, openDirectory, orElse, statName, unless, using, root } from "../io/syscalls.ts";
+import { checkpoint, list, openDirectory, orElse, statName, unless, using } from "../io/syscalls.ts";
 import { isTreeTouched } from "../commit/foreign-content.ts";
 import { usingDatabase } from "../io/database-directory.ts";
 
