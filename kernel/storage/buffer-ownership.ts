@@ -47,6 +47,7 @@ export function detachResult(
   function detachView(view: ArrayBufferView): ArrayBufferView {
     const { buffer } = view;
     if (!isShared(buffer) && !(buffer instanceof ArrayBuffer)) return view; // Shared memory needs no transfer.
+    if (buffer.byteLength < bytesMin && buffer instanceof ArrayBuffer) return view;
     // Cloning a view clones its whole buffer, so a small part of a large buffer is copied too.
     const owned = isShared(buffer) || view.byteLength * 2 < buffer.byteLength ? copyOf(view) : view;
     if (owned.buffer.byteLength >= bytesMin) transferList.add(owned.buffer as ArrayBuffer);
@@ -61,7 +62,13 @@ export function detachResult(
 }
 
 function mapFields<Fields extends object>(fields: Fields, map: (field: unknown) => unknown): Fields {
-  return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, map(field)])) as Fields;
+  let copy: Fields | null = null;
+  for (const name in fields) {
+    const field = fields[name];
+    const mapped = typeof field === "object" ? map(field) : field;
+    if (mapped !== field) (copy ??= { ...fields })[name] = mapped as typeof field;
+  }
+  return copy ?? fields;
 }
 
 function copyOf(view: ArrayBufferView): ArrayBufferView {

@@ -5,7 +5,6 @@
  * synchronous because they run on storage threads.
  */
 import * as fs from "node:fs";
-import { unreachable } from "../../../kernel/core/base/assert.ts";
 import {
   type FileName,
   type FileSystem,
@@ -28,7 +27,7 @@ import {
   importRecords,
   VERIFIED_TABLE_BYTES,
 } from "../../../kernel/storage/io/verified-file-table.ts";
-import { createContentCallHandler, isContentCall, READ_BUFFER_BYTES } from "./content-calls.ts";
+import { createContentCallHandler, READ_BUFFER_BYTES } from "./content-calls.ts";
 import { type TimestampTrust, timestampTrustOf } from "../linux/file-system-types.ts";
 import { createMountGuard, type MountGuard } from "../linux/mount-guard.ts";
 import { mountPointsBelow } from "../linux/mount-table.ts";
@@ -135,12 +134,12 @@ export async function createFileSystem(
   }
 
   function perform(call: FsCall): FsValue {
+    const { call: kind } = call; // Calls have dozens of shapes, which makes every read of a field slow.
     // Opening a file already runs `stat` to detect mount points. If this call is a `stat` of the file just opened, as
     // it usually is, reuse that result.
-    if (call.call !== "check_written" && files.takeFreshStatus(call.call === "stat" ? call.handle : null))
+    if (kind !== "check_written" && files.takeFreshStatus(kind === "stat" ? call.handle : null))
       return lastStat.status();
-    if (isContentCall(call)) return performContentCall(call);
-    switch (call.call) {
+    switch (kind) {
       case "root":
         if (call.repins === true) unpinIfReplaced(call.root);
         return call.isPinned ? root(call.root) : currentRoot(call.root);
@@ -234,7 +233,7 @@ export async function createFileSystem(
       case "checkpoint":
         return undefined;
       default:
-        return unreachable(call);
+        return performContentCall(call);
     }
   }
 

@@ -18,7 +18,7 @@ import { isSwitchedIn } from "./previous-tree.ts";
 import { nameOf } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { versionOf, type UploadMode } from "../../reconciliation/version.ts";
-import type { VersionRef } from "../../core/wire/files/floor-file.ts";
+import type { FloorFile, VersionRef } from "../../core/wire/files/floor-file.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
 import { usingBase } from "../io/base-directory.ts";
 import { discardTree } from "../io/atomic-file.ts";
@@ -149,7 +149,7 @@ export function* finaliseWithoutCommit(
     const name = nameOf(place.path);
     const pending = yield* readUploadRecord(states, name);
     if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
-    const timesAfter = yield* loadFileTimesFactory(states, name, pending.state, request);
+    const timesAfter = chooseFileTimes.bind(null, yield* readFloor(states, name), pending.state, request);
     return yield* usingBase(place, function* (base) {
       const finalised = yield* finaliseNamedStage(base, states, name, request, index, timesAfter, largeBytes);
       if (finalised === null) return { isThere: true };
@@ -191,18 +191,16 @@ function* commitPendingUpload(
 /** Computes the modification times for the files of a stage that replaces the tree `before`. */
 type FileTimesFactory = (stage: Handle, before: Handle | null) => StorageRoutine<FileTimes>;
 
-function* loadFileTimesFactory(
-  states: Handle,
-  name: string,
+function* chooseFileTimes(
+  floor: FloorFile,
   state: SignedState,
   { wall, mtimeStepMs }: Pick<CommitRequest, "wall" | "mtimeStepMs">,
-): StorageRoutine<FileTimesFactory> {
+  stage: Handle,
+  before: Handle | null,
+): StorageRoutine<FileTimes> {
   const signed = versionOf(state)?.timestamp ?? wall;
-  const floor = yield* readFloor(states, name);
-  return function* (stage, before) {
-    const seenMs = yield* readSeenTime(floor, before);
-    return computeFileTimes(signed, timeBoundsOf(wall, seenMs, yield* probeStep(stage, mtimeStepMs)));
-  };
+  const seenMs = yield* readSeenTime(floor, before);
+  return computeFileTimes(signed, timeBoundsOf(wall, seenMs, yield* probeStep(stage, mtimeStepMs)));
 }
 
 function* commitIn(
@@ -217,11 +215,12 @@ function* commitIn(
   const name = nameOf(place.path);
   const hasStateFile = (yield* statIfPresent(states, stateFile(name))) !== null;
   const isInPlace = again && (yield* isSwitchedIn(base, states, name, index));
-  const timesAfter = yield* loadFileTimesFactory(states, name, state, request);
+  const floor = yield* readFloor(states, name);
+  const timesAfter = chooseFileTimes.bind(null, floor, state, request);
   const finalise = finaliseNamedStage(base, states, name, request, index, timesAfter, largeBytes);
   const finalised: FinalisedStage | null = isInPlace ? null : isReady === true ? {} : yield* finalise;
   if (finalised !== null && hasStateFile)
-    progress.foreign = yield* foreignNameFor(progress.db, base, states, name, stage, index.image);
+    progress.foreign = yield* foreignNameFor(progress.db, base, states, name, stage, index.image, floor);
   progress.hasReachedSwitch = true;
   if (progress.foreign !== null) yield* switchAndPreserve(base, name, stage, progress.foreign);
   else if (finalised !== null) yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
@@ -230,7 +229,7 @@ function* commitIn(
   else if (!hasStateFile) yield* preserveUnlessImage(base, name, stage, index);
   if (!hasStateFile && (yield* orElse(null, statName(base, foreignName(name, stage)))) !== null)
     progress.foreign = foreignName(name, stage);
-  yield* recordCommit(base, states, name, state);
+  yield* recordCommit(base, states, name, state, floor);
   return finalised?.descent ?? null;
 }
 
@@ -243,11 +242,12 @@ export function* recordCommit(
   states: Handle,
   name: string,
   state: SignedState,
+  knownFloor?: FloorFile,
 ): StorageRoutine<VersionRef | null> {
   yield* sync(base);
   const version = versionOf(state);
   const { modifiedMs } = yield* statName(base, imageName(name));
-  const floor = version === null ? null : yield* raiseFloor(states, name, version, modifiedMs);
+  const floor = version === null ? null : yield* raiseFloor(states, name, version, modifiedMs, knownFloor);
   yield* rename(states, uploadRecordFile(name), states, stateFile(name), "replace");
   yield* sync(states);
   return floor;
@@ -275,13 +275,16 @@ function* finaliseNamedStage(
   // A restore links files that it may not have read, so they must not be recorded as verified.
   const cache = hidden === null ? (request.verifiedCache ?? null) : null;
   try {
-    const descent = yield* using(openDirectory(base, stageDirectory), function* (dir) {
+    const dir = yield* openDirectory(base, stageDirectory);
+    try {
       const times = yield* timesAfter(dir, before);
-      return yield* apart(
+      const descent = yield* apart(
         finaliseStage(dir, index, { times, before, largeBytes, hidden, inherited, cache, copyBytesMax }),
       );
-    });
-    return descent === null ? {} : { descent };
+      return descent === null ? {} : { descent };
+    } finally {
+      yield* close(dir);
+    }
   } catch (failure) {
     const isIncomplete =
       (failure instanceof StorageRefusal && failure.code === "stage_incomplete") ||

@@ -6,6 +6,7 @@
  * is the deployed one: it has lost a top-level entry, or has none of its files. What cannot be read, or is hidden by a
  * mount point, counts as another program's.
  */
+import type { FloorFile } from "../../core/wire/files/floor-file.ts";
 import { equalBytes } from "../../core/base/text.ts";
 import { hashesOf, kindOf, sizeOf } from "../../core/index/accessors.ts";
 import { KIND_LINK, type PackedIndex } from "../../core/index/packed.ts";
@@ -55,11 +56,12 @@ export function* foreignNameFor(
   name: string,
   stage: string,
   next: ImageId | null,
+  knownFloor?: FloorFile,
 ): StorageRoutine<FileName | null> {
   const status = yield* statIfPresent(base, imageName(name));
   const image = status === null ? null : yield* committedImageOf(states, name);
   if (status === null || image === null) return null;
-  const isTouched = yield* isTreeTouched(states, name, status);
+  const isTouched = yield* isTreeTouched(states, name, status, knownFloor);
   if (!isTouched && image !== next) return null;
   // Corruption changes no timestamp, and is not worth preserving.
   const mayBeEdited = (file: FileStat): boolean =>
@@ -94,8 +96,13 @@ export function* committedImageOf(states: Handle, name: string): StorageRoutine<
 }
 
 /** Returns true if a tree's directory no longer has the modification time that its commit recorded. */
-export function* isTreeTouched(states: Handle, name: string, status: FileStat): StorageRoutine<boolean> {
-  return !hasAssignedTime(status) || !hasRecordedTime(yield* readFloor(states, name), status);
+export function* isTreeTouched(
+  states: Handle,
+  name: string,
+  status: FileStat,
+  knownFloor?: FloorFile,
+): StorageRoutine<boolean> {
+  return !hasAssignedTime(status) || !hasRecordedTime(knownFloor ?? (yield* readFloor(states, name)), status);
 }
 
 /** A commit assigns whole milliseconds, which a write almost never does. */

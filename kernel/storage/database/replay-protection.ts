@@ -56,6 +56,7 @@ export function* putFloor(states: Handle, name: string, floor: FloorFile): Stora
  * the same version.
  *
  * @param treeTimeMs  modification time of the tree now at the path; null if the tree has not changed
+ * @param knownFloor  the current floor, if the caller has read it while holding the path's lock
  * @returns the resulting high-water mark
  */
 export function* raiseFloor(
@@ -63,8 +64,9 @@ export function* raiseFloor(
   name: string,
   version: VersionRef,
   treeTimeMs: number | null,
+  knownFloor?: FloorFile,
 ): StorageRoutine<VersionRef> {
-  const before = yield* readFloor(states, name);
+  const before = knownFloor ?? (yield* readFloor(states, name));
   const isRaised = before.published === null || compareVersions(version, before.published) > 0;
   const published = isRaised ? { timestamp: version.timestamp, image: version.image } : before.published;
   const floor = { ...before, published, ...(treeTimeMs !== null && splitTime(treeTimeMs)) };
