@@ -313,7 +313,8 @@ type EarlyStart = {
 
 /** Context attached to a disk request, so that its result reaches the right handler. */
 export type DownloadDiskPurpose =
-  | { readonly kind: "load" | "join" | "check" | "store" | "prepare" | "ready" | "commit" }
+  | { readonly kind: "load" | "join" | "store" | "prepare" | "ready" | "commit" }
+  | { readonly kind: "check"; readonly isStoring?: true }
   | {
       readonly kind: "write";
       readonly slots: readonly number[];

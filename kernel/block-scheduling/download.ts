@@ -77,6 +77,7 @@ import {
   handleIndexText,
   planIndex,
   startLoadingIndex,
+  startIndexFetch,
 } from "./index-fetch.ts";
 import { scheduleRequests } from "./scheduler.ts";
 import { assert, unreachable } from "../core/base/assert.ts";
@@ -136,6 +137,7 @@ export function startDownload(
   reuse: Download["reuse"],
   view: DownloadContext,
   isRecordDurable = true,
+  uploaded: Download["indexFetch"]["uploadedIndex"] = null,
 ): Download {
   const download: Download = {
     path,
@@ -197,7 +199,7 @@ export function startDownload(
     failures: 0,
   };
   if (isRecordDurable) announceStart(download, view);
-  startLoadingIndex(download, view);
+  startIndexFetch(download, uploaded, view);
   return download;
 }
 
@@ -276,7 +278,7 @@ function applyDiskResult(
       return handleIndexLoad(download, result, view);
     case "join":
     case "check":
-      return handleIndexCheck(download, result, view);
+      return handleIndexCheck(download, "isStoring" in purpose, result, view);
     case "store":
       if (!result.ok || download.early === null) return result.ok;
       download.early.isIndexStored = true;

@@ -38,6 +38,30 @@ import type { DiskResult } from "../storage/disk-results.ts";
  */
 const CACHED_TEXT_BYTES_MAX = 8 * 1024 * 1024;
 
+/** Up to this size, storing an index that we may already have costs less than looking for it and checking it first. */
+const TINY_TEXT_BYTES_MAX = 4_096;
+
+/**
+ * Starts to obtain the index of a new download. A tiny index that came with an update is verified and stored in one
+ * request, beside the upload record. Verifying it sooner gains nothing, because an update fetches no block before its stage exists.
+ */
+export function startIndexFetch(
+  download: Download,
+  uploaded: Download["indexFetch"]["uploadedIndex"],
+  view: DownloadContext,
+): void {
+  if (uploaded === null || uploaded.text.length > TINY_TEXT_BYTES_MAX || download.reuse.length === 0)
+    return startLoadingIndex(download, view);
+  download.phase = { kind: "checking", holder: uploaded.holder, isFromDelta: false };
+  download.text = uploaded.text;
+  const request: DiskRequest = {
+    kind: "store_index",
+    image: download.pending.image,
+    text: copyOfBytes(uploaded.text),
+  };
+  view.out.push({ kind: "disk", download, purpose: { kind: "check", isStoring: true }, request });
+}
+
 /** Enters the `loading` phase, and requests the index from the local disk. */
 export function startLoadingIndex(download: Download, view: DownloadContext): void {
   download.phase = { kind: "loading", mask: progressMask(download) };
@@ -194,11 +218,16 @@ function transferableText(text: Uint8Array): Uint8Array {
 }
 
 /** Handles the result of applying an index delta, or of verifying an index text. Returns false if the disk failed. */
-export function handleIndexCheck(download: Download, result: DiskResult, view: DownloadContext): boolean {
+export function handleIndexCheck(
+  download: Download,
+  isStoring: boolean,
+  result: DiskResult,
+  view: DownloadContext,
+): boolean {
   if (!result.ok && result.code !== "index_invalid") return false;
   if (result.ok && result.value.kind === "bytes") verifyIndexText(download, result.value.bytes, view);
   else if (result.ok && result.value.kind === "index")
-    handleVerifiedIndex(download, result.value.index, view);
+    handleVerifiedIndex(download, result.value.index, isStoring, view);
   else rejectIndex(download, result.ok ? "" : result.detail, view);
   return true;
 }
@@ -221,9 +250,15 @@ function rejectIndex(download: Download, detail: string, view: DownloadContext):
  * Continues after the index has been verified against its hash. An early-started download now stores the index while it
  * fetches blocks.
  */
-function handleVerifiedIndex(download: Download, index: PackedIndex, view: DownloadContext): void {
+function handleVerifiedIndex(
+  download: Download,
+  index: PackedIndex,
+  isStored: boolean,
+  view: DownloadContext,
+): void {
   const { early, text, pending } = download;
-  if (early !== null && text !== null) {
+  if (early !== null && isStored) early.isIndexStored = true;
+  else if (early !== null && text !== null) {
     if (index.image !== pending.image)
       return rejectIndex(download, "the index belongs to a different version", view);
     const request: DiskRequest = { kind: "store_index", image: pending.image, text: transferableText(text) };

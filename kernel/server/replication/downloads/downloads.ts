@@ -159,12 +159,16 @@ export function startEarlyDownload(
 ): void {
   const reuse = reusableImagesFor(node, path, pending.image);
   const view = schedulerView(node);
-  const download = startDownload(path, directory, pending, reuse, view, false);
+  const sent = client === null ? undefined : node.downloads.pushedIndexes.get(client);
+  const uploaded =
+    client !== null && sent?.image === pending.image
+      ? { holder: `conn:${client}` as const, text: sent.text }
+      : null;
+  const download = startDownload(path, directory, pending, reuse, view, false, uploaded);
   node.downloads.early.set(path, download);
   prioritiseDownloads(node.downloads, node.now);
   if (client === null) subscribeToNeighbours(node, download);
   applyDownloadActions(node, view.out);
-  const sent = client === null ? undefined : node.downloads.pushedIndexes.get(client);
   if (client !== null && sent?.image === pending.image) deliverIndex(node, download, client, sent);
 }
 

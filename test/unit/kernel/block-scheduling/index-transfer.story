@@ -106,3 +106,17 @@ twice many-blocks; done read_index
 newer index-differences; watch GetIndexAt=data; send c1 GetIndexAt idOnly=true; done read_index bytes=0..200
 ----
   to c1: answer GetIndexAt data=<65 bytes, the last 199>
+
+# verifies and stores a tiny index that comes with an update in one request, and waits for the upload record
+newer "many-blocks, follow"; upload a B@0 verify=false; send c1 Index image=B; done verify; open
+done store_index; open; done put_promise; open
+----
+  open: put_promise /site/a B@0, store_index B
+  open: put_promise /site/a B@0
+  open: prepare_stage /site/a B
+
+# requests the index when the tiny one that came with an update is invalid
+newer "many-blocks, follow"; upload a B@0 verify=false; send c1 Index image=B; done verify; watch GetIndex prepare_stage
+fail store_index index_invalid; done put_promise; skip 3s
+----
+  to c1: GetIndex B
