@@ -31,6 +31,8 @@ const DOWNLOADS_MAX = 5;
  * cost per upload constant.
  */
 const BYTES_PER_IMAGE = 1_024;
+/** Tiny indexes would take 16,000 versions to reach the size threshold, and also stay cached in memory until they are deleted. */
+const STORED_INDEXES_MAX = 1_000;
 
 /** Starts an index garbage collection pass if one is due. Called once per gossip round. */
 export function collectIndexes(node: NodeState): void {
@@ -38,10 +40,14 @@ export function collectIndexes(node: NodeState): void {
   if (state === null || unservedKeys.size > 0 || state.inFlight > 0 || state.directories !== null) return;
   const bytesMax = node.config.limits.indexCollectBytes + node.catalog.refCounts.size * BYTES_PER_IMAGE;
   const isDue =
-    node.now.mono >= state.nextAt || state.removedImages > REMOVED_IMAGES_MAX || state.storedBytes > bytesMax;
+    node.now.mono >= state.nextAt ||
+    state.removedImages > REMOVED_IMAGES_MAX ||
+    state.storedBytes > bytesMax ||
+    state.storedIndexes > STORED_INDEXES_MAX + node.catalog.refCounts.size;
   if (!isDue || node.downloads.running.size >= DOWNLOADS_MAX) return;
   state.removedImages = 0;
   state.storedBytes = 0;
+  state.storedIndexes = 0;
   state.nextAt = (node.now.mono + node.config.limits.indexCollectMs) as MonoMs;
   state.directories = [];
   state.inFlight = 1;

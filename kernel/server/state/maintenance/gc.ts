@@ -110,6 +110,7 @@ export type IndexGcState = {
    * indexes have become unused.
    */
   storedBytes: number;
+  storedIndexes: number;
 };
 
 export type RemovalOperation = ImageRemoval & {
@@ -198,6 +199,7 @@ export function createGcState(now: Now, { indexCollectMs, indexCollectBytes }: L
       inFlight: 0,
       nextAt: (now.mono + indexCollectMs) as MonoMs,
       removedImages: 0,
+      storedIndexes: 0,
       // Start close to the threshold that triggers index garbage collection, because the previous process may have left
       // almost that many bytes of unused indexes.
       storedBytes: indexCollectBytes - (indexCollectBytes >> 3),
@@ -232,7 +234,9 @@ export function countRemovedImage({ indexGc }: GcState): void {
  * unused.
  */
 export function countStoredIndex({ indexGc }: GcState, { textBytes }: PackedIndex): void {
-  if (indexGc !== null) indexGc.storedBytes += Math.max(FILE_BYTES_MIN, textBytes);
+  if (indexGc === null) return;
+  indexGc.storedIndexes += 1;
+  indexGc.storedBytes += Math.max(FILE_BYTES_MIN, textBytes);
 }
 const FILE_BYTES_MIN = 4_096; // a file occupies at least one disk block
 

@@ -45,6 +45,13 @@ put a D@20; put a E@21; wait 1s
 ----
   after 1s: disk list_index_folders
 
+# collects early after a thousand tiny indexes
+has a A@0; start; watch list_index_folders
+repeat 1002: put a I%@%
+wait 1s
+----
+  after 1s: disk list_index_folders
+
 # keeps the previous version's index until the changes for the after hook have been listed
 define look: wait 1s; done list_index_folders folders=["00"]; done list_indexes images=[A B]
 has a A@0; start after=reload indexCollectBytes=1; wait 1s; done read_marks; watch drop_index; put a B@1; look
