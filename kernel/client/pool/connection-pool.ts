@@ -144,12 +144,12 @@ export function sweepPool(
 ): { effects: readonly Effect[]; parked: readonly ConnId[] } {
   const effects: Effect[] = [];
   const parked: ConnId[] = [];
-  const counts = new Map<Address, number>();
   for (const connection of idleConnections(pool)) {
     if (now < dueAt(connection)) continue;
-    const count = (counts.get(connection.address) ?? 0) + 1;
-    counts.set(connection.address, count);
-    if (connection.isParked || !connection.canReset || count > PARKED_PER_SERVER_MAX) {
+    const others = idleConnections(pool).filter(
+      (each) => each.isParked && each.address === connection.address,
+    );
+    if (connection.isParked || !connection.canReset || others.length >= PARKED_PER_SERVER_MAX) {
       discard(pool, connection, now, effects);
       continue;
     }

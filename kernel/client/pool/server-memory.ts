@@ -56,8 +56,8 @@ export function recordDown(memory: ServerMemory, address: Address, now: MonoMs):
   setNewest(memory.downAt, address, now, SERVERS_MAX);
 }
 
-export function isKnownDown(memory: ServerMemory | undefined, address: Address, now: MonoMs): boolean {
-  return now < (memory?.downAt.get(address) ?? -Infinity) + DOWN_MS;
+export function isKnownDown(memory: ServerMemory, address: Address, now: MonoMs): boolean {
+  return now < (memory.downAt.get(address) ?? -Infinity) + DOWN_MS;
 }
 
 export function recordWritten(memory: ServerMemory, path: VPath, written: WrittenVersion): void {

@@ -49,6 +49,7 @@ import {
 } from "./progress/poll-confirmation.ts";
 import { handleSuccessRecorded } from "./progress/record-success.ts";
 import { pollThroughRelays, handleRelayedPollResponse } from "./progress/relayed-confirm.ts";
+import { probeDownServers } from "./progress/remember.ts";
 import { failForwardedRequests } from "./source/forward-requests.ts";
 import { placeholderIndexFor } from "./source/re-sign.ts";
 import { createClusterMembership } from "./cluster/track-peer-lists.ts";
@@ -401,6 +402,7 @@ function plan(state: UploaderState): void {
     reportOutcome(state, transfer);
     if (transfer.finished !== null) continue;
     connectTransfer(state, transfer);
+    probeDownServers(state, transfer);
     announceTransfer(state, transfer);
     assignShares(state, transfer);
     pollForConfirmations(state, transfer);

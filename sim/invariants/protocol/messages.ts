@@ -127,6 +127,7 @@ function isOffered({ kind, type, body }: DecodedFrame, features: readonly string
   if (type.startsWith("GetIndex") && !allows("index-differences", "sums", "id_only", "difference"))
     return false;
   if (!allows("records", "record")) return false;
+  if (kind === "notification" && !allows("small-changes", "change", "count")) return false;
   if (kind === "response") return allows("compression", "length", "held");
   return LEGACY_TYPES.test(type) || features.some((feature) => TYPES_BY_FEATURE[feature]?.includes(type));
 }

@@ -174,7 +174,7 @@ function simplerActions(verb: ScriptAction): readonly ScriptAction[] {
       ];
     case "change":
       return [
-        ...withEachField(verb, { isMount: undefined }),
+        ...withEachField(verb, { isMount: undefined, isService: undefined }),
         ...withEachItem(verb, "to"),
         ...withEachField(verb, { ...CHANGE_DEFAULTS, redo: 0, think: 0, skew: 0 }),
       ];

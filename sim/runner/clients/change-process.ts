@@ -2,6 +2,7 @@
  * The process of a `change` client. It runs the kernel's real routines, and takes the place of the command that would
  * supply the edit: it adds one file to whichever version it has read.
  */
+import type { SmallFile } from "../../../kernel/client/pool/server-memory.ts";
 import { applyChange } from "../../../kernel/client/update/change.ts";
 import {
   type CommitCluster,
@@ -21,11 +22,12 @@ import {
 import { sleep, type UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
-import { toHex } from "../../../kernel/core/base/text.ts";
+import { toHex, type ByteString } from "../../../kernel/core/base/text.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { isSameTree } from "../../../kernel/core/index/trees/same-tree.ts";
 import type { ImageId } from "../../../kernel/core/model/ids.ts";
+import { PUSHED_BLOCK_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
 import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
 import type { ChangeVerb } from "../../scenarios/script/script.ts";
@@ -59,7 +61,12 @@ export function changeProcess(client: UpdateClient, verb: ChangeVerb, observer: 
   const routine = verb.isMount === true ? changeThroughMount(run) : changeFile(run);
   const signed: UpdateObserver["signed"] = (version, job) =>
     observer.signed(version, run.content, job.oldImage);
-  return updateProcess(run, routine, { ...observer, signed }, { connections: 1 });
+  return updateProcess(
+    run,
+    routine,
+    { ...observer, signed },
+    verb.isService === true ? {} : { connections: 1 },
+  );
 }
 
 /** Behaves like `ciruela put-file`. An exclusive change first reads the image that it names in `--old-image`. */
@@ -75,14 +82,23 @@ function* changeFile(run: ChangeRun): UpdateRoutine<Change["ending"]> {
         if (previous === null) yield* sleep(verb.think / MILLISECOND);
         const before = observer.contentOf(index.image);
         run.content = previous?.isIncluded === true ? before : withChangeFile(before, verb);
-        const source = writeSource(run, changedEntries(run.content, before));
+        const files = changedEntries(run.content, before);
+        const source = writeSource(run, files);
+        const content = verb.isService === true ? smallFileOf(files) : null;
         const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
-        return { kind: "ready", source: { source, base: index, baseText } };
+        return { kind: "ready", source: { source, base: index, baseText, ...(content && { content }) } };
       },
       beforeRedo: (attempt) => void (isIncluded = attempt.isIncluded),
     },
   );
   return change.kind === "uploaded" ? endingOf(change.result) : isIncluded ? "unknown" : "refused";
+}
+
+function smallFileOf([first]: Content): SmallFile | null {
+  if (first?.[1].kind !== "file") return null;
+  const [name, { bytes, executable }] = first;
+  const isSmall = bytes.length > 0 && bytes.length <= PUSHED_BLOCK_BYTES_MAX;
+  return isSmall ? { file: `/${name}` as ByteString, bytes, executable } : null;
 }
 
 export function endingOf({ outcome }: ReplaceResult): Change["ending"] {

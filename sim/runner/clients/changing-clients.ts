@@ -1,4 +1,5 @@
 /** Implements the `change` verb: runs a conditional change on its own host, and records what the client signs and reports. */
+import { createServerMemory } from "../../../kernel/client/pool/server-memory.ts";
 import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
@@ -74,6 +75,8 @@ function observerOf(cluster: SimulatedCluster, client: string, verb: ChangeVerb)
 
 export function createChangingClients(): ChangingClients {
   const changes: string[] = [];
+  /** The `service` changes stand for the calls of one program, so each knows what the others have written. */
+  const { written } = createServerMemory();
 
   return {
     names: () => changes,
@@ -86,7 +89,12 @@ export function createChangingClients(): ChangingClients {
     start(cluster, verb, secret) {
       startUpdateClient(cluster, verb, secret, (name) => {
         const observer = observerOf(cluster, name, verb);
-        return (client) => changeProcess(client, verb, observer);
+        return (client) =>
+          changeProcess(
+            verb.isService === true ? { ...client, memory: { ...client.memory, written } } : client,
+            verb,
+            observer,
+          );
       });
     },
     findPending({ world }) {
@@ -133,7 +141,7 @@ export function startUpdateClient(
   };
   const processOf = prepare(name);
   const host = addClientHost(world, name, client.address, ({ seed, crypto }) =>
-    processOf({ client, settings, disk: host.disk, seed, crypto }),
+    processOf({ client, settings, disk: host.disk, seed, crypto, memory: createServerMemory() }),
   );
   host.clock.stepWall(Math.round(skew / MILLISECOND));
   host.start();

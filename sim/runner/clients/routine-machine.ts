@@ -2,15 +2,26 @@
  * The simulator's interpreter for the kernel's update routines (`kernel/client/update/routine.ts`).
  *
  * A routine runs several state machines at once, but a simulated process has only one. This machine therefore contains
- * the others, and renumbers their operations and connections so that they do not collide.
+ * the others, and renumbers their operations so that they do not collide. Their connections come from the kernel's pool.
  */
 import type { Machine } from "../../../adapters/runtime/ports.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
+import {
+  type Lease,
+  createConnectionPool,
+  stepWithPool,
+  leaseOf,
+  handleIdleEvent,
+  sweepPool,
+  nextSweepAt,
+  type ConnectionPool,
+} from "../../../kernel/client/pool/connection-pool.ts";
+import { createServerMemory } from "../../../kernel/client/pool/server-memory.ts";
 import type { TaskKind, TaskOf, UpdateRoutine, UpdateTasks } from "../../../kernel/client/update/routine.ts";
 import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
-import type { ConnId, MonoMs, Now, OpId } from "../../../kernel/core/model/ids.ts";
+import type { MonoMs, Now, OpId } from "../../../kernel/core/model/ids.ts";
 
 /** A state machine that performs one task. `result` is called after it has emitted `stopped`. */
 export type TaskMachine<Kind extends TaskKind> = Machine & {
@@ -37,8 +48,7 @@ export type TaskMachineFactories = {
 type RunningTask = {
   readonly machine: Machine & { readonly state: object };
   readonly finish: () => void;
-  /** The process-wide ID of each connection, by the ID that the task's machine gave it. */
-  readonly conns: Map<ConnId, ConnId>;
+  readonly lease: Lease;
 };
 
 const IDLE_MS = 3_600_000;
@@ -48,6 +58,7 @@ export function createRoutineMachine<Result>(
   routine: UpdateRoutine<Result>,
   machines: Partial<TaskMachineFactories>,
   onResult: (result: Result) => readonly Effect[],
+  pool = createConnectionPool([], createServerMemory()),
 ): Machine & { inspect(): object } {
   const factories: { readonly [Kind in TaskKind]?: MachineFactory<Kind> } = {
     ...machines,
@@ -76,8 +87,7 @@ export function createRoutineMachine<Result>(
   };
   const running = new Map<TaskOf<TaskKind>, RunningTask>();
   const operations = new Map<OpId, { readonly task: TaskOf<TaskKind>; readonly op: OpId }>();
-  const connections = new Map<ConnId, { readonly task: TaskOf<TaskKind>; readonly conn: ConnId }>();
-  let [nextOp, nextConn] = [1, 1];
+  let nextOp = 1;
   let waitsUntil = 0;
   let hasEnded = false;
 
@@ -85,33 +95,22 @@ export function createRoutineMachine<Result>(
     const create: MachineFactory<Kind> | undefined = factories[task.kind];
     assert(create !== undefined, "the caller supplies a machine for every task of its routine");
     const machine = create(task.request, now);
-    running.set(task, { machine, finish: () => void (task.result = machine.result()), conns: new Map() });
+    running.set(task, { machine, finish: () => void (task.result = machine.result()), lease: new Map() });
     feed(task, { kind: "wake" }, now, out);
   }
 
   function feed(task: TaskOf<TaskKind>, event: Event, now: Now, out: Effect[]): void {
     const own = running.get(task);
     if (own === undefined) return;
-    for (const effect of own.machine.step(event, now)) {
+    for (const effect of stepWithPool(pool, own.lease, own.machine.step, event, now)) {
       if (effect.kind === "stopped") {
         running.delete(task);
-        for (const conn of own.conns.values())
-          if (connections.delete(conn)) out.push({ kind: "close", conn });
         return own.finish();
       }
       if ("op" in effect) {
         const op = nextOp++ as OpId;
         operations.set(op, { task, op: effect.op });
         out.push({ ...effect, op });
-      } else if ("conn" in effect) {
-        if (effect.kind === "dial") {
-          own.conns.set(effect.conn, nextConn as ConnId);
-          connections.set(nextConn as ConnId, { task, conn: effect.conn });
-          nextConn += 2; // outgoing connections have odd IDs
-        }
-        const conn = own.conns.get(effect.conn);
-        assert(conn !== undefined, "a client uses only connections that it has dialled");
-        out.push({ ...effect, conn });
       } else out.push(effect);
     }
   }
@@ -122,12 +121,15 @@ export function createRoutineMachine<Result>(
       if (event.kind !== "disk_moves") operations.delete(event.op);
       if (owner !== undefined) feed(owner.task, { ...event, op: owner.op }, now, out);
     } else if ("conn" in event) {
-      const owner = connections.get(event.conn);
-      if (event.kind === "conn_closed") connections.delete(event.conn);
-      if (owner !== undefined) feed(owner.task, { ...event, conn: owner.conn }, now, out);
-    } else if (event.kind === "wake")
+      const lease = leaseOf(pool, event.conn);
+      const [owner] = [...running].find(([, each]) => each.lease === lease) ?? [];
+      if (owner === undefined) out.push(...handleIdleEvent(pool, event, now.mono));
+      else feed(owner, event, now, out);
+    } else if (event.kind === "wake") {
+      out.push(...sweepPool(pool, now.mono).effects);
       for (const [task, { machine }] of running)
         if (machine.wakeAt() <= now.mono) feed(task, event, now, out);
+    }
   }
 
   /** Performs the routine's steps until it waits or returns. */
@@ -171,7 +173,7 @@ export function createRoutineMachine<Result>(
     },
     wakeAt() {
       const times = Array.from(running.values(), ({ machine }) => machine.wakeAt());
-      return (hasEnded ? Infinity : Math.min(waitsUntil, ...times)) as MonoMs;
+      return (hasEnded ? Infinity : Math.min(waitsUntil, nextSweepAt(pool), ...times)) as MonoMs;
     },
     inspect: () => ({ tasks: Array.from(running.values(), ({ machine }) => machine.state) }),
   };
@@ -181,8 +183,9 @@ export function createRoutineMachine<Result>(
 export function createBranchMachine(
   routine: UpdateRoutine<void>,
   machines: Partial<TaskMachineFactories>,
+  pool?: ConnectionPool,
 ): TaskMachine<"branch"> {
-  const machine = createRoutineMachine(routine, machines, () => []);
+  const machine = createRoutineMachine(routine, machines, () => [], pool);
   return {
     ...machine,
     get state() {

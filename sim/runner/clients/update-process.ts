@@ -1,6 +1,8 @@
 /** The process of a client that runs one of the kernel's update routines, with real readers, surveys and uploaders. */
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { createConnectionPool } from "../../../kernel/client/pool/connection-pool.ts";
+import type { ServerMemory } from "../../../kernel/client/pool/server-memory.ts";
 import * as reader from "../../../kernel/client/read/reader.ts";
 import { createSubmitter } from "../../../kernel/client/records/submitter.ts";
 import * as survey from "../../../kernel/client/survey/survey.ts";
@@ -30,6 +32,7 @@ export type UpdateClient = Pick<Start, "crypto" | "seed"> & {
   readonly client: ClientSpec;
   readonly settings: ReplaceSettings;
   readonly disk: SimDisk;
+  readonly memory: ServerMemory;
 };
 
 export type UpdateObserver = {
@@ -55,10 +58,15 @@ export function updateProcess(
   overrides: Partial<uploader.UploaderConfig> = {},
 ): Process {
   const { client, crypto } = run;
-  const machine = createRoutineMachine(routine, taskMachinesOf(run, observer, overrides), (ending) => {
-    observer.ended?.(ending);
-    return [{ kind: "trace", mark: "upload_ended", fields: { ok: ending === "made", ending } }];
-  });
+  const machine = createRoutineMachine(
+    routine,
+    taskMachinesOf(run, observer, overrides),
+    (ending) => {
+      observer.ended?.(ending);
+      return [{ kind: "trace", mark: "upload_ended", fields: { ok: ending === "made", ending } }];
+    },
+    createConnectionPool(client.features, run.memory),
+  );
   return {
     machine,
     inspect: () => machine.inspect(),
@@ -105,7 +113,7 @@ function taskMachinesOf(
   path = run.settings.path,
   tasks = { count: 0 },
 ): TaskMachineFactories {
-  const { client, settings, seed } = run;
+  const { client, settings, seed, memory } = run;
   const { features } = client;
   const keys = [run.crypto.publicKeyOf(client.secret)];
   const nextSeed = (): string => `${seed}/${tasks.count++}`;
@@ -115,7 +123,7 @@ function taskMachinesOf(
     now: Now,
   ): TaskMachine<"read"> {
     const state = reader.createReader(
-      { path, keys, mustBeSigned: false, asksOthers: true, features, ...request },
+      { path, keys, mustBeSigned: false, asksOthers: true, features, memory, ...request },
       nextSeed(),
       now,
     );
@@ -144,7 +152,7 @@ function taskMachinesOf(
       lookMs: VERSION_QUERY_MS,
     };
     const state = uploader.createUploader(
-      { ...defaults, features, uploads, ...overrides, ...rules },
+      { ...defaults, features, memory, uploads, ...overrides, ...rules },
       nextSeed(),
       now,
     );
@@ -187,6 +195,10 @@ function taskMachinesOf(
       upload([job], { clusters: [{ name: "cluster", entryPoints }], ...rules }, onReport, now),
     uploads: ({ jobs, ...rules }, now) => upload(jobs, rules, () => {}, now),
     branch: ({ place, routine }) =>
-      createBranchMachine(routine, taskMachinesOf(run, observer, overrides, place.path, tasks)),
+      createBranchMachine(
+        routine,
+        taskMachinesOf(run, observer, overrides, place.path, tasks),
+        createConnectionPool(features, memory),
+      ),
   };
 }

@@ -343,6 +343,10 @@ export const ACTIONS = {
       "exclusive as isExclusive",
       "like `--old-image`: only the version that the client read first may be changed",
     ),
+    flagOption(
+      "service as isService",
+      "like the library's `update`: push a small file to three servers, and reuse the last version written",
+    ),
     flagOption("mount as isMount", "change the version through a mount, and merge after a conflict"),
     defaultedOption("think", TIME, 0, "the time between reading and uploading"),
     defaultedOption("skew", SIGNED_TIME, 0, "how far the client's clock is ahead"),

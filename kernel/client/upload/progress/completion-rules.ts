@@ -13,7 +13,6 @@ import type { EarlyRule, UploadProgress, UploadEndReason } from "../../../bounda
 import { needsApproval } from "../../../core/model/record-reasons.ts";
 import { ROLES } from "../../../reconciliation/version-role.ts";
 import { unqualifiedPeerName, type ReportedPeerName } from "../../peer-names.ts";
-import { isKnownDown } from "../../pool/server-memory.ts";
 import { addressesOfMachine, machineIdentifiedAt, hasDialFailed } from "../cluster/addresses.ts";
 import { awaitsClocks, awaitsPeerDiscovery, awaitsFailureDiagnosis } from "../cluster/periodic-surveys.ts";
 import { reportLaggingRejections } from "../offers/lagging-servers.ts";
@@ -27,7 +26,7 @@ import { finalOutcomeOf, guardedConditionOf } from "../conditional/state.ts";
 import { hasConfirmedMajority, haveLiveServersDecided, isServerDown, majorityNoticeOf } from "./majority.ts";
 import { isHeldForDepartedCanary } from "../cluster/apply-membership-changes.ts";
 import { awaitsSuccessRecord } from "./record-success.ts";
-import { rememberTransfer } from "./remember.ts";
+import { rememberTransfer, isStillDown } from "./remember.ts";
 import { bytesPerSecond, estimateRemainingMs } from "./throughput.ts";
 import {
   countAcceptingServers,
@@ -260,12 +259,12 @@ function isReceived({ config, now }: UploaderState, transfer: UploadTransfer): b
 }
 
 /** Returns true if every known server has reported, or is down according to the latest survey, which an earlier upload may have made. */
-function haveLiveServersReported({ config, now }: UploaderState, transfer: UploadTransfer): boolean {
+function haveLiveServersReported(state: UploaderState, transfer: UploadTransfer): boolean {
   if (transfer.receipts.size === 0) return false;
   return outstandingServersOf(transfer).every(([machine]) => {
     const server = transfer.surveyed.byMachine.get(machine);
     if (server !== undefined) return isServerDown(transfer, server);
-    return addressesOfMachine(transfer, machine).some((each) => isKnownDown(config.memory, each, now.mono));
+    return addressesOfMachine(transfer, machine).some((each) => isStillDown(state, each));
   });
 }
 

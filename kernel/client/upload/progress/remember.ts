@@ -1,15 +1,28 @@
-/** Records what a finished transfer has shown, for the client's later reads and uploads. */
+/** Connects the uploader to what the client remembers between its runs (`client/pool/server-memory.ts`). */
+import type { Address } from "../../../core/model/ids.ts";
 import { unqualifiedPeerName } from "../../peer-names.ts";
-import { recordDown, recordResponsive, recordWritten } from "../../pool/server-memory.ts";
-import { addressesOfMachine } from "../cluster/addresses.ts";
+import {
+  recordDown,
+  recordResponsive,
+  recordWritten,
+  recordUnresponsive,
+  isKnownDown,
+} from "../../pool/server-memory.ts";
+import { addressesOfMachine, hasDialFailed } from "../cluster/addresses.ts";
+import { connectTo } from "../effects.ts";
 import type { UploaderState, UploadTransfer } from "../state.ts";
 import { isServerDown } from "./majority.ts";
 
-export function rememberTransfer({ config: { memory }, now }: UploaderState, transfer: UploadTransfer): void {
+export function rememberTransfer(
+  { config: { memory }, links, now }: UploaderState,
+  transfer: UploadTransfer,
+): void {
   if (memory === undefined) return;
   for (const server of transfer.surveyed.machines)
-    if (isServerDown(transfer, server))
-      for (const address of server.addresses) recordDown(memory, address, now.mono);
+    for (const address of isServerDown(transfer, server) ? server.addresses : []) {
+      recordDown(memory, address, now.mono);
+      if (!links.failures.has(address)) recordUnresponsive(memory, address, now.mono);
+    }
   for (const machine of memory.downAt.size === 0 ? [] : transfer.receipts.keys())
     for (const address of addressesOfMachine(transfer, machine)) recordResponsive(memory, address);
   const { job, signed, source, condition, discovered } = transfer;
@@ -20,4 +33,21 @@ export function rememberTransfer({ config: { memory }, now }: UploaderState, tra
   const version = { image: index.image, timestamp: signed.timestamp, signatures: signed.signatures };
   const hosts = new Map(Array.from(discovered, ([machine, name]) => [machine, unqualifiedPeerName(name)]));
   recordWritten(memory, job.path, { version, index, text, hosts, content });
+}
+
+/** Dials the servers that an earlier upload has found to be down, so that this one waits for any that has returned. */
+export function probeDownServers(state: UploaderState, transfer: UploadTransfer): void {
+  const { memory } = state.config;
+  if (transfer.condition === null || memory === undefined || memory.downAt.size === 0) return;
+  for (const machine of transfer.discovered.keys())
+    for (const address of addressesOfMachine(transfer, machine))
+      if (isKnownDown(memory, address, state.now.mono) && !hasDialFailed(state, address))
+        connectTo(state, address);
+}
+
+/** A frozen or disconnected server refuses no connection, so it stays down until one opens. */
+export function isStillDown(state: UploaderState, address: Address): boolean {
+  const { memory } = state.config;
+  if (memory === undefined || !isKnownDown(memory, address, state.now.mono)) return false;
+  return hasDialFailed(state, address) || memory.unresponsiveAt.has(address);
 }

@@ -59,6 +59,20 @@ const competingChanges: Operation = ({ change, server, servers, pick, below, shu
     return [change(`${kind} ${skew} ${extra}`, to), below(pick(5, 50, 400))];
   });
 
+/** A program changes the path several times, while a rival or a fault intervenes. */
+const serviceChanges: Operation = ({ change, client, server, other, servers, pick, below, shuffled }) =>
+  repeated(pick(2, 3, 4), () => {
+    const options = `service=yes ${pick("redo=5", "redo=5", "exclusive=yes")} ${pick("", "", "think=2s", "skew=-100s")}`;
+    const own = change(options, pick(server, shuffled(servers).join(" ")));
+    const interruption = pick(`crash ${client()} disk=kept`, `reset ${client()} ${server}`);
+    return [
+      own,
+      pick("", "", "", `when ${server} ${pick("promising", "committing")} ${interruption}`),
+      below(3) === 0 ? change(`redo=5 ${pick("", "service=yes")}`, other) : "",
+      below(pick(20, 300, 1_000)),
+    ];
+  });
+
 export const CLIENT_FEATURES: FeatureTable = {
   uploads: {
     weight: 8,
@@ -232,6 +246,8 @@ export const CLIENT_FEATURES: FeatureTable = {
 
       competingChanges,
       competingChanges,
+      serviceChanges,
+      serviceChanges,
       // Two clients make the same edit.
       ({ change, server, other, timeMs, pick }) =>
         [server, other].map((to) => change(`exclusive=yes think=${pick(0, 100, 600)}ms`, to, timeMs)),
