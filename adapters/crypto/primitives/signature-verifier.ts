@@ -8,7 +8,7 @@ import { BoundedMap } from "../../process/bounded-map.ts";
 import type { Verifier } from "../../runtime/ports.ts";
 import { tryOr } from "../../process/io/os-error.ts";
 
-const RESULT_CACHE_MAX = 65_536; // Result cache size. At 64 characters per entry, it uses at most 10 MiB.
+const RESULT_CACHE_MAX = 16_384; // Result cache size. At 64 characters per entry, it uses at most 3 MiB.
 const KEY_CACHE_MAX = 1_024; // Key cache size. Each directory uses only a few keys.
 /** An occasional signature is verified on the calling thread, which costs less than waking another one. */
 const INLINE_INTERVAL_MS = 5;
@@ -60,7 +60,8 @@ export function createVerifier(): Verifier {
         check(item, (verified) => {
           valid[at] = verified;
           remaining -= 1;
-          if (remaining === 0) done(valid);
+          // Frames that arrived with the signature, such as a pushed index, must reach the kernel before the result.
+          if (remaining === 0) queueMicrotask(() => done(valid));
         });
       }
     },
