@@ -6,7 +6,7 @@
  *
  * An invalid line grants no trust, and does not affect the other lines.
  */
-import { mkdirSync } from "node:fs";
+import { mkdirSync, lstatSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { keyOf, parseVPath, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
@@ -30,7 +30,7 @@ import {
   printPublicKey,
 } from "../../crypto/ssh-keys/public-keys.ts";
 import { isIPv6, normaliseHost, normaliseDnsName } from "../../net/address.ts";
-import { errnoOf } from "../../process/io/os-error.ts";
+import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import { writeUtf8 } from "../../process/io/utf8-file.ts";
 import { type KnownClusters, knownClustersFile } from "../../net/tls/known-clusters.ts";
 
@@ -65,7 +65,7 @@ export function readTrustedKeys(
   scope: TrustScope,
   known: () => KnownClusters,
 ): TrustedSigners {
-  const read = file === null ? null : readTextFile(file);
+  const read = file === null || isAbsent(file) ? null : readTextFile(file);
   if (file === null || read === null || read.kind === "missing") return NO_SIGNERS;
   if (read.kind === "wrong") return { ...NO_SIGNERS, problems: [fileProblem(file, read.what, read.remedy)] };
   const encodingProblem = nonTextProblem(file, read.bytes);
@@ -196,4 +196,9 @@ export function addTrustedKey(
   } catch (error) {
     return `${file} cannot be written (${errnoOf(error)})`;
   }
+}
+
+/** Most users have no such file, and every call looks for it. This avoids the cost of an exception. */
+function isAbsent(file: string): boolean {
+  return tryOr(false, () => lstatSync(file, { throwIfNoEntry: false }) === undefined);
 }

@@ -360,7 +360,9 @@ export function recordStoredBlocks(
   // to complete the image among themselves.
   if (download.sourceLostSince !== null) download.sourceLostSince = view.now;
   // Followers learn of blocks from announcements, so the next gossip round is soon enough for a slice.
-  if (isSliceDone && (!isAnnouncing(download) || allStored(slots)))
+  // A single block is committed at once, and the commit is announced.
+  const isAboutToCommit = slots.count === 1 && !view.waitsForCheck(download);
+  if (isSliceDone && !isAboutToCommit && (!isAnnouncing(download) || allStored(slots)))
     view.out.push({ kind: "progress", download });
   return blocks;
 }

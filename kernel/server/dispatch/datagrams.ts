@@ -253,11 +253,7 @@ function handleGossipMessage(
         const signed = message.baseDirs.get(base) === ownDigest(node, base) ? head : (head?.first ?? head);
         const isDated = signed !== null && head?.image === image && supportsFeature(peer, "hooks");
         const results = isDated ? { timestamp: signed.timestamp } : {};
-        // Peers repeat their completed images in every gossip round. In a large cluster, send an acknowledgement only
-        // if the peer may think that a client is waiting here.
-        if (!exceedsGossipFanout(node.gossip.view) || mayBeAwaited(node.receipts, path, node.now.mono))
-          handleComplete(node, peer, path, image, results);
-        else forwardReceipt(node, peer, path, image, results);
+        handleComplete(node, peer, path, image, results);
       }
       announceWatchedImages(node, peer);
       for (const [path, { image, mask }] of [...peer.inProgress].slice(0, REPLIES_PER_PACKET_MAX))
@@ -350,5 +346,7 @@ function handleComplete(
   // Acknowledge the peer's `Complete` message only if we forwarded it as a receipt. Without an acknowledgement the peer
   // sends it again, by which time it has checked its files or rerun its hook.
   if (!forwardReceipt(node, peer, path, image, hookResults)) return;
-  sendGossip(node, peer, { type: "CompleteAck", path });
+  // In a large cluster, send an acknowledgement only if the peer may think that a client is waiting here.
+  if (!exceedsGossipFanout(node.gossip.view) || mayBeAwaited(node.receipts, path, node.now.mono))
+    sendGossip(node, peer, { type: "CompleteAck", path });
 }

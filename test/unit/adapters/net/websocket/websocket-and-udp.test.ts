@@ -22,11 +22,13 @@ type Endpoint = { readonly links: WebSocketLinks; readonly events: string[]; rea
 async function openEndpoint(
   localHost: string,
   onFrame?: (conn: ConnId, bytes: Uint8Array) => void,
+  connectionsMax = 1_000,
 ): Promise<Endpoint> {
   const events: string[] = [];
   const links = createWebSocketLinks({
     localHost,
     features: [],
+    connectionsMax,
     events: {
       open: (conn, address, side) => events.push(`open ${conn} ${side} ${splitAddress(address).host}`),
       frame: (conn, bytes) => {
@@ -65,6 +67,25 @@ test("a WebSocket connection uses the configured source address, delivers frames
   await until(() => one.events.length === 3 && two.events.length === 3);
   expect(one.events).toEqual(["open 7 dialled 127.0.0.2", "frame 7 40000", "closed 7 asked"]);
   expect(two.events[1]).toBe("frame 2 3");
+});
+
+test("a server at its connection limit closes a connection that its client has marked as idle, and no other", async () => {
+  const [client, server] = [await openEndpoint("127.0.0.1"), await openEndpoint("127.0.0.2", undefined, 2)];
+  const dial = async (conn) => {
+    client.links.dial(conn, server.address);
+    await until(() => client.events.some((each) => each.split(" ")[1] === String(conn)));
+    return client.events.includes(`open ${conn} dialled 127.0.0.2`);
+  };
+  for (const conn of [1, 3]) {
+    await dial(conn);
+    client.links.markIdle(conn);
+    client.links.send(conn, new Uint8Array(1));
+  }
+  client.links.markIdle(3);
+  let next = 3;
+  await expect.poll(() => dial((next += 2)), { timeout: 10_000 }).toBe(true);
+  await until(() => server.events.some((each) => each.startsWith("closed")));
+  expect(server.events.filter((each) => each.startsWith("closed"))).toEqual(["closed 4 broken"]);
 });
 
 test("received WebSocket messages are plain Uint8Arrays, not Node Buffers, so that slice() makes a copy", async () => {
