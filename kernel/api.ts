@@ -1,5 +1,5 @@
 /**
- * The entry points of the kernel: five state machines and the storage routines. Start here to read the code.
+ * The entry points of the kernel: six state machines and the storage routines. Start here to read the code.
  *
  * Every state machine is driven in the same way. The caller creates a state, passes each event to `step` together with
  * the current time, performs the effects that `step` returns, and delivers a `wake` event at the time that `wakeAt`
@@ -22,6 +22,8 @@ export * as reader from "./client/read/reader.ts";
 export * as survey from "./client/survey/survey.ts";
 /** A client that reads or changes the voters of a directory. */
 export * as voters from "./client/voters/voters-client.ts";
+/** A client that follows the versions of paths. */
+export * as watcher from "./client/watch/watcher.ts";
 
 // A conditional change is a routine that combines runs of the first three clients. See `client/update/routine.ts`.
 export { applyChange } from "./client/update/change.ts";

@@ -69,6 +69,8 @@ export type Effect =
       readonly mark:
         | "signing"
         | "upload_ended"
+        | "watch_version"
+        | "watch_status"
         | "reading_done"
         | "reading_failed"
         | "block_read"

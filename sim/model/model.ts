@@ -267,6 +267,7 @@ export class Model {
       case "hook_started":
       case "rollback_planned":
       case "watch_started":
+      case "watch_status":
       case "watch_reported":
         return;
       default:

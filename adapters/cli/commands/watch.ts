@@ -3,9 +3,10 @@
  *
  * Versions are handled one at a time. If several arrive while the command is running, only the latest is handled next.
  */
-import { type Stats, statSync } from "node:fs";
-import { dirname, resolve } from "node:path";
-import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { existsSync, type Stats, statSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import type { VersionChange } from "../../../kernel/client/watch/watcher.ts";
+import { suffixOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
 import { variablesOf } from "../../../kernel/core/model/record.ts";
@@ -22,12 +23,8 @@ import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseClusters } from "../args/hosts.ts";
 import { accessOptions, dirOption, flag, type OptionValues } from "../args/options.ts";
 import { runUserCommand } from "../session/run-user-command.ts";
-import {
-  type WatchSettings,
-  type WatchedVersion,
-  noteNoVersionYet,
-  watchPath,
-} from "../../client/read/watch-path.ts";
+import { ClusterWatcher, isLocalAddress, type WatcherSettings } from "../../client/read/cluster-watcher.ts";
+import { noteNoVersionYet, watchPath } from "../../client/read/watch-path.ts";
 import { formatAnnotations, recordJsonOf } from "../../client/report/notices/record-messages.ts";
 
 /** Placeholder in the user's command that is replaced by the watched path. */
@@ -65,7 +62,7 @@ export default defineCommand({
     "ciruela watch -d /site/current --json web1",
   ],
   remarks: [
-    "Without HOST or --target, the client watches a local directory that a server on this machine manages, and makes no network connection. With HOST, the client polls one server of the cluster for a new version every second.",
+    "Without HOST or --target, the client watches a local directory that a server on this machine manages, and makes no network connection. With HOST, a server notifies the client of each new version. If that server fails or is cut off from its peers, the client continues with another.",
     "COMMAND runs once at start-up if a version is deployed, and then once for each new version. If several versions arrive while COMMAND is running, COMMAND runs once more afterwards, for the newest version only. If COMMAND fails, the client reports the failure and waits for the next version. Without COMMAND, the client prints a line for each version.",
     "COMMAND runs without a shell. The client replaces {} in the arguments of COMMAND with the value of -d. When you watch a local directory, COMMAND receives that directory in the environment variable CIRUELA_DIR. When you watch a HOST, COMMAND receives the environment variables CIRUELA_PATH, CIRUELA_IMAGE, CIRUELA_OLD_IMAGE (empty for the first version) and CIRUELA_MESSAGE, and one for each metadata key, such as CIRUELA_META_COMMIT.",
   ],
@@ -220,14 +217,14 @@ const ADVICE: Partial<Record<ReadErrorCode, string>> = {
 };
 
 async function watchCluster(
-  settings: WatchSettings,
+  settings: WatcherSettings & { readonly path: VPath; readonly onlyNew: boolean },
   handleVersion: VersionHandler,
   reporter: Reporter,
   stop: AbortSignal,
 ): Promise<number> {
   // Without a listener, a signal would end the process while the user's command is running.
   stop.addEventListener("abort", () => {}, { once: true });
-  for await (const found of watchPath(settings, reporter, stop)) {
+  for await (const found of watchPath(new ClusterWatcher(settings), settings, reporter, stop)) {
     if (!found.ok) return failWithReason(reporter, found.code, found.detail + (ADVICE[found.code] ?? ""));
     const status = await handleVersion(createVersionEvent(settings.path, found.value));
     if (status !== null) return status;
@@ -235,10 +232,18 @@ async function watchCluster(
   return SYSEXIT.ok;
 }
 
+/** Returns the local directory of the path, if the server runs on this machine and reports its directory. */
+function findDirectory(path: VPath, { address, report: { root } }: VersionChange["source"]): string | null {
+  const directory = root !== null && isLocalAddress(address) ? join(root, ...suffixOf(path)) : null;
+  // Check that the directory also exists for this process, because a server in a container sees a different file system.
+  return directory !== null && existsSync(directory) ? directory : null;
+}
+
 function createVersionEvent(
   path: VPath,
-  { image, signed: signedMs, old, directory, annotations }: WatchedVersion,
+  { image, signed: signedMs, old, source, annotations }: VersionChange,
 ): VersionEvent {
+  const directory = findDirectory(path, source);
   const signed = signedMs === 0 ? null : new Date(signedMs).toISOString();
   return {
     location: path,

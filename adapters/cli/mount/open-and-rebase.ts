@@ -1,7 +1,7 @@
 /** Opens versions of a mounted path, and rebases the mounted tree onto a new version after a commit. */
 import { setTimeout } from "node:timers/promises";
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
-import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { Address, ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { errorResult, type Result } from "../../../kernel/core/base/result.ts";
 import type { MountStateDirectory } from "../../mount/lifecycle/state-directory.ts";
 import { type MtimeCache, openMtimeCache } from "../../mount/tree/versions/mtime-cache.ts";
@@ -16,7 +16,8 @@ const READ_TIMEOUT_MS = 60_000;
 const SHORT_READ_TIMEOUT_MS = 10_000;
 
 export type MountVersionSource = {
-  readonly newest: () => Promise<Result<VersionReader, ReadErrorCode>>;
+  /** @param preferred the server to try first */
+  readonly newest: (preferred?: Address) => Promise<Result<VersionReader, ReadErrorCode>>;
   /** Opens a version by image ID. If the caller passes the index text, no server needs to be contacted. */
   readonly byImageId: (image: ImageId, text?: Uint8Array) => Promise<Result<VersionReader, ReadErrorCode>>;
   /** File modification times, combined from the local cache and the servers. */
@@ -36,7 +37,13 @@ export function createMountVersionSource(
   const options = { deadlineMs: accessMs, cacheBytes };
   const times = openMtimeCache(path, entryPoints);
   return {
-    newest: () => openVersion(path, from, trust, { ...options, times: times.wanted }),
+    newest: (preferred) =>
+      openVersion(
+        path,
+        preferred === undefined ? from : { ...from, entryPoints: [preferred, ...entryPoints] },
+        trust,
+        { ...options, times: times.wanted },
+      ),
     byImageId: (image, text) =>
       openVersion(path, { ...from, version: image }, NO_TRUST, { ...options, times: true, text }),
     times,

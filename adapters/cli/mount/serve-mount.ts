@@ -103,7 +103,7 @@ export async function serveMount(
   const unmounted = new AbortController();
   const watchPendingUpload = (): void => {
     const { image } = version.index;
-    const pollOptions = { access, entryPoints: entryPointsOf(command) };
+    const pollOptions = { access, features: command.features, entryPoints: entryPointsOf(command) };
     recordUploadArrival(path, pollOptions, stateDirectory.uploadLog, image, unmounted.signal).catch(
       (error: unknown) => {
         // Ignore operating system errors while tracking the pending upload, because the next commit queries the servers
@@ -160,7 +160,7 @@ export async function serveMount(
       tryOr(null, () => prepareRemoteRecord(version)());
       await invalidateCaches(tree.switchTo({ version: opened, times }));
     };
-    const from = { access, entryPoints: entryPointsOf(uploadCommand) };
+    const from = { access, features: command.features, entryPoints: entryPointsOf(uploadCommand) };
     const { newest } = versions;
     catchUp = followVersions(version, {
       from,

@@ -276,7 +276,7 @@ export class Call {
   }
 
   #warn(code: string | null, line: string): void {
-    if (shouldPrintOnce(this.#state, line))
+    if (code === "watch_interrupted" || code === "watch_resumed" || shouldPrintOnce(this.#state, line))
       this.#notify(() => this.#configuration.warn(code, line.replace(/^(?:warning|note): /, "")));
   }
 

@@ -5,9 +5,10 @@ import { parseDestination } from "../input/paths.ts";
 import { Call } from "./call.ts";
 import { checkOptions, directoryArgument, fileArgument, pathArgument, usageError } from "./arguments.ts";
 import { deploySource, promoteVersion, rollBack, updateFile } from "./writes.ts";
-import { listEntries, readDiff, readFile, readHistory, readStatus, watchVersions } from "./reads.ts";
+import { listEntries, readDiff, readFile, readHistory, readStatus } from "./reads.ts";
 import { approve, deletePath, readLogEntries } from "./records.ts";
 import { loadConfiguration } from "./configuration.ts";
+import { createWatchMethod } from "./watch.ts";
 import type * as api from "./declarations.d.ts";
 
 /** Starts a call on a cluster, for `promote` on another one. */
@@ -92,17 +93,7 @@ export const connect: typeof api.connect = async (connectOptions) => {
     read: read as api.Cluster["read"],
     list: async (path, options = {}) =>
       begin("list", options).run((call) => listEntries(call, pathArgument(path), options)),
-    async *watch(pathText, options = {}) {
-      const path = pathArgument(pathText);
-      const call = begin("watch", options);
-      try {
-        yield* watchVersions(call, path, options, (address) =>
-          address === null ? fallbacks.delete(call) : fallbacks.set(call, address),
-        );
-      } finally {
-        fallbacks.delete(call);
-      }
-    },
+    watch: createWatchMethod((options) => begin("watch", options), fallbacks),
     status: async (path, options = {}) => begin("status", options).run((call) => readStatus(call, path)),
     history: async (path, options = {}) =>
       begin("history", options).run((call) => readHistory(call, pathArgument(path))),

@@ -80,7 +80,7 @@ export interface Cluster extends AsyncDisposable {
   /** Lists the files, directories and symbolic links of a version. */
   list(path: string, options?: ReadOptions): Promise<Listing>;
   /**
-   * Yields the current version, and then each newer one, about a second after it is deployed. It skips versions that are replaced in the
+   * Yields the current version, and then each newer one, as soon as a server has committed it. It skips versions that are replaced in the
    * meantime, and continues with another server if one fails. The loop ends when `signal` is aborted or the cluster is closed.
    */
   watch(path: string, options?: WatchOptions): AsyncGenerator<Version, void, undefined>;

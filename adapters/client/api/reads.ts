@@ -18,7 +18,6 @@ import { listVersions } from "../read/list-versions.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { quoted, textOfPath } from "../report/text-formatting.ts";
 import { surveyStatus } from "../read/read-image.ts";
-import { watchPath } from "../read/watch-path.ts";
 import { queryPerformers } from "../update/cluster-tasks.ts";
 import { runUpdateRoutine } from "../update/run-routine.ts";
 import { Call, serverOf } from "./call.ts";
@@ -70,38 +69,6 @@ async function readVersion(
   if (read.ok) return read;
   const where = wanted.kind === "file" ? `${path} ${quoted(textOfPath(wanted.file))}` : path;
   throw new CiruelaError(read.code, formatReadError(where, read, source.access.diagnostics));
-}
-
-export async function* watchVersions(
-  call: Call,
-  path: VPath,
-  { onlyNew = false }: api.WatchOptions,
-  onFallback: (address: string | null) => void,
-): AsyncGenerator<api.Version, void, undefined> {
-  const { settings, reporter } = call;
-  try {
-    for await (const found of watchPath(
-      { ...settings, path, onlyNew, reportsResigning: true },
-      reporter,
-      settings.access.signal,
-    )) {
-      const { image, old, signed, fallback, annotations } = unwrap(found);
-      onFallback(fallback);
-      if (!settings.access.signal.aborted)
-        yield {
-          path,
-          image,
-          oldImage: old,
-          signed: signed === 0 ? null : new Date(signed),
-          ...recordOf(annotations),
-        };
-    }
-    call.throwIfFailed();
-  } catch (error) {
-    throw call.toError(error);
-  } finally {
-    call.end();
-  }
 }
 
 export async function readStatus({ settings }: Call, pathText: unknown): Promise<api.ServerStatus[]> {

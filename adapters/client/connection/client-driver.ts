@@ -24,6 +24,7 @@ import { createKeySigner, type Signature } from "../../crypto/ssh-keys/key-signe
 import type { PageClientOptions } from "../../net/http/page-client.ts";
 import type { Machine, Storage, BlockSink, Ports } from "../../runtime/ports.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
+import { ClientPool } from "./client-pool.ts";
 import { ClusterAccess } from "./cluster-access.ts";
 import { PooledSockets } from "./pooled-sockets.ts";
 
@@ -42,6 +43,8 @@ export type ClientDriverOptions = {
    */
   readonly ready?: (feed: Driver["feed"]) => void;
   readonly taker?: BlockSink;
+  /** Bypasses the pool, which would take a server that holds a request for an unresponsive one. */
+  readonly isExclusive?: boolean;
   readonly pages?: Pick<PageClientOptions, "onForbidden" | "pageMs" | "onTimeout">;
 };
 
@@ -54,11 +57,23 @@ async function createSharedPorts(): Promise<SharedPorts> {
 
 export async function runClientMachine(
   machine: Machine,
-  { access, features, storage, keys = [], report = () => {}, stop, ready, taker, pages }: ClientDriverOptions,
+  {
+    access,
+    features,
+    storage,
+    keys = [],
+    report = () => {},
+    stop,
+    ready,
+    taker,
+    pages,
+    isExclusive,
+  }: ClientDriverOptions,
 ): Promise<void> {
   const clock = createClock();
   const shared = await (sharedPorts ??= createSharedPorts());
-  const { dialler, names, signal, pool } = access;
+  const { dialler, names, signal } = access;
+  const pool = isExclusive === true ? new ClientPool() : access.pool;
   signal.throwIfAborted();
   let abort = (): void => {};
   let driver: Driver | null = null;
@@ -110,7 +125,7 @@ export async function runClientMachine(
     stop?.removeEventListener("abort", requestStop);
     driver = null;
     lease.end();
-    if (!signal.aborted) pool.markUsed();
+    if (!signal.aborted) access.pool.markUsed();
     clock.close();
   }
 }

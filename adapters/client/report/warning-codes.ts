@@ -4,6 +4,11 @@ import type { ReasonText } from "./reason-codes.ts";
 /** Reason codes of the JSON objects of type `warning`. */
 export const WARNING_REASONS = {
   slow_clock: ["the newest signature is ahead of this machine's clock", "synchronise the clocks"],
+  watch_interrupted: [
+    "a watch may miss versions, because its servers are down, are cut off from the cluster, or no longer serve the path to you",
+    "check the servers with `ciruela status`; the watch continues by itself",
+  ],
+  watch_resumed: ["the outage that `watch_interrupted` reported has ended", "no action is needed"],
   partly_approved: [
     "some servers have rejected an approval",
     "give all servers the same deploy keys and policy",

@@ -1,5 +1,5 @@
 /**
- * Update routines: the client's logic for changes that depend on the current version of a path, and for `watch`.
+ * Update routines: the client's logic for changes that depend on the current version of a path.
  *
  * Such a change combines several runs of the reader, the survey and the uploader. A routine is a generator that starts
  * those runs as tasks, and waits for their results. An interpreter performs its steps, with sockets in
@@ -43,10 +43,6 @@ export type UpdateTasks = {
   readonly resolve: { readonly request: { readonly name: string }; readonly result: readonly Address[] };
   /** Fetches one status page. The result is null if the server does not respond or has no such page. */
   readonly page: { readonly request: PageRequest; readonly result: JsonPage | null };
-  /** Like `page`, but also returns the cause of a failure. */
-  readonly probe: { readonly request: PageRequest; readonly result: ProbeResult };
-  /** Waits for any prompt, such as for a passphrase. The result is true if one has delayed requests since that time. */
-  readonly prompt: { readonly request: { readonly since: MonoMs }; readonly result: boolean };
   /** Sends records to one server. The result is null if it does not respond, and has a null `reason` if it has stored them. */
   readonly submit: {
     readonly request: Submission;
@@ -77,11 +73,6 @@ export type Submission = {
 };
 type ClusterRequest = { readonly entryPoints: readonly string[]; readonly deadlineMs: number };
 type PageRequest = { readonly address: Address; readonly target: string };
-
-/** `isForbidden` means that the user's keys may not read this page, and `isKeyRefused` that they may not connect. */
-export type ProbeResult = { readonly page: JsonPage | null } & Readonly<
-  Record<"hasTimedOut" | "isForbidden" | "isKeyRefused", boolean>
->;
 
 export type UploadRequest = {
   readonly job: UploadJob;

@@ -1,5 +1,5 @@
 /** Selects fallback servers from a server's peer list, for use when that server stops responding. */
-import { type JsonPage, parsePeersPage } from "../../boundary/status/status-page-parser.ts";
+import { parsePeersPage } from "../../boundary/status/status-page-parser.ts";
 import type { Address, MachineId } from "../../core/model/ids.ts";
 import { isIpAndPort } from "../local-addresses.ts";
 import type { IndexOrigin } from "../read/reader.ts";
@@ -13,16 +13,16 @@ export function* findFallbackServers({ address, hosts }: IndexOrigin): UpdateRou
   if (address === null) return [];
   const peers = yield* startTask("page", { address, target: "/peers/" });
   yield* waitUntil(() => hasEnded(peers), (yield* currentTime()) + PEERS_TIMEOUT_MS);
-  return selectPeerAddresses(peers.result ?? null, (machine) => hosts.has(machine as MachineId));
+  const configured = parsePeersPage(peers.result ?? null).filter(([machine]) =>
+    hosts.has(machine as MachineId),
+  );
+  return selectFallbacks(configured.map(([, { addr }]) => addr));
 }
 
-/** Returns a few peer addresses that match the filter, given a server's `/peers/` response. */
-export function selectPeerAddresses(
-  peers: JsonPage | null,
-  matches: (machine: string, address: Address) => boolean,
+/** Returns a few of the addresses that a server has listed. */
+export function selectFallbacks(
+  listed: readonly string[],
+  matches: (address: Address) => boolean = () => true,
 ): readonly Address[] {
-  return parsePeersPage(peers)
-    .filter(([machine, { addr }]) => isIpAndPort(addr) && matches(machine, addr as Address))
-    .map(([, { addr }]) => addr as Address)
-    .slice(0, FALLBACK_SERVERS_MAX);
+  return (listed.filter(isIpAndPort) as Address[]).filter(matches).slice(0, FALLBACK_SERVERS_MAX);
 }

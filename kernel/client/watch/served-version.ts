@@ -38,10 +38,9 @@ export function servedVersionOf(listed: unknown, download: unknown): ServedVersi
   return isJsonObject(download) ? undefined : parseVersionEntry(listed);
 }
 
-/** Returns true if `version` supersedes `before` under the servers' ordering: by signature time, then by image ID. */
-export function isNewerServedVersion(version: ServedVersion, before: ServedVersion): boolean {
-  if (version.image === before.image) return false;
-  return (
-    compareVersions({ ...version, timestamp: version.signed }, { ...before, timestamp: before.signed }) > 0
-  );
+/** Returns true if `version` supersedes `before` under the servers' ordering: by signature time, then by image ID. Null is earliest. */
+export function isLaterVersion(version: ServedVersion | null, before: ServedVersion | null): boolean {
+  if (version === null || before === null) return version !== null;
+  const rankOf = ({ image, signed }: ServedVersion) => ({ image, timestamp: signed });
+  return compareVersions(rankOf(version), rankOf(before)) > 0;
 }

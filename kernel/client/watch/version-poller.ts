@@ -1,155 +1,149 @@
 /**
- * Polls a cluster for the version that it serves at a path.
- *
- * The poller keeps using one server for as long as it serves the path. If none of the hosts that the user specified
- * does, it can fall back to peers that it discovered earlier.
+ * Builds the report that a server with the `watch` feature would push from the status pages of one without it. A poll covers all
+ * paths that are watched there, and requests one page at a time, so that it needs one connection.
  */
+import { DEFAULT_LIMITS } from "../../boundary/config.ts";
+import { asArray, asObject } from "../../boundary/status/json-values.ts";
+import type { PageResponse } from "../../boundary/status/relay.ts";
 import * as pages from "../../boundary/status/status-page-parser.ts";
-import { type Address, keyOf, nameOf, parentOf, type VPath } from "../../core/model/ids.ts";
-import { currentTime, type ProbeResult, runTask, type UpdateRoutine } from "../update/routine.ts";
-import { selectPeerAddresses } from "./fallback-servers.ts";
-import { type ServedVersion, servedVersionOf } from "./served-version.ts";
+import { parseRfc3339 } from "../../core/base/rfc3339.ts";
+import { keyOf, levelOf, nameOf, parentOf, type VPath } from "../../core/model/ids.ts";
+import { isIsolated } from "../../core/model/isolation.ts";
+import type { PathReport, WatchReport } from "../../core/wire/messages/watch-types.ts";
+import { parseListedVersions } from "../survey/survey.ts";
+import { servedVersionOf } from "./served-version.ts";
 
-/** How often to refresh the list of fallback servers, or to retry the user's hosts while a fallback is in use. */
+/** Minimum interval between polls. The interval grows in proportion to the server's response time. */
+const POLL_INTERVAL_MS = 1_000;
+const POLL_BACKOFF_FACTOR = 20;
+/** How often to read a server's peers. */
 const REDISCOVERY_INTERVAL_MS = 10_000;
 
-export type VersionPollResult =
-  | { readonly kind: "version"; readonly version: ServedVersion; readonly address: Address }
-  /** The server is downloading a newer version, and does not report which version it currently serves. */
-  | { readonly kind: "unreported" }
-  /** None of the user's keys is allowed to read the path on this server. */
-  | { readonly kind: "refused" }
-  | { readonly kind: "nothing" | "not_configured" | "silent" };
+/** Yields the target of each page that it needs. */
+type PageRoutine<Result> = Generator<string, Result, PageResponse>;
+/** The result is null if the server does not respond. */
+export type Poll = PageRoutine<WatchReport | null>;
 
-export type PollerConfig = {
-  readonly path: VPath;
-  readonly entryPoints: readonly string[];
-  /** Enables fallback servers. `isLocal` returns true for an address of the client's own machine. */
-  readonly fallback?: { readonly isLocal: (address: Address) => boolean };
-};
-
-export type Poller = PollerConfig & {
-  /** Servers too old to return the listing entry of a single path. From these we fetch the parent's whole listing. */
-  readonly olderServers: Set<Address>;
-  current: { readonly address: Address; readonly isFallback: boolean } | null;
-  fallbacks: readonly Address[];
+export type PollMemory = {
+  /** True for a server too old to return the listing entry of a single path. We fetch the parent's whole listing. */
+  needsListings: boolean;
   rediscoverAt: number;
-  /** How long the server took to respond to the last poll, excluding time spent on servers that did not respond. */
-  responseMs: number;
-  /** True if a request timed out during the last poll. */
-  hasTimedOut: boolean;
+  isIsolated: boolean;
+  /** `directories` is undefined for a peer that has not announced them. */
+  peers: readonly { readonly address: string; readonly directories: readonly unknown[] | undefined }[];
 };
 
-export function createPoller(config: PollerConfig): Poller {
-  const servers = { olderServers: new Set<Address>(), current: null, fallbacks: [] };
-  return { ...config, ...servers, rediscoverAt: 0, responseMs: 0, hasTimedOut: false };
+export function createPollMemory(): PollMemory {
+  return { needsListings: false, rediscoverAt: 0, isIsolated: false, peers: [] };
 }
 
-/** Polls the cluster, and polls again if the requests timed out while the user was answering a prompt. */
-export function* pollVersion(poller: Poller): UpdateRoutine<VersionPollResult> {
-  poller.hasTimedOut = false;
-  const since = yield* currentTime();
-  const [isDue, before] = [since >= poller.rediscoverAt, poller.current];
-  const result = yield* queryAnyServer(poller, isDue && before?.isFallback === true ? null : before);
-  const { current } = poller;
-  if (current !== null && (isDue || current.address !== before?.address)) {
-    if (!current.isFallback) yield* discoverFallbacks(poller, current.address);
-    poller.rediscoverAt = (yield* currentTime()) + REDISCOVERY_INTERVAL_MS;
+export function pollDelayMs(responseMs: number): number {
+  return Math.max(POLL_INTERVAL_MS, responseMs * POLL_BACKOFF_FACTOR);
+}
+
+/** @param previous the paths to poll, each with its last report */
+export function* pollServer(
+  memory: PollMemory,
+  previous: ReadonlyMap<VPath, PathReport | null>,
+  now: number,
+): Poll {
+  const cache = new Map<string, PageResponse>();
+  function* get(target: string): PageRoutine<PageResponse> {
+    const response = cache.get(target) ?? (yield target);
+    cache.set(target, response);
+    return response;
   }
-  const wasBlocked = result.kind === "silent" && (yield* runTask("prompt", { since }));
-  return wasBlocked ? yield* pollVersion(poller) : result;
-}
+  const listings = yield* fetchListings(memory, [...previous.keys()], get);
+  if (listings === null) return null;
 
-/** Queries the preferred server, then the user's hosts, then the fallbacks, until one of them serves the path. */
-function* queryAnyServer(poller: Poller, preferred: Poller["current"]): UpdateRoutine<VersionPollResult> {
-  let last: VersionPollResult = { kind: "silent" };
-  if (preferred !== null) last = yield* queryAndMeasure(poller, preferred.address);
-  if (servesPath(last)) return last;
-  poller.current = null;
-  for (const name of poller.entryPoints) {
-    for (const address of yield* runTask("resolve", { name })) {
-      const result = yield* queryAndMeasure(poller, address);
-      if (result.kind !== "silent" && last.kind !== "refused") last = result;
-      if (!servesPath(result)) continue;
-      poller.current = { address, isFallback: false };
-      return result;
+  function* reportOn(path: VPath, listing: PageResponse): PageRoutine<PathReport | null> {
+    if (isRefusal(listing)) return { kind: "refused" };
+    const empty = { kind: "served", version: null, root: null, peers: [] } as const;
+    if (listing.page === null) {
+      // A server has no listing for a directory until the first image is uploaded.
+      const { page, status } = yield* get("/configs/");
+      if (page === null && status !== 403) return null;
+      if (page === null || !Object.hasOwn(page, keyOf(path))) return { kind: "not_configured" };
+      const levels = asObject(page[keyOf(path)])["num_levels"] ?? levelOf(path);
+      return levels === levelOf(path) ? empty : { kind: "not_configured" };
     }
+    const downloads = yield* get("/downloading/");
+    if (downloads.page === null) return isRefusal(downloads) ? { kind: "refused" } : null;
+    const version = servedVersionOf(listing.page[path] ?? listing.page[nameOf(path)], downloads.page[path]);
+    if (version === null) return empty;
+    const last = previous.get(path);
+    const before = last?.kind === "served" ? last : empty;
+    if (version === undefined) return before;
+    if (version.image === before.version?.image && version.signed === before.version.signed) return before;
+    const root = pages.stringFieldOf((yield* get("/configs/")).page?.[keyOf(path)], "directory");
+    const history = yield pages.historyPagePath(path);
+    if (history.timedOut === true) return null;
+    const listed = parseListedVersions(history.page ?? {}, path).find(({ image }) => image === version.image);
+    return { ...empty, root, version: { ...version, annotations: listed?.annotations ?? {} } };
   }
-  for (const address of poller.fallbacks) {
-    const result = yield* queryAndMeasure(poller, address);
-    if (result.kind === "refused") last = result;
-    if (!servesPath(result)) continue;
-    poller.current = { address, isFallback: true };
-    poller.fallbacks = [address, ...poller.fallbacks.filter((each) => each !== address)];
-    return result;
+
+  const paths = new Map<VPath, PathReport>();
+  for (const [path, listing] of listings) {
+    const report = yield* reportOn(path, listing);
+    if (report === null) return null;
+    paths.set(path, report);
   }
-  return last;
-}
-
-function servesPath({ kind }: VersionPollResult): boolean {
-  return kind !== "silent" && kind !== "refused" && kind !== "not_configured";
-}
-
-function* queryAndMeasure(poller: Poller, address: Address): UpdateRoutine<VersionPollResult> {
-  const startedAt = yield* currentTime();
-  const result = yield* queryServer(poller, address);
-  poller.responseMs = result.kind === "silent" ? 0 : (yield* currentTime()) - startedAt;
-  return result;
-}
-
-function* queryServer(poller: Poller, address: Address): UpdateRoutine<VersionPollResult> {
-  const { path } = poller;
-  const listing = yield* fetchListing(poller, address);
-  if (listing.page === null) {
-    if (listing.isForbidden || listing.isKeyRefused) return { kind: "refused" };
-    // A server has no listing for a directory until the first image is uploaded, so use `/configs/` to check whether
-    // it is configured for the directory.
-    const configs = yield* probe(poller, address, "/configs/");
-    if (configs.page === null) return { kind: configs.isForbidden ? "not_configured" : "silent" };
-    if (!Object.hasOwn(configs.page, keyOf(path))) return { kind: "not_configured" };
-    const depth = path.split("/").length - 2;
-    const levels = (configs.page[keyOf(path)] as pages.JsonPage | null)?.["num_levels"] ?? depth;
-    return { kind: levels === depth ? "nothing" : "not_configured" };
+  for (const [path, report] of paths) {
+    if (report.kind !== "served") continue;
+    if (now >= memory.rediscoverAt) yield* discoverPeers(memory, now);
+    const peers = memory.peers.filter(({ directories }) => directories?.includes(`/${keyOf(path)}`) ?? true);
+    paths.set(path, { ...report, peers: peers.map(({ address }) => address) });
   }
-  const { page, isForbidden, isKeyRefused } = yield* probe(poller, address, "/downloading/");
-  if (page === null) return { kind: isForbidden || isKeyRefused ? "refused" : "silent" };
-  const version = servedVersionOf(listing.page[path] ?? listing.page[nameOf(path)], page[path]);
-  if (version === undefined) return { kind: "unreported" };
-  return version === null ? { kind: "nothing" } : { kind: "version", version, address };
+  return { isIsolated: memory.isIsolated, paths };
 }
 
-/** Fetches the listing entry for the path, or the whole listing of its parent from an older server. */
-function* fetchListing(poller: Poller, address: Address): UpdateRoutine<ProbeResult> {
-  const { path, olderServers } = poller;
-  const timeoutAt = (yield* currentTime()) + pages.PAGE_TIMEOUT_MS;
-  const [target = ""] = pages.newestPagePaths([path]);
-  const newest = olderServers.has(address) ? null : yield* probe(poller, address, target);
-  if (newest?.page?.[path] !== undefined) return newest;
-  if (newest?.page === null && (yield* currentTime()) >= timeoutAt) return { ...newest, isForbidden: false };
-  const listing = yield* probe(poller, address, pages.listPagePath(parentOf(path) ?? path));
-  if (newest?.page === null && listing.page !== null) olderServers.add(address);
-  return listing;
+function isRefusal({ status }: PageResponse): boolean {
+  return status === 401 || status === 403;
 }
 
-/**
- * Discovers fallback servers from a server's peers. A local server has only local fallbacks, because the user's
- * command relies on its directory.
- */
-function* discoverFallbacks(poller: Poller, address: Address): UpdateRoutine<void> {
-  const { path, fallback } = poller;
-  if (fallback === undefined) return;
-  const peers = yield* probe(poller, address, "/peers/");
-  const { page } = yield* probe(poller, address, "/cluster/configs/");
-  const configs = new Map(pages.parseClusterConfigsPage(page));
-  const found = selectPeerAddresses(peers.page, (machine, other) => {
-    const serves = configs.get(machine)?.includes(`/${keyOf(path)}`) ?? true;
-    return serves && (fallback.isLocal(other) || !fallback.isLocal(address));
+/** Fetches a page with the listing entry of each path. Returns null after a timeout. */
+function* fetchListings(
+  memory: PollMemory,
+  paths: readonly VPath[],
+  get: (target: string) => PageRoutine<PageResponse>,
+): PageRoutine<ReadonlyMap<VPath, PageResponse> | null> {
+  const batches: PageResponse[] = [];
+  for (const target of memory.needsListings ? [] : pages.newestPagePaths(paths)) {
+    const batch = yield target;
+    if (batch.timedOut === true) return null;
+    batches.push(batch);
+  }
+  const listings = new Map<VPath, PageResponse>();
+  for (const path of paths) {
+    const listing =
+      batches.find(({ page }) => page?.[path] !== undefined) ??
+      (yield* get(pages.listPagePath(parentOf(path) ?? path)));
+    if (listing.timedOut === true) return null;
+    memory.needsListings ||= listing.page !== null && batches.every(({ page }) => page === null);
+    listings.set(path, listing);
+  }
+  return listings;
+}
+
+function* discoverPeers(memory: PollMemory, now: number): PageRoutine<void> {
+  memory.rediscoverAt = now + REDISCOVERY_INTERVAL_MS;
+  const { page, date } = yield "/peers/";
+  if (page === null) return;
+  const peers = pages.parsePeersPage(page);
+  const configs = new Map(pages.parseClusterConfigsPage((yield "/cluster/configs/").page));
+  memory.peers = peers.map(([machine, { addr }]) => ({ address: addr, directories: configs.get(machine) }));
+  const { page: status } = yield "/status/";
+  // Only its problems show that a server receives gossip, but cannot connect to its peers.
+  const problems = new Set(asArray(status?.["problems"]).map((each) => asObject(each)["about"]));
+  // Both times are from the server's clock. Ciruela 0.6.12 has no `last_heard`, and never counts as isolated.
+  const silencesMs = peers.map(([, { addr, lastHeard }]) => {
+    if (problems.has(`peer ${addr}`)) return Infinity;
+    const seenAt = parseRfc3339(lastHeard ?? "");
+    return seenAt === null || date === undefined ? 0 : date - seenAt;
   });
-  if (found.length > 0) poller.fallbacks = found; // Keep the old list, since a restarted server knows no peers yet.
-}
-
-function* probe(poller: Poller, address: Address, target: string): UpdateRoutine<ProbeResult> {
-  const result = yield* runTask("probe", { address, target });
-  poller.hasTimedOut ||= result.hasTimedOut;
-  return result;
+  // `/peers/` omits the servers that have not been seen since a restart.
+  const silent = asArray(asObject(status?.["peers"])["silent"]);
+  const unseen = silent.filter((each) => asObject(each)["since"] === null).map(() => Infinity);
+  memory.isIsolated = problems.has("network") || isIsolated([...silencesMs, ...unseen], DEFAULT_LIMITS);
+  if (memory.isIsolated) memory.rediscoverAt = now; // A server that has just started must not cause a warning.
 }

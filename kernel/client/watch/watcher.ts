@@ -1,71 +1,144 @@
-/** Follows the versions that a cluster serves at a path: decides when to poll, and which version is new. */
-import type { ImageId } from "../../core/model/ids.ts";
-import { READ_RESPONSE_TIMEOUT_MS } from "../read/reader.ts";
-import { currentTime, sleep, type UpdateRoutine } from "../update/routine.ts";
-import { isNewerServedVersion, type ServedVersion } from "./served-version.ts";
-import { type Poller, pollVersion, type VersionPollResult } from "./version-poller.ts";
+/**
+ * The watcher: a state machine that follows the versions of any number of paths, with at most one connection to each server.
+ * `failover.ts` chooses the servers of a path, and `server-link.ts` obtains their reports.
+ *
+ * The caller delivers a `wake` event after it subscribes or unsubscribes, and examines the subscriptions in `changed` after each
+ * step. It takes a version when it is ready for one, so a slow caller skips to the newest.
+ */
+import type { Effect } from "../../boundary/effect.ts";
+import type { Event } from "../../boundary/event.ts";
+import type { Address, ImageId, MonoMs, Now, VPath } from "../../core/model/ids.ts";
+import { planPath } from "./failover.ts";
+import { isLaterVersion } from "./served-version.ts";
+import { advanceLink, closeLink, expireLink, handleLinkEvent } from "./server-link.ts";
+import type {
+  NamedHost,
+  ServedReport,
+  Subscription,
+  SubscriptionOptions,
+  WatchedPath,
+  WatcherConfig,
+  WatcherState,
+} from "./state.ts";
 
-/** Minimum interval between polls. The interval grows in proportion to the server's response time. */
-const POLL_INTERVAL_MS = 1_000;
-const POLL_BACKOFF_FACTOR = 20;
+const IDLE_MS = 3_600_000;
 
-/** A failure of the first poll, which is more likely a mistake of the user than a temporary outage. */
-const START_ERRORS = {
-  silent: "unreachable",
-  refused: "may_not_read",
-  not_configured: "nothing_there",
-} as const;
-
-/** The outcome of one poll, which is also the state for the next. */
-export type WatchRound = {
-  readonly result: VersionPollResult;
-  /** The newest version so far. */
-  readonly latest: ServedVersion | null;
-  /** Present if the polled version must be reported. `old` is the image that it replaces. */
-  readonly change?: { readonly old: ImageId | null };
+export type VersionChange = NonNullable<ServedReport["version"]> & {
+  /** The image of the previous change. */
+  readonly old: ImageId | null;
+  readonly source: NonNullable<WatchedPath["source"]>;
 };
 
-/** Makes the first poll, and retries it after a timeout. With `onlyNew`, its version is not reported. */
-export function* startWatch(
-  poller: Poller,
-  onlyNew: boolean,
-): UpdateRoutine<WatchRound | (typeof START_ERRORS)[keyof typeof START_ERRORS]> {
-  const deadline = (yield* currentTime()) + READ_RESPONSE_TIMEOUT_MS;
-  let result = yield* pollVersion(poller);
-  while (result.kind === "silent" && poller.hasTimedOut && (yield* currentTime()) < deadline)
-    result = yield* pollVersion(poller);
-  const { kind } = result;
-  if (kind === "silent" || kind === "refused" || kind === "not_configured") return START_ERRORS[kind];
-  const round = roundOf(result, null);
-  return onlyNew ? { result, latest: round.latest } : round;
+export function createWatcher(config: WatcherConfig): WatcherState {
+  const hosts = config.entryPoints.map((name) => ({
+    name,
+    addresses: null,
+    lookup: null,
+    resolvedAt: -Infinity,
+  }));
+  return {
+    config,
+    hosts,
+    paths: new Map(),
+    servers: new Map(),
+    fallbacks: new Map(),
+    changed: new Set(),
+    generation: 0,
+    nextId: 1,
+    wakeAt: 0,
+  };
 }
 
-export function pollDelayMs(responseMs: number): number {
-  return Math.max(POLL_INTERVAL_MS, responseMs * POLL_BACKOFF_FACTOR);
+export function subscribe(
+  state: WatcherState,
+  path: VPath,
+  { onlyNew = false, reportsResigning = false }: SubscriptionOptions,
+  now: Now,
+): Subscription {
+  const generation = ++state.generation;
+  const watched: WatchedPath = state.paths.get(path) ?? {
+    path,
+    subscriptions: new Set(),
+    starting: new Set(),
+    generation,
+    source: null,
+    status: "live",
+    isolatedSince: null,
+  };
+  const subscription: Subscription = {
+    onlyNew,
+    reportsResigning,
+    watched,
+    generation,
+    createdAt: now.mono,
+    start: "pending",
+    latest: null,
+  };
+  state.paths.set(path, watched);
+  watched.generation = generation;
+  watched.subscriptions.add(subscription);
+  watched.starting.add(subscription);
+  return subscription;
 }
 
-/**
- * Waits for the poll interval, and then polls again.
- *
- * @param reportsResigning if true, a later signature of the same image is a change. Another version may have come and gone between two polls.
- */
-export function* continueWatch(
-  poller: Poller,
-  { latest }: WatchRound,
-  reportsResigning = false,
-): UpdateRoutine<WatchRound> {
-  yield* sleep(pollDelayMs(poller.responseMs));
-  const round = roundOf(yield* pollVersion(poller), latest);
-  return reportsResigning && round.latest !== latest
-    ? { ...round, change: { old: latest?.image ?? null } }
-    : round;
+export function unsubscribe(state: WatcherState, subscription: Subscription): void {
+  const { path, subscriptions, starting } = subscription.watched;
+  starting.delete(subscription);
+  state.changed.delete(subscription);
+  if (!subscriptions.delete(subscription) || subscriptions.size > 0) return;
+  state.paths.delete(path);
+  for (const { feeds } of state.servers.values()) feeds.delete(path);
 }
 
-function roundOf(result: VersionPollResult, latest: ServedVersion | null): WatchRound {
-  if (result.kind !== "version") return { result, latest };
-  const { version } = result;
-  if (latest === null || isNewerServedVersion(version, latest))
-    return { result, latest: version, change: { old: latest?.image ?? null } };
-  // Only the same image can have a later signature here. A server that is behind must not lower the time.
-  return { result, latest: version.signed > latest.signed ? version : latest };
+/** Returns the served version if it is newer than the last one that the subscription has taken. */
+export function takeChange(subscription: Subscription): VersionChange | null {
+  const { watched, latest, start, reportsResigning } = subscription;
+  const { source } = watched;
+  const version = source?.report.version ?? null;
+  if (start === "pending" || source === null || version === null) return null;
+  // A server that is behind must not lower the time, even for the same image.
+  if (!isLaterVersion(version, latest)) return null;
+  subscription.latest = version;
+  const old = latest?.image ?? null;
+  return version.image !== old || reportsResigning ? { ...version, old, source } : null;
+}
+
+/** Forgets all connections and operations, which the caller has ended. The subscriptions continue at the next step. */
+export function suspend(state: WatcherState): void {
+  state.servers.clear();
+  for (const host of state.hosts) host.lookup = null;
+  for (const watched of state.paths.values()) watched.source = null;
+}
+
+export function step(state: WatcherState, event: Event, { mono: now }: Now): readonly Effect[] {
+  const out: Effect[] = [];
+  const context = { state, now, out };
+  state.wakeAt = now + IDLE_MS;
+  for (const host of state.hosts)
+    if (event.kind === "resolved" && event.op === host.lookup) recordLookup(host, event.addresses, now);
+  for (const link of state.servers.values()) {
+    handleLinkEvent(context, link, event);
+    expireLink(context, link);
+  }
+  for (const watched of state.paths.values()) planPath(context, watched);
+  for (const link of state.servers.values()) {
+    if (link.feeds.size > 0) advanceLink(context, link);
+    else {
+      closeLink(link, out);
+      state.servers.delete(link.address);
+    }
+  }
+  return out;
+}
+
+export function wakeAt(state: WatcherState): MonoMs {
+  return state.wakeAt as MonoMs;
+}
+
+/** Known addresses keep their order, so that round-robin DNS does not move a watch, and they survive a failed lookup. */
+function recordLookup(host: NamedHost, found: readonly Address[], now: number): void {
+  const kept = (host.addresses ?? []).filter((each) => found.length === 0 || found.includes(each));
+  host.addresses = [...new Set([...kept, ...found])];
+  host.lookup = null;
+  host.resolvedAt = now;
 }

@@ -23,6 +23,7 @@ export const FEATURES = [
   "records", // signed records: annotations, a replicated log, deletion, expiry and approvals
   "reset", // a client clears the state of its uploads, and reuses the connection
   "small-changes", // a small change travels with its offer, and the voters' receipts decide it
+  "watch", // a server pushes the versions of the paths that a client watches
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

@@ -37,7 +37,7 @@ const PAYLOAD_ITEMS_MAX = 1_000;
 /** The last millisecond of the year 9999, after which a time has no RFC 3339 form. */
 const TIME_MS_MAX = 253_402_300_799_999;
 
-const time = where(unsigned, (ms) => ms <= TIME_MS_MAX);
+export const time = where(unsigned, (ms) => ms <= TIME_MS_MAX);
 const meta = convert(
   mapOf(
     where(text, (key) => META_KEY_PATTERN.test(key)),
@@ -47,6 +47,12 @@ const meta = convert(
   (map): Readonly<Record<string, string>> => Object.fromEntries(map),
   (entries) => new Map(Object.entries(entries)),
 );
+export const ANNOTATIONS = {
+  environment: optional(where(text, (name) => ENVIRONMENT_PATTERN.test(name))),
+  expires: optional(time),
+  message: optional(text),
+  meta: optional(meta),
+};
 const STATEMENT: Codec<Statement> = struct({
   kind: where(text, (kind) => kind !== RECORD_KINDS.version),
   path,
@@ -57,10 +63,7 @@ const STATEMENT: Codec<Statement> = struct({
   fallback: optional(image),
   fallbackExpires: optional(time),
   issued: optional(time),
-  environment: optional(where(text, (name) => ENVIRONMENT_PATTERN.test(name))),
-  expires: optional(time),
-  message: optional(text),
-  meta: optional(meta),
+  ...ANNOTATIONS,
 });
 const RECORD_PAYLOAD = tuple({ domain: oneOf(["ciruela record"]), statement: STATEMENT });
 const VERSION_PAYLOAD = tuple({ path, image, time });

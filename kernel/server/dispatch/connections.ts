@@ -19,6 +19,7 @@ import {
 import { responsePolicyOf } from "../replication/downloads/response-policy.ts";
 import { trackOrphanedDownloads } from "../replication/downloads/orphaned-downloads.ts";
 import { handleRequest } from "../replication/serving/handle-requests.ts";
+import { closeWatchSession } from "../replication/serving/push-versions.ts";
 import { invalidatePeerVersions } from "../cluster/membership/version-detection.ts";
 import { handleLegacyPushResponse } from "../cluster/membership/legacy-push.ts";
 import { reportInvalidListing } from "../monitoring/problems/image-problems.ts";
@@ -68,6 +69,7 @@ export function handleConnectionClosed(node: NodeState, conn: ConnId): void {
   const tags = handleConnClosed(node.connections, conn, node.now.mono);
   releaseConnectionCredit(node.serving.credit, conn);
   dropSubscriptions(node, conn);
+  closeWatchSession(node, conn);
   noteConnectionChange(node);
   forgetUploader(node, conn, tags);
 }

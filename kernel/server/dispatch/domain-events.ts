@@ -82,6 +82,7 @@ import { type NodeState, logEvent } from "../state/node-state.ts";
 import { reportIfMissing, resolveMissing } from "../maintenance/scrub/missing-paths.ts";
 import { closeLog } from "../records/log-store.ts";
 import { respondToWaitingClients } from "../replication/serving/serve-records.ts";
+import { pushVersion } from "../replication/serving/push-versions.ts";
 import { checkRemovalSoon } from "../state/replication/records.ts";
 import { resumeRepair } from "../maintenance/scrub/repairs.ts";
 import { broadcastGossip } from "../state/network-effects.ts";
@@ -124,6 +125,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateProblems,
     updateGc,
     logDomainEvent,
+    updateWatchers,
     updateReceipts,
     updateGossip,
   ],
@@ -161,9 +163,10 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateAntiEntropy,
     updateRecords,
     logDomainEvent,
+    updateWatchers,
     updateReceipts,
   ],
-  resigned: [updateHistory, updateCatalog, updateVotes, retryHooks, updateProblems],
+  resigned: [updateHistory, updateCatalog, updateVotes, retryHooks, updateProblems, updateWatchers],
   directory_gone: [
     updateHooks,
     updateHistory,
@@ -458,6 +461,12 @@ function logDomainEvent(
   else if (event.kind === "given_up")
     logEvent(node, "download_aborted", { path, image, reason: event.reason });
   else logEvent(node, "download_superseded", { path, image });
+}
+
+function updateWatchers(node: NodeState, event: EventOfKind<"committed" | "removed" | "resigned">): void {
+  const { path } =
+    event.kind === "committed" ? event.download : event.kind === "removed" ? event.removal : event;
+  pushVersion(node, path);
 }
 
 function updateReceipts(

@@ -30,6 +30,7 @@ import { createProblemsState } from "../state/monitoring/problems.ts";
 import { advanceCanaries } from "../releases/canary/canary.ts";
 import { createCanaryState } from "../state/releases/canary.ts";
 import { createHooksState } from "../state/releases/hooks.ts";
+import { createWatchersState } from "../state/releases/watchers.ts";
 import { reloadSettings } from "../releases/hooks/settings-reload.ts";
 import {
   handleChangesListed,
@@ -180,6 +181,7 @@ export function createNode(config: Config, seed: string, now: Now): NodeState {
     hooks: createHooksState(),
     canary: createCanaryState(),
     stalls: createStallsState(now),
+    watchers: createWatchersState(),
   };
 }
 

@@ -32,6 +32,7 @@ import { gossipPayloadOf } from "./datagrams.ts";
 import { checkDuplicateIds } from "../cluster/membership/duplicate-ids.ts";
 import { savePeriodically } from "../maintenance/gc/save-counters-and-clock.ts";
 import { closeStuckConnections } from "../replication/serving/handle-requests.ts";
+import { sendWatchHeartbeats } from "../replication/serving/push-versions.ts";
 import { checkKeyNames, isScanning, rescanPartlyRead } from "../maintenance/directories/reload.ts";
 import { pacingWakeAt } from "../replication/downloads/bandwidth-limits.ts";
 import { expireProblems } from "../monitoring/problems/expiring-problems.ts";
@@ -100,6 +101,7 @@ function runRound(node: NodeState): void {
   const before = node.runtime.clock;
   node.runtime.clock = node.now;
   closeExpiredConnections(node, before);
+  sendWatchHeartbeats(node);
   beginRound(node.gossip, node.now, limits);
   if (node.auth.quiet !== null) return;
   expirePeerState(node.gossip.view, node.now.mono);

@@ -10,6 +10,7 @@ import type { DirectoriesState, DirectoriesOperation } from "./maintenance/direc
 import type { DownloadsState, DownloadTag, DownloadOperation } from "./replication/downloads.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { HooksState, HooksOperation } from "./releases/hooks.ts";
+import type { WatchersState } from "./releases/watchers.ts";
 import type { GossipState } from "../../gossip/state.ts";
 import type { HistoryState, HistoryOperation } from "./releases/history.ts";
 import type { Address, MonoMs, Now, VPath } from "../../core/model/ids.ts";
@@ -66,6 +67,7 @@ export type NodeState = {
   readonly hooks: HooksState;
   readonly canary: CanaryState;
   readonly stalls: StallsState;
+  readonly watchers: WatchersState;
 };
 
 /** Per-process state: the random generator, outstanding operations, lifecycle phase and timers. */

@@ -33,6 +33,7 @@ const TYPES_BY_FEATURE: Readonly<Record<string, readonly string[]>> = {
   records: ["PutRecords", "GetRecords"],
   compression: ["Compression"],
   reset: ["Reset"],
+  watch: ["Watch"],
 };
 /** An index ends with its image ID and a newline. */
 const IMAGE_ID_OFFSET = -65;

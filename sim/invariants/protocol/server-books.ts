@@ -37,6 +37,7 @@ const LAWS: Laws<Books> = {
     fetches,
     votes,
     records,
+    watchers,
   }) =>
     waiting.some(
       ({ kind }) => kind.includes("vote") || kind === "verify_command" || kind === "verify_records",
@@ -51,8 +52,16 @@ const LAWS: Laws<Books> = {
     (pace.reserved === 0 &&
       all(connections.conns, ([conn, { incomingRequests }]) => {
         const { parked = [], reading = 0, readingBytes = 0 } = credit.accounts.get(conn) ?? {};
-        return incomingRequests === parked.length && reading === 0 && readingBytes === 0;
+        const held = typeof watchers.sessions.get(conn)?.held === "number" ? 1 : 0;
+        return incomingRequests === parked.length + held && reading === 0 && readingBytes === 0;
       })),
+  "watched paths": ({ watchers: { sessions, bytes }, connections }) =>
+    bytes === sum(sessions.values(), (each) => each.bytes) &&
+    all(
+      sessions,
+      ([conn, { reported, suspects }]) =>
+        connections.conns.has(conn) && all(suspects, (path) => reported.has(path)),
+    ),
   "indexes held for responses": (books) => {
     const { indexes, indexWaiters } = books.serving;
     return (

@@ -3,14 +3,20 @@
  *
  * It follows one server at a time, and may choose any that responds. It must therefore reach the oldest version among the
  * responding servers that it has been given or has contacted. Once they have converged, that is the final version.
+ * A server that is cut off from most of its peers is no excuse, if the watcher knows one that is not.
+ *
+ * A watcher reports an outage if all servers that it can reach are cut off, and its end if it knows a server that is not.
  */
 import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, OpId } from "../../../kernel/core/model/ids.ts";
 import { imageOf, isOlder, type Version } from "../../model/facts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
+import type { DecodedStep } from "../dispatch.ts";
+import { cborFieldOf, readCborItem } from "../frame-decoder.ts";
 import type { InvariantFactory, Pending } from "../invariant.ts";
+import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
-import { hasFixedLayout } from "./preconditions.ts";
+import { hasFixedLayout, hasFullMesh } from "./preconditions.ts";
 
 /** A watcher keeps only this many of a server's peers, so it is not known to have any one of a longer list. */
 const FALLBACKS_MAX = 4;
@@ -19,14 +25,17 @@ type Watcher = {
   readonly path: string;
   readonly from: readonly string[];
   readonly contacted: Set<string>;
-  /** The latest peer list that it has received, and its pending request for one. */
+  /** Its connections to the servers in `from`. */
+  readonly namedConns: Set<number>;
+  /** The latest peer list that it has received from one of those, and its pending request for one. */
   peers: readonly string[];
   peersRequest: OpId | null;
   last: Version | null;
+  isInOutage: boolean;
 };
 
 export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
-  const watchers = new Map<string, Watcher>();
+  const watchers = new Map<string, Map<string, Watcher>>();
   const hostAt = (address: string | null): string => world.network.endpointAt(address as Address)?.name ?? "";
 
   function responds(server: Host, { station }: Host): boolean {
@@ -38,6 +47,15 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
   function admitsWatcher(server: string): boolean {
     const { security, keys } = model.config(server);
     return security?.mode !== "closed" || keys.some(({ key, until }) => key === "known" && until === null);
+  }
+
+  /** Returns true if no packet reaches the server from half of the cluster or more. */
+  function isCutOff(server: Host): boolean {
+    const senders = world
+      .hosts()
+      .filter((each) => model.servers.has(each.name) && each.state() === "running")
+      .filter((each) => world.network.reaches(each.station, server.station, "datagrams"));
+    return 2 * senders.length <= model.servers.size && hasFullMesh(model);
   }
 
   function findLag(client: Host, watcher: Watcher, healthy: readonly Host[]): Pending | null {
@@ -55,7 +73,19 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
       const { tree, version } = model.replica(name, path);
       return imageOf(tree) !== null && imageOf(tree) !== last?.image && isOlder(last, version);
     };
-    if (witness === undefined || !servers.every(isAhead)) return null;
+    const hasMajority = 2 * healthy.length > model.servers.size && hasFullMesh(model);
+    if (witness !== undefined && hasMajority && watcher.isInOutage)
+      return [
+        "watch_outage",
+        `${client.name} still reports an outage at ${path}, but ${witness.name} is healthy`,
+      ];
+    if (!watcher.isInOutage && servers.every(isCutOff))
+      return [
+        "watch_outage",
+        `${client.name} reports no outage at ${path}, but its servers are down or cut off`,
+      ];
+    const isExcuse = (server: Host): boolean => !isAhead(server) && !(hasMajority && isCutOff(server));
+    if (witness === undefined || servers.some(isExcuse)) return null;
     const served = model.describe(path, model.replica(witness.name, path).version);
     return [
       "watch_stale",
@@ -63,14 +93,45 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
     ];
   }
 
+  function trackServers(watcher: Watcher, { event, effects, received }: DecodedStep): void {
+    if (event.kind === "http_got" && event.op === watcher.peersRequest) {
+      const rows = Object.values(parseJsonPage(event.body) ?? {});
+      if (rows.length > 0) watcher.peers = rows.map((row) => hostAt(stringFieldOf(row, "addr")));
+    }
+    const report =
+      received !== null && watcher.namedConns.has(received.conn) && cborFieldOf(received.body, "report");
+    if (report instanceof Uint8Array) {
+      const peers = ["paths", watcher.path, "peers"].reduce(cborFieldOf, readCborItem(report));
+      if (Array.isArray(peers) && peers.length > 0) watcher.peers = peers.map(hostAt);
+    }
+    for (const effect of effects) {
+      if (effect.kind !== "http_get" && effect.kind !== "dial") continue;
+      const server = hostAt(effect.address);
+      watcher.contacted.add(server);
+      if (!watcher.from.includes(server)) continue;
+      if (effect.kind === "dial") watcher.namedConns.add(effect.conn);
+      else if (effect.path === "/peers/") watcher.peersRequest = effect.op;
+    }
+  }
+
   return {
     onFact(fact) {
       if (fact.kind === "watch_started") {
         const { host, path, from } = fact;
-        watchers.set(host, { path, from, contacted: new Set(), peers: [], peersRequest: null, last: null });
+        const initial = {
+          contacted: new Set<string>(),
+          namedConns: new Set<number>(),
+          peers: [],
+          peersRequest: null,
+          last: null,
+          isInOutage: false,
+        };
+        getOrCreate(watchers, host, () => new Map()).set(path, { path, from, ...initial });
       }
-      if (fact.kind !== "watch_reported") return;
-      const [{ host, path, version }, watcher] = [fact, watchers.get(fact.host) as Watcher];
+      if (fact.kind !== "watch_reported" && fact.kind !== "watch_status") return;
+      const watcher = watchers.get(fact.host)?.get(fact.path) as Watcher;
+      if (fact.kind === "watch_status") return void (watcher.isInOutage = fact.isOutage);
+      const { host, path, version } = fact;
       const report = `${host} reports ${model.describe(path, version)} at ${path}`;
       const wasServed = [...model.servers.keys()].some((each) =>
         model.replica(each, path).hasServed(version.image),
@@ -81,24 +142,17 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
         throw new Violation("watch_went_back", `${report} after ${model.describe(path, watcher.last)}`);
       watcher.last = version;
     },
-    onStep({ name }, { event, effects }) {
-      const watcher = watchers.get(name);
-      if (watcher === undefined) return;
-      if (event.kind === "http_got" && event.op === watcher.peersRequest) {
-        const rows = Object.values(parseJsonPage(event.body) ?? {});
-        if (rows.length > 0) watcher.peers = rows.map((row) => hostAt(stringFieldOf(row, "addr")));
-      }
-      for (const effect of effects) {
-        if (effect.kind !== "http_get") continue;
-        watcher.contacted.add(hostAt(effect.address));
-        if (effect.path === "/peers/") watcher.peersRequest = effect.op;
-      }
+    onStep({ name }, step) {
+      for (const watcher of watchers.get(name)?.values() ?? []) trackServers(watcher, step);
     },
     findPending(healthy) {
-      for (const [name, watcher] of watchers) {
+      for (const [name, paths] of watchers) {
         const client = world.host(name);
-        const pending = client?.state() === "running" ? findLag(client, watcher, healthy) : null;
-        if (pending !== null) return pending;
+        if (client?.state() !== "running") continue;
+        for (const watcher of paths.values()) {
+          const pending = findLag(client, watcher, healthy);
+          if (pending !== null) return pending;
+        }
       }
       return null;
     },

@@ -72,18 +72,6 @@ export function createRoutineMachine<Result>(
         (op) => ({ kind: "http_get", op, address, path: target }),
         (event) => (event.kind === "http_got" ? parseJsonPage(event.body) : null),
       ),
-    probe: ({ address, target }) =>
-      singleRequest(
-        (op) => ({ kind: "http_get", op, address, path: target }),
-        (event) => {
-          assert(event.kind === "http_got", "a page request ends with its response");
-          const { body, status, timedOut } = event;
-          const denial = { isForbidden: status === 403, isKeyRefused: status === 401 };
-          return { page: parseJsonPage(body), hasTimedOut: timedOut === true, ...denial };
-        },
-      ),
-    // A simulated user is never prompted, so this task stops at once.
-    prompt: () => immediateTask(false),
   };
   const running = new Map<TaskOf<TaskKind>, RunningTask>();
   const operations = new Map<OpId, { readonly task: TaskOf<TaskKind>; readonly op: OpId }>();

@@ -7,6 +7,8 @@ import { compilePattern } from "./observation.ts";
 const CLIENT_EVENTS = [
   "signing",
   "upload_ended",
+  "watch_version",
+  "watch_status",
   "reading_done",
   "reading_failed",
   "block_read",

@@ -135,9 +135,24 @@ function writeScript(seed: number, plan: WorldPlan): Script {
     const lastMs = Math.max(...lines.map(({ at }) => at / MILLISECOND), FIRST_UPLOAD_MS);
     const path = random.pick(pathOf("a"), ...history.versions.map((each) => each.path));
     const startMs = random.pick(FIRST_UPLOAD_MS - 1, 1_000 + random.below(lastMs - 1_000));
-    const from = random.pick(1, 1, 2);
+    const from = random.shuffled(servers).slice(0, random.pick(1, 1, 2));
+    const other = random.pick(pathOf("b"), ...history.versions.map((each) => each.path));
+    const [first, faultMs] = [from[0], startMs + random.below(Math.max(1, lastMs - startMs))];
+    const peers = servers.filter((each) => each !== first);
+    if (random.below(4) === 0) lines.push(...linesOf(startMs, ["disable c99 watch"]));
     lines.push(
-      ...linesOf(startMs, [`watch c99 ${path} from ${random.shuffled(servers).slice(0, from).join(" ")}`]),
+      ...linesOf(startMs, [
+        `watch c99 ${path} ${other === path ? "" : `also=${other} `}from ${from.join(" ")}`,
+      ]),
+      ...linesOf(
+        faultMs,
+        random.pick<readonly string[]>(
+          [],
+          [],
+          [`cut c99 ${first}`],
+          peers.map((each) => `cut ${first} ${each}`),
+        ),
+      ),
     );
   }
   return {

@@ -436,6 +436,7 @@ export const ACTIONS = {
     "a client runs `ciruela watch` until the end of the run",
     client,
     path,
+    optionalOption("also", PATH, "also watch this path, and subscribe to it again after each version"),
     serversAfter("from", "watch"),
   ),
   link: defineGrammar(

@@ -78,6 +78,7 @@ import {
   VOTE_RESPONSE,
   RECEIPT_COUNT,
 } from "./vote-types.ts";
+import { WATCH_REQUEST, WATCH_RESPONSE } from "./watch-types.ts";
 
 /** Identifies a request. The requester chooses it, and it is unique per connection and direction. */
 export type RequestId = number;
@@ -177,6 +178,8 @@ export const REQUESTS = messages({
   /** The requests of the `votes` feature, from a server and from a client. */
   Vote: VOTE_REQUEST,
   Outcome: OUTCOME_REQUEST,
+  /** Changes the set of watched paths, and waits for a change of one of them. Requires the `watch` feature. */
+  Watch: WATCH_REQUEST,
   /**
    * Requests an index. With `index-differences`, `sums` requests a delta (`format/delta.ts`) and `idOnly` just the
    * footer.
@@ -264,6 +267,7 @@ export const RESPONSES = messages({
   GetRecords: { digests: mapOf(text, RECORD_DIGEST, "refuse"), records: SIGNED_PAYLOADS },
   Vote: VOTE_RESPONSE,
   Voters: VOTERS_RESPONSE,
+  Watch: { report: inline(WATCH_RESPONSE) },
   Outcome: { outcome: inline(OUTCOME_RESPONSE) },
   GetIndex: { isDifference, data },
   GetIndexAt: {

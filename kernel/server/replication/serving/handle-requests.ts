@@ -48,6 +48,7 @@ import { serveRecipes } from "./serve-deltas.ts";
 import { handlePutRecords } from "./serve-records.ts";
 import { logDigestFieldOf, respondWithRecords } from "../../records/reconcile-logs.ts";
 import { listingRecordsOf } from "../../records/version-records.ts";
+import { handleWatchRequest } from "./push-versions.ts";
 import { serveTimes } from "./serve-mtimes.ts";
 import type { Requester, BulkRequest, QueuedRequest } from "../../state/replication/serving.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
@@ -100,6 +101,8 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
       return connSupports(node.connections, conn, "records")
         ? handlePutRecords(node, requester, message)
         : sendErrorResponse(node, requester, "unknown_message");
+    case "Watch":
+      return handleWatchRequest(node, requester, message);
     case "GetSums":
       return handleChecksumRequest(node, requester, message);
     case "GetIndex":
@@ -202,6 +205,8 @@ function isAllowed(node: NodeState, conn: ConnId, message: ServedRequest): boole
     case "Outcome":
     case "Voters":
       return mayUploadTo(node, proof, message.path) || mayRead(node, proof, message.path);
+    case "Watch":
+      return true; // each path is authorised whenever it is reported
     case "Vote":
     case "GetRecords":
     case "GetSums":

@@ -190,7 +190,7 @@ test("watch yields the current version and the next one, and ends when the clust
   expect((await versions.next()).value).toMatchObject({ image: first.image, oldImage: null });
   const second = await cluster.deploy("/site/watched", { files: { a: "2" } });
   expect((await versions.next()).value).toMatchObject({ image: second.image, oldImage: first.image });
-  // A loop may have read a version that is rolled back before the next poll.
+  // A loop may have read a version that is rolled back before it continues.
   await cluster.deploy("/site/watched", { files: { a: "3" } });
   await cluster.rollback("/site/watched");
   expect((await versions.next()).value).toMatchObject({ image: second.image, oldImage: second.image });

@@ -1,6 +1,6 @@
 /** Tests how `ciruela watch` determines which version a server is currently serving. */
 import { expect, test } from "vitest";
-import { isNewerServedVersion, servedVersionOf } from "../../../../../kernel/client/watch/served-version.ts";
+import { isLaterVersion, servedVersionOf } from "../../../../../kernel/client/watch/served-version.ts";
 import type { ImageId } from "../../../../../kernel/core/model/ids.ts";
 
 const [OLD, NEW] = ["a", "b"].map((digit) => digit.repeat(64) as ImageId) as [ImageId, ImageId];
@@ -33,16 +33,16 @@ test.each([
   expect(servedVersionOf(listed, download)).toEqual(version);
 });
 
-test("isNewerServedVersion compares signing times, so `watch` does not report a lagging server's old version as new", () => {
+test("isLaterVersion compares signing times, so `watch` does not report a lagging server's old version as new", () => {
   const [before, now] = [
     { image: OLD, signed: 1 },
     { image: NEW, signed: 2 },
   ];
-  expect([isNewerServedVersion(now, before), isNewerServedVersion(before, now)]).toEqual([true, false]);
-  expect(isNewerServedVersion({ ...now, signed: 3 }, now)).toBe(false); // the same image, re-signed
-  expect(isNewerServedVersion({ image: OLD, signed: 3 }, now)).toBe(true); // the old image, uploaded again
+  expect([isLaterVersion(now, before), isLaterVersion(before, now)]).toEqual([true, false]);
+  expect(isLaterVersion({ ...now, signed: 3 }, now)).toBe(true); // the same image, re-signed
+  expect(isLaterVersion({ image: OLD, signed: 3 }, now)).toBe(true); // the old image, uploaded again
   expect([
-    isNewerServedVersion({ ...now, signed: 1 }, before),
-    isNewerServedVersion(before, { ...now, signed: 1 }),
+    isLaterVersion({ ...now, signed: 1 }, before),
+    isLaterVersion(before, { ...now, signed: 1 }),
   ]).toEqual([true, false]);
 });
