@@ -1,4 +1,5 @@
 /** The library's `watch`. The loops of a cluster share one watcher, and with it one connection to each server in use. */
+import { recordWatchSource } from "../../../kernel/client/pool/server-memory.ts";
 import { ClusterWatcher } from "../read/cluster-watcher.ts";
 import { watchPath } from "../read/watch-path.ts";
 import { pathArgument } from "./arguments.ts";
@@ -51,6 +52,7 @@ export function createWatchMethod(
       for await (const found of watchPath(shared.watcher, wanted, call.reporter, signal)) {
         if (signal.aborted) break;
         const { image, old, signed, source, annotations } = unwrap(found);
+        recordWatchSource(call.settings.access.pool.memory, path, source.address);
         if (source.isFallback) fallbacks.set(call, source.address);
         else fallbacks.delete(call);
         // The loops of a path receive the same annotations, and each may modify its result.

@@ -12,6 +12,7 @@ import type { Version } from "../../reconciliation/version.ts";
 const SERVERS_MAX = 1_024;
 /** After this time, a survey must show again that a server is down. It may have returned behind a bastion. */
 const DOWN_MS = 60_000;
+const WATCHED_PATHS_MAX = 16_384;
 const WRITTEN_PATHS_MAX = 64;
 const WRITTEN_INDEX_BYTES_MAX = 128 * 1024;
 
@@ -37,15 +38,22 @@ export type ServerMemory = {
   /** When a survey found each server to be down. A decided change does not wait for such servers. */
   readonly downAt: Map<Address, MonoMs>;
   readonly written: Map<VPath, WrittenVersion>;
+  /** The server that last reported each watched path. Readers try it first, because the others may not have the version yet. */
+  readonly watchSources: Map<VPath, Address>;
 };
 
 export function createServerMemory(): ServerMemory {
-  return { unresponsiveAt: new Map(), downAt: new Map(), written: new Map() };
+  return { unresponsiveAt: new Map(), downAt: new Map(), written: new Map(), watchSources: new Map() };
 }
 
 export function recordResponsive(memory: ServerMemory, address: Address): void {
   memory.unresponsiveAt.delete(address);
   memory.downAt.delete(address);
+}
+
+export function recordWatchSource(memory: ServerMemory, path: VPath, address: Address): void {
+  recordResponsive(memory, address);
+  setNewest(memory.watchSources, path, address, WATCHED_PATHS_MAX);
 }
 
 export function recordUnresponsive(memory: ServerMemory, address: Address, now: MonoMs): void {

@@ -260,9 +260,12 @@ function plan(state: ReaderState): void {
   if (state.pendingResult !== null || state.finishing || state.blockSources !== null) return;
   if (suppliedIndexText(state.config) !== null || state.sums === "coming") return;
   while (state.conn === null) {
-    const failedAt = (each: Address): number => state.config.memory?.unresponsiveAt.get(each) ?? 0;
-    const [address] = state.untried.sort((a, b) => failedAt(a) - failedAt(b));
-    if (address !== undefined && failedAt(address) > 0 && state.resolving > 0) return;
+    const { memory, path } = state.config;
+    const preferred = memory?.watchSources.get(path);
+    const rankOf = (each: Address): number =>
+      memory?.unresponsiveAt.get(each) ?? (preferred === undefined || each === preferred ? 0 : 1);
+    const [address] = state.untried.sort((a, b) => rankOf(a) - rankOf(b));
+    if (address !== undefined && rankOf(address) > 0 && state.resolving > 0) return;
     if (address === undefined) {
       if (state.resolving > 0 || resolveDiscoveredNames(state)) return;
       if (retryUnresponsiveServer(state)) {

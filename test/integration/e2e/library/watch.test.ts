@@ -16,7 +16,7 @@ beforeAll(async () => {
   library = createRequire(import.meta.url)("ciruela") as typeof api;
   rig = await ClusterRig.create("127.0.213");
   for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
-  for (const server of [1, 2, 3]) rig.configure(server, [server]);
+  for (const server of [1, 2, 3, 5]) rig.configure(server, [server]);
 });
 afterAll(async () => {
   vi.unstubAllEnvs();
@@ -61,6 +61,22 @@ describe.concurrent("watch", () => {
       await cluster.close();
     },
   );
+
+  test("reads from the server that has reported the version, and not from an isolated first host", async () => {
+    rig.configure(4, [4, 9]);
+    const deploy = async (server: number): Promise<void> => {
+      const writer = await library.connect(optionsFor(server));
+      await writer.deploy("/site/a", { files: { a: String(server) } }, { confirm: 1 });
+      await writer.close();
+    };
+    await Promise.all([rig.start(4, "--disable-feature", "watch"), rig.start(5)]);
+    await deploy(4);
+    await deploy(5);
+    const cluster = await library.connect({ ...optionsFor(4), hosts: [rig.addressOf(4), rig.addressOf(5)] });
+    await cluster.watch("/site/a").next();
+    expect(await cluster.read("/site/a", "a")).toBe("5");
+    await cluster.close();
+  });
 
   test("keeps the process alive while a loop waits, and not after it is abandoned", async () => {
     await rig.start(3);
