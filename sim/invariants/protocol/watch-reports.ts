@@ -130,7 +130,10 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
       }
       if (fact.kind !== "watch_reported" && fact.kind !== "watch_status") return;
       const watcher = watchers.get(fact.host)?.get(fact.path) as Watcher;
-      if (fact.kind === "watch_status") return void (watcher.isInOutage = fact.isOutage);
+      if (fact.kind === "watch_status") {
+        watcher.isInOutage = fact.isOutage;
+        return;
+      }
       const { host, path, version } = fact;
       const report = `${host} reports ${model.describe(path, version)} at ${path}`;
       const wasServed = [...model.servers.keys()].some((each) =>

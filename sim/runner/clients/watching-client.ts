@@ -22,7 +22,7 @@ export function startWatcher(cluster: SimulatedCluster, { client, path, also, fr
 
   const paths = [...new Set([path, also ?? path])] as VPath[];
   // The invariants must not throw from inside the client's step.
-  const record = (fact: Fact): void => void world.timeline.after(0, () => monitor.record(fact));
+  const record = (fact: Fact): void => world.timeline.after(0, () => monitor.record(fact));
 
   function createMachine(state: WatcherState): Machine {
     /** The paths that are to be subscribed, each with the last version that was reported. */
