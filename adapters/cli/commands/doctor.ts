@@ -14,7 +14,7 @@ import { jsonObject } from "../../client/report/json-schema.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { setUpReadAccess, withoutKeyBanner, requireSigningKeys } from "../session/load-credentials.ts";
-import { type CheckName, type CheckResult, CHECKS } from "../workflows/doctor/findings.ts";
+import { type CheckName, type CheckResult, CHECKS } from "../../client/diagnosis/findings.ts";
 import type { TrustError } from "../workflows/doctor/network-checks.ts";
 import { surveyArgumentParser } from "../args/path-arguments.ts";
 
@@ -69,7 +69,7 @@ export default defineCommand({
     const trustErrors: TrustError[] = [];
     const refused = await setUpReadAccess(command, context, keys, true, (each) => trustErrors.push(each));
     if (refused !== null) return refused;
-    const { examineCluster } = await import("../workflows/doctor/examine-cluster.ts");
+    const { examineCluster } = await import("../../client/diagnosis/examine-cluster.ts");
     const { runChecks } = await import("../workflows/doctor/run-checks.ts");
     const { checkSource } = await import("../workflows/doctor/source-check.ts");
     const target = command.project;

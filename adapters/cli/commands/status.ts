@@ -24,7 +24,7 @@ import {
   noteFeatureDifferences,
   noteIncompleteServerList,
 } from "../../client/report/notices/server-descriptions.ts";
-import { describeMissedRemovals } from "../output/notices/missed-removals.ts";
+import { describeMissedRemovals } from "../../client/report/notices/missed-removals.ts";
 import { findStalledDownloads } from "../output/notices/stalled-downloads.ts";
 import { renderStatus, signerKey } from "../output/terminal/status-table.ts";
 import { formatUntrustedSigner } from "../../client/report/notices/version-origin.ts";
@@ -51,7 +51,7 @@ import {
   recordJsonOf,
   describeRemoval,
 } from "../../client/report/notices/record-messages.ts";
-import { findMissedRemovals } from "../workflows/cluster/missed-removals.ts";
+import { findMissedRemovals } from "../../client/diagnosis/missed-removals.ts";
 import type { VoterHealth } from "../workflows/cluster/voter-health.ts";
 
 const OPTIONS = {

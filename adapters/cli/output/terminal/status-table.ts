@@ -5,7 +5,10 @@ import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts"
 import { isRefusedDeletion, problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { pluralise } from "../../../plural.ts";
-import { describeMissedRemovals, type MissedRemoval } from "../notices/missed-removals.ts";
+import {
+  describeMissedRemovals,
+  type MissedRemoval,
+} from "../../../client/report/notices/missed-removals.ts";
 import { findStalledDownloads } from "../notices/stalled-downloads.ts";
 import { printable, shortId } from "../../../client/report/text-formatting.ts";
 import {

@@ -20,9 +20,9 @@ import type { ReadOptions } from "../../args/options.ts";
 import { failWithReason } from "../../output/failures.ts";
 import { describeObstacle } from "../../output/notices/removal-obstacles.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
-import type { ExaminedServer } from "../doctor/cluster-facts.ts";
-import { examineCluster } from "../doctor/examine-cluster.ts";
-import { listOf } from "../doctor/findings.ts";
+import type { ExaminedServer } from "../../../client/diagnosis/cluster-facts.ts";
+import { examineCluster } from "../../../client/diagnosis/examine-cluster.ts";
+import { listOf } from "../../../client/diagnosis/findings.ts";
 
 type RemovalOptions = Pick<ReadOptions, "entryPoints" | "access" | "deadlineMs"> & {
   readonly names: readonly string[];

@@ -6,7 +6,7 @@ import { type VoterRisk, voterRiskOf } from "../../../client/report/notices/vote
 import { compareNames, joinWithAnd } from "../../../client/report/format.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
-import { directoriesOf } from "../doctor/cluster-facts.ts";
+import { directoriesOf } from "../../../client/diagnosis/cluster-facts.ts";
 
 export type DiagnosedServer = {
   readonly survey: Pick<

@@ -4,8 +4,8 @@ import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts"
 import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
-import type { UserKey } from "./access-check.ts";
-import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
+import type { UserKey } from "../../../client/diagnosis/access-check.ts";
+import type { ClusterFacts, ExaminedServer } from "../../../client/diagnosis/cluster-facts.ts";
 import {
   type CheckResult,
   failure,
@@ -16,8 +16,8 @@ import {
   skipped,
   subjectOf,
   warning,
-} from "./findings.ts";
-import { findBrokenLinks } from "./peer-links.ts";
+} from "../../../client/diagnosis/findings.ts";
+import { findBrokenLinks } from "../../../client/diagnosis/peer-links.ts";
 
 /** Settings whose difference stops replication or exposes files. Any other difference may be deliberate. */
 const CRITICAL_SETTINGS = [

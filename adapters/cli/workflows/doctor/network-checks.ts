@@ -3,7 +3,7 @@ import { splitAddress } from "../../../net/address.ts";
 import { pluralise } from "../../../plural.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import { PROJECT_FILE_NAME } from "../../../client/project/target.ts";
-import type { BrokenLink, ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
+import type { BrokenLink, ClusterFacts, ExaminedServer } from "../../../client/diagnosis/cluster-facts.ts";
 import {
   type CheckResult,
   failure,
@@ -14,9 +14,9 @@ import {
   skipped,
   subjectOf,
   warning,
-} from "./findings.ts";
-import { findBrokenLinks, identitiesOf } from "./peer-links.ts";
-import { findStrayHosts } from "./target-check.ts";
+} from "../../../client/diagnosis/findings.ts";
+import { findBrokenLinks, identitiesOf } from "../../../client/diagnosis/peer-links.ts";
+import { findStrayHosts } from "../../../client/diagnosis/target-check.ts";
 
 /** An error that the TLS layer reported during the survey, in the form `[HOST: ]CAUSE: REMEDY`. */
 export type TrustError = { readonly reason: string; readonly message: string };

@@ -5,9 +5,16 @@
 import { directoryOfProblem, remedyOfProblem } from "../../../../kernel/boundary/status/problem-catalog.ts";
 import type { ReportedProblem } from "../../../../kernel/boundary/status/server-status.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
-import { unwritableDirectoriesOf } from "./directory-checks.ts";
-import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
-import { type CheckName, failure, type Finding, groupsOf, subjectOf, warning } from "./findings.ts";
+import { unwritableDirectoriesOf } from "../../../client/diagnosis/directory-checks.ts";
+import type { ClusterFacts, ExaminedServer } from "../../../client/diagnosis/cluster-facts.ts";
+import {
+  type CheckName,
+  failure,
+  type Finding,
+  groupsOf,
+  subjectOf,
+  warning,
+} from "../../../client/diagnosis/findings.ts";
 
 /** For each pattern of problem subjects: its check, and the checks whose failures can explain it. */
 const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])[] = [

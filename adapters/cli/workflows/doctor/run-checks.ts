@@ -1,14 +1,14 @@
 /** Runs all checks of `ciruela doctor` on the collected facts. The checks do no I/O. */
-import { findSelfApprovals, type UserKey } from "./access-check.ts";
+import { findSelfApprovals, type UserKey } from "../../../client/diagnosis/access-check.ts";
 import { checkConfiguration } from "./config-drift.ts";
-import { checkDisks } from "./directory-checks.ts";
-import type { ClusterFacts } from "./cluster-facts.ts";
-import { type CheckName, type CheckResult, skipped } from "./findings.ts";
+import { checkDisks } from "../../../client/diagnosis/directory-checks.ts";
+import type { ClusterFacts } from "../../../client/diagnosis/cluster-facts.ts";
+import { type CheckName, type CheckResult, skipped } from "../../../client/diagnosis/findings.ts";
 import { checkNames, checkTcp, checkTls, checkUdp, type TrustError } from "./network-checks.ts";
-import { predictDeployment } from "./predict-deployment.ts";
+import { predictDeployment } from "../../../client/diagnosis/predict-deployment.ts";
 import { findReportedProblems } from "./reported-problems.ts";
 import { checkClocks, checkData, checkReleases, checkSpace } from "./server-checks.ts";
-import { checkTarget, type TargetSettings } from "./target-check.ts";
+import { checkTarget, type TargetSettings } from "../../../client/diagnosis/target-check.ts";
 import { checkVoters } from "./voter-check.ts";
 
 export type ClientFacts = {

@@ -3,11 +3,15 @@ import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { isRefusedDeletion } from "../../../../kernel/boundary/status/server-status.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
-import { describeMissedRemovals } from "../../output/notices/missed-removals.ts";
+import { describeMissedRemovals } from "../../../client/report/notices/missed-removals.ts";
 import { findStalledDownloads } from "../../output/notices/stalled-downloads.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
-import { type ClusterFacts, type ExaminedServer, directoriesOf } from "./cluster-facts.ts";
-import { unwritableDirectoriesOf } from "./directory-checks.ts";
+import {
+  type ClusterFacts,
+  type ExaminedServer,
+  directoriesOf,
+} from "../../../client/diagnosis/cluster-facts.ts";
+import { unwritableDirectoriesOf } from "../../../client/diagnosis/directory-checks.ts";
 import {
   type CheckResult,
   failure,
@@ -17,7 +21,7 @@ import {
   skipped,
   subjectOf,
   warning,
-} from "./findings.ts";
+} from "../../../client/diagnosis/findings.ts";
 
 /** The same limit as for the servers' own `clocks of peers` problem. */
 const CLOCK_SKEW_MS_MAX = 60_000;

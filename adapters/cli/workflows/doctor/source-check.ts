@@ -3,7 +3,7 @@ import { statSync } from "node:fs";
 import { errnoOf } from "../../../process/io/os-error.ts";
 import { quoted } from "../../../client/report/text-formatting.ts";
 import type { SelectedTarget } from "../../../client/project/target.ts";
-import { type CheckResult, failure, skipped } from "./findings.ts";
+import { type CheckResult, failure, skipped } from "../../../client/diagnosis/findings.ts";
 
 export function checkSource(
   target: Pick<SelectedTarget, "name" | "file" | "source"> | undefined,

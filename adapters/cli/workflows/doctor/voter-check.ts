@@ -3,7 +3,7 @@ import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts"
 import { formatPeerLineRemedy } from "../../../client/report/notices/voter-messages.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import { assessVoters } from "../cluster/voter-health.ts";
-import { type ClusterFacts, directoriesOf } from "./cluster-facts.ts";
+import { type ClusterFacts, directoriesOf } from "../../../client/diagnosis/cluster-facts.ts";
 import {
   type CheckResult,
   failure,
@@ -13,7 +13,7 @@ import {
   namesOf,
   skipped,
   warning,
-} from "./findings.ts";
+} from "../../../client/diagnosis/findings.ts";
 
 export function checkVoters(facts: ClusterFacts): CheckResult {
   const { servers, up, path } = facts;

@@ -43,13 +43,13 @@ import {
   planUploadExecutables,
   type ExecutableOptions,
 } from "../../../client/upload/plan-executables.ts";
-import { examineCluster } from "../doctor/examine-cluster.ts";
+import { examineCluster } from "../../../client/diagnosis/examine-cluster.ts";
 import { formatReadError } from "../../../client/read/read-errors.ts";
 import { entryChangeToJson, formatChangeTotals, formatEntryChange } from "../../output/entry-changes.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 import { describeDenial } from "../../../client/connection/diagnostics.ts";
-import type { ClusterFacts } from "../doctor/cluster-facts.ts";
-import { predictDeployment } from "../doctor/predict-deployment.ts";
+import type { ClusterFacts } from "../../../client/diagnosis/cluster-facts.ts";
+import { predictDeployment } from "../../../client/diagnosis/predict-deployment.ts";
 import { keyOf, type MachineId } from "../../../../kernel/core/model/ids.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { suggestRetain } from "../../../client/upload/retain-hint.ts";

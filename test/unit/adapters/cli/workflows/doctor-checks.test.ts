@@ -1,18 +1,15 @@
 /** Tests the findings and remedies of `ciruela doctor` for given responses of three servers. */
 import { expect, test } from "vitest";
-import type {
-  ClusterFacts,
-  ExaminedServer,
-} from "../../../../../adapters/cli/workflows/doctor/cluster-facts.ts";
-import { predictDeployment } from "../../../../../adapters/cli/workflows/doctor/predict-deployment.ts";
+import type { ClusterFacts, ExaminedServer } from "../../../../../adapters/client/diagnosis/cluster-facts.ts";
+import { predictDeployment } from "../../../../../adapters/client/diagnosis/predict-deployment.ts";
 import { runChecks } from "../../../../../adapters/cli/workflows/doctor/run-checks.ts";
 import {
   findBlockedTcpLinks,
   findUnauthorisedPaths,
-} from "../../../../../adapters/cli/workflows/doctor/server-probes.ts";
+} from "../../../../../adapters/client/diagnosis/server-probes.ts";
 import { checkData } from "../../../../../adapters/cli/workflows/doctor/server-checks.ts";
 import { checkSource } from "../../../../../adapters/cli/workflows/doctor/source-check.ts";
-import type { TargetSettings } from "../../../../../adapters/cli/workflows/doctor/target-check.ts";
+import type { TargetSettings } from "../../../../../adapters/client/diagnosis/target-check.ts";
 import { checkVoters } from "../../../../../adapters/cli/workflows/doctor/voter-check.ts";
 import { parseDiagnostics } from "../../../../../kernel/boundary/status/diagnostics-page.ts";
 import { parseRelayRequest, printRelayResponse } from "../../../../../kernel/boundary/status/relay.ts";
@@ -20,7 +17,7 @@ import { parseServerStatus } from "../../../../../kernel/boundary/status/server-
 import type { VPath } from "../../../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
 import { ConnectionDiagnostics } from "../../../../../adapters/client/connection/diagnostics.ts";
-import { findSelfApprovals } from "../../../../../adapters/cli/workflows/doctor/access-check.ts";
+import { findSelfApprovals } from "../../../../../adapters/client/diagnosis/access-check.ts";
 
 const [OWN, OTHER] = ["a".repeat(64), "b".repeat(64)] as const;
 const addressOf = (n: number): string => `10.0.0.${n}:24783`;

@@ -1,6 +1,6 @@
 /** Tests how `status` and `doctor` distinguish a removal that an older server missed from a deployment that only it has. */
 import { expect, test } from "vitest";
-import { findMissedRemovals } from "../../../../../adapters/cli/workflows/cluster/missed-removals.ts";
+import { findMissedRemovals } from "../../../../../adapters/client/diagnosis/missed-removals.ts";
 import type { SurveyedServer } from "../../../../../kernel/client/survey/survey.ts";
 
 const [EARLIER, REMOVED, LATER] = ["2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z", "2026-01-03T00:00:00Z"];

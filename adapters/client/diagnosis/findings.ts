@@ -1,6 +1,6 @@
 /** The checks of `ciruela doctor`, and the types of their results. */
-import { printable } from "../../../client/report/text-formatting.ts";
-import { groupBy, joinNames } from "../../../client/report/format.ts";
+import { printable } from "../report/text-formatting.ts";
+import { groupBy, joinNames } from "../report/format.ts";
 
 /** The names of the checks, in the order in which they are printed. They are also the `check` values of `--json`. */
 export const CHECKS = [

@@ -1,5 +1,5 @@
 /** Determines from the servers' peer lists which running servers list each other, and whose datagrams arrive. */
-import { DEFAULT_LIMITS } from "../../../../kernel/boundary/config.ts";
+import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { BrokenLink, ExaminedServer } from "./cluster-facts.ts";
 
 export type BrokenLinks = {

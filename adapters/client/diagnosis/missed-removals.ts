@@ -2,14 +2,14 @@
  * Finds deleted or expired paths that servers without the `records` feature still serve. In a listing, such a path looks
  * like a deployment that the other servers have missed. Only their history pages show that they have removed it.
  */
-import { parsePathRules } from "../../../../kernel/boundary/status/record-pages.ts";
-import { historyPagePath, type JsonPage } from "../../../../kernel/boundary/status/status-page-parser.ts";
-import { supportsRecords } from "../../../../kernel/client/records/commands.ts";
-import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
-import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
-import { groupBy } from "../../../client/report/format.ts";
-import type { MissedRemoval } from "../../output/notices/missed-removals.ts";
-import { mapConcurrently } from "../../../client/connection/status-client.ts";
+import { parsePathRules } from "../../../kernel/boundary/status/record-pages.ts";
+import { historyPagePath, type JsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
+import { supportsRecords } from "../../../kernel/client/records/commands.ts";
+import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
+import { keyOf, type VPath } from "../../../kernel/core/model/ids.ts";
+import { groupBy } from "../report/format.ts";
+import type { MissedRemoval } from "../report/notices/missed-removals.ts";
+import { mapConcurrently } from "../connection/status-client.ts";
 
 const REMOVAL_PATHS_MAX = 500;
 const REMOVAL_QUERIES_PER_PATH_MAX = 4;

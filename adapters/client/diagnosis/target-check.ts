@@ -1,7 +1,7 @@
 /** The check of `ciruela doctor` that the settings of the project's target suit the cluster as it is now. */
-import { splitHostPort } from "../../../net/dns/host-lookup.ts";
-import { quoted } from "../../../client/report/text-formatting.ts";
-import type { SelectedTarget } from "../../../client/project/target.ts";
+import { splitHostPort } from "../../net/dns/host-lookup.ts";
+import { quoted } from "../report/text-formatting.ts";
+import type { SelectedTarget } from "../project/target.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { type CheckResult, skipped, subjectOf, warning } from "./findings.ts";
 import { identitiesOf } from "./peer-links.ts";

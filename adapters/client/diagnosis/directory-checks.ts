@@ -1,6 +1,6 @@
 /** The checks of `ciruela doctor` that the servers can write to their base directories and start their hooks. */
-import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
-import { printable } from "../../../client/report/text-formatting.ts";
+import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
+import { printable } from "../report/text-formatting.ts";
 import { type ClusterFacts, type ExaminedServer, directoriesOf } from "./cluster-facts.ts";
 import { type CheckResult, failure, groupsOf, listOf, namesOf, skipped, subjectOf } from "./findings.ts";
 

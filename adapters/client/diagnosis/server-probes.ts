@@ -2,10 +2,10 @@
  * The requests of `ciruela doctor` that depend on what the servers have reported: TCP connections between servers, and
  * the signers of the current versions. A server notices neither fault by itself until a deployment or a new peer needs it.
  */
-import { parseRelayResponse, printRelayRequest } from "../../../../kernel/boundary/status/relay.ts";
-import { historyPagePath } from "../../../../kernel/boundary/status/status-page-parser.ts";
-import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
-import { type StatusClient, mapConcurrently } from "../../../client/connection/status-client.ts";
+import { parseRelayResponse, printRelayRequest } from "../../../kernel/boundary/status/relay.ts";
+import { historyPagePath } from "../../../kernel/boundary/status/status-page-parser.ts";
+import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
+import { type StatusClient, mapConcurrently } from "../connection/status-client.ts";
 import type { BrokenLink, ExaminedServer } from "./cluster-facts.ts";
 import { groupsOf } from "./findings.ts";
 import { identitiesOf } from "./peer-links.ts";

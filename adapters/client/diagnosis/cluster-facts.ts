@@ -1,13 +1,10 @@
 /** The facts about a cluster that `examine-cluster.ts` collects and the checks of `ciruela doctor` evaluate. */
-import type {
-  Diagnostics,
-  ListedPeerDiagnostics,
-} from "../../../../kernel/boundary/status/diagnostics-page.ts";
-import type { ServerStatus } from "../../../../kernel/boundary/status/server-status.ts";
-import { type VPath, keyOf } from "../../../../kernel/core/model/ids.ts";
-import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
-import { ConnectionDiagnostics } from "../../../client/connection/diagnostics.ts";
-import type { MissedRemoval } from "../../output/notices/missed-removals.ts";
+import type { Diagnostics, ListedPeerDiagnostics } from "../../../kernel/boundary/status/diagnostics-page.ts";
+import type { ServerStatus } from "../../../kernel/boundary/status/server-status.ts";
+import { type VPath, keyOf } from "../../../kernel/core/model/ids.ts";
+import type { SurveyedServerAccess } from "../connection/access-denials.ts";
+import { ConnectionDiagnostics } from "../connection/diagnostics.ts";
+import type { MissedRemoval } from "../report/notices/missed-removals.ts";
 
 export type ExaminedServer = {
   /** The name under which the server is printed. It is unique in the cluster. */

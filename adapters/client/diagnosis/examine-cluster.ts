@@ -2,30 +2,26 @@
  * Collects the facts that the checks of `ciruela doctor` evaluate. A survey discovers the servers, and each server's
  * status and diagnostics pages are then fetched over the route that the survey found. Nothing is written to a server.
  */
-import { DIAGNOSTICS_ROUTE, parseDiagnostics } from "../../../../kernel/boundary/status/diagnostics-page.ts";
-import { asObject } from "../../../../kernel/boundary/status/json-values.ts";
+import { DIAGNOSTICS_ROUTE, parseDiagnostics } from "../../../kernel/boundary/status/diagnostics-page.ts";
+import { asObject } from "../../../kernel/boundary/status/json-values.ts";
 import {
   parseServerSetup,
   parseServerStatus,
   type ServerStatus,
-} from "../../../../kernel/boundary/status/server-status.ts";
-import { type JsonPage, parsePeersPage } from "../../../../kernel/boundary/status/status-page-parser.ts";
-import type { Address, VPath } from "../../../../kernel/core/model/ids.ts";
-import { openTcpConnection } from "../../../net/proxy/tunnel.ts";
-import { errnoOf } from "../../../process/io/os-error.ts";
-import type { ReadOptions } from "../../args/options.ts";
-import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
-import {
-  createStatusClient,
-  type StatusClient,
-  mapConcurrently,
-} from "../../../client/connection/status-client.ts";
-import { surveyWithRetry } from "../../../client/read/read-image.ts";
-import type { Proxy } from "../../../net/proxy/proxy-url.ts";
-import { findMissedRemovals } from "../cluster/missed-removals.ts";
+} from "../../../kernel/boundary/status/server-status.ts";
+import { type JsonPage, parsePeersPage } from "../../../kernel/boundary/status/status-page-parser.ts";
+import type { Address, VPath } from "../../../kernel/core/model/ids.ts";
+import { openTcpConnection } from "../../net/proxy/tunnel.ts";
+import { errnoOf } from "../../process/io/os-error.ts";
+import type { ReadSettings } from "../settings.ts";
+import type { SurveyedServerAccess } from "../connection/access-denials.ts";
+import { createStatusClient, type StatusClient, mapConcurrently } from "../connection/status-client.ts";
+import { surveyWithRetry } from "../read/read-image.ts";
+import type { Proxy } from "../../net/proxy/proxy-url.ts";
+import { findMissedRemovals } from "./missed-removals.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { findBlockedTcpLinks, findUnauthorisedPaths } from "./server-probes.ts";
-import { groupBy } from "../../../client/report/format.ts";
+import { groupBy } from "../report/format.ts";
 
 /** The survey has already reached these servers, so a slow response is no reason to give up on one. */
 const PAGE_TIMEOUT_MS = 10_000;
@@ -33,7 +29,7 @@ const PAGE_TIMEOUT_MS = 10_000;
 /** @param probes false to skip the probes of ports, links and signatures, which a prediction does not need */
 export async function examineCluster(
   path: VPath | null,
-  options: Pick<ReadOptions, "entryPoints" | "access" | "deadlineMs">,
+  options: Pick<ReadSettings, "entryPoints" | "access" | "deadlineMs">,
   probes = true,
 ): Promise<ClusterFacts> {
   const { entryPoints, access } = options;

@@ -1,9 +1,9 @@
 /** The warning of `status` and `doctor` about older servers that still serve a deleted or expired path. */
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
-import { groupBy, joinNames } from "../../../client/report/format.ts";
-import { createServerNames } from "../../../client/report/server-names.ts";
-import { printable } from "../../../client/report/text-formatting.ts";
+import { groupBy, joinNames } from "../format.ts";
+import { createServerNames } from "../server-names.ts";
+import { printable } from "../text-formatting.ts";
 
 export type MissedRemoval = { readonly path: VPath; readonly servers: readonly SurveyedServer[] };
 type RemovalWarning = Pick<MissedRemoval, "servers"> & { readonly message: string; readonly remedy: string };

@@ -1,8 +1,8 @@
 /** The check of `ciruela doctor` that the destination exists, and that one of the user's keys may deploy to it. */
-import { keyOf, levelOf, type VPath } from "../../../../kernel/core/model/ids.ts";
-import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
-import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
-import { printable } from "../../../client/report/text-formatting.ts";
+import { keyOf, levelOf, type VPath } from "../../../kernel/core/model/ids.ts";
+import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
+import { printFingerprint } from "../../crypto/ssh-keys/public-keys.ts";
+import { printable } from "../report/text-formatting.ts";
 import { type ClusterFacts, type ExaminedServer, directoriesOf } from "./cluster-facts.ts";
 import {
   type CheckResult,

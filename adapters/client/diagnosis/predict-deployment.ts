@@ -2,19 +2,19 @@
  * Predicts whether a deployment can succeed, for `ciruela doctor` and `ciruela sync --dry-run`. A finding that has a
  * reason code would make it fail. A server that does not report a fact is assumed to accept the deployment.
  */
-import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts";
-import { unmetCounts } from "../../../../kernel/client/upload/uploader.ts";
-import { keyOf } from "../../../../kernel/core/model/ids.ts";
-import { pluralise } from "../../../plural.ts";
-import type { ClusterOptions } from "../../args/options.ts";
-import { printable, quoted } from "../../../client/report/text-formatting.ts";
+import { NOT_SET } from "../../../kernel/boundary/status/diagnostics-page.ts";
+import { unmetCounts } from "../../../kernel/client/upload/uploader.ts";
+import { keyOf } from "../../../kernel/core/model/ids.ts";
+import { pluralise } from "../../plural.ts";
+import type { UploadSettings } from "../settings.ts";
+import { printable, quoted } from "../report/text-formatting.ts";
 import { checkAccess, type UserKey } from "./access-check.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { checkHooks } from "./directory-checks.ts";
 import { type CheckResult, failure, type Finding, groupsOf, namesOf, subjectOf } from "./findings.ts";
 import { findStrayHosts, type TargetSettings } from "./target-check.ts";
 
-export type PlannedDeployment = Pick<ClusterOptions, "confirm"> & {
+export type PlannedDeployment = Pick<UploadSettings, "confirm"> & {
   /** Null if the keys cannot be loaded without a prompt. */
   readonly keys: readonly UserKey[] | null;
   readonly replaces: boolean;
@@ -24,7 +24,7 @@ export type PlannedDeployment = Pick<ClusterOptions, "confirm"> & {
   /** The target that supplies these settings, unless they are options. */
   readonly target?: TargetSettings | undefined;
   /** The success rule that applies without `confirm`. */
-  readonly early?: Pick<ClusterOptions, "earlyHosts" | "earlyShare">;
+  readonly early?: Pick<UploadSettings, "earlyHosts" | "earlyShare">;
   readonly canaryMachines?: readonly (string | null)[];
 };
 
