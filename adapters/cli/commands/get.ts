@@ -1,10 +1,7 @@
 /** `ciruela get`: downloads a whole image into a new local directory. */
 import { randomBytes } from "node:crypto";
-import { existsSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
-import { IMAGE_NAME_BYTES_MAX } from "../../../kernel/reconciliation/image-name.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
-import { errnoOf } from "../../process/io/os-error.ts";
 import { defineCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { withTrustedKeys } from "../session/load-credentials.ts";
@@ -15,12 +12,9 @@ import { parseReadArguments } from "../args/path-arguments.ts";
 import { DIR_OPTION, readOptions, required } from "../args/options.ts";
 import { READ_STATUSES, printOrigin, VERIFICATION_REMARK } from "../output/entry-output.ts";
 import { readImage } from "../../client/read/read-image.ts";
-import { isInRemovedWorkingDirectory } from "../../client/local/working-directory.ts";
 import { pluralise } from "../../plural.ts";
-import { IS_WINDOWS } from "../../process/platform.ts";
-import { KIND_EXECUTABLE } from "../../../kernel/core/index/packed.ts";
 import { failRead } from "../output/failures.ts";
-import { printWarning } from "../../client/report/reporter.ts";
+import { validateOutputDirectory, warnAboutLostExecutableBits } from "../../client/local/output-directory.ts";
 
 export default defineCommand({
   options: {
@@ -58,11 +52,7 @@ export default defineCommand({
     if (!result.ok) return failRead(command, reporter, path, result);
     await printOrigin(reporter, command, result, trust);
     const { totalBytes, entryCount, image } = result.index;
-    const executables = IS_WINDOWS ? result.index.kinds.filter((kind) => kind === KIND_EXECUTABLE).length : 0;
-    if (executables > 0) {
-      const message = `${pluralise(executables, "file is", "files are")} executable on the servers, but Windows has no such bit: deploying this copy to ${path} keeps the bits, but another path needs --executable`;
-      printWarning(reporter, { reason: "executable_bits", message });
-    }
+    warnAboutLostExecutableBits(path, result.index, reporter);
     reporter.data(
       `${quoted(output)}: ${pluralise(entryCount, "entry", "entries")}, ${formatBytes(totalBytes)}`,
       jsonObject("fetched", { output, image, entries: entryCount, bytes: totalBytes }),
@@ -70,20 +60,3 @@ export default defineCommand({
     return SYSEXIT.ok;
   }),
 });
-
-/** Returns the reason why the output directory cannot be created, or null if it can be. */
-function validateOutputDirectory(output: string): string | null {
-  if (isInRemovedWorkingDirectory(output))
-    return "cannot be created: the working directory was removed; change to another directory";
-  const target = resolve(output);
-  if (Buffer.byteLength(basename(target)) > IMAGE_NAME_BYTES_MAX || basename(target) === "")
-    return "is not a valid directory name: choose another name";
-  if (existsSync(target)) return "already exists: choose a new directory";
-  try {
-    return statSync(dirname(target)).isDirectory()
-      ? null
-      : "cannot be created: its parent is not a directory";
-  } catch (error) {
-    return `cannot be created: its parent directory cannot be used (${errnoOf(error)}): create it first`;
-  }
-}

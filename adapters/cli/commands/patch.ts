@@ -1,38 +1,28 @@
 /**
  * `ciruela patch`: changes several files of a deployed image atomically.
  *
- * The command downloads and verifies the index, applies the changes to it, and uploads the result as one conditional
- * replace. The client needs only the files that `--put` adds.
- * `kernel/client/update/change.ts` decides when to read, upload and redo.
+ * This file supplies the local files and prints the result. `adapters/client/patch/apply-patch.ts` does the rest.
  */
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { Option } from "commander";
-import { applyChange, type PreparedChange } from "../../../kernel/client/update/change.ts";
 import type { BaseVersion } from "../../../kernel/client/update/read-base.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
-import { adoptWrittenFiles } from "../../../kernel/core/index/retain-manifest.ts";
 import { differencesBetween } from "../../../kernel/core/index/trees/difference.ts";
-import { applyEdits, type EditResult } from "../../../kernel/core/index/trees/edit.ts";
-import { overlay } from "../../../kernel/core/index/trees/overlay.ts";
-import { BLOCK_BYTES } from "../../../kernel/core/index/packed.ts";
-import { legacyRequestsOf } from "../../../kernel/core/index/blocks/legacy-requests.ts";
+import type { EditResult } from "../../../kernel/core/index/trees/edit.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import { okResult, errorResult, type ErrorResult } from "../../../kernel/core/base/result.ts";
-import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { byteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { openReadStream } from "../../process/io/open-read-stream.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
-import { removeQuietly } from "../../disk/remove-directory.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import { DEFAULT_STATUSES, SYSEXIT, type SysexitReason } from "../session/exit-status.ts";
+import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
 import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
-import { CHANGE_REASONS, READ_REASONS, formatReasonText } from "../../client/report/reason-codes.ts";
 import { formatBytes, quoted, shortId, textOfPath } from "../../client/report/text-formatting.ts";
-import { displayId, type Reporter } from "../../client/report/reporter.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseSingleCluster } from "../args/hosts.ts";
 import {
@@ -47,8 +37,6 @@ import {
   type OptionValues,
   CHANGE_OPTIONS,
 } from "../args/options.ts";
-import { checkSignerOfRead, describeRefusedBase } from "../../client/trust/check-base-signer.ts";
-import { scanDirectoryIndex, buildIndex } from "../../client/local/local-index.ts";
 import { awaitRescan } from "../workflows/patch/local-snapshot.ts";
 import {
   type PatchChange,
@@ -56,42 +44,20 @@ import {
   parsePatchChange,
   parseChangesFile,
 } from "../workflows/patch/patch-changes.ts";
-import {
-  expandPatch,
-  type ExpandedPatch,
-  stagePatchFiles,
-  stageRequestedFiles,
-} from "../workflows/patch/patch-staging.ts";
+import { expandPatch, type ExpandedPatch, stagePatchFiles } from "../workflows/patch/patch-staging.ts";
 import {
   suspiciousNameHint,
   findSuspiciousSource,
   findSuspiciousTarget,
 } from "../workflows/patch/suspicious-names.ts";
-import {
-  createReplaceSession,
-  formatOldImageMismatch,
-  replaceSettingsOf,
-  reportRedo,
-} from "../../client/update/conditional-replace.ts";
-import { locally, runUpdateRoutine } from "../../client/update/run-routine.ts";
-import {
-  isWriteError,
-  runWithCleanup,
-  createTemporaryDirectory,
-  formatTemporaryFileError,
-} from "../../client/local/temporary-directory.ts";
 import { createTreeFilters, type TreeFilterFactory } from "../workflows/patch/tree-filter.ts";
-import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../../client/trust/trusted-keys.ts";
-import { copyFromVersion } from "../../client/blocks/copy-version.ts";
-import { areAllServersLegacy } from "../../client/upload/legacy-servers.ts";
-import { UnstageablePath } from "../../client/local/staged-paths.ts";
 import { warnAboutUnmarkedPrograms } from "../../client/local/unmarked-programs.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 import { findFile } from "../../../kernel/core/index/accessors.ts";
-import { formatSuperseded } from "../../client/report/notices/upload-messages.ts";
 import { parseDestination } from "../../client/input/paths.ts";
 import { printDifferences } from "../output/entry-changes.ts";
-import { failRead, replaceExitStatusOf, failWithReason } from "../output/failures.ts";
+import { replaceExitStatusOf, failWithReason } from "../output/failures.ts";
+import { applyPatch, formatEdit, type PatchPlan, type PatchStep } from "../../client/patch/apply-patch.ts";
 
 const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 
@@ -100,13 +66,10 @@ type PatchRun = {
   readonly command: PatchCommand;
   readonly reporter: Reporter;
   readonly changes: readonly PatchChange[];
-  readonly trust: TrustPolicy;
   readonly filterTree: TreeFilterFactory;
   expanded: ExpandedPatch;
   /** The number of the current scan of the local files. A scan is repeated if a file changes during it. */
   scans: number;
-  /** The staging directory of the current attempt. */
-  directory: string | null;
 };
 type ChangeArguments = readonly { readonly name: string; readonly text: string }[];
 
@@ -187,96 +150,61 @@ async function patch(
   const filterTree = createTreeFilters(command, reporter);
   const first = await expandPatch(changes, undefined, filterTree);
   if (!first.ok) return failWithReason(reporter, "source", first.detail);
-  const trust = await loadTrustPolicy(command, command.path, keys);
-  if (!trust.ok) return failWithReason(reporter, "keys", trust.detail);
-  const run: PatchRun = {
-    filterTree,
-    command,
-    reporter,
-    changes,
-    trust: trust.value,
-    expanded: first.value,
-    scans: 1,
-    directory: null,
-  };
-  return runWithCleanup(
-    () => applyPatch(run, keys),
-    () => removeStagingDirectory(run),
-  );
+  const run: PatchRun = { filterTree, command, reporter, changes, expanded: first.value, scans: 1 };
+  const changeAt = (edit: number): PatchChange | undefined => changes[run.expanded.changeOf[edit] ?? 0];
+  const result = await applyPatch(command, reporter, keys, {
+    async editsFor({ index }) {
+      const suspiciousName = findSuspiciousTarget(changes, index);
+      if (suspiciousName === null) return okResult(run.expanded.edits);
+      return errorResult("usage", `--changes ${quoted(command.changesFile ?? "")}: ${suspiciousName}`);
+    },
+    describeEdit: (edit) => formatChange(changeAt(edit)),
+    stage: (edited, directory, base) => stageLocalFiles(run, base, edited, directory),
+    rewriteReport: (report) => rewriteScanReport(report, command.path, run.expanded),
+  });
+  switch (result.kind) {
+    case "failed":
+      return failWithReason(reporter, result.code, result.message);
+    case "refused":
+      return reporter.fail(result.code, result.message, SYSEXIT.data);
+    case "inapplicable":
+      return result.code === "no_such_entry"
+        ? reporter.fail(
+            result.code,
+            result.message + suspiciousNameHint(changeAt(result.edit)),
+            SYSEXIT.noInput,
+          )
+        : reporter.fail(result.code, result.message, SYSEXIT.data);
+    case "unscannable":
+      return reporter.fail(result.code, result.message, SYSEXIT.local);
+    case "superseded":
+      return reporter.fail(result.code, result.message, SYSEXIT.again, { winner: result.winner });
+    case "planned":
+      return printPlan(result, reporter);
+    case "uploaded":
+      return replaceExitStatusOf(result.upload);
+    default:
+      return unreachable(result);
+  }
 }
 
-async function applyPatch(run: PatchRun, keys: readonly SigningKey[]): Promise<number> {
-  const { command, reporter } = run;
-  const { path, redo, oldImage } = command;
-  const session = createReplaceSession(command, {
-    keys,
-    reporter,
-    trust: () => run.trust,
-    connections: 1,
-    rewriteReport: (report) => rewriteScanReport(report, path, run.expanded),
-  });
-  const settings = {
-    ...replaceSettingsOf(command),
-    redo,
-    oldImage,
-    ...(command.dryRun ? { waitMs: 0 } : {}),
-  };
-  const change = await runUpdateRoutine(
-    applyChange(settings, {
-      prepare: (base) => locally(() => stagePatch(run, base)),
-      beforeRedo(attempt) {
-        session.reportFinished(attempt.result);
-        // A competing deployment won but already contains our edits. Drop the edits, so that a rename is not applied
-        // twice, and retry only to collect the servers' confirmations.
-        if (attempt.isIncluded) run.expanded = { ...run.expanded, edits: [], entries: new Map() };
-        reportRedo(reporter, path, attempt);
-      },
-    }),
-    session.performers,
-  );
-  if (change.kind === "exit") return change.exit;
-  if (change.kind === "unreadable") return failRead(command, reporter, path, change.error);
-  if (change.kind === "revoked") {
-    const { code, message } = await describeRefusedBase(path, change.base);
-    return reporter.fail(code, message, SYSEXIT.data);
-  }
-  if (change.kind === "mismatch") {
-    const winner = change.current;
-    return reporter.fail("superseded", formatOldImageMismatch(command, winner), SYSEXIT.again, { winner });
-  }
-  session.reportResult(change.result, change.base);
-  const { outcome } = change.result;
-  if (!("by" in outcome)) return replaceExitStatusOf(change.result);
-  const message = `${formatSuperseded(path, displayId(reporter, outcome.by))}: run the command again, or use --redo`;
-  return reporter.fail("superseded", message, SYSEXIT.again, { winner: outcome.by });
-}
-
-/** Applies the changes to a version, and copies the local files that they need to a new staging directory. */
-async function stagePatch(run: PatchRun, base: BaseVersion): Promise<PreparedChange<number>> {
-  const { command, reporter, expanded } = run;
-  const fail = (code: SysexitReason, message: string): PreparedChange<number> => ({
-    kind: "exit",
-    exit: failWithReason(reporter, code, message),
-  });
-  const edited = editBaseVersion(run, base);
-  if (typeof edited === "number") return { kind: "exit", exit: edited };
-  const refusal = await checkSignerOfRead(trustScopeOf(command, command.path), base, run.trust, reporter);
-  if (refusal !== null) return fail("not_signed", refusal);
-  removeStagingDirectory(run);
-  const temporary = createTemporaryDirectory("ciruela-patch-");
-  if (!temporary.ok) return fail(temporary.code, temporary.detail);
-  const directory = temporary.value;
-  run.directory = directory;
+async function stageLocalFiles(
+  run: PatchRun,
+  base: BaseVersion,
+  edited: EditResult,
+  directory: string,
+): Promise<PatchStep<null>> {
+  const { reporter, expanded } = run;
   const staged = await stagePatchFiles(edited, expanded, directory, run.scans);
-  if (!staged.ok) return fail(staged.code, staged.detail);
+  if (!staged.ok) return staged;
   if (staged.value !== null) {
     // A local file changed while it was being copied.
     const message = await awaitRescan(staged.value, run.scans++, reporter);
-    if (message !== null) return fail("source_changed", message);
+    if (message !== null) return errorResult("source_changed", message);
     const rescanned = await expandPatch(run.changes, expanded, run.filterTree);
-    if (!rescanned.ok) return fail("source", rescanned.detail);
+    if (!rescanned.ok) return rescanned;
     run.expanded = rescanned.value;
-    return { kind: "retry" };
+    return "retry";
   }
   run.scans = 1;
   if (IS_WINDOWS) {
@@ -288,39 +216,7 @@ async function stagePatch(run: PatchRun, base: BaseVersion): Promise<PreparedCha
       reporter,
     );
   }
-  if (command.dryRun) return { kind: "exit", exit: await dryRun(base, edited, directory, reporter) };
-  const missing = await stageForLegacyServers(command, base, edited, directory);
-  if (missing !== null) return fail(missing.code, missing.detail);
-  const baseText = { text: base.text, runs: edited.runs };
-  return { kind: "ready", source: { source: directory as RootName, base: edited.base, baseText } };
-}
-
-/** Applies the changes to the index of a version. If that is impossible, reports why and returns the exit status. */
-function editBaseVersion(
-  { command, reporter, changes, expanded }: PatchRun,
-  { index }: BaseVersion,
-): EditResult | number {
-  const { path, changesFile } = command;
-  if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
-    return failRead(command, reporter, path, errorResult("unsupported"));
-  const suspiciousName = findSuspiciousTarget(changes, index);
-  if (suspiciousName !== null)
-    return failWithReason(reporter, "usage", `--changes ${quoted(changesFile ?? "")}: ${suspiciousName}`);
-  const edited = applyEdits(index, expanded.edits);
-  if (edited.ok) return edited.value;
-  const change = changes[expanded.changeOf[Number(edited.detail)] ?? 0];
-  const advice = edited.code === "no_such_entry" ? suspiciousNameHint(change) : "";
-  const message = `${path}: ${formatChange(change)}: ${edited.code}: ${formatReasonText(CHANGE_REASONS[edited.code])}${advice}`;
-  return reporter.fail(
-    edited.code,
-    message,
-    edited.code === "no_such_entry" ? SYSEXIT.noInput : SYSEXIT.data,
-  );
-}
-
-function removeStagingDirectory(run: PatchRun): void {
-  if (run.directory !== null) removeQuietly(run.directory);
-  run.directory = null;
+  return okResult(null);
 }
 
 /** Returns the changes from the command line followed by those in the `--changes` file, or an error message. */
@@ -338,61 +234,26 @@ async function loadChanges({ changes, changesFile }: PatchCommand): Promise<read
   }
 }
 
-async function dryRun(
-  { index }: BaseVersion,
-  { base }: EditResult,
-  directory: string,
-  reporter: Reporter,
-): Promise<number> {
-  const staged = await scanDirectoryIndex(directory);
-  if (!staged.ok) return reporter.fail("source", staged.detail, SYSEXIT.local);
-  const patchedIndex = await buildIndex(adoptWrittenFiles(overlay(base, staged.value), index, staged.value));
+function printPlan({ index, patchedIndex, stagedBytes }: PatchPlan, reporter: Reporter): number {
   printDifferences(differencesBetween(index, patchedIndex), reporter);
   if (reporter.terminal !== undefined) {
     const change = `from ${shortId(index.image)} to ${shortId(patchedIndex.image)}`;
-    const size = `${formatBytes(staged.value.totalBytes)} of local files`;
+    const size = `${formatBytes(stagedBytes)} of local files`;
     reporter.terminal.conclude([
       `Dry run: would change the version ${change} (${size}). Nothing was changed.`,
     ]);
     return SYSEXIT.ok;
   }
-  const amount = `${pluralise(staged.value.totalBytes, "byte")} read from local files`;
+  const amount = `${pluralise(stagedBytes, "byte")} read from local files`;
   reporter.note(
     `the version would change from ${index.image} to ${patchedIndex.image}; ${amount}`,
     jsonObject("dry_run of patch", {
       image: patchedIndex.image,
       old_image: index.image,
-      bytes: staged.value.totalBytes,
+      bytes: stagedBytes,
     }),
   );
   return SYSEXIT.ok;
-}
-
-/**
- * Stages renamed, copied and newly executable files, because 0.6.12 servers request them from the client. Returns null
- * on success.
- */
-async function stageForLegacyServers(
-  command: PatchCommand,
-  { index, text, entryPoints }: BaseVersion,
-  { base, runs }: EditResult,
-  directory: string,
-): Promise<ErrorResult<"unreachable" | "local_disk"> | null> {
-  const { path } = command;
-  const files = legacyRequestsOf(base, index, runs);
-  const before = { path, index, text, entryPoints };
-  if (files.length === 0 || !(await areAllServersLegacy(before, command))) return null;
-  try {
-    const isRead = await copyFromVersion(before, command, (copy) =>
-      stageRequestedFiles(base, files, directory, copy),
-    );
-    if (isRead) return null;
-    return errorResult("unreachable", `${path}: unreachable: ${formatReasonText(READ_REASONS.unreachable)}`);
-  } catch (error) {
-    if (error instanceof UnstageablePath) return errorResult("local_disk", error.message);
-    if (isWriteError(error)) return errorResult("local_disk", formatTemporaryFileError(error));
-    throw error;
-  }
 }
 
 /**
@@ -411,17 +272,6 @@ function rewriteScanReport(
 
 function formatChange(change: PatchChange | undefined): string {
   if (change === undefined) return "a change";
-  switch (change.kind) {
-    case "put":
-      return `put ${quoted(textOfPath(change.local))} ${quoted(textOfPath(change.path))}`;
-    case "rename":
-    case "copy":
-      return `${change.kind} ${quoted(textOfPath(change.from))} ${quoted(textOfPath(change.to))}`;
-    case "remove":
-      return `remove ${quoted(textOfPath(change.path))}`;
-    case "set_exec":
-      return `${change.executable ? "set" : "clear"}-exec ${quoted(textOfPath(change.path))}`;
-    default:
-      return unreachable(change);
-  }
+  if (change.kind !== "put") return formatEdit(change);
+  return `put ${quoted(textOfPath(change.local))} ${quoted(textOfPath(change.path))}`;
 }

@@ -1,12 +1,11 @@
 /** Runs `promote`, `rollback` or `release`, prints the plan of a dry run, and returns the exit status. */
 import type { DeploymentOutcome } from "../../../kernel/client/deployment/outcome.ts";
 import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
-import { okResult } from "../../../kernel/core/base/result.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { DeploymentCommand } from "../../client/deployment/command.ts";
 import { deploy } from "../../client/deployment/deploy.ts";
 import { describeRelease } from "../../client/deployment/notices.ts";
-import { changesBetween, readChanges, changeTotalsOf } from "../../client/read/version-diff.ts";
+import { changeTotalsOf } from "../../client/read/version-diff.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { describeDryRun, describeDerivedImage } from "../../client/report/operation-messages.ts";
 import { type Reporter, displayId } from "../../client/report/reporter.ts";
@@ -50,17 +49,16 @@ export async function runPathCommand(
 
 async function previewRelease(
   command: PathCommand,
-  { plan, trees }: Extract<DeploymentOutcome, { kind: "release_planned" }>,
+  planned: Extract<DeploymentOutcome, { kind: "release_planned" }>,
   keyCount: number,
   reporter: Reporter,
 ): Promise<number> {
+  const { plan } = planned;
   const [{ path }, { history, target }] = [command, plan];
   let totals: string | null = null;
   if (command.intent === "rollback") {
-    const from = history.versions.find(({ image }) => image === plan.from && plan.action !== "restore");
-    const changes = trees
-      ? okResult(changesBetween(...trees))
-      : await readChanges(command, from ?? target, target);
+    const { previewReleaseChanges } = await import("../../client/deployment/preview.ts");
+    const { from, changes } = await previewReleaseChanges(command, planned);
     if (!changes.ok)
       return reporter.fail(changes.code, changes.detail, planExitStatusOf(changes.code), { path });
     const required = Math.max(1, ...history.responding.map(({ rules }) => rules?.requiredSignatures ?? 1));

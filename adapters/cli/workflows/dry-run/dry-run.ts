@@ -3,27 +3,14 @@
  * has, and which files would be added, changed and removed.
  */
 import type { DirectoryUpload, DeploymentOptions } from "../../../../kernel/client/deployment/request.ts";
-import { filesOf } from "../../../../kernel/client/deployment/retain/retain-plan.ts";
-import { previewBuild } from "../../../../kernel/client/deployment/run.ts";
-import { okResult, type Result } from "../../../../kernel/core/base/result.ts";
 import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/core/index/packed.ts";
-import {
-  fileCount,
-  hashOfBlock,
-  kindOf,
-  locateBlock,
-  pathOf,
-  sizeOf,
-} from "../../../../kernel/core/index/accessors.ts";
+import { hashOfBlock, kindOf, locateBlock } from "../../../../kernel/core/index/accessors.ts";
 import { type ClusterJob, SOURCE_EMPTY } from "../../../../kernel/client/upload/uploader.ts";
-import { readManifest } from "../../../../kernel/core/index/retain-manifest.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import type { DeploymentCommand } from "../../../client/deployment/command.ts";
-import { describeRefusal } from "../../../client/deployment/refusals.ts";
 import { DeploymentSession } from "../../../client/deployment/session.ts";
 import { formatUtcTime } from "../../../client/report/notices/record-messages.ts";
-import type { ClientErrorCode } from "../../../client/report/reason-codes.ts";
 import { discoverSigningKeys, findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
 import { readPipes } from "../../../crypto/ssh-keys/piped-keys.ts";
 import type { SigningKey } from "../../../crypto/ssh-keys/private-keys.ts";
@@ -32,8 +19,7 @@ import { EXIT } from "../../session/exit-status.ts";
 import { scanDirectoryIndex, buildIndex } from "../../../client/local/local-index.ts";
 import { type ExclusionOptions } from "../../../client/local/source-exclusions.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
-import { readSourceOf } from "../../../client/read/read-image.ts";
-import { changesBetween, changeTotalsOf, type EntryChange } from "../../../client/read/version-diff.ts";
+import { changesBetween, changeTotalsOf } from "../../../client/read/version-diff.ts";
 import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
 import { renderSyncPreview } from "../../output/terminal/sync-preview.ts";
 import { formatBytes, quoted, printable } from "../../../client/report/text-formatting.ts";
@@ -43,18 +29,11 @@ import {
   planUploadExecutables,
   type ExecutableOptions,
 } from "../../../client/upload/plan-executables.ts";
-import { examineCluster } from "../../../client/diagnosis/examine-cluster.ts";
-import { formatReadError } from "../../../client/read/read-errors.ts";
 import { entryChangeToJson, formatChangeTotals, formatEntryChange } from "../../output/entry-changes.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
 import { describeDenial } from "../../../client/connection/diagnostics.ts";
-import type { ClusterFacts } from "../../../client/diagnosis/cluster-facts.ts";
-import { predictDeployment } from "../../../client/diagnosis/predict-deployment.ts";
-import { keyOf, type MachineId } from "../../../../kernel/core/model/ids.ts";
 import type { ClusterOptions } from "../../args/options.ts";
-import { suggestRetain } from "../../../client/upload/retain-hint.ts";
-
-const READ_TIMEOUT_MS = 30_000;
+import { previewDeployment } from "../../../client/deployment/preview.ts";
 
 type PreviewSettings = ClusterOptions & DeploymentOptions;
 type SyncCommand = PreviewSettings &
@@ -138,41 +117,29 @@ async function previewUpload(
 ): Promise<boolean> {
   const { path, source, mode } = job;
   const { name } = cluster;
-  const from = readSourceOf(command, READ_TIMEOUT_MS, cluster);
-  const facts = await examineCluster(path, from, false);
-  const servers = facts.servers.map(({ survey }) => survey);
-  const target = { path, cluster, upload: job };
-  const planned = await session.run((request, host) => previewBuild(request, host, target, build));
-  const { current: currentRead, next } = planned;
-  const old = currentRead.ok ? currentRead.index : null;
-  const index = next === build ? build : await buildIndex(next);
-  const plan =
-    "refusal" in planned.job
-      ? await describeRefusal(await session.contextOf(target), planned.job.refusal)
-      : okResult(planned.job.canary?.steps.flat() ?? []);
-  if (!command.retention && mode === "replace" && old !== null && readManifest(old) === null)
-    suggestRetain(reporter, path, { older: old, newer: build }, "would delete");
+  const planned = await previewDeployment(
+    command,
+    { path, cluster, upload: job },
+    build,
+    { keys, session },
+    reporter,
+  );
+  const {
+    servers,
+    hasResponded,
+    old,
+    index,
+    changes,
+    needsAllowEmpty,
+    obstacle,
+    conflict,
+    failure,
+    requiredKeys,
+  } = planned;
   const counts = countEntries(build);
   const newBytes = countNewBytes(index, old);
   const changed = old === null ? null : changesBetween(old, index).length;
   const uploadName = formatUploadName({ cluster: name, path });
-  const needsAllowEmpty =
-    mode === "replace" &&
-    !command.allowEmpty &&
-    filesOf(build).length === 0 &&
-    old !== null &&
-    fileCount(old) > 0;
-  // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
-  const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
-  const isKnown = currentRead.ok || currentRead.code === "nothing_there";
-  if (hasResponded && !isKnown)
-    reporter.note(
-      `warning: cannot list the files that would change: ${formatReadError(uploadName, currentRead, command.access.diagnostics)}`,
-    );
-  const obstacle = isKnown ? findObstacle(job, index, old) : null;
-  const code = mode === "append" ? "already_exists" : "replace_doesnt_match_index";
-  const conflict = obstacle === null || mode === "append_weak" ? null : { code, detail: obstacle };
-  const failure = predictFailure(command, job, facts, keys, plan) ?? conflict;
   if (failure !== null) {
     const message = `the upload would fail: ${failure.detail}`;
     printWarning(reporter, { reason: "would_fail", cause: failure.code, message, cluster: name, path });
@@ -180,18 +147,13 @@ async function previewUpload(
   const { expiresMs = null } = command;
   if (expiresMs !== null && failure === null && obstacle === null)
     reporter.note(`note: ${printable(path)} would expire at ${formatUtcTime(Date.now() + expiresMs)}`);
-  const required = Math.max(
-    1,
-    ...facts.up.map(({ settings }) => Number(settings.get(keyOf(path))?.["required-signatures"]) || 1),
-  );
-  if (required > Math.max(1, keys.length))
+  if (requiredKeys > Math.max(1, keys.length))
     reporter.note(
-      `note: ${printable(path)} needs ${required} keys, and a dry run does not check the approvals`,
+      `note: ${printable(path)} needs ${requiredKeys} keys, and a dry run does not check the approvals`,
     );
   const failureCode = failure?.code ?? (isUnusable ? "keys" : null);
   const predicted = failureCode === null ? null : `the upload would fail (${failureCode})`;
   const failureText = failure !== null && failure === conflict ? obstacle : predicted;
-  const changes = !isKnown ? null : obstacle === null ? listChanges(old === null ? build : index, old) : [];
   const changeLines = (changes ?? []).map(formatEntryChange);
   const totals = changes === null ? null : formatChangeTotals(changeTotalsOf(changes));
   if (reporter.terminal !== undefined) {
@@ -251,63 +213,6 @@ async function previewUpload(
   const outcome = failureText ?? (totals === null ? null : (obstacle ?? totals));
   if (outcome !== null) reporter.note(`${uploadName}: ${outcome}; nothing was changed`);
   return hasResponded;
-}
-
-/** The reason code and the message with which the upload would fail. */
-type PredictedFailure = { readonly code: string; readonly detail: string };
-
-/**
- * Predicts why an upload would fail, with the checks of `doctor` and the planner.
- *
- * @param plan the machine IDs of the canaries, or the refusal
- * @param keys the user's keys, or none if they are unknown
- */
-function predictFailure(
-  command: PreviewSettings,
-  job: DirectoryUpload,
-  cluster: ClusterFacts,
-  keys: readonly SigningKey[],
-  plan: Result<readonly MachineId[], ClientErrorCode>,
-): PredictedFailure | null {
-  const prediction = predictDeployment(cluster, {
-    keys: keys.length > 0 ? keys : null,
-    replaces: job.mode === "replace",
-    confirm: command.confirm,
-    expires: (command.expiresMs ?? null) !== null,
-    environment: command.record?.environment ?? null,
-    canaryMachines: plan.ok ? plan.value : [],
-    // A conditional change and `--append-weak` do not wait for servers that are down.
-    early: job.oldImage === null && job.mode !== "append_weak" ? command : { earlyHosts: 1, earlyShare: 0 },
-  });
-  for (const { code, message, remedy } of Object.values(prediction).flatMap(({ findings }) => findings))
-    if (code !== undefined && cluster.up.length > 0) return { code, detail: `${message}: ${remedy}` };
-  return plan.ok || plan.code === "unreachable" ? null : plan;
-}
-
-/** Explains why the servers would keep their current version, or returns null if the upload may replace it. */
-function findObstacle(
-  { mode, oldImage }: DirectoryUpload,
-  index: PackedIndex,
-  old: PackedIndex | null,
-): string | null {
-  if (old?.image === index.image) return null;
-  if (mode !== "replace")
-    return old === null
-      ? null
-      : `the path already has another version, which ${mode === "append" ? "--append" : "--append-weak"} does not replace`;
-  return oldImage === null || oldImage === old?.image ? null : "the current version is not the expected one";
-}
-
-/** Lists the changes to the current version. Removals come last, where a long list cannot hide them. */
-function listChanges(index: PackedIndex, old: PackedIndex | null): readonly EntryChange[] {
-  const isRemoval = ({ kind }: EntryChange): boolean => kind === "missing" || kind === "expired";
-  if (old !== null)
-    return changesBetween(old, index).toSorted((a, b) => Number(isRemoval(a)) - Number(isRemoval(b)));
-  const entries = Array.from({ length: index.entryCount }, (_, at): EntryChange => {
-    const isFile = kindOf(index, at) !== KIND_DIRECTORY && kindOf(index, at) !== KIND_LINK;
-    return { kind: "extra", path: pathOf(index, at), before: null, after: isFile ? sizeOf(index, at) : null };
-  });
-  return entries.filter(({ path }) => path !== "/");
 }
 
 function countEntries(index: PackedIndex): { files: number; directories: number; links: number } {

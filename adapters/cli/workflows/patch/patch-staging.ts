@@ -5,10 +5,6 @@
 import { type PathLike, readlinkSync, symlinkSync, writeFileSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import type { TreeEdit, EditResult } from "../../../../kernel/core/index/trees/edit.ts";
-import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
-import { KIND_EXECUTABLE } from "../../../../kernel/core/index/packed.ts";
-import type { LegacyFileRequest } from "../../../../kernel/core/index/blocks/legacy-requests.ts";
-import { kindOf, pathOf } from "../../../../kernel/core/index/accessors.ts";
 import { type Result, okResult, errorResult } from "../../../../kernel/core/base/result.ts";
 import { type ByteString, byteString, bytesOf } from "../../../../kernel/core/base/text.ts";
 import { openReadStream } from "../../../process/io/open-read-stream.ts";
@@ -26,7 +22,6 @@ import {
 import type { PatchChange } from "./patch-changes.ts";
 import { isWriteError, formatTemporaryFileError } from "../../../client/local/temporary-directory.ts";
 import { quoted, textOfPath } from "../../../client/report/text-formatting.ts";
-import type { BlockCopier } from "../../../client/blocks/copy-version.ts";
 import { setExecutable } from "../../../disk/portable/file-modes.ts";
 import { createPathStager, UnstageablePath } from "../../../client/local/staged-paths.ts";
 
@@ -233,25 +228,4 @@ function copyError(file: Buffer, error: unknown): Result<never, "source"> {
     "source",
     `${quoted(textOfPath(byteString(file)))} cannot be copied (${errnoOf(error)}): check that it exists and is readable`,
   );
-}
-
-/**
- * Stages the unchanged files that 0.6.12 servers will request from the client even though their previous version
- * contains them. Throws `UnstageablePath` if the local file system cannot hold one of them.
- */
-export async function stageRequestedFiles(
-  tree: IndexBody,
-  files: readonly LegacyFileRequest[],
-  directory: string,
-  copy: BlockCopier,
-): Promise<void> {
-  const stagePath = createPathStager(directory);
-  for (const { entry, blocks } of files) {
-    const target = stagePath(pathOf(tree, entry));
-    await copy(
-      target,
-      blocks.map(({ before }) => before),
-    );
-    setExecutable(target, kindOf(tree, entry) === KIND_EXECUTABLE);
-  }
 }
