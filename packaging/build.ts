@@ -8,6 +8,7 @@ import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join, relative, sep } from "node:path";
 import { build, type Plugin } from "esbuild";
 import {
+  CHANGE_REASONS,
   COMMAND_REASONS,
   READ_REASONS,
   SOURCE_REASONS,
@@ -29,9 +30,12 @@ const ENTRIES = {
 const LIBRARY = { "adapters/client/api/index": "library" } as const;
 const NATIVE = ["koffi"];
 
-/** Banner of each bundle. It defines the base URL that replaces `import.meta.url`. */
+/**
+ * Banner of each bundle. It defines the base URL that replaces `import.meta.url`. That is a function, because the library never needs it,
+ * and has no `__dirname` once it is part of an application's ES module bundle.
+ */
 const BUNDLE_BANNER = `"use strict";
-const DIST = require("node:url").pathToFileURL(require("node:path").dirname(__dirname)).href + "/";`;
+const distUrl = () => require("node:url").pathToFileURL(require("node:path").dirname(__dirname)).href + "/";`;
 
 /** Returns a relative path with forward slashes, so that a build on Windows gives the same files. */
 const relativeUrl = (from: string, to: string): string => relative(from, to).replaceAll(sep, "/");
@@ -43,7 +47,7 @@ const rewriteImportMeta: Plugin = {
     builder.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
       const own = JSON.stringify(relativeUrl(ROOT, path).replace(/\.ts$/, ".js"));
       const text = await readFile(path, "utf8");
-      return { contents: text.replace(/\bimport\.meta\.url\b/g, `(DIST + ${own})`), loader: "ts" };
+      return { contents: text.replace(/\bimport\.meta\.url\b/g, `(distUrl() + ${own})`), loader: "ts" };
     });
   },
 };
@@ -112,7 +116,14 @@ async function buildDashboard(): Promise<string> {
 
 /** Returns the library's declarations, with the reason codes listed so that editors can complete them. */
 async function buildDeclarations(): Promise<string> {
-  const tables = [UPLOAD_REASONS, UPLOAD_OUTCOME_TEXTS, SOURCE_REASONS, READ_REASONS, COMMAND_REASONS];
+  const tables = [
+    UPLOAD_REASONS,
+    UPLOAD_OUTCOME_TEXTS,
+    SOURCE_REASONS,
+    READ_REASONS,
+    CHANGE_REASONS,
+    COMMAND_REASONS,
+  ];
   const codes = [...new Set(tables.flatMap(Object.keys))].toSorted().map((code) => `\n  | "${code}"`);
   const text = await readFile(join(ROOT, "adapters/client/api/declarations.d.ts"), "utf8");
   return text.replace("ReasonCode = string;", `ReasonCode =${codes.join("")}\n  | (string & {});`);
