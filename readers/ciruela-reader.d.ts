@@ -1,6 +1,9 @@
 /** One version of a deployed directory, which is held open while you read it. */
 export type Version = {
-  /** Path of the directory, such as `/proc/self/fd/20`. It is valid only until your callback has finished. */
+  /**
+   * Path of the directory, such as `/proc/self/fd/20`. It is valid only until your callback has finished. Later versions reuse it, so do
+   * not pass it to `require`, `import` or anything else that caches by file name.
+   */
   readonly path: string;
   /** Identifies the version on this machine only. Use it as a cache key. */
   readonly id: string;
