@@ -31,6 +31,8 @@ export type OpenVersionOptions = {
   readonly times?: boolean | VersionRank;
   /** Size limit of the local disk cache. If omitted, no blocks are cached on disk. */
   readonly cacheBytes?: number;
+  /** Receives an exception that ends the reader after it has opened. By default, that ends the process. */
+  readonly onError?: (error: unknown) => void;
 };
 
 const BLOCK_TIMEOUT_MS = 30_000;
@@ -92,6 +94,8 @@ export async function openVersion(
       (error: unknown) => {
         close();
         if (store === null) return failed(error);
+        if (access.signal.aborted) return; // A call of the library has ended.
+        if (options.onError) return options.onError(error);
         throw error; // This is a bug, or the user's keys are no longer available.
       },
     );

@@ -28,16 +28,28 @@ import { formatSourceError } from "../report/notices/upload-messages.ts";
  *
  * @param reporter receives a warning for each rescan; omit it for a private temporary directory
  * @param wrap wraps the storage port, to apply exclusions
+ * @param signal makes the scan reject
  */
 export async function scanDirectoryIndex(
   directory: string,
   reporter?: Reporter,
   wrap = (disk: Storage): Storage => disk,
+  signal?: AbortSignal,
 ): Promise<Result<PackedIndex, "source">> {
-  const storage = wrap(await (await import("./source-storage.ts")).createSourceStorage(1));
+  const disk = await (await import("./source-storage.ts")).createSourceStorage(1);
+  return runScan(directory, wrap(disk), reporter, signal).finally(() => disk.close());
+}
+
+async function runScan(
+  directory: string,
+  storage: Storage,
+  reporter?: Reporter,
+  signal?: AbortSignal,
+): Promise<Result<PackedIndex, "source">> {
   const scan = createScan(directory as RootName);
   const queue: ScanRequest[] = [];
   for (;;) {
+    signal?.throwIfAborted();
     queue.push(...planScan(scan, now().mono));
     const next = queue.shift();
     if (next === undefined) {
