@@ -20,6 +20,7 @@ import { parseImageFilePath, parseImagePath } from "../input/paths.ts";
 import { quoted, textOfPath } from "../report/text-formatting.ts";
 import { EXPIRY_MS_MAX } from "../input/annotations.ts";
 import { CiruelaError } from "./error.ts";
+import type { TreeEdit } from "../../../kernel/core/index/trees/edit.ts";
 import type * as api from "./declarations.d.ts";
 
 /** A test for an option's value, and a description of the values that pass it. */
@@ -84,6 +85,7 @@ const DEPLOYMENT = {
   withoutMajority: BOOLEAN,
   expiresMs: periodUpTo(EXPIRY_MS_MAX),
   allowOlderServers: BOOLEAN,
+  dryRun: BOOLEAN,
 } satisfies Record<string, Rule>;
 
 const RULES = {
@@ -118,10 +120,15 @@ const RULES = {
     source: [isPlainObject, "a cluster that connect has returned"],
     version: VERSION,
   } satisfies Record<keyof api.PromoteOptions, Rule>,
-  delete: { ...CALL, ...RECORD, ifExists: BOOLEAN, allowOlderServers: BOOLEAN },
-  approve: { ...CALL, ...RECORD, validForMs: periodUpTo(APPROVAL_MS_MAX) },
+  delete: { ...CALL, ...RECORD, dryRun: BOOLEAN, ifExists: BOOLEAN, allowOlderServers: BOOLEAN },
+  approve: { ...CALL, ...RECORD, dryRun: BOOLEAN, validForMs: periodUpTo(APPROVAL_MS_MAX) },
   update: { ...WRITE, oldImage: VERSION, withoutMajority: BOOLEAN, binary: BOOLEAN },
-  rollback: { ...WRITE, to: VERSION },
+  patch: { ...WRITE, dryRun: BOOLEAN, oldImage: VERSION, withoutMajority: BOOLEAN },
+  "current.read": { binary: BOOLEAN },
+  rollback: { ...WRITE, dryRun: BOOLEAN, to: VERSION },
+  stopRollout: { ...WRITE, dryRun: BOOLEAN },
+  retryRollout: { ...WRITE, dryRun: BOOLEAN, to: VERSION, canary: DEPLOYMENT.canary },
+  get: { ...CALL, version: VERSION },
   read: { ...CALL, version: VERSION, binary: BOOLEAN },
   list: { ...CALL, version: VERSION },
   watch: { signal: SIGNAL, onlyNew: BOOLEAN },
@@ -215,6 +222,41 @@ export function sourceArgument(source: unknown): string | ReadonlyMap<ByteString
           `${quoted(textOfPath(file))} is inside another file: a name cannot be both a file and a directory`,
         );
   return contents;
+}
+
+export function outputArgument(directory: unknown): string {
+  if (isText(directory) && NAME[0](directory)) return resolve(directory);
+  throw usageError('the directory must be a string that is not empty, such as "copy"');
+}
+
+/** Text is encoded only when it is staged, because it may need a byte order mark. */
+export type ContentEdit = TreeEdit & { readonly content?: api.Content };
+
+export function editsArgument(edits: unknown): readonly ContentEdit[] {
+  if (Array.isArray(edits)) return Array.from(edits, editArgument);
+  throw usageError(
+    'the edits must be an array, such as [{ put: "data.json", content }], or a function that returns one',
+  );
+}
+
+function editArgument(edit: unknown, at: number): ContentEdit {
+  const fields = isPlainObject(edit) ? edit : {};
+  const has = (...names: readonly string[]): boolean =>
+    Object.keys(fields).length === names.length && names.every((name) => name in fields);
+  const file = (name: string): ByteString => fileArgument(fields[name]);
+  const { content, executable } = fields;
+  if (has("put", "content")) {
+    const copy = isText(content) ? content : contentArgument(content, `the content of edits[${at}]`);
+    return { kind: "put", path: file("put"), executable: false, content: copy };
+  }
+  if (has("remove")) return { kind: "remove", path: file("remove") };
+  for (const kind of ["rename", "copy"] as const)
+    if (has(kind, "to")) return { kind, from: file(kind), to: file("to") };
+  if (has("chmod", "executable") && typeof executable === "boolean")
+    return { kind: "set_exec", path: file("chmod"), executable };
+  throw usageError(
+    `edits[${at}] must be one of { put, content }, { remove }, { rename, to }, { copy, to } and { chmod, executable: true or false }`,
+  );
 }
 
 /** Encodes the result of a change. Text keeps the byte order mark of the `original` file, which the change did not see. */

@@ -18,6 +18,7 @@ import { quoted } from "../report/text-formatting.ts";
 import { readPipes } from "../../crypto/ssh-keys/piped-keys.ts";
 import { CiruelaError, unwrap, withOptionNames } from "./error.ts";
 import { checkOptions, usageError } from "./arguments.ts";
+import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import type * as api from "./declarations.d.ts";
 
 /** The settings that all calls on one cluster share. File paths are absolute, because the program may change its working directory. */
@@ -72,6 +73,16 @@ export async function loadConfiguration(options: api.ConnectOptions): Promise<Co
     options.passphrase,
     environment,
   );
+  if ("key" in options && options.key === undefined) {
+    const effect =
+      keys.length === 0
+        ? "there is no default key"
+        : `the default is used: ${keys.map(({ publicKey }) => printPublicKey(publicKey)).join(", ")}`;
+    warn(
+      "undefined_key",
+      `the option key is undefined, and ${effect}; set the variable that should hold the key, or omit the option`,
+    );
+  }
   for (const message of warnings) warn(null, message);
   const files = {
     identityFiles: [],

@@ -3,11 +3,23 @@ import { setImmediate } from "node:timers/promises";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { parseDestination } from "../input/paths.ts";
 import { Call } from "./call.ts";
-import { checkOptions, directoryArgument, fileArgument, pathArgument, usageError } from "./arguments.ts";
-import { deploySource, promoteVersion, rollBack, updateFile } from "./writes.ts";
+import {
+  checkOptions,
+  directoryArgument,
+  editsArgument,
+  fileArgument,
+  outputArgument,
+  pathArgument,
+  sourceArgument,
+  usageError,
+} from "./arguments.ts";
+import { deploySource, promoteVersion, releaseVersion, updateFile } from "./writes.ts";
 import { listEntries, readDiff, readFile, readHistory, readStatus } from "./reads.ts";
 import { approve, deletePath, readLogEntries } from "./records.ts";
 import { loadConfiguration } from "./configuration.ts";
+import { downloadVersion } from "./get.ts";
+import { patchFiles } from "./patch.ts";
+import { PathQueues } from "./path-queues.ts";
 import { createWatchMethod } from "./watch.ts";
 import type * as api from "./declarations.d.ts";
 
@@ -17,8 +29,7 @@ const callStarters = new WeakMap<api.Cluster, (options: api.CallOptions) => Call
 export const connect: typeof api.connect = async (connectOptions) => {
   const configuration = await loadConfiguration(connectOptions);
   const closing = new AbortController();
-  /** For each path, a promise that resolves when its updates have ended. They take turns, because all but one would lose and repeat. */
-  const updates = new Map<VPath, Promise<unknown>>();
+  const queues = new PathQueues();
   /** The server to which each `watch` loop has failed over. Other calls use it too, so that the loop can read the versions that it yields. */
   const fallbacks = new Map<Call, string>();
 
@@ -26,6 +37,22 @@ export const connect: typeof api.connect = async (connectOptions) => {
     checkOptions(method, options);
     const entryPoints = [...configuration.entryPoints, ...new Set(fallbacks.values())];
     return new Call({ ...configuration, entryPoints }, closing.signal, options);
+  }
+
+  function inTurn<Options extends api.WriteOptions & api.DryRunOptions, Value>(
+    method: Parameters<typeof begin>[0],
+    path: VPath,
+    given: Options,
+    work: (call: Call, options: Options, queuedMs: number) => Promise<Value>,
+  ): Promise<Value> {
+    checkOptions(method, given);
+    const options = { ...given }; // The caller may reuse its object while the call waits.
+    if (options.dryRun === true) return begin(method, options).run((call) => work(call, options, 0));
+    return queues.run(
+      path,
+      () => begin(method, options),
+      (call, queuedMs) => work(call, options, queuedMs),
+    );
   }
 
   async function update(
@@ -37,16 +64,9 @@ export const connect: typeof api.connect = async (connectOptions) => {
     const target = { path: pathArgument(pathText, parseDestination), file: fileArgument(fileText) };
     if (typeof change !== "function")
       throw usageError("the change must be a function that returns the new content");
-    const earlier = updates.get(target.path);
-    const result = begin("update", options).run(async (call) => {
-      await earlier;
-      return updateFile(call, target, change, options);
-    });
-    const last: Promise<unknown> = Promise.allSettled([earlier, result]).then(
-      () => updates.get(target.path) === last && updates.delete(target.path),
+    return inTurn("update", target.path, options, (call, options, queuedMs) =>
+      updateFile(call, target, change, options, queuedMs),
     );
-    updates.set(target.path, last);
-    return result;
   }
 
   async function read(path: string, file: string, options: api.ReadOptions = {}): Promise<api.Content> {
@@ -67,8 +87,8 @@ export const connect: typeof api.connect = async (connectOptions) => {
     to: string,
     options: api.PromoteOptions = {},
   ): Promise<api.Deployment> {
-    return begin("promote", options).run(async (call) => {
-      const paths = { from: pathArgument(from), to: pathArgument(to, parseDestination) };
+    const paths = { from: pathArgument(from), to: pathArgument(to, parseDestination) };
+    return inTurn("promote", paths.to, options, async (call, options) => {
       const beginAtSource = callStarters.get(options.source ?? cluster);
       if (beginAtSource === undefined)
         throw usageError("the option source of promote must be a cluster that connect has returned");
@@ -78,18 +98,44 @@ export const connect: typeof api.connect = async (connectOptions) => {
   }
 
   const cluster: api.Cluster = {
-    deploy: async (path, source, options = {}) =>
-      begin("deploy", options).run((call) => deploySource(call, path, source, options)),
+    async deploy(pathText, source, options = {}) {
+      const { project } = configuration;
+      const path = pathArgument(pathText ?? project?.destination, parseDestination);
+      const content = sourceArgument(source ?? { directory: project?.source });
+      return inTurn("deploy", path, options, (call, options) => deploySource(call, path, content, options));
+    },
     update,
+    async patch(pathText, given, options = {}) {
+      const path = pathArgument(pathText, parseDestination);
+      const edits = typeof given === "function" ? given : editsArgument(given);
+      return inTurn("patch", path, options, (call, options, queuedMs) =>
+        patchFiles(call, path, edits, options, queuedMs),
+      );
+    },
+    // These two do not wait for their turn, because they must be able to cancel a running deployment.
     rollback: async (path, options = {}) =>
-      begin("rollback", options).run((call) => rollBack(call, pathArgument(path), options)),
+      begin("rollback", options).run((call) => releaseVersion(call, "rollback", pathArgument(path), options)),
+    stopRollout: async (path, options = {}) =>
+      begin("stopRollout", options).run((call) => releaseVersion(call, "stop", pathArgument(path), options)),
+    async retryRollout(pathText, options = {}) {
+      const path = pathArgument(pathText);
+      return inTurn("retryRollout", path, options, (call, options) =>
+        releaseVersion(call, "retry", path, options),
+      );
+    },
     promote,
-    delete: async (path, options = {}) =>
-      begin("delete", options).run((call) => deletePath(call, pathArgument(path), options)),
+    async delete(pathText, options = {}) {
+      const path = pathArgument(pathText);
+      return inTurn("delete", path, options, (call, options) => deletePath(call, path, options));
+    },
     approve: async (path, images, options = {}) =>
       begin("approve", options).run((call) => approve(call, pathArgument(path), images, options)),
     log: async (path, options = {}) =>
       begin("log", options).run((call) => readLogEntries(call, directoryArgument(path), options)),
+    get: async (path, directory, options = {}) =>
+      begin("get", options).run((call) =>
+        downloadVersion(call, pathArgument(path), outputArgument(directory), options),
+      ),
     read: read as api.Cluster["read"],
     list: async (path, options = {}) =>
       begin("list", options).run((call) => listEntries(call, pathArgument(path), options)),

@@ -23,7 +23,7 @@ export interface ConnectOptions {
   readonly target?: string | undefined;
   /**
    * An OpenSSH private key, as a file name or as the file's content, or a list of them. The default is that of the command line:
-   * `$CIRUELA_KEY`, the files in `~/.ssh`, or ssh-agent.
+   * `$CIRUELA_KEY`, the files in `~/.ssh`, or ssh-agent. An explicit `undefined` selects it too, with the warning `undefined_key`.
    */
   readonly key?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
   /** The passphrase of an encrypted key. The library never prompts. */
@@ -40,7 +40,10 @@ export interface ConnectOptions {
   readonly onWarning?: ((warning: Warning) => void) | undefined;
 }
 
-/** Every method rejects with a `CiruelaError`, except that `update` passes on the exception of `change`. Calls may overlap. */
+/**
+ * Every method rejects with a `CiruelaError`, except that `update` and `patch` pass on the exception of your function. Calls may overlap.
+ * Those that change one path take turns, apart from `rollback` and `stopRollout`.
+ */
 export interface Cluster extends AsyncDisposable {
   /**
    * Makes `source` the whole content of `path` on every server, atomically. With a project file, `path` and `source` default to those
@@ -63,6 +66,15 @@ export interface Cluster extends AsyncDisposable {
     change: Change<Uint8Array>,
     options: UpdateOptions & { readonly binary: true },
   ): Promise<Update>;
+  /**
+   * Applies edits to a deployed path in order, as one version, with a compare-and-swap. To derive them from the current files, pass a
+   * function. If another change wins, the edits are applied to the new version, and the function is called again.
+   */
+  patch(path: string, edits: readonly Edit[] | EditFunction, options?: PatchOptions): Promise<Update>;
+  /** Cancels a version that is not yet live on every server. The result describes the version that the servers keep or return to. */
+  stopRollout(path: string, options?: StopOptions): Promise<Deployment>;
+  /** Deploys a rejected or cancelled version again, without its source. Without `canary`, it goes to all servers at once. */
+  retryRollout(path: string, options?: RetryOptions): Promise<Deployment>;
   /** Makes an earlier version current again. By default, that is the previous version. */
   rollback(path: string, options?: RollbackOptions): Promise<Deployment>;
   /** Deploys a version of the path `from` to the path `to`, with its message and metadata, and without its source. */
@@ -77,6 +89,8 @@ export interface Cluster extends AsyncDisposable {
    */
   read(path: string, file: string, options?: ReadOptions & { readonly binary?: false }): Promise<string>;
   read(path: string, file: string, options: ReadOptions & { readonly binary: true }): Promise<Uint8Array>;
+  /** Downloads and verifies a whole version. `directory` must not exist, and appears only once it is complete. */
+  get(path: string, directory: string, options?: ReadOptions): Promise<Download>;
   /** Lists the files, directories and symbolic links of a version. */
   list(path: string, options?: ReadOptions): Promise<Listing>;
   /**
@@ -101,10 +115,32 @@ export type Change<Old> = (old: Old | undefined) => Content | Promise<Content>;
 /** A local directory, or the content of each file by its path, such as `{ "en/index.html": html }`. */
 export type Source = { readonly directory: string } | { readonly files: Readonly<Record<string, Content>> };
 
+/** `remove`, `rename` and `copy` also take a directory. Their source must exist, and `to` must not. Missing parents are created. */
+export type Edit =
+  /** Adds or overwrites a file. An existing file keeps its executable bit. */
+  | { readonly put: string; readonly content: Content }
+  | { readonly remove: string }
+  | { readonly rename: string; readonly to: string }
+  | { readonly copy: string; readonly to: string }
+  | { readonly chmod: string; readonly executable: boolean };
+export type EditFunction = (current: Snapshot) => readonly Edit[] | Promise<readonly Edit[]>;
+
+/** The version that a patch will replace. It can be read until the function that received it has finished. */
+export interface Snapshot extends Listing {
+  /** Returns the content of a file in this version, or undefined if the file does not exist. */
+  read(this: void, file: string, options?: { readonly binary?: false }): Promise<string | undefined>;
+  read(this: void, file: string, options: { readonly binary: true }): Promise<Uint8Array | undefined>;
+}
+
+export interface DryRunOptions {
+  /** Changes nothing. The call resolves with what it would do, or rejects with the error that it predicts. */
+  readonly dryRun?: boolean | undefined;
+}
+
 export interface CallOptions {
   /** Interrupts the call, which then rejects with the code `interrupted`. */
   readonly signal?: AbortSignal | undefined;
-  /** The deadline of each step, such as an upload. The default is 30 minutes for a call that deploys, and one minute for a call that reads. */
+  /** The deadline of each step, such as the wait for earlier calls or an upload. The default is 30 minutes, or one minute for a small read. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -133,7 +169,7 @@ export interface WriteOptions extends CallOptions, RecordOptions {
   readonly onProgress?: ((progress: Progress) => void) | undefined;
 }
 
-export interface DeployOptions extends WriteOptions, ExpiryOptions {
+export interface DeployOptions extends DryRunOptions, WriteOptions, ExpiryOptions {
   /** Set it to false to record no Git commit. With a project file, a deployment of a directory records one by default. */
   readonly git?: boolean | undefined;
   /**
@@ -171,13 +207,23 @@ export interface UpdateOptions extends WriteOptions, Pick<DeployOptions, "withou
   readonly oldImage?: string | undefined;
 }
 
-export interface RollbackOptions extends WriteOptions {
+export interface PatchOptions extends DryRunOptions, UpdateOptions {}
+
+export interface StopOptions extends DryRunOptions, WriteOptions {}
+
+export interface RetryOptions extends DryRunOptions, WriteOptions, Pick<DeployOptions, "canary"> {
+  /** The image ID or ID prefix of the version to retry. The default is the last one that was rejected or cancelled. */
+  readonly to?: string | undefined;
+}
+
+export interface RollbackOptions extends DryRunOptions, WriteOptions {
   /** The image ID or ID prefix of the version to restore. */
   readonly to?: string | undefined;
 }
 
 export interface PromoteOptions
-  extends WriteOptions,
+  extends DryRunOptions,
+    WriteOptions,
     ExpiryOptions,
     Pick<
       DeployOptions,
@@ -189,12 +235,16 @@ export interface PromoteOptions
   readonly version?: string | undefined;
 }
 
-export interface DeleteOptions extends CallOptions, RecordOptions, Pick<ExpiryOptions, "allowOlderServers"> {
+export interface DeleteOptions
+  extends DryRunOptions,
+    CallOptions,
+    RecordOptions,
+    Pick<ExpiryOptions, "allowOlderServers"> {
   /** Succeeds if no server has the path. */
   readonly ifExists?: boolean | undefined;
 }
 
-export interface ApproveOptions extends CallOptions, RecordOptions {
+export interface ApproveOptions extends DryRunOptions, CallOptions, RecordOptions {
   /** How long the approval can be used. The default is 24 hours, and the limit is 30 days. */
   readonly validForMs?: number | undefined;
 }
@@ -242,7 +292,7 @@ export interface Deployment {
   readonly path: string;
   /** The image ID of your content, even if `append_weak` kept another version. */
   readonly image: string;
-  /** False if nothing was deployed: `append_weak` kept another version, or the target of a rollback was already current. */
+  /** False if nothing was deployed: it was a dry run, `append_weak` kept another version, or the target of a rollback was already current. */
   readonly deployed: boolean;
   /** The servers that have the version. The list is empty if nothing was deployed. */
   readonly servers: readonly Server[];
@@ -250,11 +300,31 @@ export interface Deployment {
   readonly missing: readonly Server[];
   /** The bytes that the client sent, after compression. */
   readonly sentBytes: number;
+  /** Present only after a dry run. */
+  readonly preview?: Preview;
 }
 
-/** If `change` returns the content that a majority confirms as current, nothing is deployed, and `image` is the current version. */
+export interface Preview {
+  /** The version that would be replaced or cancelled, or null if there is none or it cannot be read. */
+  readonly oldImage: string | null;
+  /** Null if the two versions cannot be compared, for example because one is still being deployed. */
+  readonly changes: Diff["changes"] | null;
+  /** The entries of a source directory that would be left out. */
+  readonly excluded: readonly string[];
+}
+
+export interface Download {
+  readonly path: string;
+  readonly image: string;
+  /** The absolute path of the new directory. */
+  readonly directory: string;
+  /** The total size of its files. */
+  readonly bytes: number;
+}
+
+/** If the result is the content that a majority confirms as current, nothing is deployed, and `image` is the current version. */
 export interface Update extends Deployment {
-  /** How many times `change` was called. */
+  /** How many times your function was called, or your list of edits was tried. */
   readonly attempts: number;
 }
 
@@ -390,7 +460,7 @@ export type ReasonCode = string;
  *
  * - `not_applied`: the change is not live, and never will be. It is safe to repeat.
  * - `applied`: the change is live on at least one server, although the call did not meet its other conditions.
- * - `unknown`: the change may have taken effect, or may still do so. Repeating an `update` can apply it twice.
+ * - `unknown`: the change may have taken effect, or may still do so. Repeating an `update` or `patch` can apply it twice.
  */
 export type Outcome = "not_applied" | "applied" | "unknown";
 

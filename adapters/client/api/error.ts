@@ -14,6 +14,7 @@ const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["--deadline", "timeoutMs"],
   ["--dir", "path"],
   ["--drop-retained", "dropRetained"],
+  ["--dry-run", "dryRun"],
   ["--environment", "environment"],
   ["--exclude", "exclude"],
   ["--executable", "executable"],

@@ -3,9 +3,10 @@ import { filterTrustedVersions } from "../../../kernel/client/deployment/history
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { ReadResult, ReadTarget } from "../../../kernel/client/read/reader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
+import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import { entryOf } from "../../../kernel/core/index/accessors.ts";
 import { readBaseVersion } from "../../../kernel/client/update/read-base.ts";
-import { CHANGE_LABELS, diffVersions } from "../read/version-diff.ts";
+import { CHANGE_LABELS, diffVersions, type EntryChange } from "../read/version-diff.ts";
 import {
   explainUntrustedVersion,
   fetchVersionHistory,
@@ -38,15 +39,18 @@ export async function readFile(
 
 export async function listEntries(call: Call, path: VPath, options: api.ReadOptions): Promise<api.Listing> {
   const { index } = await readVersion(call, path, { kind: "index" }, options);
-  const entries = Array.from({ length: index.entryCount - 1 }, (_, at): api.Entry => {
+  return { image: index.image, entries: entriesOf(index) };
+}
+
+export function entriesOf(index: IndexBody): readonly api.Entry[] {
+  return Array.from({ length: index.entryCount - 1 }, (_, at): api.Entry => {
     const entry = entryOf(index, at + 1); // The first entry is the root.
     const named = { ...entry, path: textOfPath(entry.path) };
     return named.kind === "link" ? { ...named, target: textOfPath(named.target) } : named;
   });
-  return { image: index.image, entries };
 }
 
-async function readVersion(
+export async function readVersion(
   call: Call,
   path: VPath,
   wanted: ReadTarget,
@@ -122,14 +126,14 @@ export async function readDiff(call: Call, path: VPath, { from, to }: api.DiffOp
   const { older, newer, changes } = unwrap(
     await diffVersions(settings, await call.trustPolicy(path), call.reporter),
   );
-  return {
-    from: older.image,
-    to: newer.image,
-    changes: changes.map((each) => ({
-      kind: CHANGE_LABELS[each.kind],
-      path: textOfPath(each.path),
-      oldSize: each.before,
-      size: each.after,
-    })),
-  };
+  return { from: older.image, to: newer.image, changes: changesOf(changes) };
+}
+
+export function changesOf(changes: readonly EntryChange[]): api.Diff["changes"] {
+  return changes.map((each) => ({
+    kind: CHANGE_LABELS[each.kind],
+    path: textOfPath(each.path),
+    oldSize: each.before,
+    size: each.after,
+  }));
 }

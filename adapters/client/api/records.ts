@@ -10,22 +10,33 @@ import { usageError } from "./arguments.ts";
 import { type Call, serverOf } from "./call.ts";
 import type * as api from "./declarations.d.ts";
 import { CiruelaError, unwrap } from "./error.ts";
+import { describeRecordFailure } from "../records/record-tasks.ts";
 
 const DEFAULT_APPROVAL_MS = 24 * 3_600_000;
 
 export async function deletePath(
   call: Call,
   path: VPath,
-  { ifExists = false, allowOlderServers = false }: api.DeleteOptions,
+  { ifExists = false, allowOlderServers = false, dryRun = false }: api.DeleteOptions,
 ): Promise<api.Deletion> {
   const command = { ...call.settings, record: call.uploadSettings.record, path, ifExists, allowOlderServers };
   const keys = call.signingKeys();
-  call.mayHaveSent = true;
-  const result = await deleteFromCluster(command, keys, call.reporter);
+  let live: string | null = null;
+  const confirm = (_: string, image: string): boolean => {
+    live = image;
+    return !dryRun;
+  };
+  call.mayHaveSent = !dryRun;
+  const result = await deleteFromCluster({ ...command, confirm }, keys, call.reporter);
+  if (!result.ok && result.code === "declined") return { path, image: live, servers: [], missing: [] };
   if (!result.ok) {
     // A server may have stored the deletion although its response was lost.
     const outcome =
-      result.isApplied === true ? "applied" : result.code === "unreachable" ? "unknown" : "not_applied";
+      result.isApplied === true
+        ? "applied"
+        : result.code === "unreachable" && !dryRun
+          ? "unknown"
+          : "not_applied";
     throw new CiruelaError(result.code, result.detail, { outcome });
   }
   const { image, confirmed, unconfirmed } = result.value;
@@ -36,7 +47,7 @@ export async function approve(
   call: Call,
   path: VPath,
   given: unknown,
-  { validForMs = DEFAULT_APPROVAL_MS }: api.ApproveOptions,
+  { validForMs = DEFAULT_APPROVAL_MS, dryRun = false }: api.ApproveOptions,
 ): Promise<api.Approval> {
   const texts: readonly unknown[] = given === "delete" ? [] : [given].flat();
   const images = texts.flatMap((text) =>
@@ -48,10 +59,12 @@ export async function approve(
   )
     throw usageError(`approve needs up to ${APPROVED_IMAGES_MAX} image IDs with all 64 digits, or "delete"`);
   const command = { ...call.settings, record: call.uploadSettings.record, path, validMs: validForMs };
-  unwrap(await printApprovalSubject(command, images, call.reporter));
-  const { expires, confirmed } = unwrap(
-    await approveOnCluster(command, images, call.signingKeys(), call.reporter),
-  );
+  const hasResponded = unwrap(await printApprovalSubject(command, images, call.reporter));
+  const keys = call.signingKeys();
+  if (dryRun && !hasResponded)
+    unwrap(describeRecordFailure(command, { kind: "unreachable", servers: [] }, ""));
+  if (dryRun) return { path, expires: new Date(Date.now() + validForMs), servers: [] };
+  const { expires, confirmed } = unwrap(await approveOnCluster(command, images, keys, call.reporter));
   return { path, expires: new Date(expires), servers: confirmed.map(serverOf) };
 }
 

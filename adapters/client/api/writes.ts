@@ -1,7 +1,10 @@
 /** The library's calls that deploy. */
 import { writeFileSync } from "node:fs";
-import type { RetainOptions, DeploymentOptions } from "../../../kernel/client/deployment/request.ts";
-import { assert } from "../../../kernel/core/base/assert.ts";
+import type {
+  RetainOptions,
+  DeploymentOptions,
+  ReleaseIntent,
+} from "../../../kernel/client/deployment/request.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type VPath, parseImageId } from "../../../kernel/core/model/ids.ts";
@@ -10,36 +13,25 @@ import type { DeploymentCommand } from "../deployment/command.ts";
 import { deploy } from "../deployment/deploy.ts";
 import { withGitMetadata } from "../deployment/deployment-record.ts";
 import { canaryStepsOf } from "../input/canary-steps.ts";
-import { changeFile, describeStagingError } from "../update/change-file.ts";
-import { createPathStager } from "../local/staged-paths.ts";
-import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-directory.ts";
-import { parseDestination } from "../input/paths.ts";
-import { removeQuietly } from "../../disk/remove-directory.ts";
-import { textOfPath } from "../report/text-formatting.ts";
+import { changeFile } from "../update/change-file.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
 import { findRetainPatternMistake, parseRetention } from "../input/retain.ts";
 import type { UploadSettings } from "../settings.ts";
 import { Call } from "./call.ts";
 import { CiruelaError, unwrap } from "./error.ts";
-import {
-  decodeContent,
-  pathArgument,
-  patternsArgument,
-  sourceArgument,
-  usageError,
-  encodeContent,
-} from "./arguments.ts";
+import { decodeContent, patternsArgument, usageError, encodeContent } from "./arguments.ts";
+import { createAssetMatcher } from "../../../kernel/client/deployment/retain/retain-plan.ts";
+import { previewPlan, previewSource, unchanged } from "./dry-runs.ts";
+import { withStagedFiles } from "./staged-files.ts";
 import type * as api from "./declarations.d.ts";
 
 export async function deploySource(
   call: Call,
-  pathText: unknown,
-  source: unknown,
+  path: VPath,
+  content: string | ReadonlyMap<ByteString, Buffer>,
   options: api.DeployOptions,
 ): Promise<api.Deployment> {
   const { project } = call.settings;
-  const path = pathArgument(pathText ?? project?.destination, parseDestination);
-  const content = sourceArgument(source ?? { directory: project?.source });
   const { mode = "replace", oldImage, cache = true } = options;
   if (oldImage !== undefined && mode !== "replace")
     throw usageError('oldImage applies only to the mode "replace"');
@@ -48,6 +40,7 @@ export async function deploySource(
     throw usageError("exclude applies only to a directory: leave those entries out of files");
   const settings = {
     ...deploymentSettingsOf(call, options),
+    ...(isStaged && isUnrelatedToTarget(call, path, content, options) && { retention: null }),
     record: unwrap(await withGitMetadata(call.uploadSettings, options.git !== false && !isStaged)),
     isStaged,
     cache: cache && !isStaged,
@@ -63,9 +56,24 @@ export async function deploySource(
       mode,
       oldImage: parseImageId(oldImage?.toLowerCase() ?? ""),
     };
-    return runCommand(call, path, { ...settings, intent: "deploy", uploads: [job] });
+    const command = { ...settings, intent: "deploy", uploads: [job] } as const;
+    return options.dryRun === true ? previewSource(call, command, job) : runCommand(call, path, command);
   };
   return isStaged ? withStagedFiles(content, upload) : upload(content);
+}
+
+/** Returns true for data that only shares the target's cluster, and has no use for its `retain`. */
+function isUnrelatedToTarget(
+  { settings: { project } }: Call,
+  path: VPath,
+  files: ReadonlyMap<ByteString, Buffer>,
+  options: api.DeployOptions,
+): boolean {
+  if (project === undefined || (project.destination ?? path) === path) return false;
+  return (
+    (options.retain ?? options.retainForMs) === undefined &&
+    ![...files.keys()].some(createAssetMatcher(project.retain))
+  );
 }
 
 function retentionOf({ settings: { project } }: Call, options: api.DeployOptions): RetainOptions | null {
@@ -87,6 +95,7 @@ function deploymentSettingsOf(call: Call, options: api.DeployOptions): UploadSet
     allowEmpty: options.allowEmpty === true,
     allowOlderServers: options.allowOlderServers === true,
     withoutMajority: options.withoutMajority === true,
+    dryRun: options.dryRun === true,
   };
 }
 
@@ -111,31 +120,11 @@ async function runCommand(call: Call, path: VPath, command: DeploymentCommand): 
       call.reporter,
     ),
   );
-  if (outcome.kind === "unchanged") return unchanged(path, outcome.image);
-  assert(outcome.kind === "uploaded", "the library makes no dry run");
+  if (outcome.kind === "unchanged" && command.dryRun !== true) return unchanged(path, outcome.image);
+  if (outcome.kind !== "uploaded") return previewPlan(call, path, command, outcome);
   if (!outcome.succeeded)
     throw await call.uploadError(outcome.isUnswitched === true ? "not_applied" : undefined);
   return call.deployment(path);
-}
-
-/** Writes files to a private temporary directory, which exists while `use` runs. */
-function withStagedFiles<Value>(
-  files: ReadonlyMap<ByteString, Buffer>,
-  use: (directory: string) => Promise<Value>,
-): Promise<Value> {
-  const directory = unwrap(createTemporaryDirectory("ciruela-files-"));
-  const run = (): Promise<Value> => {
-    const localPathOf = createPathStager(directory);
-    for (const [file, bytes] of files)
-      try {
-        writeFileSync(localPathOf(file), bytes);
-      } catch (error) {
-        const message = describeStagingError(textOfPath(file), error);
-        throw message === null ? error : new CiruelaError("source", message, { cause: error });
-      }
-    return use(directory);
-  };
-  return runWithCleanup(run, () => removeQuietly(directory));
 }
 
 export async function updateFile(
@@ -143,6 +132,7 @@ export async function updateFile(
   { path, file }: { readonly path: VPath; readonly file: ByteString },
   change: api.Change<never>,
   options: api.UpdateOptions & { readonly binary?: boolean },
+  queuedMs: number,
 ): Promise<api.Update> {
   const { uploadSettings, reporter } = call;
   const { withoutMajority = false, oldImage = null } = options;
@@ -155,7 +145,7 @@ export async function updateFile(
     withoutMajority,
     oldImage: oldImage?.toLowerCase() ?? null,
     redo: Infinity,
-    redoMs: uploadSettings.deadlineMs,
+    redoMs: uploadSettings.deadlineMs - queuedMs,
   };
   const result = await changeFile(settings, reporter, call.signingKeys(), {
     mustExist: false,
@@ -182,20 +172,19 @@ export async function updateFile(
   return { ...call.deployment(path), attempts };
 }
 
-export async function rollBack(
+/** Makes a kept version current again. */
+export async function releaseVersion(
   call: Call,
+  intent: ReleaseIntent,
   path: VPath,
-  { to }: api.RollbackOptions,
+  { to, canary, dryRun = false }: api.RetryOptions,
 ): Promise<api.Deployment> {
   return runCommand(call, path, {
     ...call.uploadSettings,
-    intent: "rollback",
+    intent,
     path,
+    dryRun,
     to: to?.toLowerCase() ?? null,
+    canary: canary === undefined ? null : canaryStepsOf(canary),
   });
-}
-
-/** Returns the result of a call that had nothing to deploy, because `image` is already current. */
-function unchanged(path: VPath, image: string): api.Deployment {
-  return { path, image, deployed: false, servers: [], missing: [], sentBytes: 0 };
 }

@@ -1,6 +1,5 @@
 /** Supplies the files of a patch that 0.6.12 servers cannot take from their previous version. */
 import type { BaseVersion } from "../../../kernel/client/update/read-base.ts";
-import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { EditResult } from "../../../kernel/core/index/trees/edit.ts";
 import { KIND_EXECUTABLE } from "../../../kernel/core/index/packed.ts";
 import {

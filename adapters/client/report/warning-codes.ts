@@ -133,6 +133,10 @@ export const WARNING_REASONS = {
     "a dry run found a key problem that would make the upload fail",
     "follow the advice in the message",
   ],
+  undefined_key: [
+    "a program passed `key: undefined` to the library, which then uses the default keys",
+    "set the variable that should hold the key, or omit the option",
+  ],
   would_fail: [
     "a dry run found that the upload would fail, with the reason code in `cause`",
     "follow the advice in the message",

@@ -3,6 +3,7 @@ import { spawn } from "node:child_process";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { createServer, type Socket } from "node:net";
 import { resolve } from "node:path";
+import { build as bundle } from "esbuild";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput } from "../../../support/rig/child-processes.ts";
@@ -69,6 +70,11 @@ test("leaves no descriptor, timer or signal handler after close, even with calls
     await cluster.deploy("/site/large", { directory: "${large}" });
     await cluster.update("/site/large", "0", () => "changed");
     await cluster.watch("/site/p1").next();
+    await cluster.patch("/site/p2", async ({ read }) => [{ put: "b", content: await read("a") }]);
+    await cluster.deploy("/site/p2", { files: { a: "2" } }, { dryRun: true });
+    await cluster.get("/site/p2", "${rig.path("copy")}");
+    await new Promise((done) => cluster.patch("/site/p3", ({ read }) => new Promise(() => read("a").then(done))).catch(() => {}));
+    cluster.patch("/site/p3", []).catch(() => {});
     const stuck = await connect({ ...options, hosts: ["${rig.addressOf(9)}"], cluster: "SHA256:${"A".repeat(43)}" });
     const calls = [stuck.status(), stuck.update("/site/p1", "a", () => ""), cluster.deploy("/site/p1", { files: { a: "2" } }, { confirm: 4 })];
     const codes = Promise.all(calls.map((call) => call.catch(({ code }) => code)));
@@ -98,6 +104,23 @@ test("works from CommonJS in a worker thread, without the native module", async 
     "12",
     [],
   ]);
+});
+
+test("works inside an ES module bundle", async () => {
+  const contents = `import { connect } from "ciruela";
+    const cluster = await connect(options);
+    await cluster.deploy("/site/bundled", { files: { a: "1" } });
+    report(await cluster.read("/site/bundled", "a"));`;
+  const { outputFiles } = await bundle({
+    stdin: { contents, resolveDir: rig.path(".") },
+    bundle: true,
+    write: false,
+    platform: "node",
+    format: "esm",
+    external: ["koffi"],
+    banner: { js: 'const require = process.getBuiltinModule("module").createRequire(import.meta.url);' },
+  });
+  expect(await run("mjs", outputFiles[0]!.text)).toBe("1");
 });
 
 test("a refused key or a wrong cluster key affects only its own object", async () => {

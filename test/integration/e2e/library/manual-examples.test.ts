@@ -1,6 +1,6 @@
 /** Type-checks and runs the examples of `docs/library.md` in a project that has only the packed file. */
-import { execFileSync, spawnSync } from "node:child_process";
-import { copyFileSync, mkdirSync, readFileSync } from "node:fs";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { copyFileSync, mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
@@ -16,10 +16,11 @@ test("the manual's examples pass strict type checks, and work against three serv
     rig.configure(server, SERVERS);
     writeFileTree(rig.configOf(server), { "server.yaml": "keep-versions: 2\n" });
   }
-  const examples = Array.from(
-    readFileSync("docs/library.md", "utf8").matchAll(/^```ts\n(.*?)^```/gms),
-    ([, code]) => code,
-  ).join("\n");
+  const examplesIn = (language: string): string =>
+    [...readFileSync("docs/library.md", "utf8").matchAll(/^```(\w+)\n(.*?)^```/gms)]
+      .flatMap(([, name, code]) => (name === language ? code : []))
+      .join("\n")
+      .replace(/"web(\d)"/g, (_, server) => `"${rig.addressOf(Number(server))}:${rig.port}"`);
   const compilerOptions = {
     strict: true,
     module: "nodenext",
@@ -28,10 +29,7 @@ test("the manual's examples pass strict type checks, and work against three serv
     skipLibCheck: false,
   };
   const cwd = writeFileTree(rig.path("project"), {
-    "main.mts": examples.replace(
-      /"web(\d)"/g,
-      (_, server) => `"${rig.addressOf(Number(server))}:${rig.port}"`,
-    ),
+    "main.mts": examplesIn("ts"),
     "typed.cts": `import ciruela = require("ciruela");\n// @ts-expect-error\nciruela.connect({ hosts: "web1" });\n`,
     "tsconfig.json": JSON.stringify({ compilerOptions }),
     "build/index.html": "page",
@@ -63,4 +61,23 @@ test("the manual's examples pass strict type checks, and work against three serv
   const served = (file: string) => readFileSync(`${rig.rootOf(2)}/${file}`, "utf8");
   expect([served("current/index.html"), JSON.parse(served("data/count.json")).count]).toEqual(["page", 1]);
   expect(() => served("data/flags.json")).toThrow(/ENOENT/);
+  expect(readdirSync(`${cwd}/copy`)).toEqual(["index.html"]);
+
+  const services = [8, 9].map((host) => {
+    const text = examplesIn("js").replace('8080, "127.0.0.1"', `${rig.port}, "${rig.addressOf(host)}"`);
+    writeFileTree(cwd, { [`${host}.mjs`]: text });
+    const service = spawn(process.execPath, [`${host}.mjs`], {
+      cwd,
+      env: rig.environment(),
+      stdio: "ignore",
+    });
+    onTestFinished(() => void service.kill());
+    return `http://${rig.addressOf(host)}:${rig.port}`;
+  });
+  const readAll = () => Promise.all(services.map(async (url) => (await fetch(url)).json()));
+  const expectFlags = (flags: object) => expect.poll(readAll, { timeout: 30_000 }).toEqual([flags, flags]);
+  await expectFlags({});
+  await Promise.all(services.map((url, at) => fetch(`${url}/flag${at}`, { method: "PUT" })));
+  expect((await fetch(`${services[1]}/flag0`, { method: "DELETE" })).status).toBe(204);
+  await expectFlags({ flag0: false, flag1: true });
 });
