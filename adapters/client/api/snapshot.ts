@@ -31,12 +31,9 @@ export type OpenSnapshot = {
   close(): CiruelaError | null;
 };
 
-export function openSnapshot(
-  call: Call,
-  path: VPath,
-  { index, text, entryPoints }: BaseVersion,
-): OpenSnapshot {
-  const { settings } = call;
+export function openSnapshot(call: Call, path: VPath, base: BaseVersion): OpenSnapshot {
+  const [{ settings }, { index, text }] = [call, base];
+  const entryPoints = [...new Set([base.origin.address, ...base.entryPoints])];
   const originals = new Map<ByteString, Uint8Array>();
   let opening: ReturnType<typeof openVersion> | undefined;
   let entries: readonly api.Entry[] | undefined;

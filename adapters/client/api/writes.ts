@@ -1,5 +1,4 @@
 /** The library's calls that deploy. */
-import { writeFileSync } from "node:fs";
 import type {
   RetainOptions,
   DeploymentOptions,
