@@ -28,13 +28,14 @@ beforeAll(async () => {
     "directories:",
     "  prod: { required-signatures: 2 }",
     "  unkept: { keep-versions: 0 }",
-    `  hooked: { check: [test, "!", -e, broken], after: [${after}] }`,
+    `  checked: { check: [test, "!", -e, broken] }`,
+    `  hooked: { after: [${after}] }`,
   ];
   for (const server of SERVERS) {
     rig.writeFiles(
       server,
       SERVERS,
-      { site: {}, prod: {}, unkept: {}, hooked: {} },
+      { site: {}, prod: {}, unkept: {}, checked: {}, hooked: {} },
       { masterKeys: [rig.publicKey, second.publicLine] },
     );
     writeFileSync(`${rig.configOf(server)}/server.yaml`, `${settings.join("\n")}\n`);
@@ -131,7 +132,7 @@ test.each(["/site/transfer", "/unkept/transfer"])(
 );
 
 test("patch refuses invalid edits and reads, and passes on an exception or a hook's rejection", async () => {
-  const path = "/hooked/invalid";
+  const path = "/checked/invalid";
   await cluster.deploy(path, { files: { "d/empty": "" } });
   const invalid = [
     {},
