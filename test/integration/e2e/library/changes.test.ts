@@ -17,7 +17,7 @@ let rival: api.Cluster;
 beforeAll(async () => {
   await build();
   library = createRequire(import.meta.url)("ciruela") as typeof api;
-  rig = await ClusterRig.create("127.0.213");
+  rig = await ClusterRig.create("127.0.158");
   for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
   const second = rig.newKey("second");
   const after = rig.script(
