@@ -47,12 +47,9 @@ export const connect: typeof api.connect = async (connectOptions) => {
   ): Promise<Value> {
     checkOptions(method, given);
     const options = { ...given }; // The caller may reuse its object while the call waits.
-    if (options.dryRun === true) return begin(method, options).run((call) => work(call, options, 0));
-    return queues.run(
-      path,
-      () => begin(method, options),
-      (call, queuedMs) => work(call, options, queuedMs),
-    );
+    const call = begin(method, options);
+    const start = (queuedMs: number): Promise<Value> => work(call, options, queuedMs);
+    return options.dryRun === true ? call.run(() => start(0)) : queues.run(path, call, start);
   }
 
   async function update(
@@ -88,7 +85,7 @@ export const connect: typeof api.connect = async (connectOptions) => {
     options: api.PromoteOptions = {},
   ): Promise<api.Deployment> {
     const paths = { from: pathArgument(from), to: pathArgument(to, parseDestination) };
-    return inTurn("promote", paths.to, options, async (call, options) => {
+    return begin("promote", options).run(async (call) => {
       const beginAtSource = callStarters.get(options.source ?? cluster);
       if (beginAtSource === undefined)
         throw usageError("the option source of promote must be a cluster that connect has returned");
@@ -102,7 +99,7 @@ export const connect: typeof api.connect = async (connectOptions) => {
       const { project } = configuration;
       const path = pathArgument(pathText ?? project?.destination, parseDestination);
       const content = sourceArgument(source ?? { directory: project?.source });
-      return inTurn("deploy", path, options, (call, options) => deploySource(call, path, content, options));
+      return begin("deploy", options).run((call) => deploySource(call, path, content, options));
     },
     update,
     async patch(pathText, given, options = {}) {
@@ -112,22 +109,17 @@ export const connect: typeof api.connect = async (connectOptions) => {
         patchFiles(call, path, edits, options, queuedMs),
       );
     },
-    // These two do not wait for their turn, because they must be able to cancel a running deployment.
     rollback: async (path, options = {}) =>
       begin("rollback", options).run((call) => releaseVersion(call, "rollback", pathArgument(path), options)),
     stopRollout: async (path, options = {}) =>
       begin("stopRollout", options).run((call) => releaseVersion(call, "stop", pathArgument(path), options)),
-    async retryRollout(pathText, options = {}) {
-      const path = pathArgument(pathText);
-      return inTurn("retryRollout", path, options, (call, options) =>
-        releaseVersion(call, "retry", path, options),
-      );
-    },
+    retryRollout: async (path, options = {}) =>
+      begin("retryRollout", options).run((call) =>
+        releaseVersion(call, "retry", pathArgument(path), options),
+      ),
     promote,
-    async delete(pathText, options = {}) {
-      const path = pathArgument(pathText);
-      return inTurn("delete", path, options, (call, options) => deletePath(call, path, options));
-    },
+    delete: async (path, options = {}) =>
+      begin("delete", options).run((call) => deletePath(call, pathArgument(path), options)),
     approve: async (path, images, options = {}) =>
       begin("approve", options).run((call) => approve(call, pathArgument(path), images, options)),
     log: async (path, options = {}) =>

@@ -42,7 +42,7 @@ export interface ConnectOptions {
 
 /**
  * Every method rejects with a `CiruelaError`, except that `update` and `patch` pass on the exception of your function. Calls may overlap.
- * Those that change one path take turns, apart from `rollback` and `stopRollout`.
+ * The `update` and `patch` calls for one path take turns.
  */
 export interface Cluster extends AsyncDisposable {
   /**

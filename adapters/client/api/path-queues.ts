@@ -1,26 +1,22 @@
-/** Runs the calls that change one path in the order in which they were made. If they overlapped, all but one would lose. */
+/**
+ * Runs the conditional changes of one path in the order of their calls. If they overlapped, all but one would lose and repeat.
+ * Deployments do not wait, because a later one must be able to supersede one that is stuck.
+ */
 import type { MonoMs, VPath } from "../../../kernel/core/model/ids.ts";
 import { createClock } from "../../runtime/clock.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
 import type { Call } from "./call.ts";
 import { CiruelaError } from "./error.ts";
 
-type QueuedWork<Value> = (call: Call, queuedMs: number) => Promise<Value>;
-
 export class PathQueues {
   /** For each path, a promise that resolves when all its calls have ended. */
   readonly #tails = new Map<VPath, Promise<unknown>>();
 
-  /** The work gets a new `Call` after a wait, because a deployment yields to every version that was signed after its call began. */
-  run<Value>(path: VPath, begin: () => Call, work: QueuedWork<Value>): Promise<Value> {
+  run<Value>(path: VPath, call: Call, work: (queuedMs: number) => Promise<Value>): Promise<Value> {
     const earlier = this.#tails.get(path);
-    const start = (queuedMs: number): Promise<Value> => begin().run((call) => work(call, queuedMs));
-    const result =
-      earlier === undefined
-        ? start(0)
-        : begin()
-            .run((call) => awaitTurn(call, path, earlier))
-            .then(start);
+    const result = call.run(async () =>
+      work(earlier === undefined ? 0 : await awaitTurn(call, path, earlier)),
+    );
     const tail: Promise<unknown> = Promise.allSettled([earlier, result]).then(
       () => this.#tails.get(path) === tail && this.#tails.delete(path),
     );
@@ -43,6 +39,7 @@ async function awaitTurn(
   const ended = await unlessAborted(Promise.race([earlier, timeout]), access.signal);
   const queuedMs = clock.now().mono - start;
   clock.close();
+  access.signal.throwIfAborted();
   if (ended !== "late" && queuedMs < deadlineMs) return queuedMs;
   throw new CiruelaError(
     "deadline",

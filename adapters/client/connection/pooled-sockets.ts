@@ -42,7 +42,7 @@ export class PooledSockets {
     const lease: Lease = new Map();
     this.#drivers.set(lease, feed);
     return {
-      step: (event, at) => stepWithPool(this.#pool, lease, machine.step, event, at),
+      step: (event, at) => stepWithPool(this.#pool, lease, (next) => machine.step(next, at), event, at),
       links: {
         dial: (conn, address, tls) => (this.#links ??= this.#createLinks()).dial(conn, address, tls, dialler),
         send: (...frame) => this.#links?.send(...frame),

@@ -471,7 +471,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
         const markIdle = (): void => slot.markIdle(() => terminate(link, "broken"));
         markIdle();
         upgraded.on("ping", (data) => data.equals(IDLE_PING) && markIdle());
-        upgraded.on("message", slot.markBusy).once("message", onFirstMessage);
+        upgraded.on("message", () => slot.markBusy()).once("message", onFirstMessage);
         const offer = featureOfferOf(request);
         if (offer === undefined) lastLegacyAcceptAt = link.lastSeenAt;
         events.open(conn, formatAddress(remoteAddress, remotePort), "accepted", offer, proof);

@@ -90,7 +90,13 @@ export function createRoutineMachine<Result>(
   function feed(task: TaskOf<TaskKind>, event: Event, now: Now, out: Effect[]): void {
     const own = running.get(task);
     if (own === undefined) return;
-    for (const effect of stepWithPool(pool, own.lease, own.machine.step, event, now)) {
+    for (const effect of stepWithPool(
+      pool,
+      own.lease,
+      (next, at) => own.machine.step(next, at),
+      event,
+      now,
+    )) {
       if (effect.kind === "stopped") {
         running.delete(task);
         return own.finish();

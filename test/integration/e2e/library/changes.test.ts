@@ -175,17 +175,17 @@ test("changes of one path run in the order of their calls, and one that times ou
   let release!: (text: string) => void;
   const held = new Promise<string>((done) => (release = done));
   const buffer = Buffer.from("3");
+  await cluster.deploy(path, { files: { a: "0" } });
   const calls: Promise<unknown>[] = [
-    cluster.deploy(path, { files: { a: "1" } }),
     cluster.update(path, "a", () => held),
-    cluster.delete(path),
-    cluster.deploy(path, { files: { b: buffer } }),
+    cluster.patch(path, [{ remove: "a" }, { put: "b", content: buffer }]),
   ];
   buffer.fill("x");
   const never = vi.fn();
   await expectRefusal(cluster.update(path, "a", never, { timeoutMs: 50 }), "deadline", "earlier calls");
   await expectRefusal(cluster.patch(path, never, { signal: AbortSignal.timeout(50) }), "interrupted");
   calls.push(cluster.patch(path, [{ rename: "b", to: "c" }]));
+  await cluster.deploy(path, { files: { a: "1" } }); // A deployment does not wait for them.
   release("2");
   await Promise.all(calls);
   expectServed(path, { c: "3" });
