@@ -47,7 +47,7 @@ put a D@20; put a E@21; wait 1s
 
 # collects early after a thousand tiny indexes
 has a A@0; start; watch list_index_folders
-repeat 1002: put a I%@%
+repeat 501: put a B@%1; put a C@%2
 wait 1s
 ----
   after 1s: disk list_index_folders
