@@ -3,9 +3,8 @@
  *
  *   waiting --next--> running --finished--> removed
  *
- * A request that changes a path's records or live trees takes that path's lock exclusively; block reads and writes,
- * and deletions of replaced trees, share it.
- * Urgent reads go first, and otherwise the oldest request does. No request overtakes an older one that waits
+ * A request that renames or deletes anything under a path takes that path's lock exclusively; block reads and writes
+ * share it. Urgent reads go first, and otherwise the oldest request does. No request overtakes an older one that waits
  * for the same lock, or a stream of blocks would starve a commit. The table in `request-table.ts` assigns each request its
  * lock.
  */

@@ -249,8 +249,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
     done,
   ),
   count_reclaimable: row(null, READS, (_, request) => countReclaimable(request), tagged("reclaimable")),
-  // No block is written to a replaced tree, so the trees that expire together can share one message to a thread.
-  delete_old: row(SHARED_PATH, WRITES, deleteReplacedTree, done),
+  delete_old: row(PATH, WRITES, deleteReplacedTree, done),
   trim_spare: row(
     PATH,
     WRITES,

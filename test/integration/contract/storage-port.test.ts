@@ -144,7 +144,7 @@ describe.each([
   });
 
   test("runs requests that need the same lock in the order of submission", async () => {
-    const requests = [3, 0, 2, 0].map((pieces) => ({ kind: "abort", place, pieces }));
+    const requests = [3, 0, 2, 0].map((pieces) => ({ kind: "delete_old", place, pieces }));
     const counts = (await runTogether(await open("careless"), requests)) as number[];
     expect(counts.map((count) => count - (counts[0] ?? 0))).toEqual([0, 1, 2, 3]);
   });

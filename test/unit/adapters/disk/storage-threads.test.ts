@@ -112,7 +112,7 @@ test("a long storage routine yields to reads on the same thread at its checkpoin
   writeFileSync(join(directory, "file"), "abc");
   const other: ImageLocation = { path: "/site/b" as VPath, root: location.root };
   let longEnded = false;
-  const long = run({ kind: "abort", place: other, stage: "s" }).then(() => {
+  const long = run({ kind: "delete_old", place: other, stage: "s" }).then(() => {
     longEnded = true;
   });
   for (let each = 0; each < 20; each++) expect((await run(readBlock(0, 3))).ok).toBe(true);
@@ -125,7 +125,7 @@ test("the storage thread pool runs conflicting requests for the same path one af
   const order: string[] = [];
   writeFileSync(join(directory, "file"), "abc");
   await Promise.all([
-    run({ kind: "abort", place: location, stage: "s" }).then(() => order.push("alone")),
+    run({ kind: "delete_old", place: location, stage: "s" }).then(() => order.push("alone")),
     run(readBlock(0, 3)).then(() => order.push("read, which waited")),
   ]);
   expect(order).toEqual(["alone", "read, which waited"]);
@@ -162,7 +162,7 @@ test("the storage thread pool starts a second thread only for concurrent request
 test("the storage thread pool calls the progress callback of a long disk request, but not of a short one", async () => {
   await openPool(1);
   const progress: string[] = [];
-  const long = { kind: "abort", place: location, stage: "s" } as const;
+  const long = { kind: "delete_old", place: location, stage: "s" } as const;
   const ended = [1, 2].map(
     (each) => new Promise((done) => storage.run(long, done, () => progress.push(`long ${each}`))),
   );

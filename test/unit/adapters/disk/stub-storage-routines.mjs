@@ -36,7 +36,7 @@ export function* programOf(request, context) {
       const kinds = Uint8Array.of(0, 1);
       return { ok: true, value: { kind: "index", index: { image: context.image, kinds } } };
     }
-    case "abort": // runs for a second, with 1,000 checkpoints
+    case "delete_old": // runs for a second, with 1,000 checkpoints
       for (let piece = 0; piece < 1000; piece++) {
         blockThread(1);
         yield { call: "checkpoint" };
