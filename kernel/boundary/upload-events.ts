@@ -143,6 +143,8 @@ export type UploaderReport =
    * key signed it.
    */
   | { readonly type: "slow_clock"; readonly behindMs: number; readonly isDoubted?: true }
+  /** A server has delayed the commit, because versions arrive faster than its `mtime-step` allows. */
+  | ({ readonly type: "delayed"; readonly host: string } & UploadSubject)
   /** A conditional change proceeds without a reservation, so a concurrent change can erase it, or be erased by it. */
   | ({
       readonly type: "unguarded";

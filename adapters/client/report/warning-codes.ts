@@ -17,6 +17,10 @@ export const WARNING_REASONS = {
     "a server's clock differs from this machine's",
     "correct the clock identified by the `wrong` field",
   ],
+  version_delayed: [
+    "the server in `host` delayed the version, because the path changes more than once per second",
+    "if no HTTP cache serves the directory, set `mtime-step: 1ms` on every server; their file systems must store milliseconds",
+  ],
   new_cluster: [
     "this is the first connection to a cluster that uses TLS",
     "verify the fingerprint in the message with the cluster's operator",

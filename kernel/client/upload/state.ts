@@ -312,6 +312,8 @@ export type UploadTransfer = {
   supersededAt: MonoMs | null;
   /** True if a server has the image, but its `after` hook failed. */
   hasHookFailed: boolean;
+  /** True once a delay by `mtime-step` has been reported. */
+  isDelayed: boolean;
   /** The machines that have confirmed, each with the digest of its whole peer list and the address that reported it. */
   readonly confirmedMachines: Map<MachineId, { readonly address: Address; readonly digest: string } | null>;
   /**

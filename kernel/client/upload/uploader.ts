@@ -240,6 +240,7 @@ function newTransfer(
     aborted: new Map(),
     supersededAt: null,
     hasHookFailed: false,
+    isDelayed: false,
     confirmedMachines: new Map(),
     clocks: "alike",
     foundExistingImage: false,

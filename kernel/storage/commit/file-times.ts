@@ -94,7 +94,8 @@ export type TimeBounds = Pick<FileTimes, "stepMs" | "seen" | "limit">;
  * at least this `limit`.
  */
 export function timeBoundsOf(wallMs: number, seenMs: number, stepMs = SECOND_MS): TimeBounds {
-  const limitMs = Math.max(SECOND_MS, wallMs + AHEAD_SECONDS_MAX * SECOND_MS);
+  // The limit is the end of a second with either step, so a path that changes its step does not wait.
+  const limitMs = (Math.max(1, Math.floor(wallMs / SECOND_MS) + AHEAD_SECONDS_MAX) + 1) * SECOND_MS - 1;
   return { stepMs, seen: Math.floor(seenMs / stepMs), limit: Math.floor(limitMs / stepMs) };
 }
 
@@ -123,11 +124,13 @@ export function computeFileTimes(
   signedMs: number,
   { stepMs, seen, limit: clockLimit }: TimeBounds,
 ): FileTimes {
-  const later = Math.max(Math.min(Math.floor(signedMs / stepMs), clockLimit), seen + 1);
+  // A signature from a fast clock must leave the other steps of the last second to the next versions.
+  const lastSecond = clockLimit + 1 - SECOND_MS / stepMs;
+  const later = Math.max(Math.min(Math.floor(signedMs / stepMs), lastSecond), seen + 1);
   const ahead = ((later - clockLimit) * stepMs) / SECOND_MS;
   if (ahead > 0 && ahead <= WAIT_SECONDS_MAX)
     refuse("clock_behind", `${ahead} s until new files can have later times than the previous version`);
-  const fresh = ahead > SET_BACK_SECONDS_MAX ? clockLimit : later;
+  const fresh = ahead > SET_BACK_SECONDS_MAX ? lastSecond : later;
   return { stepMs, signedMs, seen, fresh, limit: Math.max(fresh, clockLimit), latest: fresh, linkedMs: 0 };
 }
 

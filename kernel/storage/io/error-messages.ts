@@ -53,7 +53,7 @@ export const DISK_ERROR_EXPLANATIONS = {
   ],
   clock_behind: [
     "the clock is behind the file times of the previous version",
-    "wait a few seconds; if the problem persists, check whether the clock was set back",
+    "wait a few seconds; if the problem persists, check whether the clock was set back, or see mtime-step in server.yaml",
   ],
   removal_begun: ["the path is still being deleted", "the server retries until the deletion completes"],
   stage_incomplete: [

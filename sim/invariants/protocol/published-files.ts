@@ -15,8 +15,10 @@ type Publications = {
   /** By inode, true for the files of the current tree, and false for those of earlier trees. */
   readonly inodes: Map<number, boolean>;
   readonly directories: Map<number, Content>;
-  /** By name: the last content, the highest mtime, and the highest mtime with any earlier content. */
+  /** By name: the last content, the highest mtime, and the end of the last step with any earlier content, in milliseconds. */
   readonly files: Map<string, { entry: ContentEntry | undefined; latest: number; earlier: number }>;
+  /** When the last tree was published. The next one gets its times under a configuration that has applied since. */
+  publishedAt: number;
 };
 
 const AHEAD_SECONDS_MAX = 60;
@@ -56,19 +58,25 @@ export const immutableFiles: InvariantFactory = ({ model, world, crypto }) => {
     }
     const setBack = sum(model.host(host).clockSteps, ({ ms }) => Math.max(0, -ms)) / 1_000;
     const limit = model.wallRangeSince(host, 0)[1] / 1_000 + AHEAD_SECONDS_MAX;
+    // Web servers compare mtimes in whole seconds, so only the operator may choose a smaller step.
+    const configs = model.configsSince(host, seen.publishedAt);
+    const stepMs = Math.min(
+      1_000,
+      ...configs.map(({ settings }) => settings?.everywhere.mtimeStepMs ?? 1_000),
+    );
+    seen.publishedAt = model.env.now();
     for (const [name, file] of tree.entries) {
       if (file.kind !== "file") continue;
       seen.inodes.set(file.inode, true);
-      // Web servers compare mtimes in whole seconds.
-      const [entry, mtime] = [content.get(name), Math.floor(file.modified)];
+      const [entry, mtime] = [content.get(name), Math.round(file.modified * 1_000)];
       const last = getOrCreate(seen.files, name, () => ({ entry, latest: -1, earlier: -1 }));
       if (
         entry?.kind === "file" &&
         last.entry?.kind === "file" &&
         !equalBytesFast(entry.bytes, last.entry.bytes)
       )
-        last.earlier = last.latest;
-      const isAhead = mtime > limit && hasIntactDisk(model, host);
+        last.earlier = (Math.floor(last.latest / stepMs) + 1) * stepMs - 1;
+      const isAhead = Math.floor(mtime / 1_000) > limit && hasIntactDisk(model, host);
       if (by === "server" && (isAhead || (mtime <= last.earlier && setBack <= CONTINUED_SECONDS_MAX)))
         throw new Violation(
           "time_not_later",
@@ -89,6 +97,7 @@ export const immutableFiles: InvariantFactory = ({ model, world, crypto }) => {
         inodes: new Map(),
         directories: new Map(),
         files: new Map(),
+        publishedAt: 0,
       }));
       for (const inode of seen.inodes.keys()) seen.inodes.set(inode, false);
       if (host === undefined || fact.tree.kind !== "image" || fact.tree.isDamaged) return;

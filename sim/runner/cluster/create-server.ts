@@ -138,10 +138,13 @@ type PolicySettings = Pick<
 
 /** Returns the settings that a line's `POLICY_OPTIONS` give. */
 export function policySettingsOf(
-  line: { readonly [Name in keyof PolicySettings]: PolicySettings[Name] | undefined },
-): PolicySettings {
-  const { requiredSignatures, environment, allowDelete, keepLog } = line;
-  const given = Object.entries({ requiredSignatures, environment, allowDelete, keepLog });
+  line: { readonly [Name in keyof PolicySettings]: PolicySettings[Name] | undefined } & {
+    readonly mtimeStep?: string | undefined;
+  },
+): PolicySettings & Pick<DirectorySettings, "mtimeStepMs"> {
+  const { requiredSignatures, environment, allowDelete, keepLog, mtimeStep } = line;
+  const mtimeStepMs = mtimeStep && (mtimeStep === "1ms" ? 1 : 1_000);
+  const given = Object.entries({ requiredSignatures, environment, allowDelete, keepLog, mtimeStepMs });
   return Object.fromEntries(given.filter(([, value]) => value !== undefined));
 }
 

@@ -42,12 +42,13 @@ export const SIGNING_KEYS = ["known", "second", "stranger"] as const;
 export type SigningKey = (typeof SIGNING_KEYS)[number];
 
 export const ENVIRONMENT = oneOf(["production", "staging"]);
-/** The options of `server.yaml` that concern records. */
+/** The options of `server.yaml` that concern records and file times. */
 export const POLICY_OPTIONS = [
   optionalOption("signatures as requiredSignatures", integerWord(1, 3), "like `required-signatures`"),
   optionalOption("environment", ENVIRONMENT),
   optionalOption("delete as allowDelete", YES_NO, "like `allow-delete`"),
   optionalOption("log as keepLog", integerWord(1, 50_000), "like `keep-log`"),
+  optionalOption("mtime-step as mtimeStep", oneOf(["1s", "1ms"]), "like `mtime-step`"),
 ] as const;
 
 /**

@@ -7,10 +7,10 @@ import { formatClockSkewWarning, formatSlowClockWarning } from "./upload-message
 import { formatVoterWarning } from "./voter-messages.ts";
 import { type OutputState, shouldPrintOnce } from "../upload-state.ts";
 import type { Warning } from "../reporter.ts";
-import { quoted } from "../text-formatting.ts";
+import { printable, quoted } from "../text-formatting.ts";
 import type { ReportOf } from "../report-types.ts";
 
-const WARNING_TYPES = ["rescan", "slow_clock", "clocks", "unguarded", "voters"] as const;
+const WARNING_TYPES = ["rescan", "slow_clock", "clocks", "delayed", "unguarded", "voters"] as const;
 
 export type WarningReport = ReportOf<(typeof WARNING_TYPES)[number]>;
 
@@ -21,6 +21,7 @@ export function isWarningReport(report: UploaderReport): report is WarningReport
 /** Returns false for a warning that has already been printed. Each rescan and each skewed clock is a new warning. */
 export function isNewWarning(state: OutputState, report: WarningReport): boolean {
   if (report.type === "rescan" || report.type === "clocks") return true;
+  if (report.type === "delayed") return shouldPrintOnce(state, `delayed ${report.path}`);
   return shouldPrintOnce(state, report.type === "slow_clock" ? report.type : formatVoterWarning(report));
 }
 
@@ -47,6 +48,11 @@ export function warningOf(report: WarningReport): Warning {
       const times = { server_time: formatIsoTime(wall + aheadMs), client_time: formatIsoTime(wall), wrong };
       const message = formatClockSkewWarning(report);
       return { reason: "clocks_differ", message, cluster, path, host, hostname, ...times };
+    }
+    case "delayed": {
+      const { cluster, path, image, host } = report;
+      const message = `${printable(host)} delayed ${path}, because its file times allow only one version per second; if no HTTP cache serves these files, set \`mtime-step: 1ms\` for the directory in server.yaml`;
+      return { reason: "version_delayed", message, cluster, path, image, host };
     }
     case "unguarded":
     case "voters": {

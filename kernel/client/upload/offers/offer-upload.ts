@@ -319,7 +319,7 @@ function handleReceipt(
   state: UploaderState,
   transfer: UploadTransfer,
   address: Address,
-  { machine, hostname: host, forwarded, hooks }: Extract<Notification, { type: "ReceivedImage" }>,
+  { machine, hostname: host, forwarded, hooks, isDelayed }: Extract<Notification, { type: "ReceivedImage" }>,
 ): void {
   if (!forwarded) {
     const record = ensureServer(transfer, address);
@@ -327,6 +327,10 @@ function handleReceipt(
     record.rejection = null; // the server was busy or aborted, but has since fetched the image from a peer
     // A server that was still verifying the image at the last poll sends another receipt when it can confirm.
     if (record.confirmPoll !== null) record.confirmPoll.hadReceipt = false;
+  }
+  if (isDelayed === true && !transfer.isDelayed) {
+    transfer.isDelayed = true;
+    emitTransferReport(state, transfer, { type: "delayed", host });
   }
   transfer.hasHookFailed ||= hooks?.after === "failed";
   if (transfer.receipts.has(machine)) {

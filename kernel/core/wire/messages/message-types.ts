@@ -407,8 +407,13 @@ export const NOTIFICATIONS = messages({
   Compression: { level: unsigned },
   /** `isCompressible` advises the follower to request long pieces, which the sender can forward without compressing. */
   Have: { number: unsigned, have: inline(availability), isCompressible: keyed("compressible", marker) },
-  /** `count` requires the `small-changes` feature. */
-  ReceivedImage: { ...RECEIPT, count: advisory(RECEIPT_COUNT) },
+  ReceivedImage: {
+    ...RECEIPT,
+    /** Requires the `small-changes` feature. */
+    count: advisory(RECEIPT_COUNT),
+    /** Set if `mtime-step` has delayed the commit. Older releases ignore it. */
+    isDelayed: keyed("delayed", marker),
+  },
   AbortedImage: {
     ...RECEIPT,
     reason: shortText,

@@ -40,6 +40,7 @@ import {
   flag,
   image,
   machine,
+  marker,
   path,
   shortText,
   text,
@@ -101,6 +102,8 @@ const MESSAGES = messages({
     hooks: advisory(HOOK_REPORT),
     /** The timestamp of the version. Older releases send it only if its `after` hook failed, or never. */
     timestamp: advisory(unsigned),
+    /** Set if `mtime-step` has delayed the commit. Older releases ignore it. */
+    isDelayed: keyed("delayed", marker),
   },
   /**
    * A hook or the disk rejected an image, or a hook failed on one that has since been replaced. Only sent to servers

@@ -65,6 +65,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
       "auto-clean": `${autoClean}`,
       ...(autoClean ? retention : {}),
       "keep-versions": `${own.keepVersions}`,
+      "mtime-step": own.mtimeStepMs === 1 ? "1ms" : "1s",
       voters: own.voters?.toSorted(compareText).join(" ") ?? NOT_SET,
       "voter-count": `${own.voterCount ?? NOT_SET}`,
       "required-signatures": `${own.requiredSignatures ?? 1}`,

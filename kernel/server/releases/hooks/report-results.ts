@@ -5,7 +5,7 @@ import { watchersOf } from "../../../gossip/peer-activity.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
-import { sendReceipts } from "../../replication/receipts/receipts.ts";
+import { delayFieldOf, sendReceipts } from "../../replication/receipts/receipts.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { hasPendingHook, hookReportOf } from "./persistent-state.ts";
 import type { VersionHookReport } from "../../state/releases/hooks.ts";
@@ -31,7 +31,8 @@ export function completeMessageOf(node: NodeState, path: VPath, image: ImageId):
   const report = hookReportOf(node, path, image);
   const { committed } = getEntry(node.catalog, path);
   const hooks = report && { hooks: truncateReport(report) };
-  return { type: "Complete", path, image, ...hooks, ...(committed && { timestamp: committed.timestamp }) };
+  const version = committed && { timestamp: committed.timestamp, ...delayFieldOf(node, path) };
+  return { type: "Complete", path, image, ...hooks, ...version };
 }
 
 /**

@@ -68,7 +68,7 @@ import {
   withSpaceLimit,
 } from "../../maintenance/gc/space-reservations.ts";
 import { recordRecyclingResult, withSpareTree } from "../../maintenance/gc/tree-recycling.ts";
-import { withMtimeStep } from "./mtime-step.ts";
+import { trackCommitDelay, withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
@@ -253,6 +253,7 @@ export function dispatchDownloadDiskResult(
   result: DiskResult,
 ): void {
   recordRecyclingResult(node, download, result);
+  trackCommitDelay(node, download, result);
   if (purpose.kind === "write" && !result.ok && result.code === "block_hash_mismatch")
     noteDamagedBlock(node, download, purpose);
   const stage = result.ok && result.value.kind === "stage" ? result.value : null;

@@ -88,18 +88,28 @@ export function notifyRemoved(node: NodeState, { path, version, cause }: ImageRe
   }
 }
 
+/** Returns the field that marks the receipts of a live version whose commit `mtime-step` has delayed. */
+export function delayFieldOf({ catalog, downloads }: NodeState, path: VPath): { readonly isDelayed?: true } {
+  const { committed } = getEntry(catalog, path);
+  return committed !== null && downloads.delayed.get(path) === committed.timestamp ? { isDelayed: true } : {};
+}
+
 /** Sends receipts for a committed image to the waiting clients, unless its `after` hook is still pending. */
 export function sendReceipts(node: NodeState, path: VPath, image: ImageId, count?: ReceiptCount): void {
   if (hasPendingHook(node, path, image)) return;
   const hooks = hookReportOf(node, path, image);
+  const receipt = { ...receiptOf(node, path, image), ...delayFieldOf(node, path) };
   for (const conn of receiptRecipients(node.receipts, path, image)) {
     const counted = count !== undefined && connSupports(node.connections, conn, "small-changes") && { count };
-    notifyClient(node, conn, { type: "ReceivedImage", ...receiptOf(node, path, image), ...counted }, hooks);
+    notifyClient(node, conn, { type: "ReceivedImage", ...receipt, ...counted }, hooks);
   }
 }
 
 /** The hook results that a peer includes in its `Complete` message. */
-export type PeerHookResults = Pick<Extract<GossipMessage, { type: "Complete" }>, "hooks" | "timestamp">;
+export type PeerHookResults = Pick<
+  Extract<GossipMessage, { type: "Complete" }>,
+  "hooks" | "timestamp" | "isDelayed"
+>;
 
 /**
  * Forwards a peer's receipt to the waiting clients. Returns false if it is stale for one of them: the client re-signed
@@ -110,7 +120,7 @@ export function forwardReceipt(
   peer: Peer,
   path: VPath,
   image: ImageId,
-  { hooks, timestamp }: PeerHookResults,
+  { hooks, timestamp, isDelayed }: PeerHookResults,
 ): boolean {
   const { machine, name: hostname } = peer;
   let isCurrentForAll = true;
@@ -125,7 +135,14 @@ export function forwardReceipt(
     const addsHookResults =
       hooks !== undefined && recordIfUnsent(node.receipts, conn, path, image, `hooks of ${machine}`);
     if (!isFirst && !(addsHookResults && connSupports(node.connections, conn, "hooks"))) continue;
-    const receipt = { image, path, machine, hostname, forwarded: true } as const;
+    const receipt = {
+      image,
+      path,
+      machine,
+      hostname,
+      forwarded: true,
+      ...(isDelayed && { isDelayed }),
+    } as const;
     notifyClient(node, conn, { type: "ReceivedImage", ...receipt }, hooks ?? null);
   }
   return isCurrentForAll;

@@ -30,6 +30,8 @@ export type DownloadsState = {
   readonly failedAttempts: Map<VPath, { readonly stage: string; readonly count: number }>;
   /** Versions that the disk has refused, and that are reported to peers until `until`. */
   readonly refusals: Map<VPath, DiskRefusal>;
+  /** For each path, the timestamp of the last version whose commit had to wait for a later modification time. */
+  readonly delayed: Map<VPath, number>;
   readonly pacing: DownloadPacing;
 };
 
@@ -104,6 +106,7 @@ export function createDownloadsState(): DownloadsState {
     backoffs: new Map(),
     failedAttempts: new Map(),
     refusals: new Map(),
+    delayed: new Map(),
     pacing: { pace: createRateLimiter(), isDue: false, throttledSince: null, passes: 0 },
   };
 }

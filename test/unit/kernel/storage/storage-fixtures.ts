@@ -352,6 +352,7 @@ export type UploadSpec = {
   /** Signing time in milliseconds since 1970. The default for a replace is later than the default for an append. */
   readonly timestamp?: number;
   readonly wall?: UnixMs;
+  readonly mtimeStepMs?: number;
 };
 
 /** A wall-clock time that is later than any timestamp on a disk. */
@@ -375,7 +376,8 @@ export function* uploadRequestsOf(
     const read = yield readSourceRequest(world, index, block);
     yield writeBlockRequest({ place, stage, sealed }, block, expectDiskValue("bytes", read).bytes);
   }
-  yield { kind: "commit", place, image, stage, mode, again: false, wall: upload.wall ?? FUTURE_WALL_MS };
+  const { wall = FUTURE_WALL_MS, mtimeStepMs = 1_000 } = upload;
+  yield { kind: "commit", place, image, stage, mode, again: false, wall, mtimeStepMs };
 }
 
 export function prepareStageRequest(

@@ -115,6 +115,7 @@ test.each([
   ["check: nginx -t  -p {}\n", { check: NGINX }],
   ["after: /usr/bin/true\nhook-timeout: 5s\n", { after: { command: ["/usr/bin/true"], timeoutMs: 5_000 } }],
   ["keep_versions: 5\n", { keepVersions: 5 }],
+  ["mtime-step: 1ms\n", { mtimeStepMs: 1 }],
 ])("applies the top-level setting %j to all base directories", (text, settings) => {
   expect(parse(text)).toMatchObject({
     ok: true,
@@ -129,11 +130,11 @@ directories:
   site:
     keep-versions: 9
     hook-timeout: 10min
-  rates: {check: none}
+  rates: {check: none, mtime-step: 1ms}
 `;
   const directories = new Map([
     ["site", { ...DEFAULT_IMAGE_SETTINGS, check: { ...NGINX, timeoutMs: 600_000 }, keepVersions: 9 }],
-    ["rates", { ...DEFAULT_IMAGE_SETTINGS, keepVersions: 3 }],
+    ["rates", { ...DEFAULT_IMAGE_SETTINGS, keepVersions: 3, mtimeStepMs: 1 }],
   ]);
   expect(parse(text)).toMatchObject({ ok: true, settings: { directories } });
 });
@@ -159,6 +160,7 @@ test.each([
   ["check: ['']\n", 1, "check does not specify a program"],
   ["keep-versions: -1\n", 1, 'keep-versions is "-1"'],
   ["keep-versions: 101\n", 1, 'keep-versions is "101"'],
+  ["mtime-step: 10ms\n", 1, 'mtime-step is "10ms"'],
   ["hook-timeout: 10\n", 1, 'hook-timeout is "10"'],
   ["hook-timeout: 10ms\n", 1, 'hook-timeout is "10ms"'],
   ["hook-directory:\n", 1, "hook-directory is empty"],

@@ -33,6 +33,7 @@ const SIGNED_AT_SECONDS = SIGNED_AT_MS / 1_000;
 
 type VersionOptions = {
   readonly at?: number;
+  readonly step?: number;
   readonly wall?: UnixMs;
   readonly path?: VPath;
   readonly from?: readonly VPath[];
@@ -48,7 +49,7 @@ function createFakeServer(world: StorageWorld) {
     /** Uploads a version. `at` is its signing time in milliseconds after `SIGNED_AT_MS`. */
     put: (
       treeSpec: TreeSpec,
-      { at = 0, wall = WALL_CLOCK_MS, path = PATH, from = [] }: VersionOptions = {},
+      { at = 0, step = 1_000, wall = WALL_CLOCK_MS, path = PATH, from = [] }: VersionOptions = {},
     ): void => {
       const sealed = sealTree(world, treeSpec);
       const sources = [path, ...from].flatMap((each) => {
@@ -57,7 +58,16 @@ function createFakeServer(world: StorageWorld) {
       });
       const mode = here.has(path) ? ("replace" as const) : ("append" as const);
       const place = locationAt(world, path);
-      runUpload(world, { place, sealed, stage: stage(), mode, sources, timestamp: SIGNED_AT_MS + at, wall });
+      runUpload(world, {
+        place,
+        sealed,
+        stage: stage(),
+        mode,
+        sources,
+        timestamp: SIGNED_AT_MS + at,
+        wall,
+        mtimeStepMs: step,
+      });
       here.set(path, sealed);
     },
     time: (name: string, path = PATH) => statOf(world, name, path).modified,
@@ -132,6 +142,16 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect([inode("moved", third), time("moved", third)]).toEqual([inode("file"), SIGNED_AT_SECONDS + 7]);
   });
 
+  test("a step of 1 ms dates versions within one second, and switching back moves to the next second", () => {
+    const { put, timeMs } = createFakeServer(world);
+    const times = [1_000, 1, 1, 1_000].map((step, nth) => {
+      put({ file: `content ${nth}`, same: "same" }, { at: 7 + nth, step });
+      expect([timeMs(""), timeMs("same")]).toEqual([timeMs("file"), SIGNED_AT_MS + 7]);
+      return timeMs("file") - SIGNED_AT_MS;
+    });
+    expect(times).toEqual([7, 8, 9, 1_000]);
+  });
+
   test("a commit creates a new inode for a file when only its executable bit changes", () => {
     const { put, time, inode } = createFakeServer(world);
     put({ file: "a" });
@@ -198,6 +218,26 @@ test("a commit fails with clock_behind when the next mtime would be more than a 
   ).toBe("fine");
   here.set(PATH, sealed);
   expect(time("file")).toBe(WALL_CLOCK_MS / 1_000 + 61);
+});
+
+test("a step of 1 ms does not wait for the clock when the previous version is a minute ahead", () => {
+  const { put, timeMs } = createFakeServer(createSimWorld("weak"));
+  put({ file: "a" }, { at: 65_500 });
+  put({ file: "b" }, { at: 200_000, step: 1 });
+  put({ file: "c" }, { at: 200_001, step: 1 });
+  expect(timeMs("file")).toBe(SIGNED_AT_MS + 65_502);
+});
+
+test("a step of 1 ms falls back to seconds on a file system that stores only those", () => {
+  const world = createSimWorld("weak");
+  const fs: StorageWorld["fs"] = {
+    perform: (call) =>
+      world.fs.perform(call.call === "set_times" ? { ...call, ms: call.ms - (call.ms % 1_000) } : call),
+  };
+  const { put, timeMs } = createFakeServer({ ...world, fs });
+  put({ file: "a" }, { at: 7, step: 1 });
+  put({ file: "b" }, { at: 9, step: 1 });
+  expect(timeMs("file")).toBe(SIGNED_AT_MS + 1_000);
 });
 
 test("mtimes keep increasing after the server's clock steps back five minutes, but follow the clock after it steps back an hour", () => {

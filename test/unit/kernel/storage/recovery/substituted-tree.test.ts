@@ -35,8 +35,8 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
   }
 
   /** Changes the tree's modification time, as restoring an older copy would. */
-  function simulateRestore(): void {
-    inDirectory(world, world.roots.images, "group/app", (tree) => calls.setTimes(tree, 1_000_000));
+  function simulateRestore(ms = 1_000_000): void {
+    inDirectory(world, world.roots.images, "group/app", (tree) => calls.setTimes(tree, ms));
   }
 
   test("startup does not report the committed tree as substituted after the image is re-signed", () => {
@@ -50,6 +50,14 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     simulateRestore();
     expect([isSubstituted(), isSubstituted()]).toEqual([true, true]);
     runUpload(world, { sealed, stage: "s2" });
+    expect(isSubstituted()).toBe(false);
+  });
+
+  test("startup distinguishes two trees of one second, but accepts a backup that has dropped the milliseconds", () => {
+    runUpload(world, { sealed, stage: "s2", mode: "replace", timestamp: 9_020, mtimeStepMs: 1 });
+    simulateRestore(9_010);
+    expect(isSubstituted()).toBe(true);
+    simulateRestore(9_000);
     expect(isSubstituted()).toBe(false);
   });
 
