@@ -3,14 +3,18 @@
  * download may have lost its source, or the committed tree may be missing. Has no side effects.
  */
 import type { DirectoryConfig } from "../../../boundary/config.ts";
+import { keyOf } from "../../../core/model/ids.ts";
 import { type CatalogEntry, getEntry } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
-import { compareVersions } from "../../../reconciliation/version.ts";
+import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import { type AdmissionRules, type AdmissionVerdict, decideAdmission } from "./admission-rules.ts";
 import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
 import { isInKeepList } from "../../state/maintenance/retention.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { Upload } from "../../state/replication/admission.ts";
+
+/** As long as the voters hold a path for a version without a source. */
+const RESERVED_ORPHAN_WAIT_MS = 2_000;
 
 /**
  * Decides whether to accept an upload. If the result is "later", the upload stays at the head of its queue until
@@ -49,9 +53,10 @@ export function decideUpload(
  */
 function decideAgainstOrphan(
   node: NodeState,
-  { path, version }: Upload,
+  upload: Upload,
   decide: (candidate: CatalogEntry) => AdmissionVerdict,
 ): AdmissionVerdict | "later" {
+  const { path, version } = upload;
   const entry = getEntry(node.catalog, path);
   const verdict = decide(entry);
   const { pending } = entry;
@@ -60,6 +65,23 @@ function decideAgainstOrphan(
   if (compareVersions(version, pending) < 0) return verdict;
   const without = decide({ ...entry, pending: null });
   if (without.kind === "refuse") return verdict;
-  const isRecent = node.now.mono - lostSince < node.config.limits.sourceLostMs;
+  const isRecent = node.now.mono - lostSince < reconnectWaitMsOf(node, upload, pending);
   return isRecent ? "later" : { ...without, supersedes: pending };
+}
+
+/**
+ * Returns how long an upload waits for an orphan's uploader. Between two reserved changes, the voters' hold is enough:
+ * the first client learns that it has lost, and can redo its change. A plain upload would simply be dropped.
+ */
+function reconnectWaitMsOf(
+  { config, votes }: NodeState,
+  { origin, path }: Upload,
+  orphan: VersionRank,
+): number {
+  const isGuarded = origin.kind === "client" && origin.change !== undefined && !origin.change.isUnguarded;
+  const grants = votes.directories.get(keyOf(path))?.records.get(path)?.grants ?? [];
+  const isReserved = grants.some(
+    ({ version, attempt }) => attempt !== null && compareVersions(version, orphan) === 0,
+  );
+  return Math.min(config.limits.sourceLostMs, isGuarded && isReserved ? RESERVED_ORPHAN_WAIT_MS : Infinity);
 }

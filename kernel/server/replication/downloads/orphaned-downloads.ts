@@ -5,9 +5,9 @@
  *   has a source <-> orphaned (conflicting uploads wait) -> timed out (newer uploads replace it)
  */
 import { type Download, progressMask, MASK_SLICES } from "../../../block-scheduling/download-state.ts";
-import { parentOf } from "../../../core/model/ids.ts";
+import { type ConnId, parentOf } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { clientsServing } from "../../state/replication/receipts.ts";
+import { clientsServing, isUploader } from "../../state/replication/receipts.ts";
 import { invalidateReconciledBase } from "../../state/replication/anti-entropy.ts";
 
 /** Records for each download when it lost its last source, or clears that time if it has a source again. */
@@ -35,20 +35,27 @@ function hasSource(node: NodeState, download: Download): boolean {
 }
 
 /**
+ * Returns the clients from which a download may request blocks. One that has only declared the image counts only if the
+ * scheduler uses it. It may be repeating an aborted change, and the voters make it wait while this download has a source.
+ */
+export function sourceClientsOf({ receipts }: NodeState, { pending, sources }: Download): readonly ConnId[] {
+  return clientsServing(receipts, pending.image).filter(
+    (conn) => isUploader(receipts, conn, pending.image) || sources.has(`conn:${conn}`),
+  );
+}
+
+/**
  * Returns who has the missing blocks, whether or not they can be requested right now: the servers between them, or a
  * client that is connected to this or another server.
  */
-export function remainingSourceOf(
-  { receipts, gossip: { view } }: NodeState,
-  download: Download,
-): "servers" | "client" | null {
+export function remainingSourceOf(node: NodeState, download: Download): "servers" | "client" | null {
   const { path, pending, sources } = download;
   const { image } = pending;
-  let hasClient = clientsServing(receipts, image).some(
+  let hasClient = sourceClientsOf(node, download).some(
     (conn) => sources.get(`conn:${conn}`)?.hasRefused !== true,
   );
   let combinedMask = progressMask(download);
-  for (const { complete, inProgress } of view.activePeers) {
+  for (const { complete, inProgress } of node.gossip.view.activePeers) {
     const progress = inProgress.get(path);
     if (complete.get(path) === image) return "servers";
     if (progress?.image !== image) continue;

@@ -15,7 +15,7 @@ import {
 import { isSearchingShiftedBlocks } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { clientsServing } from "../../state/replication/receipts.ts";
+import { sourceClientsOf } from "./orphaned-downloads.ts";
 import { isConnOpen } from "../../../rpc/connections.ts";
 import { peerAt } from "../../../gossip/peer-table.ts";
 
@@ -31,7 +31,7 @@ export function hasNoConnectedSource(node: NodeState, download: Download): boole
   const isDiskBusy =
     countSlots(slots, "writing") > 0 || isSearchingShiftedBlocks(download) || duplicates.running.size > 0;
   if (isDiskBusy || allStored(slots)) return false;
-  const clients = clientsServing(node.receipts, download.pending.image);
+  const clients = sourceClientsOf(node, download);
   if (clients.some((conn) => sources.get(`conn:${conn}`)?.hasRefused !== true)) return false;
   return ![...sources.values()].some((source) => isSupplyingPeer(node, download, source));
 }

@@ -34,7 +34,7 @@ import { connSupports } from "../../../rpc/connections.ts";
 import { formatFileList } from "../../../storage/io/error-messages.ts";
 import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../../../core/wire/messages/message-types.ts";
 import { MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
-import { remainingSourceOf } from "./orphaned-downloads.ts";
+import { remainingSourceOf, sourceClientsOf } from "./orphaned-downloads.ts";
 import { probeSource } from "../../../block-scheduling/scheduler.ts";
 
 /** How long a download may receive no data before the missing blocks are reported as a problem. */
@@ -134,8 +134,9 @@ function isPreparing(node: NodeState, { path, pending, index }: Download, addres
 }
 
 /** Returns true if a connected client may have the missing data. This flag is gossiped to peers. */
-export function hasSupplyingClient(node: NodeState, { pending, shortage, sources }: Download): boolean {
-  const clients = clientsServing(node.receipts, pending.image);
+export function hasSupplyingClient(node: NodeState, download: Download): boolean {
+  const { shortage, sources } = download;
+  const clients = sourceClientsOf(node, download);
   return clients.some(
     (conn) =>
       shortage?.clients.has(`conn:${conn}`) !== true || sources.get(`conn:${conn}`)?.hasRefused !== true,
