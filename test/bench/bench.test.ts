@@ -7,6 +7,7 @@ import { expect, test } from "vitest";
 import { buildTorrent } from "./lines/bittorrent-baseline.ts";
 import { parseOptions } from "./options.ts";
 import { formatResultsSection, replaceResultsSection } from "./performance-doc.ts";
+import { checkGrowth } from "./rows/server-soak.ts";
 import { formatHeadlineTable, formatTargetsTable } from "./result-tables.ts";
 import {
   type TargetCheck,
@@ -76,6 +77,7 @@ test.each([
   ["--rounds", "x"],
   ["--files", "many"],
   ["--megabytes", "0"],
+  ["--changes", "1"],
   ["--before", "/missing"],
   ["--dir", "/missing"],
   ["--write-docs", "--quick"],
@@ -130,6 +132,18 @@ test("the benchmark targets table leaves the target and verdict cells empty for 
   const row: BenchmarkResult = { id: "x", title: "work", costs: new CostsByTool(), checks: [check] };
   expect(formatTargetsTable([row])).toMatch(/\| work +\| time of aria2c +\| +\| 2\.00 x +\| +\|/);
 });
+
+test.each(["memory", "descriptors", "database"])(
+  "the soak accepts cycles of the %s, and fails if one server leaks",
+  (resource) => {
+    const level = { memory: [90, 90], descriptors: [40, 40], database: [70, 70] };
+    const samplesOf = (use: (nth: number) => number) =>
+      Array.from({ length: 50 }, (_, nth) => ({ ...level, [resource]: [200, use(nth)] }));
+    const [cycling, leaking] = [samplesOf((nth) => 10 + 4 * (nth % 16)), samplesOf((nth) => 50 + nth)];
+    expect(checkGrowth(cycling, 50_000).map(meetsTarget)).toEqual([true, true, true]);
+    expect(() => checkGrowth(leaking, 50_000)).toThrow(`the growth of the ${resource} is 34%`);
+  },
+);
 
 test("buildTorrent hashes pieces over the concatenated content of all files", () => {
   const directory = mkdtempSync(join(tmpdir(), "ciruela-torrent-"));

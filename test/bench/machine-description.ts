@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { cpus, loadavg, release, totalmem } from "node:os";
 import { isProgramOnPath } from "./harness/process-usage.ts";
 
-const PROGRAMS = ["cp", "tar", "rsync", "b2sum", "casync", "aria2c", "sshfs"];
+const PROGRAMS = ["cp", "tar", "rsync", "b2sum", "casync", "aria2c", "sshfs", "etcd"];
 
 /**
  * Returns a one-line description of this machine.

@@ -87,6 +87,7 @@ function measure(
     scale: options.scale,
     files: options.files,
     megabytes: options.megabytes,
+    changes: options.changes,
     baselineCheckout: options.before,
     isSelected: (id) => options.rows.has(id),
     rounds: () => roundNumbers(Object.keys(group.rows), options.rounds),

@@ -5,6 +5,7 @@ import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { BENCHMARK_GROUPS } from "./workload-list.ts";
 import { HEADLINE_ROUNDS, HEADLINE_ROWS } from "./performance-doc.ts";
+import { SOAK_CHANGES } from "./rows/server-soak.ts";
 import { SWARM_MEGABYTES } from "./rows/swarm-cpu.ts";
 import { UPDATE_FILES } from "./rows/incremental-update.ts";
 
@@ -24,6 +25,7 @@ export type BenchOptions = {
   readonly scale: number;
   readonly files: number | null;
   readonly megabytes: number | null;
+  readonly changes: number | null;
   readonly before: string | null;
   readonly json: boolean;
   readonly writesDocs: boolean;
@@ -43,7 +45,7 @@ const DEFAULT_ROWS = BENCHMARK_GROUPS.flatMap(({ rows, isOptional }) =>
 
 export const HELP = `Usage: npm run bench [-- OPTIONS]
 
-Compares ciruela with cp, tar, rsync, casync and b2sum, running each in turn as a whole process on this machine. Prints the
+Compares ciruela with cp, tar, rsync, casync, etcd and b2sum, running each in turn as a whole process on this machine. Prints the
 cost of each, then the ratios and their targets.
 Exit status: 0 measured, even if a target is missed; 1 a row failed; 64 usage error.
 
@@ -54,6 +56,7 @@ Options:
   --quick          smoke test: one round at a fortieth of each size
   --files N        number of files in the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
   --megabytes N    size of the file that is sent to a swarm, 1 to 10000 (default: ${SWARM_MEGABYTES})
+  --changes N      number of changes in the server-soak row, 50 to 200000 (default: ${SOAK_CHANGES})
   --before DIR     another built checkout, which alternates with this one in the first, large, swarm and rate-limited rows
   --json           print one JSON object on stdout; progress goes to stderr
   --dir DIR        measure in a temporary directory under DIR (default: ${tmpdir()}); needs 30 GB and 4 million files
@@ -79,6 +82,9 @@ export function parseOptions(args: readonly string[]): ParsedBenchOptions {
   const megabytes = values.megabytes === undefined ? null : Number(values.megabytes);
   if (megabytes !== null && !(Number.isInteger(megabytes) && megabytes >= 1 && megabytes <= 10_000))
     return usageError(`--megabytes ${values.megabytes}: give a number from 1 to 10000`);
+  const changes = values.changes === undefined ? null : Number(values.changes);
+  if (changes !== null && !(Number.isInteger(changes) && changes >= 50 && changes <= 200_000))
+    return usageError(`--changes ${values.changes}: give a number from 50 to 200000`);
   const before = values.before === undefined ? null : resolve(values.before);
   if (before !== null && !existsSync(join(before, "dist/adapters/daemon/main.js")))
     return usageError(`--before ${before}: not a built checkout; run "npm run build" there`);
@@ -100,6 +106,7 @@ export function parseOptions(args: readonly string[]): ParsedBenchOptions {
       scale: quick ? QUICK_SCALE_DIVISOR : 1,
       files,
       megabytes,
+      changes,
       before,
       json: values.json,
       writesDocs,
@@ -124,6 +131,7 @@ function parseFlags(args: readonly string[]) {
         only: text,
         files: text,
         megabytes: text,
+        changes: text,
         before: text,
         dir: text,
         quick: flag,

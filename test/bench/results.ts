@@ -47,6 +47,8 @@ export type BenchmarkContext = {
   readonly files: number | null;
   /** Size of the file in the swarm benchmarks, or null for the default. */
   readonly megabytes: number | null;
+  /** Number of changes in the soak of the servers, or null for the default. */
+  readonly changes: number | null;
   /** Path of another built checkout to compare with in alternating runs, or null. */
   readonly baselineCheckout: string | null;
   /** Returns true if the user selected the benchmark with this ID. */

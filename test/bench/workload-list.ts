@@ -15,6 +15,8 @@ import { realDataBenchmarks } from "./rows/real-data-traffic.ts";
 import { clusterUpdateBenchmark } from "./rows/cluster-update-traffic.ts";
 import { clusterSizeBenchmarks } from "./rows/cluster-size-scaling.ts";
 import { libraryBenchmarks } from "./rows/library-calls.ts";
+import { flagBenchmarks } from "./rows/flag-changes.ts";
+import { serverSoakBenchmark } from "./rows/server-soak.ts";
 import { mountBenchmarks } from "./rows/mount-reads.ts";
 import { retainedAssetsBenchmark } from "./rows/retained-assets.ts";
 import { serverCountBenchmarks } from "./rows/server-count-scaling.ts";
@@ -38,6 +40,8 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   ...clusterSizeBenchmarks,
   smallUploadBenchmarks,
   libraryBenchmarks,
+  flagBenchmarks,
+  serverSoakBenchmark,
   serverStartupBenchmarks,
   serverCountBenchmarks,
   swarmBenchmarks,

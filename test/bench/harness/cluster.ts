@@ -2,7 +2,7 @@
  * A benchmark cluster: real server processes with empty disks, and the client that uploads to them. Servers listen on
  * 127.0.0.1, 127.0.0.2 and so on, unless the caller supplies a network.
  */
-import { mkdirSync, writeFileSync } from "node:fs";
+import { appendFileSync, mkdirSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { freePort, type TestNetwork } from "../../support/rig/test-network.ts";
 import { pause } from "../../support/rig/child-processes.ts";
@@ -87,8 +87,8 @@ export class BenchCluster extends ServerProcesses {
     const numbers = Array.from({ length: servers }, (_, at) => at + 1);
     for (const each of numbers) {
       cluster.writeFiles(each, numbers, { site: { appendOnly } });
-      if (settings !== "") writeFileSync(join(cluster.configOf(each), "server.yaml"), settings);
       if (isClosed) configureClosedMode(cluster.configOf(each));
+      if (settings !== "") appendFileSync(join(cluster.configOf(each), "server.yaml"), settings);
     }
     try {
       await Promise.all(numbers.map((each) => cluster.start(each)));
