@@ -133,6 +133,7 @@ export function planWorld(seed: number): WorldPlan {
     isStarved: seed % STARVED_WORLD_INTERVAL === STARVED_WORLD_INTERVAL - 1,
     settings: mergeOptions(
       ...randomSettings(seed),
+      randomOf(keyedPrng(seed, "mtime-step")).oneIn(4) ? "mtime-step=1ms" : "",
       ...enabled.toReversed().map(({ settings }) => settings?.(random) ?? ""),
     ),
     trees:

@@ -258,7 +258,7 @@ export const FAULTS = {
       const reload = `reload ${server}`;
       const suspended = (option: string) => [`${reload} ${option}=no`, duration(), `${reload} ${option}=yes`];
       return pick(suspended("directory"), suspended(pick("directory", "hooks")), [
-        `${reload} ${pick("moved=yes", "broken=yes", `versions=${below(4)}`)}`,
+        `${reload} ${pick("moved=yes", "broken=yes", `versions=${below(4)}`)} ${pick("", "mtime-step=1ms", "mtime-step=1s")}`,
       ]);
     },
   ],

@@ -117,33 +117,19 @@ export const STORAGE_FEATURES: FeatureTable = {
       ],
     ],
   },
-  // More versions replace each other than a server keeps for their readers.
+  // More versions replace each other than a server keeps for their readers. A fast clock also reaches the limit of `mtime-step`.
   rapidVersions: {
     weight: 1,
     startsEmpty: true,
     nodes: [1],
     trees: tinyTrees,
-    opening: ({ next }) => repeated(12, () => [next(), 130]),
-  },
-  // Several versions share a second, while servers change their step and disagree on it.
-  mtimeStep: {
-    weight: 3,
-    likes: ["versions", "volumes", "hooks"],
-    faults: ["crash_weak", "crash_kept", "io"],
-    phases: ["committing"],
-    settings: ({ pick }) => `mtime-step=${pick("1ms", "1ms", "1s")}`,
-    operations: [
-      ({ next, below, pick }) => {
-        const clock = pick("", "", "skew=+90s");
-        return repeated(3, () => [next(clock), below(300)]);
-      },
-      ({ next, server, below, pick }) => [
-        next(),
-        below(300),
+    opening: ({ next, server, pick }) => {
+      const clock = pick("", "", "skew=+90s");
+      return repeated(3, () => [
+        ...repeated(4, () => [next(clock), 130]),
         `reload ${server} mtime-step=${pick("1ms", "1s")}`,
-        next(),
-      ],
-    ],
+      ]);
+    },
   },
   volumes: {
     weight: 2,
