@@ -40,7 +40,7 @@ async function openCiruela(options: api.ConnectOptions): Promise<FlagStore> {
   const cluster = await (createRequire(import.meta.url)("ciruela") as typeof api).connect(options);
   return {
     create: (name) => cluster.deploy(`/site/${name}`, { files: { [FILE]: documentOf(0) } }),
-    read: async (name) => String(await cluster.read(`/site/${name}`, FILE)),
+    read: (name) => cluster.read(`/site/${name}`, FILE),
     change: (name) => cluster.update(`/site/${name}`, FILE, (old) => increment(String(old))),
     watch: (name) => Promise.resolve(cluster.watch(`/site/${name}`)),
   };
