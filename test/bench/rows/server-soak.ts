@@ -12,9 +12,10 @@ import { BenchCluster } from "../harness/cluster.ts";
 import { type BenchmarkGroup, CostsByTool, meetsTarget, type TargetCheck } from "../results.ts";
 
 export const SOAK_CHANGES = 50_000;
-/** The first half must fill the log (10,000 entries), and contain a whole cycle of index collection (16,384 versions). */
-const DATABASE_CHANGES_MIN = 40_000;
-const SAMPLES = 50;
+/** The first half must fill the log (10,000 entries), and then contain a cycle of index collection. */
+const DATABASE_CHANGES_MIN = 25_000;
+/** Enough to see the peak of a cycle, which takes about 1,000 versions. */
+const SAMPLES = 500;
 const [ID, TITLE, PATH] = ["server-soak", "servers during many changes of one path", "/site/flags"];
 /** Descriptors are few, and requests in flight hold some. A leak of one in 1,000 changes still exceeds their limit. */
 const GROWTH_PERCENT_MAX = { memory: 10, descriptors: 25, database: 10 } as const;
