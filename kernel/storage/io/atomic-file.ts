@@ -104,7 +104,10 @@ export function* readBoundedFile(
 export function* discardTree(dir: Handle, tree: FileName, name: string, tag: string): StorageRoutine<void> {
   assert(tree !== name, "a visible image is never discarded");
   const trash = trashName(name, tag);
-  if (yield* orElse(false, renameIfExists(dir, tree, trash))) return yield* removeTree(dir, trash);
+  if (yield* orElse(false, renameIfExists(dir, tree, trash))) {
+    yield* removeTree(dir, trash);
+    return;
+  }
   try {
     yield* removeTree(dir, trash);
   } catch (failure) {
