@@ -54,8 +54,10 @@ const PROGRESS_LAWS: ReportLaws<"progress" | "finished"> = {
       isSorted(last?.held ?? 0, held ?? 0, 100)
     );
   },
-  traffic: ({ bytes, changedBytes, sentBytes = 0, past }) =>
-    past.blockBytes === 0 || (bytes >= past.blockBytes && sentBytes > 0 && changedBytes !== 0),
+  // A client that only signs an image has no changes of its own, but may forward blocks to an isolated server.
+  traffic: ({ bytes, changedBytes, sentBytes = 0, past, client }) =>
+    past.blockBytes === 0 ||
+    (bytes >= past.blockBytes && sentBytes > 0 && (changedBytes === 0) === (client.known !== null)),
   rate: ({ type, bytes, bytesPerSecond, remainingMs, past }) =>
     isSorted(remainingMs ?? 0) &&
     isSorted(bytesPerSecond) &&
