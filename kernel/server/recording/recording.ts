@@ -172,6 +172,9 @@ export function createItemWriter(onIndex: (index: PackedIndex) => void): ItemWri
   }
 }
 
+/** Memory for the objects and buffers of a parsed index, which outweighs the data of a tiny one. */
+const INDEX_OVERHEAD_BYTES = 3 * 1024;
+
 /**
  * Returns the total size in bytes of those `indexes` that the server no longer uses, and that stay in memory only for
  * the recording.
@@ -183,7 +186,7 @@ export function recordingOnlyIndexBytes(node: NodeState, indexes: Iterable<Packe
   for (const waiting of node.runtime.operations.waiting.values())
     if (waiting.kind === "recheck") inUse.add(waiting.reading?.index);
   let sum = 0;
-  for (const index of indexes) if (!inUse.has(index)) sum += bytesOfIndex(index);
+  for (const index of indexes) if (!inUse.has(index)) sum += bytesOfIndex(index) + INDEX_OVERHEAD_BYTES;
   return sum;
 }
 
