@@ -253,7 +253,7 @@ function handleGossipMessage(
         const signed = message.baseDirs.get(base) === ownDigest(node, base) ? head : (head?.first ?? head);
         const isDated = signed !== null && head?.image === image && supportsFeature(peer, "hooks");
         const results = isDated ? { timestamp: signed.timestamp } : {};
-        handleComplete(node, peer, path, image, results);
+        handleComplete(node, peer, path, image, results, false);
       }
       announceWatchedImages(node, peer);
       for (const [path, { image, mask }] of [...peer.inProgress].slice(0, REPLIES_PER_PACKET_MAX))
@@ -276,7 +276,7 @@ function handleGossipMessage(
     case "Complete": {
       if (peer === null || levelOf(message.path) < 1) return;
       recordPeerCompletion(node.gossip.view, peer, message.path, message.image);
-      handleComplete(node, peer, message.path, message.image, message);
+      handleComplete(node, peer, message.path, message.image, message, !supportsFeature(peer, "hooks"));
       return notifySourcesChanged(node, [message.path]);
     }
     case "Refused":
@@ -341,12 +341,17 @@ function handleComplete(
   path: VPath,
   image: ImageId,
   hookResults: PeerHookResults,
+  senderAwaitsAck: boolean,
 ): void {
   if (levelOf(path) < 1) return;
   // Acknowledge the peer's `Complete` message only if we forwarded it as a receipt. Without an acknowledgement the peer
   // sends it again, by which time it has checked its files or rerun its hook.
   if (!forwardReceipt(node, peer, path, image, hookResults)) return;
   // In a large cluster, send an acknowledgement only if the peer may think that a client is waiting here.
-  if (!exceedsGossipFanout(node.gossip.view) || mayBeAwaited(node.receipts, path, node.now.mono))
+  if (
+    senderAwaitsAck ||
+    !exceedsGossipFanout(node.gossip.view) ||
+    mayBeAwaited(node.receipts, path, node.now.mono)
+  )
     sendGossip(node, peer, { type: "CompleteAck", path });
 }

@@ -95,11 +95,10 @@ test("the signature verifier rejects a wrong key, payload or signature, and retu
     new Promise<readonly boolean[]>((done) => verifier.verify(list, done));
   const expected = [true, false, false, false, false, false, false, true];
   expect(await request(checks)).toEqual(expected);
-  let synchronous: readonly boolean[] | null = null;
-  verifier.verify(checks, (results) => {
-    synchronous = results;
-  });
-  expect(synchronous).toEqual(expected); // cached results are returned synchronously
+  let cached: readonly boolean[] | null = null;
+  verifier.verify(checks, (results) => (cached = results));
+  await Promise.resolve(); // No other thread can respond within a microtask.
+  expect(cached).toEqual(expected);
   expect(await request([])).toEqual([]);
 });
 

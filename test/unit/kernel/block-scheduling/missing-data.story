@@ -26,10 +26,10 @@ wait 3min until=abort
 start peers=1; needs; declines; wait 4s
 ----
   after 2s: problem: download /site/a: no source for the file file: this server has no intact copy, the client does not have it, and no other server has supplied it (waiting for n1); upload the complete directory with `ciruela sync`, or choose another version
-upload a A@40 by=c2; wait 1s; always GetBlock: done GetBlock
+upload a A@40 by=c2; done put_promise; wait 1s; always GetBlock: done GetBlock
 wait 5s; done write_block commit
 ----
-  after 1s: problem over: download /site/a
+  problem over: download /site/a
   to c1: ReceivedImage /site/a A
   to c2: ReceivedImage /site/a A
 

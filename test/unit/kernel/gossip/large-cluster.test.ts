@@ -112,7 +112,7 @@ test("a server in a large cluster sends `CompleteAck` for a peer's complete imag
   expect(acknowledged(rig)).toBe(true);
   for (let passed = 0; passed <= 600_000; passed += 60_000) rig.wait(60_000);
   expect(acknowledged(rig)).toBe(false);
-  // An explicit `Complete` message is always acknowledged, because its sender waits for the reply.
+  // An explicit `Complete` message of 0.6.12 is always acknowledged, because its sender waits for the reply.
   expect(typesIn(rig.gossip(1, { type: "Complete", path: IMAGE_PATH, image: imageOf(1) }))).toContain(
     "CompleteAck",
   );
