@@ -143,6 +143,7 @@ export async function updateFile(
     file,
     withoutMajority,
     oldImage: oldImage?.toLowerCase() ?? null,
+    calledAt: performance.now() - queuedMs,
     redo: Infinity,
     redoMs: uploadSettings.deadlineMs - queuedMs,
   };

@@ -32,7 +32,7 @@ import { READ_ACCESS_DENIED } from "./read-errors.ts";
 
 /** Specifies which servers to read from. If `asksOthers` is false, only the given hosts are contacted. */
 export type ReadSource = Pick<ReadSettings, "access" | "features" | "entryPoints" | "deadlineMs"> &
-  Pick<ReaderConfig, "wantsNewest" | "attempt"> & {
+  Pick<ReaderConfig, "wantsNewest" | "attempt" | "calledAt"> & {
     readonly asksOthers?: boolean;
     /** The retained version whose index should be read. The default is the current version. */
     readonly version?: ImageId;
@@ -66,7 +66,14 @@ export async function prepareReader(path: VPath, wanted: ReadTarget, source: Rea
   const { openIndexCache } = await import("../local/index-cache.ts");
   const { entryPoints, deadlineMs, access, features, attempt, asksOthers = true, version = null } = source;
   const startedAt = performance.now();
-  const from = { entryPoints, deadlineMs, asksOthers, features, wantsNewest: source.wantsNewest === true };
+  const from = {
+    entryPoints,
+    deadlineMs,
+    asksOthers,
+    features,
+    wantsNewest: source.wantsNewest === true,
+    calledAt: source.calledAt,
+  };
   const { last, storage } = await openIndexCache(path, source.keepsIndex === true);
   const config = {
     path,

@@ -63,6 +63,7 @@ export type FileCommand = UploadSettings & {
   readonly file: ByteString;
   readonly redo: number;
   readonly redoMs?: number;
+  readonly calledAt?: number;
   readonly oldImage?: string | null;
   readonly json?: boolean;
 };
@@ -198,6 +199,7 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
     readMs: READ_TIMEOUT_MS,
     redo: command.redo,
     redoMs: command.redoMs,
+    calledAt: command.calledAt,
     oldImage: command.oldImage ?? null,
     dependsOnBase: mustExist || needsContent,
   };

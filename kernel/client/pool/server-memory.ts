@@ -23,9 +23,10 @@ export type SmallFile = {
   readonly executable: boolean;
 };
 
-/** A version that this client has deployed. A reader uses it only after the voters have named it as the newest. */
+/** A version that this client has deployed. `client/read/quorum-read.ts` decides whether a reader may use it. */
 export type WrittenVersion = {
   readonly version: Version;
+  readonly signedAt: MonoMs;
   readonly index: PackedIndex;
   readonly text: Uint8Array;
   readonly hosts: Hosts;

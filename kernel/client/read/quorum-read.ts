@@ -7,12 +7,29 @@ import type { ConnId } from "../../core/model/ids.ts";
 import type { Response } from "../../core/wire/messages/message-types.ts";
 import { compareVersions } from "../../reconciliation/version.ts";
 import { connSupports, sendRpcRequest } from "../../rpc/connections.ts";
-import type { WrittenVersion } from "../pool/server-memory.ts";
+import { type WrittenVersion, forgetWritten } from "../pool/server-memory.ts";
 import { beginBlockFetch } from "./block-fetcher.ts";
 import { type ReaderState, type VerifiedIndex, requestDeadlineOf } from "./state.ts";
 
 /** How long the server waits for the voters. A stale base is harmless, because the voters refuse it later. */
 const WAIT_MS = 2_000;
+
+/**
+ * Returns the client's own version if the voters have decided it during this call, which has waited for its turn. Reading
+ * that version is linearisable without another request.
+ */
+export function skipQuorumRead(state: ReaderState, conn: ConnId): WrittenVersion | null {
+  const written = writtenVersionOf(state, conn);
+  if (written === undefined || written.signedAt <= (state.config.calledAt ?? Infinity)) return null;
+  // If the call has to read again, or ends without a new version, the next read must ask the voters.
+  forgetWritten(state.config.memory, state.config.path);
+  state.quorumRead = {
+    kind: "read",
+    newest: { ...written.version, address: null, isOwn: false },
+    verdict: "lost",
+  };
+  return written;
+}
 
 export function beginQuorumRead(state: ReaderState, conn: ConnId): void {
   const { links, config, effects } = state;

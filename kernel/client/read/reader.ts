@@ -25,7 +25,7 @@ import {
 } from "../../core/model/ids.ts";
 import { parseJsonPage } from "../../boundary/status/status-page-parser.ts";
 import { shuffle } from "../../core/base/prng.ts";
-import { forgetWritten } from "../pool/server-memory.ts";
+import { forgetWritten, type WrittenVersion } from "../pool/server-memory.ts";
 import {
   handleSourceResponse,
   handleBlockDigest,
@@ -63,7 +63,7 @@ import {
   failRead,
   requestDeadlineOf,
 } from "./state.ts";
-import { beginQuorumRead, handleQuorumResponse, writtenVersionOf } from "./quorum-read.ts";
+import { beginQuorumRead, handleQuorumResponse, writtenVersionOf, skipQuorumRead } from "./quorum-read.ts";
 import { storeMtimeBatch } from "./fetch-mtimes.ts";
 import {
   completeRpcRequest,
@@ -170,9 +170,7 @@ function handle(state: ReaderState, event: Event): void {
     case "conn_open":
       recordSourceActivity(state, event.conn);
       handleConnOpened(state.links, event, state.now.mono, state.effects);
-      if (event.conn !== state.conn) return;
-      if (writtenVersionOf(state, event.conn) === undefined) requestIndex(state, event.conn);
-      return beginQuorumRead(state, event.conn);
+      return event.conn === state.conn ? beginRead(state, event.conn) : undefined;
     case "conn_closed":
       if (state.blockSources !== null) return handleSourceClosed(state, event.conn);
       if (event.conn === state.conn && state.mtimeFetch === null) {
@@ -345,13 +343,23 @@ function handleResponse(state: ReaderState, tag: ReaderRequestTag, response: Res
   handleBlockRefusal(state, conn, response.text);
 }
 
+function beginRead(state: ReaderState, conn: ConnId): void {
+  const decided = skipQuorumRead(state, conn);
+  if (decided !== null) return useWrittenVersion(state, conn, decided);
+  if (writtenVersionOf(state, conn) === undefined) requestIndex(state, conn);
+  beginQuorumRead(state, conn);
+}
+
+function useWrittenVersion(state: ReaderState, conn: ConnId, written: WrittenVersion): void {
+  state.candidate = written;
+  verifySignatures(state, conn, written.version, null);
+}
+
 function handleNewestVersion(state: ReaderState, conn: ConnId, response: Response): void {
   const isIndexDeferred = state.quorumRead?.kind === "pending" && state.quorumRead.written !== undefined;
   const written = handleQuorumResponse(state, response);
-  if (written !== null) {
-    state.candidate = written;
-    verifySignatures(state, conn, written.version, null);
-  } else if (isIndexDeferred) {
+  if (written !== null) useWrittenVersion(state, conn, written);
+  else if (isIndexDeferred) {
     forgetWritten(state.config.memory, state.config.path);
     requestIndex(state, conn);
   }

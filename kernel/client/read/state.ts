@@ -38,6 +38,8 @@ export type ReaderConfig = TrustedSigners & {
   readonly asksOthers: boolean;
   /** If true, the server also asks a majority of the voters whether its version is the newest. */
   readonly wantsNewest?: boolean;
+  /** With `wantsNewest`, when the user made the call. A version that has been the newest at any time since then suffices. */
+  readonly calledAt?: number | undefined;
   /** With `wantsNewest`, an earlier change whose outcome the voters should report as well. */
   readonly attempt?: ChangeAttempt;
   /** The protocol extensions beyond 0.6.12 that this client offers. */

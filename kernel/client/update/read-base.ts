@@ -32,6 +32,8 @@ export type BaseReadOptions = {
   readonly readMs?: number;
   /** How long to wait for a newer version before returning the current one. The default is the deadline. */
   readonly waitMs?: number;
+  /** When the user made the call, if it has since waited for other changes of the path. */
+  readonly calledAt?: number | undefined;
 };
 
 /** A version, and the hosts that have it. A change to that version should be uploaded to those hosts. */
@@ -46,7 +48,12 @@ export type FailedRead = Extract<ReadResult, { ok: false }>;
  */
 export function* readBaseVersion(
   target: UpdateTarget,
-  { wanted = { kind: "index" }, readMs = READ_TIMEOUT_MS, waitMs = target.deadlineMs }: BaseReadOptions = {},
+  {
+    wanted = { kind: "index" },
+    readMs = READ_TIMEOUT_MS,
+    waitMs = target.deadlineMs,
+    calledAt,
+  }: BaseReadOptions = {},
 ): UpdateRoutine<BaseVersion | FailedRead> {
   const deadlineMs = Math.min(readMs, target.deadlineMs);
   const startedAt = yield* currentTime();
@@ -56,7 +63,7 @@ export function* readBaseVersion(
   let { entryPoints } = target;
   for (let retryDelayMs = RETRY_DELAY_MS; ; retryDelayMs = Math.min(retryDelayMs * 1.5, RETRY_DELAY_MAX_MS)) {
     const isRedirected = entryPoints !== target.entryPoints;
-    const result = yield* runTask("read", { entryPoints, wanted, deadlineMs, wantsNewest: true });
+    const result = yield* runTask("read", { entryPoints, wanted, deadlineMs, wantsNewest: true, calledAt });
     if (!result.ok) {
       // Behind a bastion, only the entry points can be reached. They will get the version from their peers.
       if (!isRedirected || result.code !== "unreachable") return result;

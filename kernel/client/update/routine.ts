@@ -23,7 +23,9 @@ import type { UploaderConfig, UploadJob } from "../upload/uploader.ts";
 export type UpdateTasks = {
   readonly read: {
     readonly request: ClusterRequest &
-      Pick<ReaderConfig, "wanted" | "wantsNewest" | "attempt"> & { readonly acceptsAnySigner?: true };
+      Pick<ReaderConfig, "wanted" | "wantsNewest" | "attempt" | "calledAt"> & {
+        readonly acceptsAnySigner?: true;
+      };
     readonly result: ReadResult;
   };
   /** Reads the index of a listed version from the servers that keep it. */

@@ -74,9 +74,11 @@ function* changeFile(run: ChangeRun): UpdateRoutine<Change["ending"]> {
   const { verb, settings, observer } = run;
   const seen = verb.isExclusive === true ? yield* readBaseVersion(settings) : null;
   if (seen?.ok === false) return "refused";
+  // Half of the calls of a service behave as if they had waited for their turn since the start.
+  const calledAt = verb.isService === true && seen === null && verb.content % 2 === 0 ? 0 : undefined;
   let isIncluded = false;
   const change = yield* applyChange<never>(
-    { ...settings, redo: verb.redo, oldImage: seen?.index.image ?? null },
+    { ...settings, calledAt, redo: verb.redo, oldImage: seen?.index.image ?? null },
     {
       *prepare({ index, text }, previous) {
         if (previous === null) yield* sleep(verb.think / MILLISECOND);

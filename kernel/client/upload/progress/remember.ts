@@ -30,9 +30,10 @@ export function rememberTransfer(
   // A change to a version that expires or is in a rollout needs the server's history page.
   const isPlain = job.canary === undefined && (job.record?.expires ?? job.inheritedExpiry) === undefined;
   if (condition?.outcome?.kind !== "made" || !isPlain || !signed || !index || !text || !content) return;
+  if (condition.outcome.replacedBy !== null) return;
   const version = { image: index.image, timestamp: signed.timestamp, signatures: signed.signatures };
   const hosts = new Map(Array.from(discovered, ([machine, name]) => [machine, unqualifiedPeerName(name)]));
-  recordWritten(memory, job.path, { version, index, text, hosts, content });
+  recordWritten(memory, job.path, { version, signedAt: transfer.startedAt, index, text, hosts, content });
 }
 
 /** Dials the servers that an earlier upload has found to be down, so that this one waits for any that has returned. */
