@@ -10,8 +10,8 @@
  * - It returns to the pool only if its machine stops with every request answered, because the next one reuses the request IDs.
  * - After an upload, the server sends receipts and requests blocks. A `Reset` request ends that. It precedes the next user's first
  *   frame, and all frames before its response are dropped.
- * - A server may have closed a parked connection without our noticing, so a round trip validates it. The pool never repeats a
- *   machine's request, because an offer whose response was lost may have been published.
+ * - A server may have closed a parked connection without our noticing, so a round trip validates it. If a more recent one is lost
+ *   before its first response, the pool repeats the requests on a new connection. It never repeats an offer, which may have been published.
  */
 import { type Features, commonFeatures } from "../../core/features/feature.ts";
 import { parseFeaturesHeader } from "../../core/features/handshake-header.ts";
@@ -40,6 +40,8 @@ export const CONCURRENT_RUNS_MAX = { read: 32, upload: 64, survey: 16 } as const
 /** The connections of one machine: the pool's ID for each of the machine's own. */
 export type Lease = Map<ConnId, ConnId>;
 
+type SendEffect = Extract<Effect, { kind: "send_frame" }>;
+
 type PooledConnection = {
   readonly conn: ConnId;
   readonly address: Address;
@@ -52,6 +54,8 @@ type PooledConnection = {
   /** True if the user has sent an offer or a notification. */
   hasUploaded: boolean;
   isParked: boolean;
+  /** The frames to send on a new connection if this one turns out to be dead. Null if its user must handle that. */
+  replay: { readonly offer: string | undefined; readonly frames: SendEffect[] } | null;
   requests: number;
   /** When the connection last received a frame, or when we began to wait for one. */
   activeAt: MonoMs;
@@ -198,6 +202,7 @@ function acquire(
   assign(connection, { lease, conn });
   if (connection.opened === null) return [];
   connection.isParked ||= !isFresh(connection);
+  connection.replay = connection.isParked ? null : { offer: connection.opened.offer, frames: [] };
   if (!connection.isParked) return [{ ...connection.opened, conn }];
   if (connection.reset !== "sent") sendReset(connection, now, out);
   return [];
@@ -211,7 +216,7 @@ function assign(connection: PooledConnection, user: NonNullable<PooledConnection
 function dial(pool: ConnectionPool, address: Address, now: MonoMs, out: Effect[]): PooledConnection {
   const conn = pool.nextConn as ConnId;
   pool.nextConn += 2; // Outgoing connections have odd IDs.
-  const flags = { canReset: false, hasUploaded: false, isParked: false };
+  const flags = { canReset: false, hasUploaded: false, isParked: false, replay: null };
   const connection: PooledConnection = {
     conn,
     address,
@@ -229,14 +234,16 @@ function dial(pool: ConnectionPool, address: Address, now: MonoMs, out: Effect[]
 
 function send(
   connection: PooledConnection | undefined,
-  effect: Extract<Effect, { kind: "send_frame" }>,
+  effect: SendEffect,
   now: MonoMs,
   out: Effect[],
 ): void {
   if (connection === undefined) return;
+  connection.replay?.frames.push(effect);
+  if (connection.opened === null) return;
   if (connection.reset === "due") sendReset(connection, now, out);
   // Every offer follows a `PublishImage` notification.
-  if (!isRequest(effect.bytes)) connection.hasUploaded = true;
+  if (!isRequest(effect.bytes)) [connection.hasUploaded, connection.replay] = [true, null];
   else if (connection.requests++ === 0) connection.activeAt = now;
   out.push({ ...effect, conn: connection.conn });
 }
@@ -257,19 +264,29 @@ function receive(
 ): Event | null {
   const connection = pool.connections.get(event.conn);
   if (connection === undefined) return null;
-  const { user, address, opened, reset } = connection;
+  const { user, address, opened, reset, replay } = connection;
   if (event.kind === "conn_closed") {
     discard(pool, connection, now, []);
-    if (user !== null && connection.isParked && event.why !== "silent") {
-      assign(dial(pool, address, now, out), user);
+    const isStale = opened !== null && (connection.isParked || replay !== null);
+    if (user !== null && isStale && event.why !== "silent") {
+      assign(Object.assign(dial(pool, address, now, out), { replay }), user);
       return null;
     }
   } else if (event.kind === "conn_open") {
     connection.opened = event;
+    // The user has already chosen its messages by the features of the lost connection.
+    if (replay !== null && event.offer !== replay.offer) {
+      discard(pool, connection, now, out);
+      return user && { kind: "conn_closed", conn: user.conn, why: "broken" };
+    }
     connection.canReset = commonFeatures(pool.features, parseFeaturesHeader(event.offer)).includes("reset");
     connection.activeAt = now;
     recordResponsive(pool.memory, address);
+    connection.replay = null;
+    for (const effect of replay?.frames ?? []) send(connection, effect, now, out);
+    if (replay !== null) return null;
   } else if (event.kind === "frame" && reset === "none") {
+    connection.replay = null;
     if (user !== null) connection.activeAt = now;
     if (isResponse(event.bytes)) connection.requests -= 1;
     recordResponsive(pool.memory, address);

@@ -82,6 +82,23 @@ test("replaces a connection that the server closed while the process was blocked
   expect(second.seen).toEqual(["conn_closed"]);
 });
 
+test("repeats a read, but not an offer, when a recently used connection is reset", () => {
+  const loseAfter = (...frames) => {
+    const { pool, first } = openPool();
+    first.emit(...STOP);
+    const second = machineOn(pool);
+    second.emit(DIAL, ...frames.map(send));
+    const redial = second.feed({ kind: "conn_closed", conn: 1, why: "broken" });
+    return [
+      ...redial,
+      ...second.feed({ kind: "conn_open", conn: 3, address, side: "dialled", offer: "reset" }),
+      ...second.seen,
+    ];
+  };
+  expect(loseAfter(REQUEST)).toEqual(["dial", "GetIndexAt", "conn_open"]);
+  expect(loseAfter(NOTIFICATION, REQUEST)).toEqual(["conn_open", "conn_closed"]);
+});
+
 test("parks an idle connection, and later closes it", () => {
   const { pool, first } = openPool();
   first.emit(...STOP);
