@@ -115,8 +115,9 @@ import {
   verifySignatures,
 } from "./verify-signatures.ts";
 
-/** Delay before retrying a server whose error suggests that it was in the middle of switching versions. */
-const RETRY_DELAY_MS = 500;
+/** Delay before retrying a server whose error suggests that it was in the middle of switching versions. It grows with each failure. */
+const RETRY_DELAY_MS = 5;
+const RETRY_DELAY_MS_MAX = 500;
 
 const CLOSE_MESSAGES: Readonly<Record<Exclude<CloseReason, "silent">, string>> = {
   refused: "the connection was refused",
@@ -271,7 +272,9 @@ function plan(state: ReaderState): void {
         continue;
       }
       if (state.retryQueue.length === 0) return endRead(state, failureOf(state, null));
-      if (state.now.mono >= state.retryAt) state.retryAt = (state.now.mono + RETRY_DELAY_MS) as MonoMs;
+      const delayMs = Math.min(RETRY_DELAY_MS_MAX, RETRY_DELAY_MS * state.failures.length ** 2);
+      if (state.now.mono >= state.retryAt) state.retryAt = (state.now.mono + delayMs) as MonoMs;
+      state.tickAt = Math.min(state.tickAt, state.retryAt) as MonoMs;
       return;
     }
     state.conn = connectionTo(state.links, address, state.now.mono, state.effects);
