@@ -2,7 +2,7 @@
  * Chooses the servers at which a path is watched, and derives the path's version and status from their reports.
  *
  * The candidates are the user's hosts in order, and then the peers that those have listed. A path uses every candidate up to the
- * first that serves it, is not isolated, and is not behind another one in use. Normally that is the first host alone. A suspect
+ * first that serves it, is neither isolated nor stuck, and is not behind another one in use. Normally that is the first host alone. A suspect
  * server is thus supplemented and never dropped: the last server of a cluster stays in use, and the watch returns to the first host
  * once that has caught up.
  */
@@ -83,7 +83,8 @@ function chooseServers(context: StepContext, watched: WatchedPath) {
     if (report?.kind !== "served") continue;
     if (isNamed(state, address)) learnFallbacks(state, watched, address, report);
     sources += 1;
-    if (sources === SOURCES_MAX || (!link.isIsolated && !isLaterVersion(newest, report.version))) break;
+    const isSuspect = link.isIsolated || report.isStuck === true;
+    if (sources === SOURCES_MAX || (!isSuspect && !isLaterVersion(newest, report.version))) break;
   }
   return { chosen, isSettled: true };
 }

@@ -12,7 +12,17 @@ import {
   struct,
   union,
 } from "../cbor/schema.ts";
-import { bytes, checksum, checksumOfCbor, flag, image, path, shortText, text } from "../cbor/value-codecs.ts";
+import {
+  bytes,
+  checksum,
+  checksumOfCbor,
+  flag,
+  image,
+  path,
+  shortText,
+  text,
+  marker,
+} from "../cbor/value-codecs.ts";
 import { ANNOTATIONS, time } from "../record-codec.ts";
 
 /** Maximum number of paths in a list of a `Watch` request, and in its response. */
@@ -29,6 +39,8 @@ const pathReport = union({
     root: keyed("directory", nullable(text)),
     /** The `IP:PORT` of other servers that are configured for the path. */
     peers: listOf(shortText, WATCH_PEERS_MAX),
+    /** Set while the server cannot take a newer version, because its disk or its `check` hook refuses it. */
+    isStuck: keyed("stuck", marker),
   },
   /** None of the user's keys may read the path. */
   refused: {},

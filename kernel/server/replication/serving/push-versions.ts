@@ -21,6 +21,7 @@ import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { connSupports, proofOf } from "../../../rpc/connections.ts";
 import { mayRead } from "../../cluster/auth/read-authorisation.ts";
 import { addressesOfServers } from "../../cluster/membership/roster.ts";
+import { newerRejectedVersionAt } from "../../monitoring/outdated-paths.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { WatchSession } from "../../state/releases/watchers.ts";
@@ -127,7 +128,11 @@ function flush(node: NodeState, conn: ConnId, session: WatchSession, added: read
     directories.set(key, directory);
     const { report } = directory;
     const held = report.kind === "served" ? heldVersionAt(node.catalog, path) : null;
-    const fingerprint = `${held?.image} ${held?.timestamp} ${directory.fingerprint}`;
+    // Each retry clears the problem for a moment, but not its log entry.
+    const isStuck =
+      report.kind === "served" &&
+      (node.problems.log.logged.has(`download ${path}`) || newerRejectedVersionAt(node, path) !== null);
+    const fingerprint = `${isStuck} ${held?.image} ${held?.timestamp} ${directory.fingerprint}`;
     if (reported.get(path) === fingerprint) continue;
     reported.set(path, fingerprint);
     const version = held && {
@@ -135,7 +140,10 @@ function flush(node: NodeState, conn: ConnId, session: WatchSession, added: read
       signed: held.timestamp,
       annotations: versionAnnotationsOf(node, path, held) ?? {},
     };
-    reports.set(path, report.kind === "served" ? { ...report, version } : report);
+    reports.set(
+      path,
+      report.kind === "served" ? { ...report, version, ...(isStuck && { isStuck }) } : report,
+    );
   }
   if (isHeartbeat || reports.size > 0) respond(node, conn, session, reports);
 }
