@@ -144,6 +144,16 @@ export function quorate({ model, world }: CheckedRun): Invariant {
     return delisted.length > 0 && members.length >= seats.length - delisted.length - 1;
   }
 
+  /** A handover stays open if most of the previous voters have left with the only copies of a version. */
+  function isHandoverStranded(partners: readonly string[], { previous }: Epoch): boolean {
+    if (previous === null || 2 * seatedAmong(partners, previous).length > previous.members.length) return false;
+    const newestOn = (hosts: readonly string[], path: string): number =>
+      Math.max(...hosts.map((name) => model.replica(name, path).version?.timestamp ?? 0));
+    return [...model.signatures.keys()].some(
+      (path) => newestOn([...model.servers.keys()], path) > newestOn(partners, path),
+    );
+  }
+
   /** Checks a cluster in which every server is healthy and lists exactly the others. */
   function findMisfittingList(host: string): Pending | null {
     const [partners, epoch] = [partnersOf(host), epochOf(host)];
@@ -168,6 +178,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       partners.every((name) => model.config(name).settings?.everywhere.voterCount !== 0);
     return isAutomatic &&
       epoch.members.length > partners.length &&
+      !isHandoverStranded(partners, epoch) &&
       seatedAmong(partners, epoch).length === partners.length
       ? [
           "voters_stale",

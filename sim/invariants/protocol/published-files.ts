@@ -19,6 +19,8 @@ type Publications = {
   readonly files: Map<string, { entry: ContentEntry | undefined; latest: number; earlier: number }>;
   /** When the last tree was published. The next one gets its times under a configuration that has applied since. */
   publishedAt: number;
+  /** The highest second that the last tree was allowed to have. */
+  limit: number;
 };
 
 const AHEAD_SECONDS_MAX = 60;
@@ -57,7 +59,9 @@ export const immutableFiles: InvariantFactory = ({ model, world, crypto }) => {
       seen.directories.set(inode, content);
     }
     const setBack = sum(model.host(host).clockSteps, ({ ms }) => Math.max(0, -ms)) / 1_000;
-    const limit = model.wallRangeSince(host, 0)[1] / 1_000 + AHEAD_SECONDS_MAX;
+    const clockLimit = model.wallRangeSince(host, 0)[1] / 1_000 + AHEAD_SECONDS_MAX;
+    // After a clock was set back, a later mtime has priority, so each version may be one second later than the last.
+    const limit = (seen.limit = Math.max(clockLimit, setBack > 0 ? seen.limit + 1 : 0));
     // Web servers compare mtimes in whole seconds, so only the operator may choose a smaller step.
     const configs = model.configsSince(host, seen.publishedAt);
     const stepMs = Math.min(
@@ -98,6 +102,7 @@ export const immutableFiles: InvariantFactory = ({ model, world, crypto }) => {
         directories: new Map(),
         files: new Map(),
         publishedAt: 0,
+        limit: 0,
       }));
       for (const inode of seen.inodes.keys()) seen.inodes.set(inode, false);
       if (host === undefined || fact.tree.kind !== "image" || fact.tree.isDamaged) return;
