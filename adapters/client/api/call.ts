@@ -308,6 +308,8 @@ function outcomeOf(upload: UploadStatus): api.Outcome {
     return change === "made" ? "applied" : change === "unknown" ? change : "not_applied";
   const { state, mayGoLive } = deriveOutcome(upload);
   if (state === "partial") return "applied";
+  // A conditional change may have been based on a version that a server has confirmed.
+  if (state === "superseded" && upload.holders.length > 0) return "unknown";
   return mayGoLive || upload.finished === null ? "unknown" : "not_applied";
 }
 

@@ -21,7 +21,8 @@ beforeAll(async () => {
   for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
   const second = rig.newKey("second");
   const after = rig.script(
-    `while [ -e "$CIRUELA_DIR/slow" ] && [ -e ${rig.path("hold")} ]; do sleep 0.1; done`,
+    `[ -e "$CIRUELA_DIR/first-passes" ] && mkdir ${rig.path("passed")} && exit\n` +
+      `while [ -e "$CIRUELA_DIR/slow" ] && [ -e ${rig.path("hold")} ]; do sleep 0.1; done`,
   );
   const settings = [
     "keep-versions: 5",
@@ -306,4 +307,21 @@ test("warns of an undefined key, and applies a target's retain only to its desti
   expect(
     ["data", "app", "preview"].map((name) => existsSync(`${rig.rootOf(1)}/${name}/.ciruela-retain`)),
   ).toEqual([false, true, true]);
+});
+
+test("a deployment that is superseded after a server has confirmed it has an unknown outcome", async () => {
+  const path = "/hooked/overtaken";
+  await cluster.deploy(path, { files: { a: "1" } });
+  writeFileSync(rig.path("hold"), "");
+  let confirmed = 0;
+  const onProgress = ({ servers }) => void (confirmed = servers.length);
+  const rollout = cluster
+    .deploy(path, { files: { slow: "", "first-passes": "" } }, { canary: "1,2,all", onProgress })
+    .catch((error) => error);
+  await until("the canary confirms", () => confirmed > 0);
+  const newer = rival.deploy(path, { files: { a: "3" } });
+  const result = await rollout;
+  rmSync(rig.path("hold"));
+  await newer;
+  expect(result).toMatchObject({ outcome: "unknown", message: expect.stringContaining("superseded") });
 });
