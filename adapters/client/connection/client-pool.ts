@@ -1,4 +1,4 @@
-/** What the steps of one command, or the calls of one `Cluster`, share: connections, facts about servers, and concurrency limits. */
+/** The connections, server health and concurrency limits of one command or one `Cluster`. */
 import { CONCURRENT_RUNS_MAX } from "../../../kernel/client/pool/connection-pool.ts";
 import { createServerMemory } from "../../../kernel/client/pool/server-memory.ts";
 import type { MonoMs } from "../../../kernel/core/model/ids.ts";

@@ -37,7 +37,7 @@ export class PooledSockets {
     this.#pool = createConnectionPool(features, memory);
   }
 
-  /** @param dialler  opens this machine's new connections, so that its user is told why one fails */
+  /** @param dialler  opens this machine's new connections, and reports their errors to its user */
   lease(machine: Machine, dialler: Dialler | undefined, feed: (event: Event) => void): SocketLease {
     const lease: Lease = new Map();
     this.#drivers.set(lease, feed);

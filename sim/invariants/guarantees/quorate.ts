@@ -146,7 +146,8 @@ export function quorate({ model, world }: CheckedRun): Invariant {
 
   /** A handover stays open if most of the previous voters have left with the only copies of a version. */
   function isHandoverStranded(partners: readonly string[], { previous }: Epoch): boolean {
-    if (previous === null || 2 * seatedAmong(partners, previous).length > previous.members.length) return false;
+    if (previous === null || 2 * seatedAmong(partners, previous).length > previous.members.length)
+      return false;
     const newestOn = (hosts: readonly string[], path: string): number =>
       Math.max(...hosts.map((name) => model.replica(name, path).version?.timestamp ?? 0));
     return [...model.signatures.keys()].some(
