@@ -21,6 +21,7 @@ export const RENAME_EXCHANGE = 2;
 const LOCK_SH = 1;
 const LOCK_EX = 2;
 const LOCK_NB = 4;
+const SYNC_FILE_RANGE_WRITE = 2;
 const NAME_BYTES_MAX = 255;
 
 /** Encodes a byte string as a NUL-terminated C string. */
@@ -273,4 +274,8 @@ export function addressBytes(host: string): Buffer {
   const bytes = Buffer.alloc(isVersion6 ? 16 : 4);
   inetPtonC(isVersion6 ? AF_INET6 : AF_INET, cString(host.replace(/%.*/, "")), bytes);
   return bytes;
+}
+/** Starts writing a range to the disk without waiting. The next `fsync` reports any error. */
+export function startWriteBack(fd: number, offset: number, length: number): void {
+  syncFileRangeC(fd, offset, length, SYNC_FILE_RANGE_WRITE);
 }

@@ -27,7 +27,7 @@ import {
   importRecords,
   VERIFIED_TABLE_BYTES,
 } from "../../../kernel/storage/io/verified-file-table.ts";
-import { createContentCallHandler, READ_BUFFER_BYTES } from "./content-calls.ts";
+import { createContentCallHandler, READ_BUFFER_BYTES, writeFully } from "./content-calls.ts";
 import { type TimestampTrust, timestampTrustOf } from "../linux/file-system-types.ts";
 import { createMountGuard, type MountGuard } from "../linux/mount-guard.ts";
 import { mountPointsBelow } from "../linux/mount-table.ts";
@@ -44,6 +44,8 @@ const { O_CLOEXEC, O_NOFOLLOW, O_DIRECTORY, O_NONBLOCK, O_RDONLY, O_RDWR, O_CREA
 };
 const FILE_MODE = 0o644;
 const DIRECTORY_MODE = 0o755;
+/** A write of this size goes to the disk at once, so that the flush of a large file overlaps its download. */
+const EARLY_WRITE_BACK_BYTES_MIN = 256 * 1024;
 /** Scratch space within one call, which all instances of a thread share. */
 const buffer = Buffer.alloc(READ_BUFFER_BYTES);
 
@@ -177,6 +179,11 @@ export async function createFileSystem(
         return fs.fchmodSync(call.handle, call.mode);
       case "set_times":
         return libc.setTimes(call.handle, call.ms);
+      case "write":
+        writeFully(call.handle, call.bytes, call.offset);
+        if (call.bytes.length >= EARLY_WRITE_BACK_BYTES_MIN)
+          libc.startWriteBack(call.handle, call.offset, call.bytes.length);
+        return undefined;
       case "sync":
         return fs.fsyncSync(call.handle);
       case "sync_file_system":
