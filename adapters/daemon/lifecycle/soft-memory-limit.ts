@@ -19,7 +19,7 @@ const HEADROOM_FRACTION = 1 / 16;
 export const SAMPLE_DELAY_MS = 50;
 /** V8 frees dead buffers on another thread, shortly after a collection. */
 const SWEEP_DELAY_MS = 10;
-/** A forced collection pauses the main thread for about 1 ms per MiB of heap, so larger heaps are left to V8. */
+/** A forced collection pauses the main thread for about 1 ms per MiB of heap, so a larger heap must first grow by half. */
 const COLLECTED_HEAP_BYTES_MAX = 64 * MIB;
 /** We collect only if the heap and its buffers have grown by this much. Otherwise, the excess is in other threads. */
 const GARBAGE_BYTES_MIN = 4 * MIB;
@@ -52,8 +52,9 @@ export function createSoftMemoryLimit(memory: ProcessMemory): SoftMemoryLimit {
     const allocated = usedBytes + bufferBytes;
     if (resident > 0) residentLow = Math.min(residentLow, resident);
     allocatedLow = Math.min(allocatedLow, allocated);
+    const garbageMin = usedBytes > COLLECTED_HEAP_BYTES_MAX ? allocatedLow / 2 : GARBAGE_BYTES_MIN;
     if (resident <= limitFor(residentLow)) isSampling = false;
-    else if (usedBytes > COLLECTED_HEAP_BYTES_MAX || allocated - allocatedLow < GARBAGE_BYTES_MIN) trim();
+    else if (allocated - allocatedLow < garbageMin) trim();
     else {
       memory.collectGarbage();
       allocatedLow = allocated;
