@@ -24,7 +24,6 @@ import type { SourceCandidate, DownloadSource, DownloadSources } from "./sources
 import type { CrossZoneState } from "./sources/zones.ts";
 import { hasBit } from "./blocks/bitmap.ts";
 import type { Feature, Features } from "../core/features/feature.ts";
-import type { DeltaCandidate } from "../storage/disk-results.ts";
 import type { Release } from "../core/model/release.ts";
 
 /**
@@ -90,27 +89,6 @@ export type DeduplicationState = {
   readonly running: Set<OpId>;
 };
 
-/** State for finding shifted blocks in older versions of large files (`blocks/delta-transfer.ts`). */
-export type DeltaTransferState = {
-  /**
-   * Queue of files to search for shifted blocks, starting with the current one. The blocks of all these files are
-   * deferred.
-   */
-  files: DeltaCandidate[];
-  /** Cached weak checksums for ranges of blocks, keyed by the number of the first block in each range. */
-  readonly sums: Map<number, Uint8Array>;
-  /** Block ranges whose weak checksums other servers have requested from us, and which we have not fetched yet. */
-  peerRanges: number[];
-  pendingRequest: { readonly holder: BlockSourceId; readonly range: number } | null;
-  searching: OpId | null;
-  /** For each source in backoff, the earliest time at which we request checksums from it again. */
-  readonly backoffUntil: Map<BlockSourceId, MonoMs>;
-  /** The start of the current wait for weak checksums. Each arrival and each finished search restarts it. */
-  since: MonoMs;
-  /** True once we have given up on obtaining weak checksums for this download. */
-  isAbandoned: boolean;
-};
-
 /** Throughput estimate of the link, derived from block responses (`sources/request-sizing.ts`). */
 export type ThroughputEstimate = {
   /**
@@ -156,7 +134,6 @@ export type Download = {
   /** Bitmap of the blocks that have been verified and written to the stage. Empty until the stage is prepared. */
   stored: Uint8Array;
   readonly duplicates: DeduplicationState;
-  readonly deltaTransfer: DeltaTransferState;
   /** State for rebuilding blocks from pieces of the old version. It is reset together with `slots`. */
   deltas: BlockDeltas;
   /** The recipes from which blocks were rebuilt, for peers with the same old version. Null without block deltas. */
@@ -326,13 +303,11 @@ export type DownloadDiskPurpose =
     }
   | { readonly kind: "basis"; readonly op: OpId }
   | { readonly kind: "delta"; readonly batch: OpId }
-  | { readonly kind: "repeat"; readonly slots: readonly number[]; readonly op: OpId }
-  | { readonly kind: "search"; readonly slots: readonly number[]; readonly op: OpId; readonly block: number };
+  | { readonly kind: "repeat"; readonly slots: readonly number[]; readonly op: OpId };
 
 /** Context attached to a network request, so that its response reaches the right handler. */
 export type DownloadRequestPurpose =
   | { readonly kind: "index"; readonly holder: BlockSourceId; readonly hasSums?: true }
-  | { readonly kind: "sums"; readonly holder: BlockSourceId; readonly range: number }
   /** A request of a delta batch. The response must have the same `type`, and exactly `bytes` bytes of data, unless it carries recipes. */
   | {
       readonly kind: "delta";
@@ -382,8 +357,6 @@ export type DownloadOutput =
       readonly blocks: readonly number[];
       readonly stream: CompressedData;
     }
-  /** Many blocks were stored at once, so followers should be sent a bitmap. */
-  | { readonly kind: "stored_many"; readonly download: Download }
   /** The download's index is now available. */
   | { readonly kind: "indexed"; readonly download: Download }
   /** The download's set of completed slices, or the disk space that it needs, has changed. */
@@ -410,7 +383,7 @@ export type DownloadContext = {
   supports(holder: BlockSourceId, feature: Feature): boolean;
   /** Returns the factor by which compression has shrunk the source's recent responses. */
   compressionRatioOf(holder: BlockSourceId): number;
-  /** Returns the speed of the link to the source in bytes per millisecond, or null if it has not been measured. */
+  /** Returns the speed of the link to the source in bytes per millisecond, or null if it is unknown or limited. */
   linkSpeedOf(holder: BlockSourceId): number | null;
   /** Returns true if every listed server supports non-UTF-8 file names. */
   supportsNonUtf8Names(): boolean;

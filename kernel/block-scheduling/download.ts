@@ -33,12 +33,6 @@ import {
 import { createNeighbours, recordAnnouncement } from "./sources/neighbours.ts";
 import { createCrossZoneState } from "./sources/zones.ts";
 import {
-  createDeltaTransfer,
-  handleSearchResult,
-  handleChecksumFailure,
-  planDeltaTransfer,
-} from "./blocks/delta-transfer.ts";
-import {
   handleDeltaData,
   handleDeltaDiskResult,
   handleDeltaFailure,
@@ -155,7 +149,6 @@ export function startDownload(
     blocks: new Uint32Array(0),
     stored: new Uint8Array(0),
     duplicates: createDeduplication(),
-    deltaTransfer: createDeltaTransfer(),
     deltas: { kind: "undecided" },
     recipes: null,
     isFromScratch: false,
@@ -211,7 +204,6 @@ export function planDownload(download: Download, view: DownloadContext): void {
   assert(hasSlots(download), "a download in the blocks phase has an index and slots");
   refreshSources(download, view);
   writePushedBlock(download, view);
-  planDeltaTransfer(download, view);
   if (!download.scheduler.isFollowing) return;
   if (!allStored(download.slots)) {
     planDuplicateCopies(download, view);
@@ -292,8 +284,6 @@ function applyDiskResult(
       return handleWriteResult(download, purpose, result, view);
     case "repeat":
       return handleDuplicateCopyResult(download, purpose, result, view);
-    case "search":
-      return handleSearchResult(download, purpose, result, view);
     case "basis":
       handleBasis(download, purpose.op, result, view);
       return true;
@@ -336,7 +326,7 @@ function backOff(
 /** Handles a response that carries the requested index, blocks or part of a block delta. */
 export function handleDataResponse(
   download: Download,
-  purpose: Exclude<DownloadRequestPurpose, { kind: "sums" }>,
+  purpose: DownloadRequestPurpose,
   data: Uint8Array,
   view: DownloadContext,
   presentBits: Uint8Array | null = null,
@@ -356,8 +346,7 @@ export function handleRequestFailure(
 ): void {
   if (purpose.kind === "index") handleIndexFailure(download, purpose.holder, cause, view);
   else if (purpose.kind === "blocks") handleBlockFailure(download, purpose, cause, view);
-  else if (purpose.kind === "delta") handleDeltaFailure(download, purpose.batch, cause, view);
-  else handleChecksumFailure(download, purpose.holder, cause === "refused", view);
+  else handleDeltaFailure(download, purpose.batch, cause, view);
   planDownload(download, view);
 }
 

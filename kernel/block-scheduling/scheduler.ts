@@ -49,7 +49,6 @@ import {
 } from "./download-state.ts";
 import { isCrossZoneUnrestricted, crossZonePiecesOf } from "./sources/zones.ts";
 import { sendBlockRequest } from "./blocks/block-transfer.ts";
-import { isSearchingShiftedBlocks } from "./blocks/delta-transfer.ts";
 import { requestBatch, requestSingleBlock, requestSliceBatch } from "./blocks/request-batches.ts";
 import { advanceDeltaBatches } from "./deltas/delta-batch.ts";
 import { decideOnDeltas } from "./deltas/prepare-basis.ts";
@@ -313,8 +312,7 @@ function requestBySlice(download: FetchingDownload, isFallback: boolean, view: D
 /** Aborts a download that has been idle for `abandonMs`, unless a source may still have its missing blocks. */
 function abortIfSourceless(download: FetchingDownload, view: DownloadContext): void {
   const { slots, progress } = download;
-  if (slots.inFlightBytes > 0 || isSearchingShiftedBlocks(download) || countSlots(slots, "writing") > 0)
-    return;
+  if (slots.inFlightBytes > 0 || countSlots(slots, "writing") > 0) return;
   if (progress.idleMs + view.now - progress.lastProgressAt < view.limits.abandonMs) return;
   // Peers that have only the same slices do not count as sources. If we reused local files, our slices differ from those
   // of peers, so any slice may be useful.

@@ -7,7 +7,6 @@
  */
 import { createSlots } from "./blocks/block-states.ts";
 import { deferDuplicateBlocks } from "./blocks/deduplication.ts";
-import { deferShiftedBlocks } from "./blocks/delta-transfer.ts";
 import {
   SMALL_DOWNLOAD_BLOCKS,
   type Download,
@@ -54,7 +53,6 @@ export function requestStagePreparation(download: Download, view: DownloadContex
     afresh: download.staging.afresh,
     wall: view.wall,
     ...(view.supportsNonUtf8Names() ? {} : { textOnly: true }),
-    ...(view.features.includes("moved-blocks") ? { movedBytesMin: view.limits.movedBytesMin } : {}),
     ...(view.features.includes("block-deltas") ? { shiftedTails: true } : {}),
   };
   view.out.push({ kind: "disk", download, purpose: { kind: "prepare" }, request });
@@ -124,7 +122,6 @@ export function handlePreparedStage(
   else {
     download.stored = stage.stored.slice();
     download.duplicates.rings = stage.rings ?? new Uint32Array(0);
-    download.deltaTransfer.files = download.deltaTransfer.isAbandoned ? [] : [...(stage.movable ?? [])];
     openSlots(download, index, view);
   }
   // Do not report the start of a small download, because it would finish before peers received the report.
@@ -154,7 +151,6 @@ export function openSlots(download: Download, index: PackedIndex, view: Download
   download.isFromScratch = blocks.length === index.blockCount;
   assert(hasSlots(download), "slots are created only once the index is loaded");
   deferDuplicateBlocks(download);
-  deferShiftedBlocks(download, view.now);
   if (download.progress.slowestStepMs === 0) recordStepTime(download, view.now - download.progress.startedAt);
   download.progress.lastProgressAt = view.now;
   download.phase = { kind: "blocks" };

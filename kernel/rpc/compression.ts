@@ -257,8 +257,12 @@ function requestLevel<Tag>(table: ConnectionTable<Tag>, id: ConnId, level: numbe
 
 /** Returns the speed of a connection's link in bytes per millisecond, or null if it has not been measured. */
 export function linkSpeedOf<Tag>(table: ConnectionTable<Tag>, id: ConnId | null): number | null {
-  const link = linkOf(table, id);
-  return link === undefined ? null : speedOf(link);
+  const conn = id === null ? undefined : table.conns.get(id);
+  if (conn === undefined) return null;
+  const { link } = conn.compression;
+  const measured = speedOf(link);
+  const isUnlimited = link.peakSpeed >= LOOPBACK_SPEED_MIN && LOOPBACK_ADDRESS.test(conn.address);
+  return measured !== null && isUnlimited ? Math.max(measured, link.peakSpeed) : measured;
 }
 
 /** Returns the factor by which compression has shrunk the recent responses on a connection. */

@@ -195,11 +195,6 @@ type DiskRequestFields = {
     heritage?: RecyclingInput;
     /** How to use the verified-file cache. If this is absent, every linked file is read and the cache is not updated. */
     verifiedCache?: VerifiedCacheMode;
-    /**
-     * Files missing at least this many bytes are returned as candidates for `find_moved`, if an older version of them
-     * exists locally.
-     */
-    movedBytesMin?: number;
     /** If set, the end of a file whose size has changed is copied from its shifted position in the older version. */
     shiftedTails?: true;
     /**
@@ -236,22 +231,6 @@ type DiskRequestFields = {
     counts: readonly number[];
     to: Omit<BlockRanges, "lengths">;
   };
-  /** Searches an older version of a file for wanted blocks at any offset, and copies them into the stage. */
-  find_moved: StagedImage & {
-    /** The number of the file's first block in the index. */
-    block: number;
-    older: OlderFile;
-    /**
-     * The weak checksum of each block of the file (`SUM_BYTES` each). `wanted` is a bitmap of the blocks to search for.
-     */
-    sums: Uint8Array;
-    wanted: Uint8Array;
-    /**
-     * Once this many bytes of the older file have been searched without a match, the search only tries samples instead
-     * of every offset.
-     */
-    sampledAfterBytes: number;
-  };
   /** Computes the weak checksums of up to `CHECKSUMS_PER_RESPONSE` blocks of a committed file, starting at `block`. */
   sum_blocks: { place: ImageLocation; image: ImageId; block: number };
   /** Computes the weak checksums of a range of a file in a client's source directory. */
@@ -266,6 +245,8 @@ type DiskRequestFields = {
     older: { readonly path: VPath; readonly image: ImageId };
     stored: Uint8Array;
     bytesMax: number;
+    /** If true, a sample of the data is enough. */
+    maySample?: boolean;
   };
   /**
    * Searches the tree at `older` for pieces of `size` bytes. Each search takes the next `pieces` checksums of `sums`, and
@@ -507,9 +488,6 @@ export type LocalCopyTarget = { readonly root: RootName; readonly name: string; 
 /** Cumulative transfer counters since the database was created. They count only block payload. */
 export type TransferCounters = Readonly<Record<"fetched" | "reused" | "linked" | "served", DataAmount>>;
 export type DataAmount = { readonly bytes: number; readonly blocks: number };
-
-/** The location of a file in a committed image of the same base directory. */
-export type OlderFile = { readonly path: VPath; readonly image: ImageId; readonly file: ByteString };
 
 /** A retained version. Its tree is stored under the temporary name derived from `stage`. */
 export type RetainedTree = {

@@ -22,7 +22,6 @@ import type {
   PieceMatches,
   TransferCounters,
   DataAmount,
-  OlderFile,
   RetainedTree,
 } from "./disk-requests.ts";
 
@@ -132,8 +131,6 @@ export type DiskValue =
        * blocks are treated as distinct.
        */
       readonly rings?: Uint32Array;
-      /** The files worth searching for shifted blocks, if the request set `movedBytesMin`. */
-      readonly movable?: readonly DeltaCandidate[];
       readonly linkedBlocks: number;
       readonly linkedBytes: number;
       readonly reusedBlocks: number;
@@ -174,9 +171,6 @@ export type DiskValue =
  * all.
  */
 export type ModifiedPaths = { readonly files: readonly ByteString[]; readonly others: readonly ByteString[] };
-
-/** A file to search for shifted blocks, identified by its first block, and the location of its older version. */
-export type DeltaCandidate = { readonly block: number; readonly older: OlderFile };
 
 /** The state that the previous server process left in the database. */
 export type PreviousRunState = {

@@ -30,11 +30,7 @@ import { deleteRetainedRecord, retainVersion } from "./database/retained-version
 import { saveDigestCache } from "./source/digest-cache.ts";
 import { listTimes } from "./commit/list-file-times.ts";
 import { readBlocks, readSources } from "./staging/batch-read.ts";
-import {
-  findShiftedBlocks,
-  checksumCommittedFile,
-  checksumSourceFile,
-} from "./reuse/shifted-block-search.ts";
+import { checksumCommittedFile, checksumSourceFile } from "./deltas/weak-checksums.ts";
 import { buildBasis } from "./deltas/build-basis.ts";
 import { matchPieces } from "./deltas/match-pieces.ts";
 import { rebuildBlocks } from "./deltas/rebuild-blocks.ts";
@@ -229,7 +225,6 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   write_block: row(SHARED_PATH, WRITES_BLOCKS, (_, request) => writeBlock(request), done),
   write_blocks: row(SHARED_PATH, WRITES_BLOCKS, (_, request) => writeBlocks(request), done),
   repeat_blocks: row(SHARED_PATH, WRITES, (_, request) => copyDuplicateBlocks(request), done),
-  find_moved: row(SHARED_PATH, WRITES, findShiftedBlocks, found, ({ older, image }) => [older.image, image]),
   build_basis: row(SHARED_PATH, READS, buildBasis, tagged("basis"), ({ older, image }) => [
     older.image,
     image,

@@ -6,20 +6,12 @@ import { type HashName, WEAK_CHECKSUM_BYTES } from "../../../kernel/core/index/p
 import type { FsCall, FsValue } from "../../../kernel/storage/io/syscall-types.ts";
 import type { Blake2b } from "../../crypto/primitives/blake2b.ts";
 import { ErrnoError } from "../../process/io/os-error.ts";
-import { createBlockFinder, computeWeakChecksums } from "./weak-checksums.ts";
+import { computeWeakChecksums } from "./weak-checksums.ts";
 
 const DIGEST_BYTES = 32;
 export const READ_BUFFER_BYTES = 1024 * 1024;
 
-const CONTENT_CALLS = [
-  "read",
-  "write",
-  "truncate",
-  "digest_blocks",
-  "sum_blocks",
-  "find_block",
-  "digest",
-] as const;
+const CONTENT_CALLS = ["read", "write", "truncate", "digest_blocks", "sum_blocks", "digest"] as const;
 const CONTENT_CALL_SET: ReadonlySet<string> = new Set(CONTENT_CALLS);
 type ContentCall = Extract<FsCall, { readonly call: (typeof CONTENT_CALLS)[number] }>;
 
@@ -36,9 +28,6 @@ export function createContentCallHandler(
   buffer: Buffer,
   onRead: (buffer: ArrayBuffer) => void,
 ): (call: ContentCall) => FsValue {
-  const find = createBlockFinder();
-  let searchBuffer = Buffer.alloc(0);
-
   function digest(algorithm: HashName, bytes: Uint8Array): Uint8Array {
     if (algorithm === "sha512/256") return createHash("sha512-256").update(bytes).digest();
     const hash = new Uint8Array(DIGEST_BYTES);
@@ -79,15 +68,6 @@ export function createContentCallHandler(
     return sums;
   }
 
-  function findBlock(call: Extract<FsCall, { call: "find_block" }>): FsValue {
-    const { handle, offset, length, blockBytes, sums, wanted } = call;
-    const bytes = length + blockBytes - 1;
-    if (searchBuffer.length < bytes) searchBuffer = Buffer.alloc(bytes);
-    const bytesRead = readFully(handle, searchBuffer, bytes, offset);
-    const found = find(searchBuffer.subarray(0, bytesRead), blockBytes, sums, wanted);
-    return found === null ? undefined : { offset: offset + found.offset, block: found.block };
-  }
-
   return (call) => {
     switch (call.call) {
       case "read": {
@@ -103,8 +83,6 @@ export function createContentCallHandler(
         return digestBlocks(call.handle, call.offset, call.length, call.blockBytes);
       case "sum_blocks":
         return checksumBlocks(call.handle, call.offset, call.length, call.blockBytes);
-      case "find_block":
-        return findBlock(call);
       case "digest":
         return digest(call.algorithm, call.bytes);
       default:

@@ -154,24 +154,13 @@ export function* wantedSlots(slots: BlockSlots): Iterable<number> {
 }
 
 /**
- * Stops a wanted block from being requested until `undeferSlot`, because the local disk may supply it. Returns false if the
+ * Stops a wanted block from being requested, because the local disk may supply it. Returns false if the
  * block is not wanted.
  */
 export function deferSlot(slots: BlockSlots, slot: number): boolean {
   if (kindAt(slots, slot) !== WANTED) return false;
   slots.cost[slot] = 0; // A deferred block adds no bytes in flight.
   transition(slots, slot, DEFERRED);
-  return true;
-}
-
-/**
- * Moves a deferred block (one that was expected to be copied locally) back to the wanted state. Returns false, and
- * changes nothing, if the block is not deferred.
- */
-export function undeferSlot(slots: BlockSlots, slot: number): boolean {
-  if (kindAt(slots, slot) !== DEFERRED) return false;
-  slots.cost[slot] = CREDIT_UNIT_BYTES;
-  transition(slots, slot, WANTED);
   return true;
 }
 

@@ -6,6 +6,9 @@
  * The first step requests the recipes that the source itself used. Only blocks without one go through the search, whose
  * rounds `rounds.ts` describes, so a cluster searches for each block about once.
  *
+ * A large change starts with a sample of the old version, which is enough for unrelated data and for a few insertions.
+ * If its link is faster than its search, the rounds after `guess` are skipped.
+ *
  * A step with nothing to do is skipped. The scheduler chooses the source and the
  * blocks exactly as it does for whole blocks, so shares, zones and rarest-first selection apply to deltas too.
  *
@@ -66,7 +69,7 @@ import {
   recipeOf,
   recordMatches,
 } from "./block-plan.ts";
-import { isDeltaCandidate, STRIKES_MAX } from "./delta-policy.ts";
+import { isDeltaCandidate, STRIKES_MAX, isLinkFasterThanSearch } from "./delta-policy.ts";
 import type { ActiveDeltas, DeltaBatch } from "./delta-state.ts";
 import { declineDeltas, requestBasis } from "./prepare-basis.ts";
 import { type IndexedBasis, recordAnchors, type RoundName, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
@@ -89,11 +92,14 @@ const NEW_BYTES_MAX = 128 * 1024;
 const LITERAL_BYTES_IN_FLIGHT_MAX = 1024 * 1024;
 /** After this many new blocks in a row, the following blocks of that file are fetched without an attempt. */
 const MISSES_BEFORE_SKIP = 64;
+/** If a sample leaves more related blocks of a batch unexplained, the full basis is built. */
+const SAMPLED_LEFTOVERS_MAX = 8;
 
 const NEXT_STEP = {
   shared: "locate",
   locate: "guess",
-  guess: "coarse",
+  guess: "reguess",
+  reguess: "coarse",
   coarse: "probe",
   probe: "fine",
   fine: "literals",
@@ -141,6 +147,7 @@ export function startDeltaBatch(
     startedAt: view.now,
     plans: [],
     settled: [],
+    isSampled: false,
     step: !source.client && view.supports(source.holder, "delta-recipes") ? "shared" : "locate",
     pending: null,
   };
@@ -211,18 +218,36 @@ function literalBytesInFlight({ batches }: ActiveDeltas): number {
 function nextRequestOf(scope: BatchScope, literalBytesMax: number): DownloadOutput | null {
   const { download, deltas, batch } = scope;
   if (batch.step === "shared") return requestRecipes(scope);
-  if (batch.step === "locate" && deltas.basis === null && batch.plans.length > 0) {
-    if (!deltas.isExhausted) return requestBasis(download, deltas);
-    fetchWhole(scope, batch.plans);
-    batch.plans = [];
-  }
+  if (isLinkFasterThanSearch(download, batch.holder, scope.view)) deltas.pieceSearch = "stopped";
   for (; batch.step !== "literals"; completeStep(scope)) {
-    const request = batch.step === "guess" ? requestGuesses(scope) : requestSummary(scope, batch.step);
+    if (batch.step === "coarse" && needsFullBasis(scope)) restartSearch(scope);
+    if (batch.step === "locate" && isAwaitingBasis(deltas) && batch.plans.length > 0) {
+      if (!deltas.isExhausted) return requestBasis(download, deltas);
+      fetchWhole(scope, batch.plans);
+      batch.plans = [];
+    }
+    const request = isGuess(batch.step) ? requestGuesses(scope) : requestSummary(scope, batch.step);
     if (request !== null) return request;
   }
   if (batch.plans.length > 0) return literalBytesMax > 0 ? requestLiterals(scope, literalBytesMax) : null;
   endBatch(scope);
   return null;
+}
+
+function needsFullBasis({ deltas, batch }: BatchScope): boolean {
+  return batch.isSampled && deltas.pieceSearch !== "stopped" && batch.plans.length > SAMPLED_LEFTOVERS_MAX;
+}
+
+/** Returns the batch to its first round, which then waits for the full basis. */
+function restartSearch({ deltas, index, batch }: BatchScope): void {
+  deltas.maySample = false;
+  batch.plans = batch.plans.map(({ block }) => createBlockPlan(index, block));
+  batch.isSampled = false;
+  batch.step = "locate";
+}
+
+function isAwaitingBasis({ basis, maySample }: ActiveDeltas): boolean {
+  return basis === null || (basis.isSample && !maySample);
 }
 
 function completeStep(scope: BatchScope): void {
@@ -271,7 +296,8 @@ function adoptRecipes(scope: BatchScope, data: Uint8Array): void {
 }
 
 function requestSummary(scope: BatchScope, name: RoundName): DownloadOutput | null {
-  const { download, index, batch } = scope;
+  const { download, deltas, index, batch } = scope;
+  if (name !== "locate" && deltas.pieceSearch === "stopped") return null;
   const round = ROUNDS[name];
   const ranges = round.select(batch.plans);
   if (ranges.length === 0) return null;
@@ -301,11 +327,20 @@ function ask({ download, batch }: BatchScope, bytes: number, request: Request): 
   return { kind: "ask", download, purpose, request };
 }
 
-/** Tries to copy each block whole from its most likely alignment. This finds all blocks that have only shifted. */
+function isGuess(step: DeltaBatch["step"]): step is "guess" | "reguess" {
+  return step === "guess" || step === "reguess";
+}
+
+/**
+ * Tries to copy each block whole from its most likely alignment. This finds all blocks that have only shifted. With a
+ * sparse basis, the blocks after an insertion need a second attempt, with the alignment of the next window.
+ */
 function requestGuesses(scope: BatchScope): DownloadOutput | null {
+  const attempt = scope.batch.step === "guess" ? 0 : 1;
+  if (attempt > 0 && scope.deltas.basis?.isSparse !== true) return null;
   const guessed: BlockPlan[] = [];
   for (const plan of scope.batch.plans) {
-    const [alignment] = plan.alignments;
+    const alignment = plan.alignments[attempt];
     if (alignment === undefined || alignment.offset < 0) continue;
     // Had the block been at its own position, the stage would have reused it.
     if (alignment.file === plan.file && alignment.offset === plan.offset) continue;
@@ -374,7 +409,7 @@ export function handleDeltaData(download: Download, id: OpId, data: Uint8Array, 
   if (step === "shared") return adoptRecipes(scope, data);
   const { basis } = deltas;
   assert(
-    pending?.kind === "summary" && step !== "guess" && step !== "literals" && basis !== null,
+    pending?.kind === "summary" && !isGuess(step) && step !== "literals" && basis !== null,
     "the batch awaits a summary",
   );
   const { kind, size, marginBytes } = ROUNDS[step];
@@ -406,9 +441,10 @@ function setAsideUnrelatedBlocks(
   sampled: readonly PlanRange[],
 ): void {
   const { batch } = scope;
-  const related = new Set(selectRelatedBlocks(basis, batch.plans, sampled));
+  const related = new Set(selectRelatedBlocks(basis, batch.plans, sampled, scope.deltas.located));
   const unrelated = batch.plans.filter((plan) => !related.has(plan));
   batch.plans = [...related];
+  batch.isSampled = basis.isSample;
   if (bytesOf(unrelated) <= NEW_BYTES_MAX) batch.settled.push(...unrelated);
   else giveUpNewBlocks(scope, unrelated);
 }
@@ -466,13 +502,14 @@ function recordRebuiltBlocks(
   }
   if (blocks.size > 0) {
     download.progress.fetchedBytes += fetched.bytes;
+    deltas.reusedBytes += reused.bytes;
     recordValidBlocks(download.sources, batch.holder, view.limits, BATCH_CREDIT_UNITS);
     view.out.push({ kind: "moved", amount: { fetched, reused } });
   }
   // A wrong guess is normal, and its block goes through the further rounds. After those, a mismatch is final.
-  const finished = new Set(batch.step === "guess" ? plans.filter((plan) => !retried.has(plan)) : plans);
+  const finished = new Set(isGuess(batch.step) ? plans.filter((plan) => !retried.has(plan)) : plans);
   batch.plans = batch.plans.filter((plan) => !finished.has(plan));
-  if (batch.step === "guess" || retried.size === 0) return;
+  if (isGuess(batch.step) || retried.size === 0) return;
   view.out.push(
     logLine("delta_refused", { path: download.path, holder: batch.holder, blocks: retried.size }),
   );
@@ -528,6 +565,7 @@ function fetchWhole({ download, deltas, batch }: BatchScope, plans: readonly Blo
 /**
  * Returns blocks without old data to the scheduler. In a file with a long run of them, half as many further blocks are
  * fetched whole without an attempt, so the number of attempts on a new file grows only logarithmically with its size.
+ * A fast link skips three times as many blocks as were new.
  */
 function giveUpNewBlocks(scope: BatchScope, plans: readonly BlockPlan[]): void {
   const { download, deltas, slots, index, batch } = scope;
@@ -539,7 +577,7 @@ function giveUpNewBlocks(scope: BatchScope, plans: readonly BlockPlan[]): void {
     if (related.has(entry) || end - firstBlockOf(index, entry) <= MISSES_BEFORE_SKIP) continue;
     let misses = (deltas.misses.get(entry) ?? 0) + 1;
     if (misses >= MISSES_BEFORE_SKIP && plans[at + 1]?.entry !== entry) {
-      const last = Math.floor(1.5 * misses);
+      const last = Math.floor((deltas.pieceSearch === "stopped" ? 4 : 1.5) * misses);
       for (
         let slot = slotOf(download, block) ?? 0;
         misses < last && (download.blocks[slot] ?? end) < end;

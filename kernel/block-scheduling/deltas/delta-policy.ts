@@ -5,6 +5,8 @@ import type { Download, DownloadContext } from "../download-state.ts";
 
 /** After this many refused or useless responses, a source is used only for whole blocks. */
 export const STRIKES_MAX = 3;
+/** Below this many bytes per millisecond (200 Mbit/s), a wrong decision to stop a search would cost too much. */
+const FAST_LINK_SPEED = 25_000;
 
 /** Returns true if the source supports block deltas and has not failed at them too often. */
 export function suppliesDeltas({ deltas }: Download, holder: BlockSourceId, view: DownloadContext): boolean {
@@ -30,4 +32,20 @@ export function hasDeltaSupplier(download: Download, view: DownloadContext): boo
 /** Returns true if the server with the first share of the upload searches for the whole delta, and the others wait. */
 export function hasOneSearcher({ deltas }: Download): boolean {
   return deltas.kind === "active" && deltas.hasOneSearcher;
+}
+
+/** Returns true if the link to the source would carry whole blocks faster than the download advances with its search. */
+export function isLinkFasterThanSearch(
+  download: Download,
+  holder: BlockSourceId,
+  view: DownloadContext,
+): boolean {
+  const { deltas, progress, neighbours } = download;
+  if (deltas.kind !== "active" || deltas.pieceSearch !== "timed") return false;
+  if (neighbours.all.get(holder)?.isInOtherZone === true) return false; // Traffic between zones costs money.
+  const speed = view.linkSpeedOf(holder) ?? 0;
+  return (
+    speed >= FAST_LINK_SPEED &&
+    speed * (view.now - deltas.startedAt) > deltas.reusedBytes + progress.fetchedBytes
+  );
 }

@@ -2,7 +2,7 @@
 import type { ImageId, MonoMs, OpId, VPath } from "../../core/model/ids.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
 import type { BlockPlan, BlockSearch, PlanRange } from "./block-plan.ts";
-import type { IndexedBasis, RoundName } from "./rounds.ts";
+import type { IndexedBasis, RoundName, LocatedBlocks } from "./rounds.ts";
 
 export type BlockDeltas =
   /** No source has offered the feature yet, or no block is wanted yet. */
@@ -23,10 +23,17 @@ export type ActiveDeltas = {
   /** True if the basis turned out to be empty. Deltas end with the batches that are in flight. */
   isExhausted: boolean;
   readonly basisBytesMax: number;
+  /** True for a large change until a sample of the old version has proved too coarse. */
+  maySample: boolean;
+  /** The search for pieces of blocks always runs for a small change. For a large one, it stops if it does not pay. */
+  pieceSearch: "always" | "timed" | "stopped";
+  readonly startedAt: MonoMs;
+  reusedBytes: number;
   readonly hasOneSearcher: boolean;
   readonly batches: Map<OpId, DeltaBatch>;
   /** One byte per slot: 1 if the block must be fetched whole. Each block therefore gets at most one refused attempt. */
   readonly whole: Uint8Array;
+  readonly located: LocatedBlocks;
   readonly strikes: Map<BlockSourceId, number>;
   /** For each index entry, the number of its blocks that were given up since old data was last found for one. */
   readonly misses: Map<number, number>;
@@ -41,8 +48,10 @@ export type DeltaBatch = {
   plans: readonly BlockPlan[];
   /** The blocks that take no part in further rounds, because they have a shared recipe or appear to be new. */
   settled: BlockPlan[];
+  /** True if the blocks were located in a sample of the old version. */
+  isSampled: boolean;
   /** The step that is in flight, or else the one that comes next. */
-  step: "shared" | RoundName | "guess" | "literals";
+  step: "shared" | RoundName | "guess" | "reguess" | "literals";
   pending:
     | { readonly kind: "recipes" }
     | { readonly kind: "summary"; readonly ranges: readonly PlanRange[] }

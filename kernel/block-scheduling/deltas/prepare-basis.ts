@@ -37,7 +37,7 @@ export function decideOnDeltas(download: FetchingDownload, view: DownloadContext
   if (countSlots(slots, "wanted") === 0 || download.early !== null) return;
   const holders = [...download.sources.keys()];
   if (!holders.some((holder) => view.supports(holder, "block-deltas"))) return;
-  const { deltaBytesMin, basisBytesMax } = view.limits;
+  const { deltaBytesMin, basisBytesMax, sampledAfterBytes, movedBytesMin } = view.limits;
   const enough = Math.max(deltaBytesMin, basisBytesMax, ONE_SEARCHER_BYTES_MAX + 1);
   const missingBytes = missingBytesOf(download, index, enough);
   if (missingBytes < deltaBytesMin) return declineDeltas(download);
@@ -54,8 +54,13 @@ export function decideOnDeltas(download: FetchingDownload, view: DownloadContext
       missingBytes <= ONE_SEARCHER_BYTES_MAX &&
       holders.some((holder) => view.supports(holder, "delta-recipes")),
     basisBytesMax: Math.min(basisBytesMax, basisBytesMax / 8 + BASIS_BYTES_PER_MISSING_BYTE * missingBytes),
+    maySample: missingBytes >= sampledAfterBytes,
+    pieceSearch: missingBytes >= movedBytesMin ? "timed" : "always",
+    startedAt: view.now,
+    reusedBytes: 0,
     batches: new Map(),
     whole: new Uint8Array(slots.count),
+    located: new Map(),
     strikes: new Map(),
     misses: new Map(),
   };
@@ -82,6 +87,7 @@ export function requestBasis(download: Download, deltas: ActiveDeltas): Download
       older: deltas.older,
       stored: download.stored.slice(),
       bytesMax: deltas.basisBytesMax,
+      maySample: deltas.maySample,
     },
   };
 }

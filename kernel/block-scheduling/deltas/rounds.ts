@@ -23,8 +23,15 @@ const SAMPLED_BYTES = 4_096;
 const SHORT_GAP_BYTES = 2 * COARSE_BYTES;
 /** If at least one in this many anchors is found, the other blocks of the batch probably have old data too. */
 const RELATED_ONE_IN = 8;
+/** With a sparse basis, a block that was found suggests the alignment of the blocks within this distance. */
+const SPARSE_REACH_BLOCKS = 256;
 
 export type IndexedBasis = Basis & { readonly firstExtents: ReadonlyMap<ByteString, number> };
+/** For each block whose anchor was found: its index entry, the old file, and the distance to its offset there. */
+export type LocatedBlocks = Map<
+  number,
+  { readonly entry: number; readonly file: ByteString; readonly shift: number }
+>;
 
 type Round = SummaryFormat & {
   /** For checksums: how far the search extends beyond the predicted position of a range. */
@@ -128,6 +135,7 @@ export function selectRelatedBlocks(
   basis: IndexedBasis,
   plans: readonly BlockPlan[],
   sampled: readonly PlanRange[],
+  located: LocatedBlocks,
 ): readonly BlockPlan[] {
   const isClassRelated = (isOfSmall: boolean): boolean => {
     const own = sampled.filter(({ plan }) => isSmall(plan) === isOfSmall);
@@ -135,11 +143,20 @@ export function selectRelatedBlocks(
     return basis.isPartial || (found > 0 && found * RELATED_ONE_IN >= own.length);
   };
   const [areSmallRelated, areLargeRelated] = [isClassRelated(true), isClassRelated(false)];
-  return plans.filter((plan, at) => {
-    for (const other of [plans[at - 1], plans[at + 1]]) {
-      const [located] = other?.entry === plan.entry && other.anchors.length > 0 ? other.alignments : [];
-      if (other !== undefined && located !== undefined && Math.abs(other.block - plan.block) === 1)
-        addAlignment(plan, located.file, located.offset + plan.offset - other.offset);
+  for (const {
+    block,
+    entry,
+    offset,
+    alignments: [found],
+  } of plans)
+    if (found !== undefined) located.set(block, { entry, file: found.file, shift: found.offset - offset });
+  const reach = basis.isSparse ? SPARSE_REACH_BLOCKS : 1;
+  return plans.filter((plan) => {
+    for (const direction of [-1, 1]) {
+      let distance = 1;
+      while (distance < reach && !located.has(plan.block + direction * distance)) distance++;
+      const other = located.get(plan.block + direction * distance);
+      if (other?.entry === plan.entry) addAlignment(plan, other.file, plan.offset + other.shift);
     }
     if (plan.alignments.length === 0 && !(isSmall(plan) ? areSmallRelated : areLargeRelated)) return false;
     if (basis.isPartial || basis.firstExtents.has(plan.file)) addAlignment(plan, plan.file, plan.offset);

@@ -27,13 +27,26 @@ const SCORE_MULTIPLIER = 0x9e3779b1 | 0;
  * that it describes, so `first` must be at least `FINGERPRINTED_BYTES`.
  */
 export function selectAnchor(bytes: Uint8Array, first: number, last: number): number {
+  // In a bundle, a module constant is a variable, and loading it for each byte would take most of the time.
+  const multiplier = SCORE_MULTIPLIER | 0;
+  const { imul } = Math;
   let word = 0;
   for (let at = first - SCORED_BYTES; at < first; at++) word = ((word << 1) + (bytes[at] as number)) | 0;
-  let lowest = Math.imul(word, SCORE_MULTIPLIER);
+  let lowest = imul(word, multiplier);
   let position = first;
   for (let at = first; at < last; at++) {
+    // Skip four positions at a time while none has a lower score.
+    for (; at + 4 < last; at += 4) {
+      const a = ((word << 1) + (bytes[at] as number)) | 0;
+      const b = ((a << 1) + (bytes[at + 1] as number)) | 0;
+      const c = ((b << 1) + (bytes[at + 2] as number)) | 0;
+      const d = ((c << 1) + (bytes[at + 3] as number)) | 0;
+      if (imul(a, multiplier) < lowest || imul(b, multiplier) < lowest) break;
+      if (imul(c, multiplier) < lowest || imul(d, multiplier) < lowest) break;
+      word = d;
+    }
     word = ((word << 1) + (bytes[at] as number)) | 0;
-    const score = Math.imul(word, SCORE_MULTIPLIER);
+    const score = imul(word, multiplier);
     if (score < lowest) {
       lowest = score;
       position = at + 1;

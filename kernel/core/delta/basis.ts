@@ -18,6 +18,10 @@ export type Basis = {
   readonly positions: Uint16Array;
   /** True if a size limit excluded some of the changed data, so that a failed lookup does not show that data is new. */
   readonly isPartial: boolean;
+  /** True if long extents were thinned out, so that only some blocks of a moved region can be looked up. */
+  readonly isSparse: boolean;
+  /** True if this is only a sample, which shows whether the full basis is worth building. */
+  readonly isSample: boolean;
 };
 
 /** A position in a file of the old version. */

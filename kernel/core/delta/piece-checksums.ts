@@ -74,9 +74,11 @@ export function findPieces(
 ): void {
   const last = bytes.length - size;
   if (last < 0) return;
+  const base = BASE | 0; // In a bundle, module constants are slow to load.
+  const shift = (32 - FILTER_BITS) | 0;
   let sum = checksumOf(bytes, 0, size);
   for (let at = 0; ; at++) {
-    const key = sum >>> (32 - FILTER_BITS);
+    const key = sum >>> shift;
     const pieces = filter[key] === 0 ? undefined : wanted.get(sum);
     if (pieces !== undefined) {
       for (const piece of pieces) report(piece, at);
@@ -85,6 +87,6 @@ export function findPieces(
       if (wanted.size === 0) return;
     }
     if (at === last) return;
-    sum = Math.imul((sum + (bytes[at + size] as number) - Math.imul(bytes[at] as number, weight)) | 0, BASE);
+    sum = Math.imul((sum + (bytes[at + size] as number) - Math.imul(bytes[at] as number, weight)) | 0, base);
   }
 }

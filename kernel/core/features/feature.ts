@@ -7,7 +7,7 @@
 export const FEATURES = [
   "many-blocks", // one request can fetch many blocks
   "follow", // servers announce their blocks to each other, and a client splits its upload among them
-  "moved-blocks", // weak checksums let a server find blocks that have moved within a file
+  "moved-blocks", // weak checksums let an older server find blocks that have moved within a file
   "hooks", // receipts include the results of the server's hooks
   "canary", // canary releases: some servers try a version first while the others wait
   "times", // a server reports the modification times of a version's files

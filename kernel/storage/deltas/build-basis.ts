@@ -4,6 +4,9 @@
  *
  * Only changed, removed and outgoing files are candidates, and only those of their blocks that the stage has not reused. The
  * basis is limited to `bytesMax`, so its cost does not depend on the size of the image. The table takes 1 % of that.
+ *
+ * If there is more data, long extents are thinned out to evenly spaced windows. A block that is found in a window locates
+ * the blocks around it. A sample is thinned out in the same way.
  */
 import type { ByteString } from "../../core/base/text.ts";
 import {
@@ -14,10 +17,10 @@ import {
   selectAnchor,
 } from "../../core/delta/anchors.ts";
 import type { Basis } from "../../core/delta/basis.ts";
-import { RANGE_UNIT_BYTES } from "../../core/delta/ranges.ts";
+import { RANGE_UNIT_BYTES, SUMMARISED_BYTES_MAX } from "../../core/delta/ranges.ts";
 import { findFile, firstBlockOf, pathOf, sizeOf } from "../../core/index/accessors.ts";
 import { buildBlockTable, findEqualBlock } from "../../core/index/blocks/block-table.ts";
-import type { PackedIndex } from "../../core/index/packed.ts";
+import { type PackedIndex, BLOCK_BYTES } from "../../core/index/packed.ts";
 import { readManifest } from "../../core/index/retain-manifest.ts";
 import { findCommonRanges, type IndexRange } from "../../core/index/trees/common-ranges.ts";
 import { loadCachedIndex } from "../database/index-file.ts";
@@ -36,6 +39,13 @@ const READ_BYTES = 256 * 1024;
 /** Work between checkpoints, in segments. Each read counts as `SEGMENTS_PER_READ` more. */
 const SEGMENTS_PER_CHECKPOINT = 2_048;
 const SEGMENTS_PER_READ = 16;
+/** A window always contains one whole block of the new version, whatever its alignment. */
+const WINDOW_BYTES = 2 * BLOCK_BYTES;
+/** A sample keeps one in this many windows. It is used only if it shrinks the basis by `SAMPLE_GAIN_MIN`. */
+const SAMPLE_STRIDE = 16;
+const SAMPLE_GAIN_MIN = 4;
+/** With more space between the windows, a batch of blocks could miss them all. */
+const STRIDE_MAX = SUMMARISED_BYTES_MAX / WINDOW_BYTES;
 
 type Extent = { readonly file: ByteString; readonly offset: number; length: number };
 
@@ -48,8 +58,14 @@ export function* buildBasis(db: RootName, request: DiskRequest<"build_basis">): 
       : findUnusedExtents(older.index, index, request.stored);
   // Removed files get at least half of the limit. Without anchors, a changed file can still be searched by its path.
   const { bytesMax } = request;
-  const fromRemoved = truncate(removed, Math.max(bytesMax / 2, bytesMax - bytesOf(changed)));
-  const extents = [...truncate(changed, bytesMax - bytesOf(fromRemoved)), ...fromRemoved];
+  const all = [...changed, ...removed];
+  const isSample =
+    request.maySample === true &&
+    bytesOf(thinOut(all, SAMPLE_STRIDE)) * SAMPLE_GAIN_MIN <= Math.min(bytesMax, bytesOf(all));
+  const stride = isSample ? SAMPLE_STRIDE : 1;
+  const fromRemoved = fit(removed, Math.max(bytesMax / 2, bytesMax - bytesOf(changed)), stride);
+  const fromChanged = fit(changed, bytesMax - bytesOf(fromRemoved.extents), stride);
+  const extents = [...fromChanged.extents, ...fromRemoved.extents];
   const anchors = yield* usingBase(request.place, (base) =>
     usingOldTree(base, request.older.path, (tree) => computeAnchors(tree, extents)),
   );
@@ -57,7 +73,9 @@ export function* buildBasis(db: RootName, request: DiskRequest<"build_basis">): 
     files: extents.map(({ file }) => file),
     offsets: extents.map(({ offset }) => offset),
     ...anchors,
-    isPartial: changed.length >= EXTENTS_MAX || bytesOf(extents) - bytesOf(fromRemoved) < bytesOf(changed),
+    isPartial: changed.length >= EXTENTS_MAX || fromChanged.isTruncated,
+    isSparse: bytesOf(extents) < bytesOf(all),
+    isSample,
   };
 }
 
@@ -120,6 +138,28 @@ function bytesOf(extents: readonly Extent[]): number {
   return extents.reduce((sum, { length }) => sum + length, 0);
 }
 
+/** Reduces the extents to `bytesMax` by thinning them out with at least this stride, and truncates them if that fails. */
+function fit(
+  all: readonly Extent[],
+  bytesMax: number,
+  stride: number,
+): { readonly extents: readonly Extent[]; readonly isTruncated: boolean } {
+  const extents = thinOut(all, stride);
+  const isTruncated = bytesOf(extents) > bytesMax;
+  if (isTruncated && stride < STRIDE_MAX) return fit(all, bytesMax, 2 * stride);
+  return { extents: truncate(extents, bytesMax), isTruncated };
+}
+
+/** Keeps the first of every `stride` windows in each extent. */
+function thinOut(extents: readonly Extent[], stride: number): readonly Extent[] {
+  if (stride === 1) return extents;
+  const windows: Extent[] = [];
+  for (const { file, offset, length } of extents)
+    for (let at = 0; at < length; at += stride * WINDOW_BYTES)
+      windows.push({ file, offset: offset + at, length: Math.min(WINDOW_BYTES, length - at) });
+  return windows;
+}
+
 /** Returns the first `bytesMax` bytes of the extents. */
 function truncate(extents: readonly Extent[], bytesMax: number): readonly Extent[] {
   const kept: Extent[] = [];
@@ -162,5 +202,5 @@ function* computeAnchors(
       yield* checkpoint();
     }
   }
-  return { firstSegments, keys: keys.slice(0, keyCount).sort((a, b) => a - b), positions };
+  return { firstSegments, keys: keys.slice(0, keyCount).sort(), positions };
 }

@@ -185,20 +185,6 @@ export type FsCall =
       readonly length: number;
       readonly blockBytes: number;
     }
-  /**
-   * Scans `length` offsets, starting at `offset`, for the first window of `blockBytes` bytes that matches one of the
-   * weak checksums in `sums`. A matching block that is not set in the bitmap `wanted` is skipped. Returns a `ChecksumMatch`,
-   * or nothing.
-   */
-  | {
-      readonly call: "find_block";
-      readonly handle: Handle;
-      readonly offset: number;
-      readonly length: number;
-      readonly blockBytes: number;
-      readonly sums: Uint8Array;
-      readonly wanted: Uint8Array;
-    }
   /** Hashes a buffer, and returns the 32-byte digest. */
   | { readonly call: "digest"; readonly algorithm: "blake2b/256" | "sha512/256"; readonly bytes: Uint8Array }
   | BatchCall
@@ -369,12 +355,6 @@ export type FingerprintQuery = {
   readonly plain: { readonly set: number; readonly clear: number };
 };
 
-/**
- * A match found by the rolling checksum search: its byte offset in the searched file, and the position of the matching
- * checksum in the request's `sums`.
- */
-export type ChecksumMatch = { readonly offset: number; readonly block: number };
-
 export const BATCH_FILES_MAX = 64;
 /** Largest file that is handled in a batch. For a larger file, the overhead of a separate call is negligible. */
 export const SMALL_FILE_BYTES_MAX = 1024 * 1024;
@@ -484,7 +464,6 @@ export type FsValue =
   | FileStat
   | BatchStat
   | FileInspection
-  | ChecksumMatch
   | Uint8Array
   | Uint32Array
   | ByteString

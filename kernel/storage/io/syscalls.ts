@@ -13,7 +13,6 @@ import {
   isMountPoint,
   type MountPolicy,
   type RootName,
-  type ChecksumMatch,
   type StorageRoutine,
 } from "./syscall-types.ts";
 import { temporaryName } from "./on-disk-names.ts";
@@ -196,12 +195,6 @@ export function sumBlocks(
   blockBytes: number,
 ): StorageRoutine<Uint8Array> {
   return bytesOfCall({ call: "sum_blocks", handle, offset, length, blockBytes });
-}
-export function* findBlock(
-  call: Omit<Extract<FsCall, { call: "find_block" }>, "call">,
-): StorageRoutine<ChecksumMatch | null> {
-  const value = yield { call: "find_block", ...call };
-  return typeof value === "object" && "block" in value ? value : null;
 }
 export function* checkpoint(): StorageRoutine<void> {
   yield { call: "checkpoint" };

@@ -337,7 +337,7 @@ function matchingBlocks(
   return matches;
 }
 
-export function* openCandidate(base: Handle, source: ReusedImage, entry: number): StorageRoutine<Handle> {
+function* openCandidate(base: Handle, source: ReusedImage, entry: number): StorageRoutine<Handle> {
   const parts = [source.name, ...partsOfPath(pathOf(source.index, entry))];
   const name = parts.at(-1) ?? source.name;
   return yield* usingPath(base, parts.slice(0, -1), (dir) => openFile(dir, name));

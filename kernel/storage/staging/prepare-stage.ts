@@ -46,7 +46,6 @@ import {
 } from "../io/index-directories.ts";
 import { probeFileNames } from "./filename-probe.ts";
 import { imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
-import { findDeltaCandidates } from "../reuse/shifted-block-search.ts";
 import { isStored, type PreparedStage, setStored } from "./block-bitmap.ts";
 import type { RestoreSource, DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { hiddenTreesOf } from "../reuse/restore-retained.ts";
@@ -90,13 +89,12 @@ export function* prepareStage(
   request: DiskRequest<"prepare_stage">,
   largeBytes = SYNCFS_BYTES_MIN,
 ): StorageRoutine<PreparedStage> {
-  const { place, image, sources, textOnly, movedBytesMin, kept, hidden = [], heritage } = request;
+  const { place, image, textOnly, kept, hidden = [], heritage } = request;
   const index = yield* loadCachedIndex(db, image);
   if (textOnly === true) rejectNonUtf8Paths(index);
   const prepared: PreparedStage = {
     stored: new Uint8Array(Math.ceil(index.blockCount / 8)),
     rings: duplicateBlockRings(index),
-    movable: [],
     linkedBlocks: 0,
     linkedBytes: 0,
     reusedBlocks: 0,
@@ -116,8 +114,6 @@ export function* prepareStage(
     ...request,
   };
   yield* usingCreatedBase(place, (base) => prepareIn(base, preparation));
-  if (movedBytesMin !== undefined)
-    prepared.movable = yield* findDeltaCandidates(db, index, sources, prepared.stored, movedBytesMin);
   const release = yield* identifyRelease(index);
   return release === null ? prepared : { ...prepared, release };
 }

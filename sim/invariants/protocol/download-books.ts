@@ -61,20 +61,12 @@ const LAWS: Laws<Books> = {
       kind === REQUESTED ? requested.has(blocks[at] ?? -1) : kind !== WRITING || written.has(at),
     );
   },
-  "local copies": ({
-    phase,
-    duplicates,
-    deltaTransfer: { searching, pendingRequest },
-    deltas,
-    disk,
-    requests,
-  }) =>
+  "local copies": ({ phase, duplicates, deltas, disk }) =>
     phase.kind !== "blocks" ||
-    (all(
-      [...duplicates.running, searching, deltas.kind === "active" ? deltas.basisOp : null],
+    all(
+      [...duplicates.running, deltas.kind === "active" ? deltas.basisOp : null],
       (op) => op === null || disk.some((each) => "op" in each && each.op === op),
-    ) &&
-      (pendingRequest === null || requests.some(({ kind }) => kind === "sums"))),
+    ),
   "blocks of neighbours": ({ neighbours }) =>
     neighbours.copies.every(
       (copies, block) =>

@@ -129,6 +129,8 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
 
 /** Moves the fields of a download from an earlier release into their groups. */
 function upgradeDownload(download: Record<string, unknown>, now: Now): void {
+  const deltas = download["deltas"] as { kind: string } | undefined;
+  if (deltas?.kind === "active") download["deltas"] = { located: new Map(), reusedBytes: 0, ...deltas };
   if ("progress" in download) return;
   Object.assign(download, { ...DOWNLOAD_DEFAULTS, startedAt: now.mono, ...download });
   for (const [group, fields] of Object.entries(DOWNLOAD_GROUPS)) {

@@ -12,7 +12,7 @@ import {
   positional,
 } from "./line-grammar.ts";
 import { HOOK_OPTIONS } from "./hook-rules.ts";
-import { CONSTANT_BOUNDS, type ConstantOverrides } from "./kernel-constants.ts";
+import { CONSTANT_BOUNDS, type ConstantOverrides, REMOVED_CONSTANTS } from "./kernel-constants.ts";
 import { HOSTS, restrictedWord, oneOf, TIME, integerWord, YES_NO } from "./word-parsers.ts";
 import { AUTO_CLEAN_RULES } from "./retention-rules.ts";
 import { POLICY_OPTIONS } from "./operator-verbs.ts";
@@ -40,7 +40,7 @@ const constants: GrammarElement<{ constants?: ConstantOverrides }> = {
   syntax: "",
   about: "a constant from `sim/scenarios/script/kernel-constants.ts`, for all hosts",
   parse(words) {
-    const names = Object.keys(CONSTANT_BOUNDS);
+    const names = [...Object.keys(CONSTANT_BOUNDS), ...REMOVED_CONSTANTS];
     words.extractOptions(names);
     const given = names.filter((name) => words.option(name) !== undefined);
     const valueOf = (name: string): number => integerWord(1, LIMIT_MAX).parse(words.option(name) ?? "");

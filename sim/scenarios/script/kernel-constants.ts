@@ -32,7 +32,7 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
     REFUSAL_BACKOFF_MS: 200,
     RESOLVE_INTERVAL_MS: 1_000,
   },
-  "build-basis": { EXTENTS_MAX: 2, SEGMENTS_PER_CHECKPOINT: 2 },
+  "build-basis": { EXTENTS_MAX: 2, SEGMENTS_PER_CHECKPOINT: 2, WINDOW_BYTES: 2_048, SAMPLE_GAIN_MIN: 1 },
   canary: { ROLLBACK_RETRY_MS: 500 },
   catalog: { SORT_BATCH_ENTRIES: 1 },
   checksums: { CACHED_RESPONSES_MAX: 1 },
@@ -51,16 +51,10 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
     NEW_BYTES_MAX: 32_768,
     LITERAL_BYTES_IN_FLIGHT_MAX: 131_072,
     MISSES_BEFORE_SKIP: 1,
+    SAMPLED_LEFTOVERS_MAX: 1,
   },
+  "delta-policy": { FAST_LINK_SPEED: 1 },
   "neighbour-timeout": { TIMEOUT_MS_MAX: 500 },
-  "delta-transfer": {
-    CHECKSUM_TIMEOUT_MS: 200,
-    NO_SOURCE_TIMEOUT_MS: 50,
-    RETRY_MS: 20,
-    PEER_RANGES_MAX: 1,
-    CACHED_RANGES_MAX: 1,
-    ANNOUNCED_BLOCKS_MAX: 1,
-  },
   "detect-hook-writes": { FILES_PER_CHECKPOINT: 2 },
   "digest-cache": { FILES_MIN: 1, BYTES_MIN: 1 },
   digests: { DIGEST_INLINE_BYTES: 1 },
@@ -135,14 +129,6 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
     EXHAUSTIVE_SEARCH_BLOCKS_MAX: 2,
     BATCH_SIZE_CACHE_MS: 1,
   },
-  "shifted-block-search": {
-    FILES_MAX: 1,
-    FILE_BLOCKS_MAX: 4,
-    OFFSETS_PER_CALL: 4_096,
-    FALSE_MATCHES_MAX: 1,
-    UNMATCHED_BYTES_MAX: 65_536,
-    BLOCKS_PER_CHECKPOINT: 2,
-  },
   "source-discovery": { PROBE_MS: 50 },
   "source-scan": { DIGEST_CHUNK_BYTES: 32_768, CONCURRENT_DIGESTS_MAX: 1 },
   "source-selection": { NOT_YET_MS: 100, INITIAL_WINDOW_BLOCKS: 4 },
@@ -159,6 +145,14 @@ const LOWER_BOUNDS: Readonly<Record<string, Readonly<Record<string, number>>>> =
   "version-detection": { PROBES_IN_FLIGHT_MAX: 1 },
   zones: { UNRESTRICTED_MS: 200 },
 };
+
+/** Constants that the kernel no longer has. Saved scripts may still set them, to no effect. */
+export const REMOVED_CONSTANTS: readonly string[] = Object.entries({
+  "delta-transfer":
+    "CHECKSUM_TIMEOUT_MS NO_SOURCE_TIMEOUT_MS RETRY_MS PEER_RANGES_MAX CACHED_RANGES_MAX ANNOUNCED_BLOCKS_MAX",
+  "shifted-block-search":
+    "FILES_MAX FILE_BLOCKS_MAX OFFSETS_PER_CALL FALSE_MATCHES_MAX UNMATCHED_BYTES_MAX BLOCKS_PER_CHECKPOINT",
+}).flatMap(([module, names]) => names.split(" ").map((name) => `${module}.${name}`));
 
 export const CONSTANT_MODULES = Object.keys(LOWER_BOUNDS);
 export const CONSTANT_BOUNDS: ConstantOverrides = Object.fromEntries(

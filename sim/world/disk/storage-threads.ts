@@ -318,7 +318,6 @@ function bytesOf(call: FsCall): number {
     case "read":
     case "digest_blocks":
     case "sum_blocks":
-    case "find_block":
       return call.length;
     default:
       return 0;

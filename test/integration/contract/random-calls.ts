@@ -83,15 +83,6 @@ export const anyRandomCall: fc.Arbitrary<RandomCall> = fc.oneof(
   step("lock", { handle: handleIndex }),
   step("digest_blocks", { handle: handleIndex, offset, length: offset, blockBytes: fc.constant(32_768) }),
   step("sum_blocks", { handle: handleIndex, offset, length: offset, blockBytes: fc.constant(32_768) }),
-  // All-zero checksums match runs of zeros, which come from holes and from files that were truncated and then extended.
-  step("find_block", {
-    handle: handleIndex,
-    offset,
-    length: offset,
-    blockBytes: fc.constant(32_768),
-    sums: fc.constant(new Uint8Array(8)),
-    wanted: fc.constantFrom(0, 1).map((bit) => Uint8Array.of(bit)),
-  }),
   step("stat_names", { dir: handleIndex, names }),
 );
 
@@ -194,7 +185,6 @@ export class ComparedFileSystem {
       const { kinds, modes, sizes } = value as BatchStat;
       return JSON.stringify([kinds, modes, sizes.map((size, at) => (kinds[at] === "file" ? size : 0))]);
     }
-    if (call === "find_block") return JSON.stringify(value);
     return Array.isArray(value) ? value.join("/") : describeStat(value as FileStat);
   }
 }

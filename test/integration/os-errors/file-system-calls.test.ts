@@ -67,7 +67,6 @@ const CALLS: readonly (() => FsCall)[] = [
   () => ({ call: "lock", handle }),
   () => ({ call: "digest_blocks", ...range }),
   () => ({ call: "sum_blocks", ...range }),
-  () => ({ call: "find_block", ...range, sums: NO_BYTES, wanted: NO_BYTES }),
   () => ({ call: "stat_names", dir, names: [file] }),
   () => ({ call: "digest_names", dir, names: [file], sizes: [7], executable: [false], blockBytes: 4 }),
   () => ({ call: "read_names", dir, names: [file], offsets: [0], lengths: [4], hashes: NO_BYTES }),

@@ -69,3 +69,27 @@ test.each([
   const runs = [1, 2, 3, 4, 5].map((seed) => send("cluster 3", "n1 n2 n3", seed));
   expect(runs.reduce((sum, bytes) => sum + bytes) / runs.length).toBeLessThan(1.3 * send("cluster 1", "n1"));
 });
+
+const LARGE = "files=2 bytes=3000000";
+const fetchedWith = (options: string) =>
+  runUpdate(
+    `cluster 1 ${options}`,
+    `at 16s upload c2 /site/a #541 ${LARGE} to n1`,
+    `#540 ${LARGE}`,
+  ).fetched.get("n1") ?? NaN;
+
+test("a sample of the old version, or a basis that is too small for it, still finds nearly all of it", () => {
+  const whole = fetchedWith("deltaBytesMin=100000000");
+  expect(whole).toBeGreaterThan(1_000_000);
+  for (const options of ["sampledAfterBytes=1", "basisBytesMax=600000"])
+    expect(fetchedWith(options)).toBeLessThan(whole / 25);
+});
+
+test("stops searching for pieces only for a large change on a fast link without a bandwidth limit", () => {
+  const measured = "link-speed.EVIDENCE_BYTES_MIN=1 delta-batch.BATCH_BLOCKS_MAX=2";
+  const fast = `${measured} delta-policy.FAST_LINK_SPEED=1`;
+  const searched = fetchedWith(fast);
+  expect(fetchedWith(`${fast} movedBytesMin=1`)).toBeGreaterThan(2 * searched);
+  expect(fetchedWith(`${measured} movedBytesMin=1`)).toBe(searched);
+  expect(fetchedWith(`${fast} movedBytesMin=1 download-rate=10000000`)).toBeLessThan(2 * searched);
+});

@@ -83,20 +83,15 @@ export function updateDownloadStalls(node: NodeState, elapsedMs: number): void {
 function isAwaitingRemote({ downloads: { pacing } }: NodeState, download: Download): boolean {
   const { phase, slots } = download;
   if (phase.kind === "asking") return true;
-  if (phase.kind !== "blocks" || isSearching(download)) return false;
+  if (phase.kind !== "blocks" || download.duplicates.running.size > 0) return false;
   return pacing.throttledSince === null || (slots !== null && slots.inFlightBytes > 0);
 }
 
 function isAwaitingDisk(download: Download): boolean {
   const { phase, slots } = download;
   if (phase.kind === "blocks")
-    return isSearching(download) || (slots !== null && countSlots(slots, "writing") > 0);
+    return download.duplicates.running.size > 0 || (slots !== null && countSlots(slots, "writing") > 0);
   return !REMOTE_PHASES.includes(phase.kind) && phase.kind !== "held" && phase.kind !== "resting";
-}
-
-/** Returns true if the download is searching or copying blocks on the local disk, to avoid requesting them. */
-function isSearching({ deltaTransfer, duplicates }: Download): boolean {
-  return deltaTransfer.searching !== null || duplicates.running.size > 0;
 }
 
 /**

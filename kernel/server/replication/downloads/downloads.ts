@@ -78,7 +78,6 @@ import {
   refreshSubscriptions,
   subscribeToNeighbours,
   announceIndex,
-  announceBitmap,
 } from "./subscriptions.ts";
 import { type NodeState, type RequestTag, requestDisk, scheduleSweep } from "../../state/node-state.ts";
 import { trackDiskResult } from "./storage-failures.ts";
@@ -96,7 +95,6 @@ import {
   countReusedData,
   repeatStagePreparation,
 } from "../../../block-scheduling/stage-lifecycle.ts";
-import { storeChecksums } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import { startAwaitingSharedIndex } from "../../../block-scheduling/sources/index-sharing.ts";
 import { broadcastGossip } from "../../state/network-effects.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
@@ -310,13 +308,6 @@ export function handleSourceResponse(
   const { purpose } = tag;
   const download = findDownloadByStage(node.downloads, tag.path, tag.stage);
   if (download === undefined) return finishRequest(node, purpose, wireBytes);
-  if (purpose.kind === "sums") {
-    if (message.type !== "GetSums") return handleSourceFailure(node, tag, "refused");
-    return runScheduler(node, (view) => {
-      storeChecksums(download, purpose, message, view);
-      planDownload(download, view);
-    });
-  }
   const isOverLimit = message.type === "Error" && message.text === INDEX_OVER_LIMIT;
   if (purpose.kind === "index" && isOverLimit && download.indexFetch.sharedIndexUntil === null)
     return runScheduler(node, (view) => startAwaitingSharedIndex(download, view));
@@ -399,9 +390,6 @@ function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[
         break;
       case "verified_stream":
         cacheCompressed(node.downloads.compressed, each.image, each.blocks, each.stream, node.now.mono);
-        break;
-      case "stored_many":
-        announceBitmap(node, each.download);
         break;
       case "moved":
         node.downloads.subscriptions.announceAt = node.now.mono;

@@ -42,7 +42,8 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     supportsNonUtf8Names: () => allPeersSupportNonUtf8(node),
     supports: (holder, feature) => sourceSupports(node, holder, feature),
     compressionRatioOf: (holder) => receivedRatioOf(node.connections, connOf(node, holder)),
-    linkSpeedOf: (holder) => linkSpeedOf(node.connections, connOf(node, holder)),
+    linkSpeedOf: (holder) =>
+      node.config.settings.downloadRate === null ? linkSpeedOf(node.connections, connOf(node, holder)) : null,
     hasIndexMemory: () => fitsIndexBudget(node.downloads.running.values(), node.config.limits),
     waitsForCheck: (download) => mustHoldBeforeCommit(node, download),
     replacesRelease: ({ path }) => getEntry(node.catalog, path).committed?.release !== undefined,

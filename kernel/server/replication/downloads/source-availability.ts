@@ -12,7 +12,6 @@ import {
   type FetchingDownload,
   isFetching,
 } from "../../../block-scheduling/download-state.ts";
-import { isSearchingShiftedBlocks } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { sourceClientsOf } from "./orphaned-downloads.ts";
@@ -28,8 +27,7 @@ export function hasNoConnectedSource(node: NodeState, download: Download): boole
   if (!isFetching(download) || node.now.mono - download.progress.lastProgressAt < GRACE_MS) return false;
   const { slots, sources, duplicates } = download;
   if (node.downloads.pacing.throttledSince !== null) return false; // throttled by the bandwidth limit
-  const isDiskBusy =
-    countSlots(slots, "writing") > 0 || isSearchingShiftedBlocks(download) || duplicates.running.size > 0;
+  const isDiskBusy = countSlots(slots, "writing") > 0 || duplicates.running.size > 0;
   if (isDiskBusy || allStored(slots)) return false;
   const clients = sourceClientsOf(node, download);
   if (clients.some((conn) => sources.get(`conn:${conn}`)?.hasRefused !== true)) return false;

@@ -145,12 +145,6 @@ export function handleFollow(
     if (have.bits.some((byte) => byte !== 0)) sendHave(node, conn, number, image, have);
 }
 
-/** Sends subscribers the full block bitmap. Used when many blocks were stored at once. */
-export function announceBitmap(node: NodeState, { pending, stored }: Download): void {
-  for (const [conn, number] of node.downloads.subscriptions.incoming.get(pending.image) ?? [])
-    for (const have of bitmapChunksOf(stored)) sendHave(node, conn, number, pending.image, have);
-}
-
 function* bitmapChunksOf(stored: Uint8Array): Generator<Extract<BlockAvailability, { kind: "bits" }>> {
   for (let at = 0; at < stored.length; at += BITMAP_BYTES_MAX)
     yield { kind: "bits", from: at * 8, bits: stored.slice(at, at + BITMAP_BYTES_MAX) };

@@ -11,7 +11,6 @@
  * continues until `abandonMs`. Only a definitive refusal by an authorised uploader starts this process, because a read
  * error may be temporary.
  */
-import { isSearchingShiftedBlocks } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import type { BlockSourceId } from "../../../block-scheduling/blocks/block-states.ts";
 import { retrySource } from "../../../block-scheduling/download.ts";
 import {
@@ -60,7 +59,7 @@ export function noteRefusal(
   purpose: DownloadRequestPurpose,
   response: Response,
 ): void {
-  if (purpose.kind === "sums" || purpose.kind === "delta") return;
+  if (purpose.kind === "delta") return;
   const { holder } = purpose;
   const wanted = purpose.kind === "index" ? [INDEX_BLOCK] : purpose.blocks;
   const source = download.sources.get(holder);
@@ -201,7 +200,7 @@ function reportShortage(
 function isWaitingForData({ downloads }: NodeState, download: Download): boolean {
   const { phase } = download;
   if (phase.kind === "asking") return true;
-  const isDiskBusy = isSearchingShiftedBlocks(download) || download.duplicates.running.size > 0;
+  const isDiskBusy = download.duplicates.running.size > 0;
   return phase.kind === "blocks" && !isDiskBusy && downloads.pacing.throttledSince === null;
 }
 

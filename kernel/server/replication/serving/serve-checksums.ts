@@ -1,14 +1,9 @@
-/**
- * Serves the weak block checksums that peers use to find moved data. They come from a running download, or are computed
- * from a committed file.
- */
+/** Serves the weak checksums of committed files, which servers of earlier releases use to find moved data. */
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
-import { serveChecksums } from "../../../block-scheduling/blocks/delta-transfer.ts";
 import { connSupports } from "../../../rpc/connections.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
 import { sendResponse, sendErrorResponse } from "./send-response.ts";
-import { schedulerView } from "../downloads/scheduler-view.ts";
 import type { Requester } from "../../state/replication/serving.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
 import { peerAddressOf } from "../../state/network-effects.ts";
@@ -35,11 +30,7 @@ export function handleChecksumRequest(
     const request = { kind: "sum_blocks", place, image, block } as const;
     return requestDisk(node, { kind: "serve_sums", image, block, requesters: [requester] }, request);
   }
-  const download = node.downloads.running.get(path);
-  if (download?.pending.image !== image) return sendErrorResponse(node, requester, "image not found");
-  const sums = serveChecksums(download, block, schedulerView(node));
-  const data = typeof sums === "string" ? null : sums;
-  sendResponse(node, requester, { type: "GetSums", data, isComing: sums === "coming" });
+  sendErrorResponse(node, requester, "image not found");
 }
 
 export function handleChecksumsRead(

@@ -25,7 +25,7 @@ import {
   sortedNames,
   statOf,
 } from "../state/inodes.ts";
-import { findBlock, sumBlocks } from "./weak-checksums.ts";
+import { sumBlocks } from "./weak-checksums.ts";
 import { withSize, sliceOf, withWrite } from "../state/file-bytes.ts";
 
 const LINKS_MAX = 65_000; // hard link limit of ext4
@@ -427,11 +427,6 @@ export function createDiskCalls(
         const { bytes } = file(call.handle);
         if (call.offset + call.length > bytes.size) return fail("io");
         return sumBlocks(sliceOf(bytes, call.offset, call.offset + call.length), call.blockBytes);
-      }
-      case "find_block": {
-        const { offset, length, blockBytes, sums, wanted } = call;
-        const bytes = sliceOf(file(call.handle).bytes, offset, offset + length + blockBytes - 1);
-        return findBlock(bytes, offset, blockBytes, sums, wanted);
       }
       case "digest":
         return crypto.digestBytes(call.algorithm, call.bytes);

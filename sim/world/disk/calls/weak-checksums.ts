@@ -3,7 +3,6 @@
  * production algorithm.
  */
 import { WEAK_CHECKSUM_BYTES } from "../../../../kernel/core/index/packed.ts";
-import type { ChecksumMatch } from "../../../../kernel/storage/io/syscall-types.ts";
 
 /** Returns two prefix sums modulo 2^32: the sum of the bytes, and the sum of each byte multiplied by its position. */
 function prefixSums(bytes: Uint8Array): { readonly plain: Uint32Array; readonly placed: Uint32Array } {
@@ -44,40 +43,3 @@ export function sumBlocks(bytes: Uint8Array, blockBytes: number): Uint8Array {
   }
   return sums;
 }
-
-/**
- * Returns the first position in `bytes` at which the weak checksum of a wanted block matches.
- *
- * @param offset the file offset of the first byte
- */
-export function findBlock(
-  bytes: Uint8Array,
-  offset: number,
-  blockBytes: number,
-  sums: Uint8Array,
-  wanted: Uint8Array,
-): ChecksumMatch | undefined {
-  const view = new DataView(sums.buffer, sums.byteOffset, sums.byteLength);
-  const blocks = new Map<number, number[]>(); // block numbers by weighted sum
-  const filter = new Uint8Array(FILTER_SIZE); // A hash filter that avoids most map lookups.
-  for (let block = 0; block < sums.length / WEAK_CHECKSUM_BYTES; block++) {
-    const weighted = view.getUint32(block * WEAK_CHECKSUM_BYTES + 4, true);
-    filter[weighted % FILTER_SIZE] = 1;
-    blocks.set(weighted, [...(blocks.get(weighted) ?? []), block]);
-  }
-  const prefixes = prefixSums(bytes);
-  for (let at = 0; at + blockBytes <= bytes.length; at++) {
-    const weighted = weightedSumOf(prefixes, at, at + blockBytes);
-    if (filter[weighted % FILTER_SIZE] === 0) continue;
-    const plain = sumOf(prefixes, at, at + blockBytes);
-    const block = blocks
-      .get(weighted)
-      ?.find((each) => view.getUint32(each * WEAK_CHECKSUM_BYTES, true) === plain);
-    if (block === undefined) continue;
-    if (((wanted[block >> 3] ?? 0) & (1 << (block & 7))) !== 0) return { offset: offset + at, block };
-    at += blockBytes - 1;
-  }
-  return undefined;
-}
-
-const FILTER_SIZE = 4_096;

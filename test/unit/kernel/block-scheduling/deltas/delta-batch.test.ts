@@ -29,6 +29,8 @@ const BASIS: DiskValue = {
   keys: Float64Array.of(2 ** 40),
   positions: Uint16Array.of(200),
   isPartial: false,
+  isSparse: false,
+  isSample: false,
 };
 
 function startServer(offer = FEATURES) {

@@ -41,8 +41,16 @@ describe.each(STORAGE_WORLDS)("$world: block deltas", ({ make }) => {
     mustRun(world, "index", { kind: "store_index", image, text });
     const request = { ...prepareStageRequest(place, image, "s2"), sources: [older] };
     const stage = mustRun(world, "stage", { ...request, shiftedTails: true });
-    const buildBasis = (bytesMax = 1e9) =>
-      mustRun(world, "basis", { kind: "build_basis", place, image, older, stored: stage.stored, bytesMax });
+    const buildBasis = (bytesMax = 1e9, maySample = false) =>
+      mustRun(world, "basis", {
+        kind: "build_basis",
+        place,
+        image,
+        older,
+        stored: stage.stored,
+        bytesMax,
+        maySample,
+      });
     return { index, place, stage, buildBasis };
   }
 
@@ -76,6 +84,14 @@ describe.each(STORAGE_WORLDS)("$world: block deltas", ({ make }) => {
       isPartial: true,
     });
     expect(buildBasis(8_192).keys).toHaveLength(8);
+  });
+
+  test("thins out a large file evenly, for a sample and to meet the size limit", () => {
+    const { buildBasis } = prepareUpdate({ old: randomText(5, 40 * BLOCK_BYTES) }, { new: OTHER });
+    expect(buildBasis()).toMatchObject({ offsets: [0], isSparse: false, isSample: false });
+    expect(buildBasis(1e9, true)).toMatchObject({ offsets: [0, 32 * BLOCK_BYTES], isSample: true });
+    const offsets = [0, 8, 16, 24, 32].map((block) => block * BLOCK_BYTES);
+    expect(buildBasis(10 * BLOCK_BYTES)).toMatchObject({ offsets, isSparse: true, isSample: false });
   });
 
   test("locates the data of a renamed and shifted file by its anchor", () => {
