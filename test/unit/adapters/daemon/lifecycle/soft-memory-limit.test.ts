@@ -77,8 +77,10 @@ test("raises the limit while more memory is in use, and lowers it afterwards", (
   expect(model.peak).toBeLessThanOrEqual(LIMIT_MIB + 2);
 });
 
-test("never forces a collection of a large heap", () => {
+test("collects a large heap only after it has grown by half", () => {
   const model = createModel(400, 200);
   model.work(100, "dead");
-  expect(model.collections).toBe(0);
+  expect(model.collections).toBe(1); // The first one finds out how much of the heap is live.
+  model.work(100, "dead");
+  expect(model.collections).toBe(2);
 });
