@@ -41,6 +41,39 @@ export const POSTGRESQL_DOCS: RealWorkload = {
   create: debianDocs("postgresql-doc-15", "postgresql-doc-15", "<body", "<!-- built on 2 March --><body"),
 };
 
+const ARCHIVE_VERSIONS = ["15.0.2", "15.0.3"] as const;
+/** Stores the files of a tar archive in a table, updating the rows that differ. */
+const LOAD_ARCHIVE = `
+import sqlite3, sys, tarfile
+database, archive = sqlite3.connect(sys.argv[1]), tarfile.open(sys.argv[2])
+database.execute("create table if not exists files(name primary key, data)")
+database.executemany(
+    "insert into files values(?, ?) on conflict(name) do update set data = excluded.data where data != excluded.data",
+    ((each.name, archive.extractfile(each).read()) for each in archive if each.isfile()))
+database.commit()
+database.execute("vacuum")`;
+
+/** Workloads that consist of one large file. The database needs `python3`. */
+export const LARGE_FILE_WORKLOADS: Readonly<Record<string, RealWorkload>> = {
+  archive: fromArchives("the compressed package", (archive, target) => cpSync(archive, join(target, "next.tgz"))),
+  sqlite: fromArchives("a SQLite database with the files", (archive, target, scratch) => {
+    run(scratch, "python3", "-c", LOAD_ARCHIVE, "next.db", archive);
+    cpSync(join(scratch, "next.db"), join(target, "next.db"));
+  }),
+};
+
+function fromArchives(title: string, fill: (archive: string, target: string, scratch: string) => void): RealWorkload {
+  return {
+    title: `${title} of next ${ARCHIVE_VERSIONS.join(", then ")}`,
+    create(before, after, scratch) {
+      for (const [at, version] of ARCHIVE_VERSIONS.entries()) {
+        const archive = download(scratch, `next-${version}.tgz`, "npm", "pack", "--silent", `next@${version}`);
+        fill(archive, at === 0 ? before : after, scratch);
+      }
+    },
+  };
+}
+
 /** Creates both versions. Unchanged files keep their modification time, which is the best case for rsync. */
 export function createVersions(workload: RealWorkload, directory: string): readonly [string, string] {
   const [before, after, scratch] = [
