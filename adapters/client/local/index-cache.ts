@@ -46,7 +46,7 @@ export async function openIndexCache(path: VPath, isEnabled: boolean): Promise<P
   const cacheFile = isEnabled ? indexCacheFileOf(path) : null;
   if (cacheFile === null) return { last: {}, storage: disk };
   const fs = await cacheFileSystem();
-  const cached = existsSync(join(cacheFile.folder, cacheFile.file))
+  const cached = existsSync(join(cacheFile.directory, cacheFile.file))
     ? runRoutine(fs, readScanCache(cacheFile))
     : null;
   fs.closeRoots();

@@ -43,18 +43,18 @@ function cacheFileFor(key: string): ScanCacheLocation | null {
   const name = createHash("sha256").update(key).digest("hex").slice(0, FILE_NAME_HEX_DIGITS);
   return directory === null
     ? null
-    : { folder: directory as RootName, file: `${name}${SCAN_CACHE_SUFFIX}` as FileName };
+    : { directory: directory as RootName, file: `${name}${SCAN_CACHE_SUFFIX}` as FileName };
 }
 const FILE_NAME_HEX_DIGITS = 32;
 
 /** Creates the cache directory and its parent, but never a missing home directory. */
-export function createCacheDirectory({ folder: directory }: ScanCacheLocation): void {
+export function createCacheDirectory({ directory }: ScanCacheLocation): void {
   // If this fails, either the directory already exists, or it cannot be created and the upload runs without a cache.
   for (const each of [dirname(directory), directory]) tryOr(null, () => mkdirSync(each, { mode: 0o700 }));
 }
 
 /** Updates a cache file's modification time when it is used, because the oldest files are evicted first. */
-export function touchCacheFile({ folder: directory, file }: ScanCacheLocation): void {
+export function touchCacheFile({ directory, file }: ScanCacheLocation): void {
   tryOr(null, () => lutimesSync(join(directory, file), new Date(), new Date())); // The file may not exist yet.
 }
 
@@ -62,7 +62,7 @@ export function touchCacheFile({ folder: directory, file }: ScanCacheLocation): 
  * Deletes a cache file after a source file changed without a change in its timestamps, since other cached hashes may be
  * stale too.
  */
-export function deleteCacheFile({ folder: directory, file }: ScanCacheLocation): void {
+export function deleteCacheFile({ directory, file }: ScanCacheLocation): void {
   // If the cache file cannot be deleted, uploads keep failing until the user passes `--no-cache`.
   tryOr(null, () => rmSync(join(directory, file), { force: true }));
 }

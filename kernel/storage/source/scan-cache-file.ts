@@ -35,7 +35,7 @@ import {
 } from "../io/syscalls.ts";
 
 /** The location of one source's scan cache: a file in a directory that is private to the user. */
-export type ScanCacheLocation = { readonly folder: RootName; readonly file: FileName };
+export type ScanCacheLocation = { readonly directory: RootName; readonly file: FileName };
 
 /**
  * The contents of a scan cache. `stamps` has `FINGERPRINT_WORDS` words per entry, zeroed if the fingerprint cannot be
@@ -88,8 +88,8 @@ const DIGESTS_OFFSET = Math.ceil((HEADER.length + NAMES.length) / 2) * 2 * WORD_
 const DATA_OFFSET = DIGESTS_OFFSET + NAMES.length * HASH_BYTES;
 
 /** Reads a scan cache file. Returns null if it is missing or unusable for any reason. */
-export function* readScanCache({ folder, file }: ScanCacheLocation): StorageRoutine<CachedScan | null> {
-  const dir = yield* orElse(null, root(folder));
+export function* readScanCache({ directory, file }: ScanCacheLocation): StorageRoutine<CachedScan | null> {
+  const dir = yield* orElse(null, root(directory));
   const bytes = dir === null ? null : yield* orElse(null, using(openFile(dir, file), readPrivateFile));
   return bytes === null ? null : yield* parse(bytes);
 }
@@ -152,8 +152,11 @@ function bytesIn({ buffer, byteOffset, byteLength }: ArrayBufferView): Uint8Arra
 }
 
 /** Replaces the cache file without syncing it. The hashes in its header detect any damage from a power failure. */
-function* replace({ folder, file }: ScanCacheLocation, parts: readonly Uint8Array[]): StorageRoutine<void> {
-  const dir = yield* root(folder);
+function* replace(
+  { directory, file }: ScanCacheLocation,
+  parts: readonly Uint8Array[],
+): StorageRoutine<void> {
+  const dir = yield* root(directory);
   const temporary = `${file}${TEMPORARY_SUFFIX}` as FileName;
   yield* unless("missing", unlink(dir, temporary)); // A killed client may have left its temporary file behind.
   try {

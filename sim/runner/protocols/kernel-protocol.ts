@@ -237,7 +237,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
     inspect: () => state,
     programOf(request) {
       const usesScanCache = request.kind === "walk" && spec.upload.caches === true;
-      const shelf = { folder: spec.db, file: SCAN_CACHE_FILE };
+      const shelf = { directory: spec.db, file: SCAN_CACHE_FILE };
       return routineFor(usesScanCache ? { ...request, shelf } : request, { db: spec.db });
     },
     events: [],

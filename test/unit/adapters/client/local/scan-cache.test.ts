@@ -70,7 +70,7 @@ test("deletes the scan cache of a source when a block does not match its cached 
 test("the scan cache ignores a relative XDG_CACHE_HOME, and a scan succeeds when the cache directory cannot be created", async () => {
   vi.stubEnv("XDG_CACHE_HOME", "caches");
   vi.stubEnv("HOME", "/proc/none");
-  expect(scanCacheFileOf(source)?.folder).toBe("/proc/none/.cache/ciruela");
+  expect(scanCacheFileOf(source)?.directory).toBe("/proc/none/.cache/ciruela");
   await scan(true);
   vi.stubEnv("HOME", "");
   await scan(true);

@@ -27,7 +27,7 @@ test.each([
     vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 });
     const { source: root, db } = world.roots;
     populateTree(world, root, Object.fromEntries(Array.from({ length: 300 }, (_, at) => [`${at}`, ""])));
-    const scanCache = { folder: db, file: fileName("source.digests") };
+    const scanCache = { directory: db, file: fileName("source.digests") };
     const walk = () =>
       mustRun(world, "tree", { kind: "walk", root, shelf: scanCache }).known as DigestCacheLookup;
     const { index: tree, text } = sealSource(world);

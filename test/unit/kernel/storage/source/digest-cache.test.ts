@@ -41,7 +41,7 @@ describe.each(STORAGE_WORLDS)("$world: digest cache", ({ make }) => {
   let listed = 0;
   beforeEach(() => {
     populateTree(world, world.roots.source, TREE_SPEC);
-    cache = { folder: world.roots.db, file: "one.digests" as FileName };
+    cache = { directory: world.roots.db, file: "one.digests" as FileName };
   });
   afterEach(() => expect(world.openHandles()).toBe(0));
 
@@ -81,10 +81,10 @@ describe.each(STORAGE_WORLDS)("$world: digest cache", ({ make }) => {
   }
 
   const inCacheDirectory = (use: (dir: Handle) => StorageRoutine<void>) =>
-    inDirectory(world, cache.folder, "", use);
+    inDirectory(world, cache.directory, "", use);
   const inSource = (path: string, use: (dir: Handle) => StorageRoutine<void>) =>
     inDirectory(world, world.roots.source, path, use);
-  const names = () => [...world.tree(cache.folder).keys()];
+  const names = () => [...world.tree(cache.directory).keys()];
 
   test("rehashes only changed files, and produces the same image as an uncached scan", () => {
     expect(scan().digested).toBe(FILES);
@@ -161,7 +161,7 @@ describe.each(STORAGE_WORLDS)("$world: digest cache", ({ make }) => {
 
   test("ignores the digest cache when it is corrupted or truncated", () => {
     const { image } = scan();
-    const length = (world.tree(cache.folder).get(cache.file) ?? "").length - "600 ".length;
+    const length = (world.tree(cache.directory).get(cache.file) ?? "").length - "600 ".length;
     for (const at of [0, 4, 17, 21, 30, 200, length - 1]) {
       inCacheDirectory(function* (dir) {
         const file = yield* calls.openForWrite(dir, cache.file);
@@ -184,8 +184,8 @@ describe.each(STORAGE_WORLDS)("$world: digest cache", ({ make }) => {
       calls.using(calls.openFile(dir, cache.file), (file) => calls.setMode(file, 0o622)),
     );
     expect(scan()).toEqual({ image, digested: FILES });
-    expect(world.tree(cache.folder).get(cache.file)?.slice(0, 4)).toBe("600 ");
-    const nowhere = { ...cache, folder: `${cache.folder}/none` as ScanCacheLocation["folder"] };
+    expect(world.tree(cache.directory).get(cache.file)?.slice(0, 4)).toBe("600 ");
+    const nowhere = { ...cache, directory: `${cache.directory}/none` as ScanCacheLocation["directory"] };
     expect(scan(nowhere)).toEqual({ image, digested: FILES });
     expect(scan(nowhere)).toEqual({ image, digested: FILES });
   });

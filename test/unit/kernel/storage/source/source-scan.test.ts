@@ -61,7 +61,7 @@ function scan(world: StorageWorld, isCached = false, onTick: () => void = () => 
     "seed",
     now,
   );
-  const cache = { folder: db, file: fileName("source.digests") };
+  const cache = { directory: db, file: fileName("source.digests") };
   const reports: UploaderReport[] = [];
   while (!client.ended && client.sources.get(source)?.index === null) {
     now.mono = (now.mono + 250) as MonoMs;
