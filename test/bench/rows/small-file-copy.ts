@@ -116,7 +116,7 @@ function firstRow(costs: CostsByTool): BenchmarkResult {
       {
         what: `CPU time / \`${name}\``,
         unit: "x",
-        most: 2.5,
+        most: 1.2,
         values: costs.compareByRound(
           CIRUELA_TOOL,
           name,

@@ -140,7 +140,7 @@ async function measureBurst(context: BenchmarkContext, source: ChangingSource): 
     LINKING,
     (a, b) => allProcessorSeconds(a) / b.processorSeconds,
   );
-  const cpu: TargetCheck = { what: `CPU time / \`${LINKING}\``, unit: "x", most: 1.5, values };
+  const cpu: TargetCheck = { what: `CPU time / \`${LINKING}\``, unit: "x", most: 0.6, values };
   return { id: "burst", title: ROWS.burst, costs, checks: [cpu, serverMemoryCheck(costs)] };
 }
 
