@@ -101,12 +101,12 @@ export function createBatchCallHandler(
   }
 
   function readNames(
-    { dir, names, offsets, lengths, hashes }: BatchCallOf<"read_names">,
+    { dir, names, offsets, lengths, hashes, into }: BatchCallOf<"read_names">,
     isConfined: boolean,
   ): Uint8Array {
     // Uninitialised memory is safe here, because the reads overwrite every byte.
     const bytes = lengths.reduce((sum, length) => sum + length, 0);
-    const all = withHeadroom(Buffer.allocUnsafeSlow(HEADROOM_BYTES + bytes).buffer);
+    const all = into ?? withHeadroom(Buffer.allocUnsafeSlow(HEADROOM_BYTES + bytes).buffer);
     let end = 0;
     let fd = -1;
     try {

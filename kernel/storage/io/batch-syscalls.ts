@@ -106,7 +106,7 @@ export function takeDirectoryBatch(
 ): HashedRanges {
   const directory = parentPrefixOf(files[from]);
   let to = from + 1;
-  while (to < files.length && to - from < BATCH_FILES_MAX && parentPrefixOf(files[to]) === directory) to += 1;
+  while (to < files.length && to - from < BATCH_FILES_MAX && isChildOf(directory, files[to] ?? "")) to += 1;
   return {
     files: files.slice(from, to),
     offsets: offsets.slice(from, to),
@@ -137,13 +137,17 @@ export function mergeAdjacentRanges(blocks: BlockRanges): BlockRanges {
 }
 
 /** Reads a batch of ranges from the files of one directory, and returns them concatenated. */
-export function* readSmallFiles(top: Handle, ranges: HashedRanges): StorageRoutine<Uint8Array | null> {
+export function* readSmallFiles(
+  top: Handle,
+  ranges: HashedRanges,
+  into?: Uint8Array,
+): StorageRoutine<Uint8Array | null> {
   const { hashes } = ranges;
   const { files, offsets, lengths } = hashes.length === 0 ? mergeAdjacentRanges(ranges) : ranges;
   const directory = parentPrefixOf(files[0]);
   const names = files.map((file) => file.slice(directory.length) as FileName);
   return yield* tryInDirectory(top, directory, (dir) =>
-    perform({ call: "read_names", dir, names, offsets, lengths, hashes }),
+    perform({ call: "read_names", dir, names, offsets, lengths, hashes, into }),
   );
 }
 
@@ -168,6 +172,10 @@ export function* createSmallFiles(
 ): StorageRoutine<readonly FilePart[]> {
   const created = yield* orElse(null, perform({ call: "write_names", dir, parts, ms }));
   return created instanceof Uint8Array ? parts.filter((_, nth) => created[nth] !== 1) : parts;
+}
+
+function isChildOf(prefix: string, file: string): boolean {
+  return file.startsWith(prefix) && !file.includes("/", prefix.length);
 }
 
 function parentPrefixOf(file: ByteString | undefined): ByteString {

@@ -239,6 +239,8 @@ export type BatchCall =
       readonly offsets: readonly number[];
       readonly lengths: readonly number[];
       readonly hashes: Uint8Array;
+      /** A buffer of the total length, which the port may fill and return instead of allocating one. */
+      readonly into?: Uint8Array | undefined;
     };
 
 /** Calls that only a server's routines make. Each is an optimisation, for whose failure the routine has a fallback. */

@@ -1,6 +1,7 @@
 /** Reads many blocks of one tree in a single request, batching the reads by directory. */
 import type { BlockHash } from "../../core/model/ids.ts";
-import { toHex, concatChunks } from "../../core/base/text.ts";
+import { HEADROOM_BYTES, withHeadroom } from "../../core/base/headroom.ts";
+import { toHex } from "../../core/base/text.ts";
 import { usingTree } from "../io/base-directory.ts";
 import { readBlock } from "./block-io.ts";
 import { FsFailure, type Handle, type StorageRoutine } from "../io/syscall-types.ts";
@@ -34,18 +35,24 @@ function* readByDirectories(
   isChecked: boolean,
   readOne: (part: BlockToRead) => StorageRoutine<Uint8Array>,
 ): StorageRoutine<Uint8Array> {
-  const parts: Uint8Array[] = [];
+  // Several batches share one buffer, which becomes the response without a copy.
+  let all: Uint8Array | undefined;
+  let end = 0;
   for (let at = 0; at < request.files.length; ) {
     const batch = takeDirectoryBatch(request, at);
-    const read =
-      (yield* readSmallFiles(top, isChecked ? batch : { ...batch, hashes: NO_BYTES })) ??
-      (yield* readUntilFailure(batch, readOne, batch.hashes));
-    parts.push(read);
-    if (read.length < sum(batch.lengths)) break;
     at += batch.files.length;
+    if (at < request.files.length)
+      all ??= withHeadroom(new ArrayBuffer(HEADROOM_BYTES + sum(request.lengths)));
+    const into = all?.subarray(end, end + sum(batch.lengths));
+    const read =
+      (yield* readSmallFiles(top, isChecked ? batch : { ...batch, hashes: NO_BYTES }, into)) ??
+      (yield* readUntilFailure(batch, readOne, batch.hashes));
+    if (into === undefined) return read;
+    if (read !== into) into.set(read);
+    end += read.length;
+    if (read.length < into.length) break;
   }
-  const [only = NO_BYTES] = parts;
-  return parts.length > 1 ? concatChunks(parts) : only;
+  return all?.subarray(0, end) ?? NO_BYTES;
 }
 
 /**
