@@ -31,6 +31,7 @@ const TWO_TO_32 = 2 ** 32;
 const SECTOR_BYTES = 512;
 const EFFECTIVE_UID = process.geteuid?.() ?? -1;
 
+/** Read without a helper, because a short upload ends before V8 would inline its 30 calls per file. */
 const words = new Uint32Array(STATX_RESULT.buffer, STATX_RESULT.byteOffset, STATX_RESULT.length / 4);
 
 export function statOpen(fd: number): FileStat {
@@ -52,32 +53,34 @@ export const lastStat = {
    * library emulates `statx`.
    */
   isMountRoot: (): boolean | null =>
-    (word(SUPPORTED_ATTRIBUTES) & STATX_ATTR_MOUNT_ROOT) === 0
+    ((words[SUPPORTED_ATTRIBUTES] as number) & STATX_ATTR_MOUNT_ROOT) === 0
       ? null
-      : (word(ATTRIBUTES) & STATX_ATTR_MOUNT_ROOT) !== 0,
-  kind: (): FileKind => KINDS.get(word(MODE) & S_IFMT) ?? "other",
-  mode: (): number => word(MODE) & 0o7777,
-  size: (): number => word(SIZE) + word(SIZE + 1) * TWO_TO_32,
-  identity: (): string => `${word(DEVICE)}:${word(DEVICE + 1)}:${word(INODE)}:${word(INODE + 1)}`,
-  links: (): number => word(LINKS),
-  isOwn: (): boolean => word(UID) === EFFECTIVE_UID,
-  hasHoles: (): boolean => (word(SECTORS) + word(SECTORS + 1) * TWO_TO_32) * SECTOR_BYTES < lastStat.size(),
-  device: (): number => (word(DEVICE) * 2 ** 20 + word(DEVICE + 1)) >>> 0, // The encoding that Linux uses internally.
+      : ((words[ATTRIBUTES] as number) & STATX_ATTR_MOUNT_ROOT) !== 0,
+  kind: (): FileKind => KINDS.get((words[MODE] as number) & S_IFMT) ?? "other",
+  mode: (): number => (words[MODE] as number) & 0o7777,
+  size: (): number => (words[SIZE] as number) + (words[SIZE + 1] as number) * TWO_TO_32,
+  identity: (): string => `${words[DEVICE]}:${words[DEVICE + 1]}:${words[INODE]}:${words[INODE + 1]}`,
+  links: (): number => words[LINKS] as number,
+  isOwn: (): boolean => (words[UID] as number) === EFFECTIVE_UID,
+  hasHoles: (): boolean =>
+    ((words[SECTORS] as number) + (words[SECTORS + 1] as number) * TWO_TO_32) * SECTOR_BYTES <
+    lastStat.size(),
+  device: (): number => ((words[DEVICE] as number) * 2 ** 20 + (words[DEVICE + 1] as number)) >>> 0, // The encoding that Linux uses internally.
   changedMs: (): number => millisecondsAt(CTIME),
   modifiedMs: (): number => millisecondsAt(MTIME),
-  modified: (): number => word(MTIME) + (word(MTIME + 1) | 0) * TWO_TO_32, // Negative for times before 1970.
+  modified: (): number => (words[MTIME] as number) + ((words[MTIME + 1] as number) | 0) * TWO_TO_32, // Negative for times before 1970.
   /** Writes the file's stat fingerprint (device, inode, size, mtime and ctime) as `FINGERPRINT_WORDS` words. */
   putStamp(into: Uint32Array, at: number): void {
     into[at] = lastStat.device();
-    into[at + 1] = word(INODE);
-    into[at + 2] = word(INODE + 1);
-    into[at + 3] = word(SIZE);
-    into[at + 4] = word(SIZE + 1);
-    into[at + 5] = word(MTIME);
-    into[at + 6] = word(MTIME + 2);
-    into[at + 7] = word(CTIME);
-    into[at + 8] = word(CTIME + 2);
-    into[at + 9] = (word(MTIME + 1) << 16) | (word(CTIME + 1) & 0xffff);
+    into[at + 1] = words[INODE] as number;
+    into[at + 2] = words[INODE + 1] as number;
+    into[at + 3] = words[SIZE] as number;
+    into[at + 4] = words[SIZE + 1] as number;
+    into[at + 5] = words[MTIME] as number;
+    into[at + 6] = words[MTIME + 2] as number;
+    into[at + 7] = words[CTIME] as number;
+    into[at + 8] = words[CTIME + 2] as number;
+    into[at + 9] = ((words[MTIME + 1] as number) << 16) | ((words[CTIME + 1] as number) & 0xffff);
   },
 };
 
@@ -99,13 +102,12 @@ function decodeStat(): FileStat {
 
 /** Encodes a timestamp's seconds and nanoseconds as a string for equality checks. */
 function timeKeyAt(at: number): string {
-  return `${word(at + 1)}.${word(at)}.${word(at + 2)}`;
+  return `${words[at + 1]}.${words[at]}.${words[at + 2]}`;
 }
 
 function millisecondsAt(at: number): number {
-  return (word(at) + (word(at + 1) | 0) * TWO_TO_32) * 1_000 + word(at + 2) / 1e6;
-}
-
-function word(at: number): number {
-  return words[at] as number;
+  return (
+    ((words[at] as number) + ((words[at + 1] as number) | 0) * TWO_TO_32) * 1_000 +
+    (words[at + 2] as number) / 1e6
+  );
 }

@@ -57,7 +57,7 @@ export function inspectNames(
       mode: lastStat.mode(),
       links: lastStat.links(),
       own: lastStat.isOwn(),
-      identity: `${stamps[at]}:${stamps[at + 1]}:${stamps[at + 2]}`,
+      identity: identityAt(stamps, at),
       modified: lastStat.modified(),
       modifiedMs: lastStat.modifiedMs(),
       hasHoles: lastStat.hasHoles(),
@@ -66,6 +66,14 @@ export function inspectNames(
     });
   }
   return { files, stamps };
+}
+
+/** Packs the device and inode number into 16-bit characters, which is much faster than printing them. */
+function identityAt(stamps: Uint32Array, at: number): string {
+  const device = stamps[at] as number;
+  const low = stamps[at + 1] as number;
+  const high = stamps[at + 2] as number;
+  return String.fromCharCode(device, device >>> 16, low, low >>> 16, high, high >>> 16);
 }
 
 function loadStatIfPresent(dir: number, name: FileName): boolean {

@@ -1,6 +1,6 @@
 /** Accessors and lookups for a `PackedIndex`. Entries, directories and blocks are identified by their numbers. */
 import { assert } from "../base/assert.ts";
-import { type ByteString, byteString, equalBytes, toHex } from "../base/text.ts";
+import { type ByteString, byteString, toHex } from "../base/text.ts";
 import type { BlockHash } from "../model/ids.ts";
 import { type IndexEntry, type EntryKind, KIND_DIRECTORY, KIND_EXECUTABLE, KIND_LINK } from "./packed.ts";
 import type { IndexBody } from "./builder.ts";
@@ -40,7 +40,8 @@ export function baseNameOf(index: IndexBody, entry: number): ByteString {
 
 /** Compares the base names of two entries in byte order. */
 export function compareBaseNames(a: IndexBody, entry: number, b: IndexBody, other: number): number {
-  const [start, from] = [a.nameStarts[entry] ?? 0, b.nameStarts[other] ?? 0];
+  const start = a.nameStarts[entry] ?? 0;
+  const from = b.nameStarts[other] ?? 0;
   const length = (a.nameStarts[entry + 1] ?? 0) - start;
   const otherLength = (b.nameStarts[other + 1] ?? 0) - from;
   for (let at = 0; at < length && at < otherLength; at++) {
@@ -82,7 +83,12 @@ export function hashesOf(index: IndexBody, entry: number): Uint8Array {
 
 /** Returns true if two files have the same content. Both indexes must use the same block size. */
 export function sameContent(a: IndexBody, entry: number, b: IndexBody, other: number): boolean {
-  return sizeOf(a, entry) === sizeOf(b, other) && equalBytes(hashesOf(a, entry), hashesOf(b, other));
+  if (sizeOf(a, entry) !== sizeOf(b, other)) return false;
+  // Creating two views would cost more than comparing the hash of a small file.
+  const end = firstBlockOf(a, entry + 1) * 32;
+  for (let at = firstBlockOf(a, entry) * 32, from = firstBlockOf(b, other) * 32; at < end; )
+    if (a.hashes[at++] !== b.hashes[from++]) return false;
+  return true;
 }
 
 export type BlockLocation = { readonly entry: number; readonly offset: number; readonly length: number };
@@ -94,7 +100,7 @@ export function locateBlock(index: IndexBody, block: number): BlockLocation {
   let high = index.entryCount - 1;
   while (low < high) {
     const middle = (low + high + 1) >> 1;
-    if (firstBlockOf(index, middle) <= block) low = middle;
+    if ((index.firstBlocks[middle] as number) <= block) low = middle;
     else high = middle - 1;
   }
   const offset = (block - firstBlockOf(index, low)) * index.blockBytes;

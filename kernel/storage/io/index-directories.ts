@@ -81,7 +81,11 @@ export function entryName(index: PackedIndex, entry: number): FileName {
  * Returns the names of all files and symbolic links in a directory. Slicing one decoded string is four times as fast as
  * decoding each name.
  */
-export function entryNames({ index: { names, nameStarts }, first, end }: IndexDirectory): FileName[] {
+export function entryNames({
+  index: { names, nameStarts },
+  first,
+  end,
+}: Pick<IndexDirectory, "index" | "first" | "end">): FileName[] {
   const start = nameStarts[first] ?? 0;
   const all = byteString(names.subarray(start, nameStarts[end]));
   const result: FileName[] = [];

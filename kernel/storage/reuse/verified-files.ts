@@ -12,7 +12,7 @@
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { firstBlockOf, sizeOf } from "../../core/index/accessors.ts";
 import { assert } from "../../core/base/assert.ts";
-import { entryName, type IndexDirectory, isRecycled, modeOf } from "../io/index-directories.ts";
+import { entryName, entryNames, type IndexDirectory, isRecycled, modeOf } from "../io/index-directories.ts";
 import {
   BATCH_FILES_MAX,
   CONTENT_KEY_WORDS,
@@ -36,11 +36,18 @@ export type EntryBatch = { readonly entries: readonly number[]; readonly names: 
 /** The state on disk of a batch of files, and the content keys that the index expects of them. */
 export type InspectedBatch = FileInspection & { readonly keys: Uint32Array };
 
+/** @param entries  in ascending order */
 export function batchesOf(index: PackedIndex, entries: readonly number[]): readonly EntryBatch[] {
   const batches: EntryBatch[] = [];
   for (let from = 0; from < entries.length; from += BATCH_FILES_MAX) {
     const part = entries.slice(from, from + BATCH_FILES_MAX);
-    batches.push({ entries: part, names: part.map((entry) => entryName(index, entry)) });
+    const first = part[0] as number;
+    const end = first + part.length;
+    const names =
+      part.at(-1) === end - 1
+        ? entryNames({ index, first, end })
+        : part.map((entry) => entryName(index, entry));
+    batches.push({ entries: part, names });
   }
   return batches;
 }

@@ -40,7 +40,8 @@ export function markFileLinked(
   prepared: PreparedStage,
   end = entry + 1,
 ): void {
-  const [from, to] = [firstBlockOf(index, entry), firstBlockOf(index, end)];
+  const from = firstBlockOf(index, entry);
+  const to = firstBlockOf(index, end);
   for (let block = from; block < to; block++) setStored(prepared.stored, block);
   prepared.linkedBlocks += to - from;
   for (let at = entry; at < end; at++) prepared.linkedBytes += sizeOf(index, at);

@@ -1,6 +1,6 @@
 /** Helpers for batches of blocks that are requested, read or written together. */
 import type { PackedIndex } from "../packed.ts";
-import { type BlockLocation, locateBlock, pathOf } from "../accessors.ts";
+import { type BlockLocation, baseNameOf, directoryPathOf, locateBlock } from "../accessors.ts";
 import type { ByteString } from "../../base/text.ts";
 
 /** Converts block locations to the parallel arrays of files, offsets and lengths that disk requests use. */
@@ -13,11 +13,14 @@ export function blockLocationArrays(
   readonly lengths: readonly number[];
 } {
   let last = -1;
+  let directory = "";
   let file = "" as ByteString;
   return {
-    files: parts.map(({ location }) => {
-      if (location.entry !== last) file = pathOf(index, location.entry);
-      last = location.entry;
+    files: parts.map(({ location: { entry } }) => {
+      const parent = index.directoryOf[entry] ?? 0;
+      if (last < 0 || parent !== index.directoryOf[last]) directory = `${directoryPathOf(index, parent)}/`;
+      if (entry !== last) file = (directory + baseNameOf(index, entry)) as ByteString;
+      last = entry;
       return file;
     }),
     offsets: parts.map(({ location }) => location.offset),
@@ -28,8 +31,11 @@ export function blockLocationArrays(
 /** Returns the concatenated 32-byte hashes of the given blocks. */
 export function hashesOfBlocks(index: PackedIndex, blocks: readonly number[]): Uint8Array {
   const hashes = new Uint8Array(blocks.length * 32);
-  for (const [at, block] of blocks.entries())
-    hashes.set(index.hashes.subarray(block * 32, block * 32 + 32), at * 32);
+  for (let at = 0, count = 1; at < blocks.length; at += count, count = 1) {
+    const first = blocks[at] as number;
+    while (blocks[at + count] === first + count) count++;
+    hashes.set(index.hashes.subarray(first * 32, (first + count) * 32), at * 32);
+  }
   return hashes;
 }
 
@@ -64,5 +70,5 @@ export function bitmapOf(numbers: readonly number[]): Uint8Array {
 }
 
 export function prefixBitmap(count: number): Uint8Array {
-  return bitmapOf(Array.from({ length: count }, (_, at) => at));
+  return new Uint8Array(Math.ceil(count / 8)).fill(0xff).fill((1 << (count & 7)) - 1, count >> 3);
 }

@@ -26,8 +26,8 @@ export function duplicateBlockRings(index: PackedIndex): Uint32Array<ArrayBuffer
   const ringTails = new Uint32Array(size); // each slot holds a block number plus one, or 0 if empty
   const lengths = new Uint32Array(blockCount);
   for (let entry = 0; entry < entryCount; entry++) {
-    const [first, end] = [firstBlockOf(index, entry), firstBlockOf(index, entry + 1)];
-    for (let block = first; block < end; block++)
+    const first = firstBlockOf(index, entry);
+    for (let block = first, end = firstBlockOf(index, entry + 1); block < end; block++)
       lengths[block] = Math.min(blockBytes, sizeOf(index, entry) - (block - first) * blockBytes);
   }
   // Compare lengths too, because even a signed index may give the same hash to blocks of different lengths.

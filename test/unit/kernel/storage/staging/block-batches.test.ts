@@ -1,6 +1,12 @@
 /** Tests the disk requests that read, write or copy several blocks at once. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { hashOfBlock, pathOf, locateBlock } from "../../../../../kernel/core/index/accessors.ts";
+import {
+  bitmapOf,
+  blockLocationArrays,
+  hashesOfBlocks,
+  prefixBitmap,
+} from "../../../../../kernel/core/index/blocks/block-batch.ts";
 import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import { type ByteString, equalBytes, fromHex } from "../../../../../kernel/core/base/text.ts";
 import {
@@ -36,6 +42,10 @@ function blocksOf({ index }: SealedSource, count = index.blockCount) {
     hashes: Uint8Array.from(blockRefs.flatMap((_, block) => [...fromHex(hashOfBlock(index, block))])),
   };
 }
+
+test.each([0, 1, 7, 8, 9, 256])("a prefix bitmap sets exactly the first %i bits", (length) => {
+  expect(prefixBitmap(length)).toEqual(bitmapOf(Array.from({ length }, (_, at) => at)));
+});
 
 describe.each(STORAGE_WORLDS)("$world: block batches", ({ make }) => {
   const world = useFreshWorld(make);
@@ -85,6 +95,18 @@ describe.each(STORAGE_WORLDS)("$world: block batches", ({ make }) => {
     expect(runDiskRequest(world, { ...commit, wall: FUTURE_WALL_MS })).toMatchObject({ ok: true });
     expect(equalBytes(bytesOf({ ...staged, stage: null }), bytes)).toBe(true);
     expect(entriesBelow(world.tree(world.roots.images), "group/app")).toEqual(expectedEntriesOf(TREE_SPEC));
+  });
+
+  test("describes a batch with runs, gaps and repeats like its single blocks", () => {
+    const { index } = sealed;
+    const blocks = [1, 2, 3, 5, 0, 0, 4];
+    const parts = blocks.map((block) => ({ location: locateBlock(index, block) }));
+    expect(blockLocationArrays(index, parts).files).toEqual(
+      blocks.map((block) => blocksOf(sealed).files[block]),
+    );
+    expect(hashesOfBlocks(index, blocks)).toEqual(
+      fromHex(blocks.map((block) => hashOfBlock(index, block)).join("")),
+    );
   });
 
   test("writes no block of a batch when one has the wrong hash", () => {
