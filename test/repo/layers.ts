@@ -94,7 +94,6 @@ const UPWARD: Readonly<Record<string, readonly string[]>> = {
     "replication/serving/handle-requests.ts",
   ],
   "replication/downloads/downloads.ts": ["releases/hooks/check-hook.ts"],
-  "replication/downloads/scheduler-view.ts": ["replication/serving/serve-checksums.ts"],
   "replication/downloads/retry-backoff.ts": [
     "maintenance/gc/space-reservations.ts",
     "monitoring/problems/image-problems.ts",

@@ -202,5 +202,5 @@ function* computeAnchors(
       yield* checkpoint();
     }
   }
-  return { firstSegments, keys: keys.slice(0, keyCount).sort(), positions };
+  return { firstSegments, keys: keys.slice(0, keyCount).sort((a, b) => a - b), positions };
 }
