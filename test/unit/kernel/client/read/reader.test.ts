@@ -23,6 +23,7 @@ import {
   type ReadResult,
   readResultOf,
   step,
+  wakeAt,
 } from "../../../../../kernel/client/read/reader.ts";
 import type { PublicKey } from "../../../../../kernel/signatures/public-key.ts";
 import { uploadPayload } from "../../../../../kernel/signatures/payload.ts";
@@ -252,7 +253,7 @@ function read(
   while (readResultOf(state) === null && mono < 120_000) {
     const event = waiting.shift();
     if (event === undefined) {
-      mono += 250;
+      mono = Math.min(mono + 250 - (mono % 250), Math.max(mono + 1, wakeAt(state)));
       arrive();
     } else if (writes.has(event)) disk?.done.push("written");
     for (const effect of step(state, event ?? { kind: "wake" }, now())) perform(effect);
@@ -398,6 +399,21 @@ test("retries a server whose listing and index disagree until they match", () =>
   expect(requests).toBe(4);
   expect(seconds).toBeLessThan(3);
 });
+
+test.each([
+  [1, 5],
+  [3, 5 + 20 + 45],
+  [10, 1_925],
+  [12, 1_925 + 500 + 500],
+])(
+  "retries quickly at first, then backs off: %i version switches delay a read by %i ms",
+  (switches, delayMs) => {
+    let requests = 0;
+    const switching: FakeServer = (request) =>
+      request.type === "GetBaseDir" && ++requests <= switches ? listing(OTHER) : honest(request);
+    expect(read([switching])).toMatchObject({ reading: { ok: true }, seconds: delayMs / 1000 });
+  },
+);
 
 test("reads the committed version and its signatures while a newer version is downloading", () => {
   const { reading, seconds } = read([downloadingServer(INDEX.image)]);
