@@ -49,7 +49,7 @@ export function commandProcess(
 
   function signed(version: Version, job: UploadJob): void {
     const { path, role } = job;
-    const index = uploader?.transfers[0]?.source.index;
+    const index = uploader?.transfers.find((each) => each.job.path === path)?.source.index;
     // An uploader may also sign the change of another client, in order to complete it.
     const isOwn = version.image === index?.image;
     const { oldImage = null, canary } = isOwn ? job : {};

@@ -9,7 +9,6 @@ import * as survey from "../../../kernel/client/survey/survey.ts";
 import type { ReplaceSettings } from "../../../kernel/client/update/replace.ts";
 import type { UpdateRoutine, UpdateTasks, UploadRequest } from "../../../kernel/client/update/routine.ts";
 import * as uploader from "../../../kernel/client/upload/uploader.ts";
-import { assert } from "../../../kernel/core/base/assert.ts";
 import { formatFeaturesHeader } from "../../../kernel/core/features/handshake-header.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { VPath, Now } from "../../../kernel/core/model/ids.ts";
@@ -156,18 +155,21 @@ function taskMachinesOf(
       nextSeed(),
       now,
     );
-    const [{ transfers }, [job]] = [state, uploads];
-    assert(job !== undefined && uploads.length === 1, "a simulated command has one destination");
+    const { transfers } = state;
     observer.uploading?.(state);
     const observe = (effect: Effect): readonly Effect[] => {
       if (effect.kind === "report") {
         observer.reported?.(effect.report);
         onReport(effect.report);
       }
-      const version = effect.kind === "sign" ? versionToSign(job.path, effect) : null;
-      if (version === null) return [effect];
-      observer.signed?.(version, job);
-      return [effect, { kind: "trace", mark: "signing", fields: version }];
+      if (effect.kind !== "sign") return [effect];
+      const traces = uploads.flatMap((job): readonly Effect[] => {
+        const version = versionToSign(job.path, effect);
+        if (version === null) return [];
+        observer.signed?.(version, job);
+        return [{ kind: "trace", mark: "signing", fields: version }];
+      });
+      return [effect, ...traces];
     };
     return {
       state,

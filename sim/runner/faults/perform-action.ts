@@ -12,6 +12,7 @@ import { setKeepList, setPeers } from "../cluster/config-changes.ts";
 import { changeAddress, setDnsResponse } from "./address-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
 import { startRecordCommand } from "../clients/record-commands.ts";
+import { startSync } from "../clients/syncing-client.ts";
 import { startDeployment } from "../clients/deploying-clients.ts";
 import { startUpload } from "../clients/uploading-clients.ts";
 import { startWatcher } from "../clients/watching-client.ts";
@@ -46,6 +47,9 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       return protocol.speaks;
     case "deploy":
       if (protocol.speaks) startDeployment(cluster, verb, secretOf(cluster.script, "known"));
+      return protocol.speaks;
+    case "sync":
+      if (protocol.speaks) startSync(cluster, verb, secretOf(cluster.script, "known"));
       return protocol.speaks;
     case "delete":
     case "approve":

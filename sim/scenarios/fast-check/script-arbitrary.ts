@@ -43,7 +43,10 @@ type TimedTemplate = { readonly at: number; readonly template: LineTemplate };
 export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbitrary<Script> {
   const { nodesMin = 1, nodesMax, linesMax, lengthMs, including = [] } = bounds;
   // The model of a `commands` line describes a cluster of its own, so `command-sequences.ts` draws those.
-  const { verbs = (Object.keys(VERBS) as VerbKind[]).filter((verb) => verb !== "commands") } = bounds;
+  // A `sync` line measures cost, and is too expensive for random scripts.
+  const {
+    verbs = (Object.keys(VERBS) as VerbKind[]).filter((verb) => verb !== "commands" && verb !== "sync"),
+  } = bounds;
   const time = fc
     .tuple(fc.nat(Math.floor(lengthMs / WAVE_MS)), fc.oneof(fc.nat(100), fc.nat(500), fc.nat(WAVE_MS)))
     .map(([wave, delayMs]) => (FIRST_UPLOAD_MS + wave * WAVE_MS + delayMs) * MILLISECOND);

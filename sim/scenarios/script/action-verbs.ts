@@ -371,6 +371,15 @@ export const ACTIONS = {
     defaultedOption("deadline", TIME, CHANGE_DEFAULTS.deadline),
     serversAfter("to", "upload"),
   ),
+  sync: defineGrammar(
+    "one command uploads different tiny images to PATH0, PATH1 and so on; as in `ciruela sync` without `-m`, each host counts as a cluster",
+    client,
+    path,
+    positional("content", CONTENT, "a content number like #7"),
+    printedOption("paths", integerWord(1, 1e3), 2),
+    defaultedOption("deadline", TIME, CHANGE_DEFAULTS.deadline),
+    serversAfter("to", "upload"),
+  ),
   commands: defineGrammar(
     "after the last timed line, a user runs these operations on /site/app, and a model checks each (sim/model/commands/operations.ts); the cluster needs `versions`, `check` and `after`",
     positional("operations", listOf(OPERATION), "operations like sync+retain,rollback"),

@@ -10,7 +10,7 @@ import type { Syntax } from "../../../../sim/scenarios/script/syntax.ts";
 import { CLUSTER_GRAMMAR } from "../../../../sim/scenarios/script/cluster-grammar.ts";
 
 const GRAMMARS = Object.entries({ ...VERBS, cluster: CLUSTER_GRAMMAR }).filter(
-  ([verb]) => verb !== "commands",
+  ([verb]) => verb !== "commands" && verb !== "sync",
 );
 const scripts = fc.sample(arbitraryScript(), { seed: 1, numRuns: 2_000, unbiased: true });
 

@@ -57,8 +57,15 @@ test("generates every verb and every option", () => {
     verb,
     ...names.map((name) => `${verb}.${name}`),
   ]);
-  // `strict` requires more than the product guarantees, and `sequences` generates the `commands` lines.
-  expect(wanted.filter((each) => !seen.has(each))).toEqual(["commands", "commands.down", "cluster.strict"]);
+  // `strict` requires more than the product guarantees, `sync` is for fixed scripts, and `sequences` generates the `commands` lines.
+  expect(wanted.filter((each) => !seen.has(each))).toEqual([
+    "sync",
+    "sync.paths",
+    "sync.deadline",
+    "commands",
+    "commands.down",
+    "cluster.strict",
+  ]);
 });
 
 test.each([
