@@ -353,8 +353,8 @@ export type UploadTransfer = {
   /** When the upload was signed. The deadline counts from this time. */
   startedAt: MonoMs;
   /**
-   * When the transfer's first batch began (null before that), which starts the early-success timer. Then when its
-   * latest began.
+   * When the transfer began (null while it waits for its first batch or for the window), which starts the early-success
+   * timer. Then when it began in its latest batch.
    */
   begunAt: MonoMs | null;
   batchStartedAt: MonoMs;

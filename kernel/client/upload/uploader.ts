@@ -80,6 +80,7 @@ import { pollServerProgress, handleProgressResponse } from "./progress/server-pr
 import { assignShares } from "./offers/share-assignment.ts";
 import { attachSignatures } from "./source/sign-transfers.ts";
 import type {
+  UploadBatch,
   UploadCluster,
   UploadSource,
   UploadTransfer,
@@ -98,6 +99,7 @@ import {
   setSendLevel,
 } from "../../rpc/compression.ts";
 import { beginBatch, endBatch, createFirstBatch, activeTransfers } from "./offers/batches.ts";
+import { addToWindow, enterWindow, type UploadWindow } from "./offers/upload-window.ts";
 import { finishIfDecided, transferProgressOf, reportOutcome } from "./progress/completion-rules.ts";
 import { createWaitLog, reportWait } from "./progress/wait-reasons.ts";
 import { type FrameRequestRef, decodeFrame } from "../../core/wire/messages/frame-codec.ts";
@@ -396,23 +398,31 @@ function plan(state: UploaderState): void {
   }
   // Send no upload request until every source is signed, because one unreadable source fails the whole command.
   if (state.transfers.some((transfer) => transfer.signed === null)) return connectEarly(state);
-  for (const transfer of activeTransfers(state)) recordActivity(transfer, state.now.mono);
+  for (const transfer of activeTransfers(state))
+    if (transfer.announced && transfer.finished === null) recordActivity(transfer, state.now.mono);
   for (const cluster of state.clusters) surveyWhenDue(state, cluster);
   for (const batch of state.batches) beginBatch(state, batch);
-  for (const transfer of activeTransfers(state)) {
-    reportOutcome(state, transfer);
-    if (transfer.finished !== null) continue;
-    connectTransfer(state, transfer);
-    probeDownServers(state, transfer);
-    announceTransfer(state, transfer);
-    assignShares(state, transfer);
-    pollForConfirmations(state, transfer);
-    pollThroughRelays(state, transfer);
-    finishIfDecided(state, transfer);
-  }
+  for (const batch of state.batches) planBatch(state, batch);
   for (const batch of state.batches) endBatch(state, batch);
   if (state.transfers.every(({ finished, unreportedSince }) => finished !== null && unreportedSince === null))
     stopUploader(state);
+}
+
+function planBatch(state: UploaderState, { transfers }: UploadBatch): void {
+  const window: UploadWindow = { inFlight: 0, stalled: new Set() };
+  for (const transfer of transfers) {
+    reportOutcome(state, transfer);
+    if (transfer.finished === null && enterWindow(state, transfer, window)) {
+      connectTransfer(state, transfer);
+      probeDownServers(state, transfer);
+      announceTransfer(state, transfer);
+      assignShares(state, transfer);
+      pollForConfirmations(state, transfer);
+      pollThroughRelays(state, transfer);
+      finishIfDecided(state, transfer);
+    }
+    addToWindow(state, transfer, window);
+  }
 }
 
 /** Advances the scans, and stops once every source is sealed and its scan cache has been written. */

@@ -109,9 +109,10 @@ function startSurvey(state: UploaderState, cluster: UploadCluster): void {
 
 function needsSurvey(state: UploaderState, transfer: UploadTransfer): boolean {
   const { config } = state;
-  const { signed, finished, clocks, startedAt } = transfer;
-  const responding = addressesWhere(transfer, (each) => each.isAccepted || each.rejection !== null);
-  if (signed === null || finished !== null || responding.length === 0) return false;
+  const { begunAt, finished, clocks, startedAt } = transfer;
+  if (begunAt === null || finished !== null) return false;
+  if (addressesWhere(transfer, (each) => each.isAccepted || each.rejection !== null).length === 0)
+    return false;
   if (clocks === "wanted") return true;
   if (isLargeAndActive(state, transfer)) return false;
   // The confirmation that completes the digests normally ends the upload.

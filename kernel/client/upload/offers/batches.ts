@@ -30,7 +30,7 @@ export function createFirstBatch(
 }
 
 export function activeTransfers({ batches }: UploaderState): readonly UploadTransfer[] {
-  return batches.flatMap(({ transfers }) => transfers);
+  return ([] as UploadTransfer[]).concat(...batches.map(({ transfers }) => transfers)); // `flatMap` is far slower.
 }
 
 /** Starts the next batch once the connections of the previous one have closed. */

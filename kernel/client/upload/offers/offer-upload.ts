@@ -7,7 +7,13 @@ import { escapeBytes } from "../../../core/index/format/escape.ts";
 import { findNonUtf8File } from "../../../core/index/format/non-utf8-names.ts";
 import type { Address, ConnId, ImageId, MachineId, MonoMs } from "../../../core/model/ids.ts";
 import { shuffle } from "../../../core/base/prng.ts";
-import { handleConnClosed, mayDial, connSupports } from "../../../rpc/connections.ts";
+import {
+  extendRequestDeadlines,
+  handleConnClosed,
+  isAtRequestLimit,
+  mayDial,
+  connSupports,
+} from "../../../rpc/connections.ts";
 import { hasDialFailed, machineAtAddress, machineIdentifiedAt, serverNameOf } from "../cluster/addresses.ts";
 import {
   advanceChange,
@@ -150,7 +156,7 @@ function expectedImageAt(
 }
 
 /**
- * Sends the upload request on a connection, unless the connection is not open or the request has already been sent on
+ * Sends the upload request on a connection, unless the connection is not open or is full, or the request has already been sent on
  * it.
  */
 function sendOffer(
@@ -163,7 +169,7 @@ function sendOffer(
   const image = source.index?.image;
   if (signed === null || image === undefined) return;
   const connection = state.links.conns.get(conn);
-  if (transfer.conns.has(conn) || connection?.open !== true) return;
+  if (transfer.conns.has(conn) || connection?.open !== true || isAtRequestLimit(state.links, conn)) return;
   const { address } = connection;
   const { busyUntil } = serverAt(transfer, address);
   if (state.now.mono < (busyUntil ?? 0)) return;
@@ -220,6 +226,8 @@ export function handleUploadResponse(
   address: Address,
   message: Response,
 ): void {
+  // The server is working through its queue. A timeout would close the connection, and repeat every unfinished offer.
+  extendRequestDeadlines(state.links, conn, (state.now.mono + state.config.limits.requestMs * 3) as MonoMs);
   const change = changeOf(state, transfer);
   if (message.type === "Error") {
     if (change !== null)

@@ -33,7 +33,7 @@ export function pollServerProgress(state: UploaderState): void {
   const inFlight = new Set<Address>();
   for (const waiting of state.waiting.values()) if (waiting.kind === "share") inFlight.add(waiting.address);
   for (const { cluster, transfers: inBatch } of state.batches) {
-    const transfers = inBatch.filter(({ finished }) => finished === null);
+    const transfers = inBatch.filter(({ finished, begunAt }) => finished === null && begunAt !== null);
     const addresses = transfers.flatMap((transfer) =>
       serversMissingImage(transfer).flatMap(({ address, refusal, silence }) =>
         address === null || refusal !== null || (silence !== null && silence.contact !== "tcp_only")

@@ -40,7 +40,7 @@ function serve(bench: UploaderTestBench, counts = new Map<ConnId, number>()): Ma
       const receipt = { image: IMAGE, path, machine, hostname: `n${server}`, forwarded: false };
       bench.deliver(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
     }
-  } while (bench.closed.length > 0);
+  } while (bench.closed.length + bench.uploadRequests.length > 0);
   return counts;
 }
 
