@@ -254,6 +254,6 @@ export const DEFAULT_LIMITS = {
   // linking all files takes under 0.1 s.
   spareEntriesMin: 1_000,
   // A listing with at least this many entries counts as long. Long listings are cached in encoded form, and their
-  // newest entries are fetched from peers first.
+  // newest entries are fetched from peers first. A backlog of this many offers starts bulk mode.
   longListingEntries: 128,
 } as const;

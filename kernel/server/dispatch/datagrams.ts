@@ -47,6 +47,7 @@ import {
 } from "../../core/model/ids.ts";
 import { recordPresence } from "../cluster/membership/departures.ts";
 import { mayBeAwaited, clientsServing } from "../state/replication/receipts.ts";
+import { isInBulkMode } from "../state/replication/bulk-mode.ts";
 import { ownDigest } from "../replication/anti-entropy/digests.ts";
 import { recordGossipedDigests } from "../replication/anti-entropy/catch-up.ts";
 import { handlePeerDigest } from "../replication/anti-entropy/anti-entropy.ts";
@@ -67,7 +68,12 @@ import { handleCanaryMessage } from "../releases/canary/canary.ts";
 import { hasPendingHook, hookReportOf } from "../releases/hooks/persistent-state.ts";
 import { completeMessageOf } from "../releases/hooks/report-results.ts";
 import { hasSupplyingClient } from "../replication/downloads/unavailable-blocks.ts";
-import { forwardReceipt, forwardRejection, type PeerHookResults } from "../replication/receipts/receipts.ts";
+import {
+  forwardReceipt,
+  forwardRejection,
+  gossipedWatchesOf,
+  type PeerHookResults,
+} from "../replication/receipts/receipts.ts";
 import { isStalled } from "../monitoring/stalls/stalled-downloads.ts";
 import { notePeerRestart } from "../replication/votes/votes.ts";
 import { authenticateDatagram } from "../cluster/auth/incoming-datagrams.ts";
@@ -117,7 +123,7 @@ export function gossipPayloadOf(node: NodeState): LocalGossipState {
   return {
     inProgress,
     isProgressUrgent: inProgress.length > 0 && dependsOnGossip(node),
-    watching: [...node.receipts.paths.keys()],
+    watching: gossipedWatchesOf(node),
     ...deletedImages(node),
     baseDirs: basesOf(node.catalog).flatMap((base) => {
       const digest = ownDigest(node, base);
@@ -347,10 +353,10 @@ function handleComplete(
   // Acknowledge the peer's `Complete` message only if we forwarded it as a receipt. Without an acknowledgement the peer
   // sends it again, by which time it has checked its files or rerun its hook.
   if (!forwardReceipt(node, peer, path, image, hookResults)) return;
-  // In a large cluster, send an acknowledgement only if the peer may think that a client is waiting here.
+  // In a large cluster or in bulk mode, send an acknowledgement only if the peer may think that a client is waiting here.
   if (
     senderAwaitsAck ||
-    !exceedsGossipFanout(node.gossip.view) ||
+    !(exceedsGossipFanout(node.gossip.view) || isInBulkMode(node)) ||
     mayBeAwaited(node.receipts, path, node.now.mono)
   )
     sendGossip(node, peer, { type: "CompleteAck", path });

@@ -140,6 +140,7 @@ import { handleLogSaved, saveLogs } from "../records/log-store.ts";
 import { advanceReconciliation } from "../records/reconcile-logs.ts";
 import { finishVerification, respondToWaitingClients } from "../replication/serving/serve-records.ts";
 import { createRecordsState, forgetReconciledLogs } from "../state/replication/records.ts";
+import { isInBulkMode } from "../state/replication/bulk-mode.ts";
 import { handleWake } from "./timers.ts";
 import { handleConnectionClosed, handleFrame, routeResponse } from "./connections.ts";
 import { announceHookResults } from "../releases/hooks/report-results.ts";
@@ -206,7 +207,7 @@ export function step(node: NodeState, event: Event, now: Now): readonly Effect[]
     if (node.records.isRemovalDue) removeDeletedPaths(node);
     admitOffers(node);
     saveLogs(node);
-    refreshDigests(node);
+    if (!isInBulkMode(node)) refreshDigests(node);
     if (node.directories.wanted !== null) scanNextDirectory(node);
     serveQueuedRequests(node);
     runPacedDownloads(node);

@@ -53,6 +53,8 @@ import { discoverClusterMode } from "../cluster/auth/mode-discovery.ts";
 import { checkPeerModes } from "../cluster/auth/peer-modes.ts";
 import { checkPeerKeys } from "../cluster/auth/key-problems.ts";
 import { closeExpiredConnections } from "../cluster/auth/revocation.ts";
+import { isInBulkMode } from "../state/replication/bulk-mode.ts";
+import { refreshDigests } from "../replication/anti-entropy/digests.ts";
 import { reviewVoters } from "../replication/votes/votes.ts";
 import { closeIdleConnections, handleRequestFailure } from "./connections.ts";
 import { clearProblemsOfRemovedPaths } from "../monitoring/removed-paths.ts";
@@ -117,6 +119,7 @@ function runRound(node: NodeState): void {
   retryAfterBackoff(node);
   expireDeleted(node.gossip, node.now);
   updateLegacyDownloads(node);
+  if (isInBulkMode(node)) refreshDigests(node);
   const news = gossipPayloadOf(node);
   sendRound(node.gossip.view, node.gossip.rounds, news, node.now.mono, node.runtime.prng, node.effects);
   advanceRound(node.gossip.rounds, news);

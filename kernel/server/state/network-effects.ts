@@ -3,10 +3,12 @@ import type { Download } from "../../block-scheduling/download-state.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import type { Address, ConnId, MonoMs, VPath } from "../../core/model/ids.ts";
 import type { Notification, Request } from "../../core/wire/messages/message-types.ts";
-import type { GossipMessage } from "../../core/wire/packets/packet-codec.ts";
+import { type GossipMessage, MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
+import { downloadersOf, watchersOf } from "../../gossip/peer-activity.ts";
 import { type Peer, isPeerHost, peersOf } from "../../gossip/peer-table.ts";
 import { broadcastChange, sendTo } from "../../gossip/rounds.ts";
 import { connectionTo, sendRpcMessage, sendRpcRequest } from "../../rpc/connections.ts";
+import { isInBulkMode } from "./replication/bulk-mode.ts";
 import type { NodeState, PendingOperation, RequestTag } from "./node-state.ts";
 
 /** Requests a page from another server. `waiting` is passed to the handler together with the result. */
@@ -48,11 +50,20 @@ export function broadcastGossip(
   message: GossipMessage,
   cause?: Download,
 ): void {
+  if (cause !== undefined && isInBulkMode(node) && isUnawaitedCompletion(node, message)) return;
   const isRecent = cause !== undefined && node.now.mono < cause.progress.startedAt + DIRECT_DELIVERY_MS;
   const informed = (isRecent ? cause.pushed?.recipients : undefined) ?? [];
   if (informed.length > 0 && peersOf(node.gossip.view).every(({ address }) => informed.includes(address)))
     return;
   broadcastChange(node.gossip.view, path, message, node.runtime.prng, node.effects, informed);
+}
+
+function isUnawaitedCompletion({ gossip: { view } }: NodeState, message: GossipMessage): boolean {
+  if (message.type !== "Complete" && (message.type !== "Downloading" || message.mask !== MASK_WHOLE))
+    return false;
+  return (
+    watchersOf(view, message.path).length + downloadersOf(view, message.path, message.image).length === 0
+  );
 }
 
 /** Returns the remote address of a connection if it belongs to a listed peer's host, and otherwise null. */

@@ -1,6 +1,6 @@
 /**
- * Maintains the digests of this server's base directories. Each is recomputed once per change, and then gossiped to
- * peers.
+ * Maintains the digests of this server's base directories. Each is recomputed once per change, or once per gossip round
+ * in bulk mode, and then gossiped to peers.
  */
 import { revisionOf, takeDirty, takeRegressed } from "../../../reconciliation/catalog.ts";
 import { listingBytes } from "../../../reconciliation/listing-cache.ts";
@@ -16,6 +16,7 @@ import {
   listingKeyOf,
   cacheReconciledDigest,
 } from "../../state/replication/anti-entropy.ts";
+import { gossipedWatchesOf } from "../receipts/receipts.ts";
 import { broadcastGossip } from "../../state/network-effects.ts";
 
 export const DIGEST_INLINE_BYTES = 64 * 1024;
@@ -65,7 +66,7 @@ export function setOwnDigest(node: NodeState, base: VPath, digest: Digest, revis
       isBehind: true,
     });
   }
-  const watches = watchesWithin(node.gossip.view, base, node.receipts.paths.keys());
+  const watches = watchesWithin(node.gossip.view, base, gossipedWatchesOf(node));
   const cause = [...node.downloads.running.values()].find(
     ({ pushed, path }) => pushed?.acceptedAt === node.now.mono && parentOf(path) === base,
   );

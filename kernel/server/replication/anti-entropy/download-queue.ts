@@ -14,6 +14,7 @@ import { compareVersions, stateOf } from "../../../reconciliation/version.ts";
 import { type Config, directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import { isInRetryBackoff, takeExpiredBackoffs } from "../downloads/retry-backoff.ts";
 import { type Download, isDownloadIdle } from "../../../block-scheduling/download-state.ts";
+import { isInBulkMode } from "../../state/replication/bulk-mode.ts";
 import { isRejectedByCheck } from "../../releases/hooks/persistent-state.ts";
 import {
   type Address,
@@ -257,13 +258,19 @@ export function admitOffers(node: NodeState): void {
     isRejectedByCheck(node, path, version) ||
     failedServerOf(node, path, version) !== null;
   let pending = node.admission.uploads.size;
+  /** A listing whose base directory has no free slot. A long backlog consists mostly of its offers. */
+  let blocked: ListingKey | null = null;
   const shouldDequeue = (offer: PeerOffer): boolean => {
-    if (isUnwanted(offer)) return true; // it is dropped immediately and needs no slot
-    if (pending >= pendingUploadsMax / 2) return false;
     // An offer for a path that is already downloading needs no new download slot. It takes over the slot of the
     // download that it supersedes, which may have no source any more.
     const needsSlot = !offer.isSignatureOnly && !node.downloads.running.has(offer.path);
-    if (needsSlot && !hasSlot(offer.path)) return false;
+    if (needsSlot && offer.key === blocked) return false;
+    if (isUnwanted(offer)) return true; // it is dropped immediately and needs no slot
+    if (pending >= pendingUploadsMax / 2) return false;
+    if (needsSlot && !hasSlot(offer.path)) {
+      if (offer.key !== FOLLOW_LISTING_KEY && isInBulkMode(node)) blocked = offer.key;
+      return false;
+    }
     // An invalid offer must not take a slot, because it starts no download whose end would release the slot.
     if (validateUpload(node, uploadOf(node, offer)).kind === "refused") return true;
     if (needsSlot) count(offer.path);

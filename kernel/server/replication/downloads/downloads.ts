@@ -87,7 +87,9 @@ import {
   findDownloadByStage,
   type DownloadTag,
   prioritiseDownloads,
+  REUSE_IMAGES_MAX,
 } from "../../state/replication/downloads.ts";
+import { isInBulkMode } from "../../state/replication/bulk-mode.ts";
 import { schedulerView, connOf } from "./scheduler-view.ts";
 import { acceptUploadedIndex, handleIndexDelta } from "../../../block-scheduling/index-fetch.ts";
 import {
@@ -100,8 +102,6 @@ import { broadcastGossip } from "../../state/network-effects.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
 export const SWEEP_INTERVAL_MS = 250;
-
-const REUSE_IMAGES_MAX = 37; // same as 0.6.12
 
 /** Error codes that a download recovers from by itself. All other codes are reported to the operator as problems. */
 const RECOVERABLE_CODES: readonly string[] = [
@@ -199,24 +199,39 @@ export function cancelEarlyDownload(node: NodeState, path: VPath, version: Versi
 }
 
 /**
- * Returns the local images to reuse files from: the image being replaced, then its siblings, newest first. If the
+ * Returns the local images to reuse files from: the image being replaced, then its siblings. If the
  * directory could not be scanned completely, the wanted image itself may already be at the path, so it is tried first.
  */
 function reusableImagesFor(node: NodeState, path: VPath, image: ImageId): Download["reuse"] {
   const base = parentOf(path);
   const { committed: own } = getEntry(node.catalog, path);
-  const newest =
-    base === null ? [] : newestEntriesIn(node.catalog, base, REUSE_IMAGES_MAX, ({ committed }) => committed);
-  const others = newest.map(([name, version]) => ({
-    path: `${base}/${name}` as VPath,
-    image: version.image,
-  }));
+  const others = base === null ? [] : siblingsIn(node, base);
   const known = [
     ...(own === null ? [] : [{ path, image: own.image }]),
     ...others.filter((each) => each.path !== path),
   ].slice(0, REUSE_IMAGES_MAX);
   const isHidden = known[0]?.path !== path && node.directories.partlyRead.has(keyOf(path));
   return isHidden ? [{ path, image }, ...known] : known;
+}
+
+/**
+ * Returns the newest images of a base directory. A backlog is fetched newest first, so in bulk mode the last downloads
+ * are closer in age, and need no search.
+ */
+function siblingsIn(node: NodeState, base: VPath): Download["reuse"] {
+  const { catalog, downloads } = node;
+  const prefix = `${base}/`;
+  const last = isInBulkMode(node) ? downloads.lastPaths.filter((path) => path.startsWith(prefix)) : [];
+  if (last.length < REUSE_IMAGES_MAX)
+    return newestEntriesIn(catalog, base, REUSE_IMAGES_MAX, ({ committed }) => committed).map(
+      ([name, { image }]) => ({ path: `${prefix}${name}` as VPath, image }),
+    );
+  const pathByImage = new Map<ImageId, VPath>();
+  for (const path of last) {
+    const { committed } = getEntry(catalog, path);
+    if (committed !== null) pathByImage.set(committed.image, path);
+  }
+  return Array.from(pathByImage, ([image, path]) => ({ path, image }));
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Sends receipts to clients: notifications that an image was committed or aborted, on this server or on a peer. */
 import type { ReceiptCount } from "../../../core/wire/messages/vote-types.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
-import type { Peer } from "../../../gossip/peer-table.ts";
+import { type Peer, exceedsGossipFanout, mayServePath, peersOf } from "../../../gossip/peer-table.ts";
 import { hasPendingHook, hookReportOf } from "../../releases/hooks/persistent-state.ts";
 import type { Feature } from "../../../core/features/feature.ts";
 import { HOOK_EVENTS } from "../../../core/model/hook-events.ts";
@@ -103,6 +103,34 @@ export function sendReceipts(node: NodeState, path: VPath, image: ImageId, count
     const counted = count !== undefined && connSupports(node.connections, conn, "small-changes") && { count };
     notifyClient(node, conn, { type: "ReceivedImage", ...receipt, ...counted }, hooks);
   }
+}
+
+/** Up to this many watches are cheap enough to gossip for as long as their connections stay open. */
+const CHEAP_WATCHES_MAX = 8;
+
+/**
+ * Returns the watched paths to gossip. Peers repeat their receipts for these in every round, so a client with many uploads
+ * would keep them busy with the finished ones. A path is left out once its clients have the receipts of all live peers.
+ */
+export function gossipedWatchesOf({
+  receipts,
+  catalog,
+  gossip: { view },
+  now,
+  config,
+}: NodeState): readonly VPath[] {
+  const paths = [...receipts.paths.keys()];
+  if (paths.length <= CHEAP_WATCHES_MAX) return paths;
+  // In a large cluster, a live peer may send us nothing for minutes.
+  const live = peersOf(view).filter(
+    ({ lastSeenAt }) => exceedsGossipFanout(view) || now.mono - lastSeenAt < config.limits.silenceMs,
+  );
+  const isAwaited = (path: VPath, conn: ConnId): boolean => {
+    const sent = receipts.byConn.get(conn)?.notified.get(path);
+    if (sent === undefined || sent.image !== headOf(getEntry(catalog, path))?.image) return true;
+    return live.some((peer) => !sent.machines.has(peer.machine) && mayServePath(path)(peer));
+  };
+  return paths.filter((path) => [...(receipts.paths.get(path) ?? [])].some((conn) => isAwaited(path, conn)));
 }
 
 /** The hook results that a peer includes in its `Complete` message. */

@@ -50,8 +50,9 @@ const WATCHED_MAX = 8_192;
 const OVERLOAD_WATCHES_PER_CONN = 8;
 /**
  * Number of paths per connection for which sent receipts are remembered. Receipts for older paths may be sent twice.
+ * It exceeds a client's batch of uploads.
  */
-const NOTIFIED_PATHS_MAX = 64;
+const NOTIFIED_PATHS_MAX = 128;
 
 export function createReceiptsState(): ReceiptsState {
   return { paths: new Map(), images: new Map(), byConn: new Map(), endedAt: new Map() };
