@@ -57,7 +57,7 @@ Options:
   --files N        number of files in the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
   --megabytes N    size of the file that is sent to a swarm, 1 to 10000 (default: ${SWARM_MEGABYTES})
   --changes N      number of changes in the server-soak row, 50 to 200000 (default: ${SOAK_CHANGES})
-  --before DIR     another built checkout, which alternates with this one in the first, large, swarm and rate-limited rows
+  --before DIR     another built checkout, which alternates with this one in the first, large, swarm, catch-up and rate-limited rows
   --json           print one JSON object on stdout; progress goes to stderr
   --dir DIR        measure in a temporary directory under DIR (default: ${tmpdir()}); needs 30 GB and 4 million files
   --write-docs     measure the rows of docs/performance.md (${HEADLINE_ROUNDS} rounds by default), and rewrite its table

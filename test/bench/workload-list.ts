@@ -3,7 +3,7 @@
  * time budget.
  */
 import type { BenchmarkGroup } from "./results.ts";
-import { manyImagesBenchmarks } from "./rows/many-images.ts";
+import { manyImagesBenchmarks, manyPathsBenchmarks } from "./rows/many-images.ts";
 import { closedModeBenchmarks } from "./rows/encryption-overhead.ts";
 import { smallFileCopyBenchmarks } from "./rows/small-file-copy.ts";
 import { insertionBenchmark } from "./rows/mid-file-insertion.ts";
@@ -48,6 +48,7 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   serverCountBenchmarks,
   swarmBenchmarks,
   manyImagesBenchmarks,
+  manyPathsBenchmarks,
   uploadKeysBenchmark,
   closedModeBenchmarks,
   mountBenchmarks,

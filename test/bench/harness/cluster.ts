@@ -48,6 +48,8 @@ type ClusterSetup = {
   readonly settleMs: number;
   /** Path of another built checkout whose server and client to run, or null for this checkout. */
   readonly checkout: string | null;
+  /** If true, the servers stay in our Linux session, so that the scheduler gives them no more CPU time than our other children. */
+  readonly sharesScheduling: boolean;
 };
 
 const DEFAULT_SETUP: ClusterSetup = {
@@ -58,6 +60,7 @@ const DEFAULT_SETUP: ClusterSetup = {
   settings: "",
   settleMs: SETTLE_MS,
   checkout: null,
+  sharesScheduling: false,
 };
 
 export class BenchCluster extends ServerProcesses {
@@ -172,10 +175,10 @@ export class BenchCluster extends ServerProcesses {
   }
 
   /** Starts a server and returns the seconds until it responds to its first request. */
-  async start(server: number): Promise<number> {
+  async start(server: number, checkout = this.#setup.checkout): Promise<number> {
     const [config, db, host] = [this.configOf(server), this.dbOf(server), this.addressOf(server)];
     const command = serverCommand({ config, db, host, port: this.port, number: server }).map((word) =>
-      word === SERVER_PROGRAM ? this.#program(word) : word,
+      word === SERVER_PROGRAM ? this.#program(word, checkout) : word,
     );
     const begin = performance.now();
     await this.run(
@@ -183,7 +186,7 @@ export class BenchCluster extends ServerProcesses {
       [...command, ...this.#setup.options],
       {
         env: { ...BASE_ENVIRONMENT, ...this.#home },
-        group: true,
+        group: !this.#setup.sharesScheduling,
       },
       IMAGES_TIMEOUT_MS,
     );
@@ -249,8 +252,7 @@ export class BenchCluster extends ServerProcesses {
     return [prefixCommand(this.#setup.network.commandPrefix("client"), command), this.#home];
   }
 
-  #program(programPath: string): string {
-    const { checkout } = this.#setup;
+  #program(programPath: string, checkout = this.#setup.checkout): string {
     return checkout === null
       ? programPath
       : join(checkout, "dist/adapters", relative(COMPILED_ADAPTERS, programPath));

@@ -1,19 +1,23 @@
 /**
- * Benchmarks how uploads scale with the number of images: about 100,000 existing images in the base directory, or
- * hundreds of destinations in one command.
+ * Benchmarks how uploads scale with the number of images: about 100,000 existing images in the base directory,
+ * hundreds of destinations in one command, a busy machine, or a new server that catches up.
  */
 import { randomBytes } from "node:crypto";
-import { linkSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { linkSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { decodeState, encodeState } from "../../../kernel/core/wire/files/state-file.ts";
+import { pause, spawnProcess } from "../../support/rig/child-processes.ts";
+import { processorSecondsOf } from "../harness/process-usage.ts";
 import { BenchCluster } from "../harness/cluster.ts";
 import {
   allProcessorSeconds,
+  BASELINE_CHECKOUT,
   CostsByTool,
   type BenchmarkGroup,
   type BenchmarkContext,
   type BenchmarkResult,
+  type RunCost,
   serverSeconds,
 } from "../results.ts";
 import { makeTinySources } from "../harness/source-trees.ts";
@@ -34,6 +38,23 @@ export const manyImagesBenchmarks: BenchmarkGroup = {
   measure: async (context) => [
     ...(context.isSelected("beside") ? [await measureExistingImages(context)] : []),
     ...(context.isSelected("turns") ? [await measureManyDestinations(context)] : []),
+  ],
+};
+
+const BUSY_IMAGES = 100;
+const BUSY_LOOPS = 8;
+const CATCH_UP_PATHS = 3_000;
+const LOAD_TITLES = {
+  busy: `${BUSY_IMAGES} tiny images to 3 servers beside ${BUSY_LOOPS} busy loops`,
+  "catch-up": `a new server catches up on ${CATCH_UP_PATHS} paths of 3 small files`,
+};
+
+export const manyPathsBenchmarks: BenchmarkGroup = {
+  rows: LOAD_TITLES,
+  isOptional: true,
+  measure: async (context) => [
+    ...(context.isSelected("busy") ? [await measureBusyMachine(context)] : []),
+    ...(context.isSelected("catch-up") ? [await measureCatchUp(context)] : []),
   ],
 };
 
@@ -120,4 +141,88 @@ async function measureManyDestinations(context: BenchmarkContext): Promise<Bench
   const values = costs.compareByRound(many, few, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
   const label = "all arrive; CPU time / that of 50 destinations";
   return { id: "turns", title: TITLES.turns, costs, checks: [{ what: label, unit: "x", most: 11, values }] };
+}
+
+async function measureBusyMachine(context: BenchmarkContext): Promise<BenchmarkResult> {
+  const costs = new CostsByTool();
+  const nameOf = (loops: number): string => `ciruela sync, ${loops} busy loops`;
+  for (const round of context.rounds())
+    for (const count of [0, BUSY_LOOPS]) {
+      const directory = join(context.directory, `busy-${round}-${count}`);
+      const cluster = await BenchCluster.open(directory, 3, { sharesScheduling: true });
+      // Each loop ends by itself if this process is killed.
+      const loops = Array.from({ length: count }, () =>
+        spawnProcess(["sh", "-c", "while kill -0 $PPID; do :; done"]),
+      );
+      try {
+        const sources = makeTinySources(cluster.path("source"), Math.ceil(BUSY_IMAGES / context.scale));
+        costs.add(nameOf(count), await cluster.replaceAll(sources));
+      } finally {
+        await Promise.all(loops.map((loop) => loop.stop("SIGKILL")));
+        await cluster.close();
+      }
+    }
+  const values = costs.compareByRound(
+    nameOf(BUSY_LOOPS),
+    nameOf(0),
+    (a, b) => serverSeconds(a) / serverSeconds(b),
+  );
+  const what = "server CPU time / that without busy loops";
+  return { id: "busy", title: LOAD_TITLES.busy, costs, checks: [{ what, unit: "x", most: 1.5, values }] };
+}
+
+async function measureCatchUp(context: BenchmarkContext): Promise<BenchmarkResult> {
+  const costs = new CostsByTool();
+  const count = Math.ceil(CATCH_UP_PATHS / context.scale);
+  const cluster = await BenchCluster.open(join(context.directory, "catch-up"), SERVERS);
+  try {
+    await cluster.stop(2);
+    const sources = makeTinySources(cluster.path("source"), count);
+    for (const source of sources)
+      for (const name of ["a", "b"]) writeFileSync(join(source, name), source + name);
+    for (let at = 0; at < count; at += BUSY_IMAGES)
+      await cluster.replaceAll(sources.slice(at, at + BUSY_IMAGES), "--confirm", "1");
+    for (const _ of context.rounds()) {
+      costs.add("new server", await catchUp(cluster, count, null));
+      if (context.baselineCheckout !== null)
+        costs.add(BASELINE_CHECKOUT, await catchUp(cluster, count, context.baselineCheckout));
+    }
+  } finally {
+    await cluster.close();
+  }
+  const values = costs.compareByRound(
+    "new server",
+    BASELINE_CHECKOUT,
+    (a, b) => a.processorSeconds / b.processorSeconds,
+  );
+  const what = "CPU time / that of the other checkout (the target is for 5b655ecd)";
+  return {
+    id: "catch-up",
+    title: LOAD_TITLES["catch-up"],
+    costs,
+    checks: [{ what, unit: "x", most: 0.5, values }],
+  };
+}
+
+/** Starts the second server with an empty disk. Returns its cost, with that of its source under `servers`. */
+async function catchUp(cluster: BenchCluster, count: number, checkout: string | null): Promise<RunCost> {
+  for (const directory of [cluster.dbOf(2), cluster.rootOf(2)]) {
+    rmSync(directory, { recursive: true });
+    mkdirSync(directory);
+  }
+  const usageOf = (server: number, before = 0) => ({
+    processorSeconds: processorSecondsOf(cluster.pidOf(server)) - before,
+    peakMiB: cluster.memoryMiBOf(server, "VmHWM"),
+  });
+  const [begin, before] = [performance.now(), usageOf(1).processorSeconds];
+  await cluster.start(2, checkout);
+  // Polling the status page would add to the server's CPU time.
+  while (readdirSync(cluster.rootOf(2)).filter((name) => !name.startsWith(".")).length < count) {
+    cluster.assertAlive();
+    await pause(250);
+  }
+  const seconds = (performance.now() - begin) / 1_000;
+  const cost = { seconds, durableSeconds: seconds, ...usageOf(2), servers: usageOf(1, before) };
+  await cluster.stop(2);
+  return cost;
 }
