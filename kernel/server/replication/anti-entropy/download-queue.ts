@@ -14,7 +14,7 @@ import { compareVersions, stateOf } from "../../../reconciliation/version.ts";
 import { type Config, directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import { isInRetryBackoff, takeExpiredBackoffs } from "../downloads/retry-backoff.ts";
 import { type Download, isDownloadIdle } from "../../../block-scheduling/download-state.ts";
-import { isInBulkMode } from "../../state/replication/bulk-mode.ts";
+import { isInBulkMode, WAVE_DOWNLOADS, waveBaseOf } from "../../state/replication/bulk-mode.ts";
 import { isRejectedByCheck } from "../../releases/hooks/persistent-state.ts";
 import {
   type Address,
@@ -247,11 +247,13 @@ export function admitOffers(node: NodeState): void {
   };
   for (const each of node.downloads.running.values()) if (!idle.has(each)) count(each.path);
   for (const { origin, path } of node.admission.uploads.values()) if (origin.kind === "peer") count(path);
+  const waveBase = running <= WAVE_DOWNLOADS / 4 ? waveBaseOf(node) : null;
   const hasSlot = (path: VPath): boolean => {
     const key = keyOf(path);
     if (!activeByKey.has(key)) return true;
     if (running >= downloadsInflightMax || (idleByKey.get(key) ?? 0) >= IDLE_PER_DIRECTORY_MAX) return false;
-    return (activeByBase.get(parentOf(path)) ?? 0) < downloadsPerBaseMax;
+    const base = parentOf(path);
+    return (activeByBase.get(base) ?? 0) < (base === waveBase ? WAVE_DOWNLOADS : downloadsPerBaseMax);
   };
   const isUnwanted = ({ path, version }: PeerOffer): boolean =>
     isInRetryBackoff(node.downloads, path, version, node.now.mono) ||

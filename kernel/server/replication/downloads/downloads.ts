@@ -89,7 +89,7 @@ import {
   prioritiseDownloads,
   REUSE_IMAGES_MAX,
 } from "../../state/replication/downloads.ts";
-import { isInBulkMode } from "../../state/replication/bulk-mode.ts";
+import { bulkBaseOf } from "../../state/replication/bulk-mode.ts";
 import { schedulerView, connOf } from "./scheduler-view.ts";
 import { acceptUploadedIndex, handleIndexDelta } from "../../../block-scheduling/index-fetch.ts";
 import {
@@ -220,14 +220,12 @@ function reusableImagesFor(node: NodeState, path: VPath, image: ImageId): Downlo
  */
 function siblingsIn(node: NodeState, base: VPath): Download["reuse"] {
   const { catalog, downloads } = node;
-  const prefix = `${base}/`;
-  const last = isInBulkMode(node) ? downloads.lastPaths.filter((path) => path.startsWith(prefix)) : [];
-  if (last.length < REUSE_IMAGES_MAX)
+  if (bulkBaseOf(node) !== base)
     return newestEntriesIn(catalog, base, REUSE_IMAGES_MAX, ({ committed }) => committed).map(
-      ([name, { image }]) => ({ path: `${prefix}${name}` as VPath, image }),
+      ([name, { image }]) => ({ path: `${base}/${name}` as VPath, image }),
     );
   const pathByImage = new Map<ImageId, VPath>();
-  for (const path of last) {
+  for (const { path } of downloads.lastEnded) {
     const { committed } = getEntry(catalog, path);
     if (committed !== null) pathByImage.set(committed.image, path);
   }

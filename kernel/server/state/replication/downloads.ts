@@ -33,8 +33,8 @@ export type DownloadsState = {
   /** For each path, the timestamp of the last version whose commit had to wait for a later modification time. */
   readonly delayed: Map<VPath, number>;
   readonly pacing: DownloadPacing;
-  /** The paths of the last downloads that ended, latest first. */
-  readonly lastPaths: VPath[];
+  /** The last downloads that ended, latest first. */
+  readonly lastEnded: { readonly path: VPath; readonly bytes: number | null }[];
 };
 
 type DiskRefusal = {
@@ -109,7 +109,7 @@ export function createDownloadsState(): DownloadsState {
     failedAttempts: new Map(),
     refusals: new Map(),
     delayed: new Map(),
-    lastPaths: [],
+    lastEnded: [],
     pacing: { pace: createRateLimiter(), isDue: false, throttledSince: null, passes: 0 },
   };
 }
@@ -126,8 +126,9 @@ export function findDownloadByStage(
 const RECIPE_TABLES_MAX = 4;
 export const REUSE_IMAGES_MAX = 37; // same as 0.6.12
 
-export function endDownload({ running, recipes, lastPaths }: DownloadsState, download: Download): void {
-  if (lastPaths.unshift(download.path) > REUSE_IMAGES_MAX) lastPaths.pop();
+export function endDownload({ running, recipes, lastEnded }: DownloadsState, download: Download): void {
+  lastEnded.unshift({ path: download.path, bytes: download.index?.totalBytes ?? null });
+  lastEnded.splice(REUSE_IMAGES_MAX);
   running.delete(download.path);
   if (download.recipes !== null)
     setNewest(recipes, download.pending.image, download.recipes, RECIPE_TABLES_MAX);
