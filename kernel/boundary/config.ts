@@ -210,7 +210,7 @@ export const DEFAULT_LIMITS = {
   followBlocksMin: 64, // smaller downloads are not worth connecting to neighbours
   differenceBytesMin: 12 * 1024, // minimum size of the previous index for a delta transfer to pay off
   movedBytesMin: 32 * 1024 * 1024, // from this many missing bytes, a fast link limits deltas to blocks that have moved
-  sampledAfterBytes: 8 * 1024 * 1024, // from this many missing bytes, deltas first try a sample of the old version
+  sampledAfterBytes: 32 * 1024 * 1024, // from this many missing bytes, deltas first try a sample of the old version
   deltaBytesMin: 48 * 1024, // with fewer missing bytes, the round trips of block deltas cost more than they save
   basisBytesMax: 256 * 1024 * 1024, // maximum old data that one download reads to find pieces of its missing blocks
   sourcesMax: 16, // maximum sources used concurrently for one image

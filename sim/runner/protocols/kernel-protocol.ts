@@ -237,8 +237,8 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
     inspect: () => state,
     programOf(request) {
       const usesScanCache = request.kind === "walk" && spec.upload.caches === true;
-      const shelf = { directory: spec.db, file: SCAN_CACHE_FILE };
-      return routineFor(usesScanCache ? { ...request, shelf } : request, { db: spec.db });
+      const cacheFile = { directory: spec.db, file: SCAN_CACHE_FILE };
+      return routineFor(usesScanCache ? { ...request, shelf: cacheFile } : request, { db: spec.db });
     },
     events: [],
     listens: "at_once",

@@ -55,19 +55,31 @@ database.execute("vacuum")`;
 
 /** Workloads that consist of one large file. The database needs `python3`. */
 export const LARGE_FILE_WORKLOADS: Readonly<Record<string, RealWorkload>> = {
-  archive: fromArchives("the compressed package", (archive, target) => cpSync(archive, join(target, "next.tgz"))),
+  archive: fromArchives("the compressed package", (archive, target) =>
+    cpSync(archive, join(target, "next.tgz")),
+  ),
   sqlite: fromArchives("a SQLite database with the files", (archive, target, scratch) => {
     run(scratch, "python3", "-c", LOAD_ARCHIVE, "next.db", archive);
     cpSync(join(scratch, "next.db"), join(target, "next.db"));
   }),
 };
 
-function fromArchives(title: string, fill: (archive: string, target: string, scratch: string) => void): RealWorkload {
+function fromArchives(
+  title: string,
+  fill: (archive: string, target: string, scratch: string) => void,
+): RealWorkload {
   return {
     title: `${title} of next ${ARCHIVE_VERSIONS.join(", then ")}`,
     create(before, after, scratch) {
       for (const [at, version] of ARCHIVE_VERSIONS.entries()) {
-        const archive = download(scratch, `next-${version}.tgz`, "npm", "pack", "--silent", `next@${version}`);
+        const archive = download(
+          scratch,
+          `next-${version}.tgz`,
+          "npm",
+          "pack",
+          "--silent",
+          `next@${version}`,
+        );
         fill(archive, at === 0 ? before : after, scratch);
       }
     },

@@ -6,10 +6,20 @@ import { BenchCluster } from "../harness/cluster.ts";
 import { isInstalled, measureCopy, RSYNC_FSYNC } from "../harness/copy-tools.ts";
 import { createVersions, LARGE_FILE_WORKLOADS } from "../harness/real-workloads.ts";
 import { expectSameTree, flushAndWarmCache } from "../harness/source-trees.ts";
-import { BASELINE_CHECKOUT, type BenchmarkContext, type BenchmarkGroup, CIRUELA_TOOL, CostsByTool, type TargetCheck } from "../results.ts";
+import {
+  BASELINE_CHECKOUT,
+  type BenchmarkContext,
+  type BenchmarkGroup,
+  CIRUELA_TOOL,
+  CostsByTool,
+  type TargetCheck,
+} from "../results.ts";
 
 const BYTES = 512 * 1024 * 1024;
-const STEPS = [{ name: "first", most: 1.1 }, { name: "second", most: 1.2 }] as const;
+const STEPS = [
+  { name: "first", most: 1.1 },
+  { name: "second", most: 1.2 },
+] as const;
 
 export const secondLargeFileBenchmarks: readonly BenchmarkGroup[] = [
   groupOf("pair-random", "two unrelated files of 512 MiB", ({ directory, scale }) =>
@@ -26,7 +36,12 @@ export const secondLargeFileBenchmarks: readonly BenchmarkGroup[] = [
 ];
 
 /** @param isUpdate  true if the second source replaces the first. Such a row has no target. */
-function groupOf(id: string, title: string, createSources: (context: BenchmarkContext) => readonly string[], isUpdate = false): BenchmarkGroup {
+function groupOf(
+  id: string,
+  title: string,
+  createSources: (context: BenchmarkContext) => readonly string[],
+  isUpdate = false,
+): BenchmarkGroup {
   return {
     rows: { [id]: title },
     async measure(context) {
@@ -56,12 +71,18 @@ function groupOf(id: string, title: string, createSources: (context: BenchmarkCo
         }
       }
       const checks = [...checkouts.keys()].flatMap((tool) =>
-        steps.map(({ name, most }): TargetCheck => ({
-          what: `${tool}, ${name} file: time / \`${RSYNC_FSYNC.name}\``,
-          unit: "x",
-          most: tool === CIRUELA_TOOL && !isUpdate ? most : null,
-          values: costs.compareByRound(`${tool}, ${name}`, `${RSYNC_FSYNC.name}, ${name}`, (a, b) => a.seconds / b.seconds),
-        })),
+        steps.map(
+          ({ name, most }): TargetCheck => ({
+            what: `${tool}, ${name} file: time / \`${RSYNC_FSYNC.name}\``,
+            unit: "x",
+            most: tool === CIRUELA_TOOL && !isUpdate ? most : null,
+            values: costs.compareByRound(
+              `${tool}, ${name}`,
+              `${RSYNC_FSYNC.name}, ${name}`,
+              (a, b) => a.seconds / b.seconds,
+            ),
+          }),
+        ),
       );
       return [{ id, title, costs, checks }];
     },

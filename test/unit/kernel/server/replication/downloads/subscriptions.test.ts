@@ -3,7 +3,6 @@
  * to with `FollowSubscription`, which blocks it requests, and which it announces with `BlockAvailability`.
  */
 import { describe, expect, test } from "vitest";
-import { announceBitmap } from "../../../../../../kernel/server/replication/downloads/subscriptions.ts";
 import type { Effect } from "../../../../../../kernel/boundary/effect.ts";
 import {
   NEIGHBOURS_MAX,
@@ -349,11 +348,11 @@ test("announces a large set of blocks as bitmaps of at most 524,288 blocks each"
   const address = "10.0.0.1:50000" as Address;
   rig.feed({ kind: "conn_open", conn: follower as ConnId, address, side: "accepted", offer: OFFER });
   const follow: Notification = { type: "Follow", number: 9, ...SWARM_VERSION };
-  rig.frame(follower, { kind: "notification", notification: follow });
   const [download] = rig.node.downloads.running.values();
   if (download === undefined) throw new Error("the download must be running");
-  announceBitmap(rig.node, { ...download, stored: new Uint8Array(100_000).fill(0xff) });
-  const announced = notificationsOf(rig.node.effects, follower).flatMap((each) =>
+  download.stored = new Uint8Array(100_000).fill(0xff);
+  const effects = rig.frame(follower, { kind: "notification", notification: follow });
+  const announced = notificationsOf(effects, follower).flatMap((each) =>
     each.type === "Have" && each.have.kind === "bits" ? [[each.have.from, each.have.bits.length]] : [],
   );
   expect(announced).toEqual([
