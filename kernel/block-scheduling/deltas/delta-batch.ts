@@ -332,12 +332,11 @@ function isGuess(step: DeltaBatch["step"]): step is "guess" | "reguess" {
 }
 
 /**
- * Tries to copy each block whole from its most likely alignment. This finds all blocks that have only shifted. With a
- * sparse basis, the blocks after an insertion need a second attempt, with the alignment of the next window.
+ * Tries to copy each block whole from its most likely alignment. This finds all blocks that have only shifted. A second
+ * attempt takes a neighbour's alignment, which helps if an anchor is ambiguous or missing from a sparse basis.
  */
 function requestGuesses(scope: BatchScope): DownloadOutput | null {
   const attempt = scope.batch.step === "guess" ? 0 : 1;
-  if (attempt > 0 && scope.deltas.basis?.isSparse !== true) return null;
   const guessed: BlockPlan[] = [];
   for (const plan of scope.batch.plans) {
     const alignment = plan.alignments[attempt];
