@@ -96,6 +96,8 @@ export function handleRecordsResponse(
   reconciliation.isBusy = false;
   if (response?.type !== "GetRecords" || query === undefined) {
     state.reconciliation = null;
+    // Offers wait for a running comparison. If the next one started in this step, a slow peer could hold them forever.
+    state.reported.clear();
     return;
   }
   const { directory, buckets, expected } = query;
