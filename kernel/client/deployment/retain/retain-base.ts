@@ -149,8 +149,17 @@ export function classifyRestore<Version extends VersionSummary & Pick<ListedVers
   job: Pick<UploadJob, "signedAt">,
 ): { readonly kind: "resign" | "busy" } | { readonly kind: "compare"; readonly current: Version } {
   const current = releases.versions.find(({ isPresent }) => isPresent);
-  // A job with its own timestamp cancels or completes a running deployment, and must not wait for anything.
-  if (current === undefined || current === target || job.signedAt !== undefined) return { kind: "resign" };
+  if (current === undefined || current === target) return { kind: "resign" };
+  // A job with its own timestamp cancels or completes a running deployment, and must not wait for anything. Its target is
+  // normally the interim image. If no up-to-date server has kept that, it is a lagging server's image without the new assets.
+  if (job.signedAt !== undefined) {
+    const isKept = releases.responding.some(
+      (each) =>
+        servedImageOf(each) === current.image && each.versions?.some(({ image }) => image === target.image),
+    );
+    const isInterim = current.role === "assets" || target.role === "assets";
+    return { kind: isKept || isInterim || current.release === undefined ? "resign" : "busy" };
+  }
   if (current.release === undefined && target.release === undefined) return { kind: "resign" };
   return releases.arriving !== null || isInRollout(releases)
     ? { kind: "busy" }
