@@ -10,6 +10,8 @@ type RunKind = keyof typeof CONCURRENT_RUNS_MAX;
 
 /** A program may call `connect` for every request and never close, so only the most recently used pools keep connections. */
 const WARM_POOLS_MAX = 8;
+/** The system resolver cannot be interrupted, and a DNS server that is down must not hold up `close` for long. */
+const LOOKUP_WAIT_MS = 2_000;
 const warmPools = new Set<ClientPool>();
 
 export class ClientPool {
@@ -17,6 +19,7 @@ export class ClientPool {
   /** The WebSockets, by the features that they offer. */
   readonly sockets = new Map<string, PooledSockets>();
   readonly agents: IdleAgents = [];
+  readonly #lookups = new Set<Promise<void>>();
   readonly #runs = new Map<RunKind, { count: number; readonly waiting: Set<() => void> }>();
 
   /** Runs `work` when its kind is below its limit, or at its deadline, so that it can fail in its own way. */
@@ -51,6 +54,23 @@ export class ClientPool {
       const [next] = runs.waiting;
       if (--runs.count < CONCURRENT_RUNS_MAX[kind]) next?.();
     }
+  }
+
+  /** Registers a name lookup, and returns the function that ends it. */
+  beginLookup(): () => void {
+    let end = (): void => {};
+    const lookup = new Promise<void>((ended) => (end = ended));
+    this.#lookups.add(lookup);
+    void lookup.then(() => this.#lookups.delete(lookup));
+    return end;
+  }
+
+  /** Waits for the running name lookups, because each holds a socket. */
+  async awaitLookups(): Promise<void> {
+    let timer: NodeJS.Timeout | undefined;
+    const timeout = new Promise((done) => (timer = setTimeout(done, LOOKUP_WAIT_MS)));
+    await Promise.race([Promise.all(this.#lookups), timeout]);
+    clearTimeout(timer);
   }
 
   markUsed(): void {

@@ -104,7 +104,9 @@ export class ClusterAccess {
   /** Resolves host names, or leaves them to the proxy if there is one. */
   readonly names: NameResolver = {
     resolve: (text, done, port = this.port) => {
+      const endLookup = this.pool.beginLookup();
       const recordHosts = (addresses: readonly Address[]): void => {
+        endLookup();
         for (const address of addresses)
           if (!this.#hosts.has(address)) this.#hosts.set(address, hostOf(text, address));
         done(addresses);
