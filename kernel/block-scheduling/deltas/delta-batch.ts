@@ -17,23 +17,13 @@
  */
 import { assert } from "../../core/base/assert.ts";
 import { logLine } from "../../boundary/log-events.ts";
-import { type BlockRange, countPieces, RANGES_MAX, SUMMARISED_BYTES_MAX } from "../../core/delta/ranges.ts";
-import { addRecipe, decodeRecipes } from "../../core/delta/recipes.ts";
-import { summaryBytesOf } from "../../core/delta/summaries.ts";
+import { countPieces, SUMMARISED_BYTES_MAX } from "../../core/delta/ranges.ts";
+import { decodeRecipes } from "../../core/delta/recipes.ts";
 import { firstBlockOf, locateBlock } from "../../core/index/accessors.ts";
-import { hashesOfBlocks } from "../../core/index/blocks/block-batch.ts";
-import { BLOCK_BYTES, type PackedIndex } from "../../core/index/packed.ts";
+import { BLOCK_BYTES } from "../../core/index/packed.ts";
 import type { OpId } from "../../core/model/ids.ts";
-import { BLOCKS_RESPONSE_BYTES_MAX } from "../../core/wire/limits.ts";
-import type { Request } from "../../core/wire/messages/message-types.ts";
 import type { DiskRequest } from "../../storage/disk-requests.ts";
-import {
-  type BlockSlots,
-  isWanted,
-  markRequested,
-  markWriteFailed,
-  markWriting,
-} from "../blocks/block-states.ts";
+import { isWanted, markRequested, markWriteFailed } from "../blocks/block-states.ts";
 import {
   queueDuplicateCopies,
   recordStoredBlocks,
@@ -48,7 +38,6 @@ import {
   type DownloadOutput,
   slotOf,
   type FetchingDownload,
-  isFetching,
 } from "../download-state.ts";
 import { recordStepTime } from "../sources/neighbour-timeout.ts";
 import { inFlightLimitOf } from "../sources/request-sizing.ts";
@@ -62,17 +51,32 @@ import {
   type BlockPlan,
   copiedBytesOf,
   createBlockPlan,
-  gapsOf,
   lengthOf,
   type PlanRange,
   planSearches,
-  recipeOf,
   recordMatches,
 } from "./block-plan.ts";
 import { isDeltaCandidate, STRIKES_MAX, isLinkFasterThanSearch } from "./delta-policy.ts";
 import type { ActiveDeltas, DeltaBatch } from "./delta-state.ts";
 import { declineDeltas, requestBasis } from "./prepare-basis.ts";
-import { type IndexedBasis, recordAnchors, type RoundName, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
+import { type IndexedBasis, recordAnchors, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
+import {
+  type BatchScope,
+  scopeOf,
+  blocksOf,
+  isGuess,
+  shareRecipe,
+  addStrikes,
+  fetchWhole,
+} from "./batch-scope.ts";
+import {
+  requestRecipes,
+  requestSummary,
+  requestGuesses,
+  requestLiterals,
+  requestRebuild,
+  useDisk,
+} from "./batch-requests.ts";
 import { hasBit } from "../blocks/bitmap.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
 
@@ -104,24 +108,6 @@ const NEXT_STEP = {
   probe: "fine",
   fine: "literals",
 } as const;
-
-/** A batch together with everything that its steps work on. */
-type BatchScope = {
-  readonly download: FetchingDownload;
-  readonly deltas: ActiveDeltas;
-  readonly slots: BlockSlots;
-  readonly index: PackedIndex;
-  readonly batch: DeltaBatch;
-  readonly view: DownloadContext;
-};
-
-function scopeOf(download: Download, id: OpId, view: DownloadContext): BatchScope | null {
-  const { deltas } = download;
-  if (deltas.kind !== "active" || !isFetching(download)) return null;
-  const batch = deltas.batches.get(id);
-  const { slots, index } = download;
-  return batch === undefined ? null : { download, deltas, slots, index, batch, view };
-}
 
 /** The scheduler's rules for adding blocks to a batch. */
 export type BatchCandidates = {
@@ -269,18 +255,6 @@ function bytesOf(plans: readonly BlockPlan[]): number {
   return plans.reduce((sum, { length }) => sum + length, 0);
 }
 
-function requestRecipes(scope: BatchScope): DownloadOutput {
-  const { download, deltas, index, batch } = scope;
-  batch.pending = { kind: "recipes" };
-  return ask(scope, 0, {
-    type: "GetRecipes",
-    image: index.image,
-    path: download.path,
-    base: deltas.older.image,
-    blocks: blocksOf(batch.plans),
-  });
-}
-
 /** Takes the blocks that have a recipe out of the search. A malformed response counts as one without recipes. */
 function adoptRecipes(scope: BatchScope, data: Uint8Array): void {
   const { batch } = scope;
@@ -293,106 +267,6 @@ function adoptRecipes(scope: BatchScope, data: Uint8Array): void {
     return false;
   });
   completeStep(scope);
-}
-
-function requestSummary(scope: BatchScope, name: RoundName): DownloadOutput | null {
-  const { download, deltas, index, batch } = scope;
-  if (name !== "locate" && deltas.pieceSearch === "stopped") return null;
-  const round = ROUNDS[name];
-  const ranges = round.select(batch.plans);
-  if (ranges.length === 0) return null;
-  batch.pending = { kind: "summary", ranges };
-  return ask(scope, summaryBytesOf(round, ranges.map(lengthOf)), {
-    type: round.kind === "anchors" ? "GetAnchors" : "GetPieceSums",
-    image: index.image,
-    path: download.path,
-    ranges: ranges.map(wireRangeOf),
-    size: round.size,
-  });
-}
-
-/** Extends a range at the end of a short block to the full block size, so that it merges with the next on the wire. */
-function wireRangeOf({ plan, start, end }: PlanRange): BlockRange {
-  return { block: plan.block, start, end: end === plan.length ? BLOCK_BYTES : end };
-}
-
-function ask({ download, batch }: BatchScope, bytes: number, request: Request): DownloadOutput {
-  const purpose = {
-    kind: "delta",
-    holder: batch.holder,
-    batch: batch.id,
-    type: request.type,
-    bytes,
-  } as const;
-  return { kind: "ask", download, purpose, request };
-}
-
-function isGuess(step: DeltaBatch["step"]): step is "guess" | "reguess" {
-  return step === "guess" || step === "reguess";
-}
-
-/**
- * Tries to copy each block whole from its most likely alignment. This finds all blocks that have only shifted. A second
- * attempt takes a neighbour's alignment, which helps if an anchor is ambiguous or missing from a sparse basis.
- */
-function requestGuesses(scope: BatchScope): DownloadOutput | null {
-  const attempt = scope.batch.step === "guess" ? 0 : 1;
-  const guessed: BlockPlan[] = [];
-  for (const plan of scope.batch.plans) {
-    const alignment = plan.alignments[attempt];
-    if (alignment === undefined || alignment.offset < 0) continue;
-    // Had the block been at its own position, the stage would have reused it.
-    if (alignment.file === plan.file && alignment.offset === plan.offset) continue;
-    plan.copies = [{ start: 0, end: plan.length, ...alignment }];
-    guessed.push(plan);
-  }
-  return guessed.length === 0 ? null : requestRebuild(scope, guessed, new Uint8Array(0));
-}
-
-/** Requests the gaps of as many blocks as fit into one response. */
-function requestLiterals(scope: BatchScope, bytesMax: number): DownloadOutput {
-  const { download, index, batch } = scope;
-  const plans: BlockPlan[] = [];
-  const ranges: PlanRange[] = [];
-  let bytes = 0;
-  for (const plan of batch.plans) {
-    const [gaps, more] = [gapsOf(plan), plan.length - copiedBytesOf(plan)];
-    const fits = bytes + more <= Math.min(bytesMax, BLOCKS_RESPONSE_BYTES_MAX);
-    if (plans.length > 0 && (!fits || ranges.length + gaps.length > RANGES_MAX)) break;
-    plans.push(plan);
-    ranges.push(...gaps);
-    bytes += more;
-  }
-  if (bytes === 0) return requestRebuild(scope, plans, new Uint8Array(0));
-  batch.pending = { kind: "literals", plans, bytes };
-  const { path } = download;
-  return ask(scope, bytes, { type: "GetPieces", image: index.image, path, ranges: ranges.map(wireRangeOf) });
-}
-
-function requestRebuild(
-  scope: BatchScope,
-  plans: readonly BlockPlan[],
-  literals: Uint8Array,
-): DownloadOutput {
-  const { download, deltas, slots, index, batch } = scope;
-  const op = ++download.writes as OpId;
-  // A block that arrived by another route meanwhile is written again. That is harmless, because it is verified too.
-  for (const { block } of plans) markWriting(slots, slotOf(download, block) ?? -1, op);
-  batch.pending = { kind: "rebuild", plans, op };
-  return useDisk(scope, {
-    kind: "rebuild_blocks",
-    place: downloadLocationOf(download),
-    stage: download.pending.stage,
-    older: deltas.older.path,
-    recipes: plans.map(recipeOf),
-    hashName: index.hashName,
-    hashes: hashesOfBlocks(index, blocksOf(plans)),
-    bytes: literals,
-  });
-}
-
-function useDisk({ download, batch }: BatchScope, request: DiskRequest): DownloadOutput {
-  return { kind: "disk", download, purpose: { kind: "delta", batch: batch.id }, request };
 }
 
 /** Handles the response to a batch's request. The caller has checked that `data` has the expected length. */
@@ -541,24 +415,6 @@ export function handleDeltaFailure(
     requeueBlocks(scope.download, blocksOf(plans), batch.holder);
   }
   endBatch(scope);
-}
-
-function shareRecipe({ recipes }: Download, plan: BlockPlan): void {
-  if (recipes !== null) addRecipe(recipes, plan.block, plan, plan.copies);
-}
-
-function blocksOf(plans: readonly BlockPlan[]): readonly number[] {
-  return plans.map(({ block }) => block);
-}
-
-function addStrikes({ deltas: { strikes }, batch: { holder } }: BatchScope, count: number): void {
-  strikes.set(holder, (strikes.get(holder) ?? 0) + count);
-}
-
-/** Returns blocks to the scheduler, which will request them whole. */
-function fetchWhole({ download, deltas, batch }: BatchScope, plans: readonly BlockPlan[]): void {
-  for (const { block } of plans) deltas.whole[slotOf(download, block) ?? -1] = 1;
-  requeueBlocks(download, blocksOf(plans), batch.holder);
 }
 
 /**
