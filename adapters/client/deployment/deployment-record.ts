@@ -92,6 +92,12 @@ export function reportRecord({ transfers }: UploadsOutcome, reporter: Reporter):
         path,
         message: `${printable(path)}: ${lost}, because the servers that received the version do not support records`,
       });
+    else if (expires !== undefined && expires <= Date.now())
+      printWarning(reporter, {
+        reason: "already_expired",
+        path,
+        message: `${printable(path)} expired at ${formatUtcTime(expires)}, before the command ended: use a longer --expires`,
+      });
     else if (expires !== undefined)
       reporter.note(`${printable(path)} expires at ${formatUtcTime(expires)}, unless it is deployed again.`);
   }

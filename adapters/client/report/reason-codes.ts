@@ -66,7 +66,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
   ],
   path_expired: [
     "this version has expired, or a later one has",
-    "deploy it again, and check this machine's clock if that fails too",
+    "deploy it again, with an `--expires` that is longer than the whole command takes; check this machine's clock if that fails too",
   ],
   delete_not_allowed: [
     "your key alone may not delete this path or let it expire, because the directory is append-only, needs more signatures, or forbids deletion",

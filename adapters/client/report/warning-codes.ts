@@ -173,6 +173,10 @@ export const WARNING_REASONS = {
     "the command replaces or restores a version that has an expiry, and makes the path permanent",
     "delete the path when you no longer need it, or deploy it again with `--expires`",
   ],
+  already_expired: [
+    "the version went live, but expired before the command ended",
+    "use a longer `--expires`, which counts from the start of the command",
+  ],
   cleanup_before_expiry: [
     "`--expires` is longer than the directory's `keep-recent`, so `auto-clean` may remove the path earlier",
     "raise `keep-recent` on the servers, or shorten `--expires`",
