@@ -402,6 +402,10 @@ type DiskRequestFields = {
      * changed since then.
      */
     stamps?: Uint32Array;
+    /** Limits the request to these bytes of its only entry. The offset is a block boundary. */
+    part?: { offset: number; length: number };
+    /** The bytes that the whole scan has yet to hash, from which the adapter chooses its number of threads. */
+    backlogBytes?: number;
   };
   /** Fails with `source_changed` unless the source directory still matches this hashed tree. */
   verify_source: {

@@ -53,7 +53,7 @@ export async function openIndexCache(path: VPath, isEnabled: boolean): Promise<P
   let previous: ParsedIndexText | null =
     cached === null || cached.text.length === 0 ? null : { text: cached.text, index: cached.tree };
   const storage: SourceStorage = {
-    close: () => disk.close(),
+    ...disk,
     run(request, done) {
       if (request.kind !== "check_index") return disk.run(request, done);
       const { text } = request;

@@ -10,23 +10,29 @@ import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { flattenRoutine, resumeRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import { selectFileSystem } from "../../disk/select-file-system.ts";
+import type { StorageThreadPool } from "../../disk/storage-threads.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { precompose } from "./precompose.ts";
 import { deleteCacheFile, createCacheDirectory, touchCacheFile, scanCacheFileOf } from "./scan-cache.ts";
 import { isInRemovedWorkingDirectory } from "./working-directory.ts";
 
 /**
- * Worker threads start only after hashing has run for this long and several 8 MiB requests are still queued, because
- * each thread costs 150 ms of CPU time and 20 MB. A source of 200,000 small files, or of a few GiB, finishes sooner.
+ * Each thread costs 150 ms of CPU time and 20 MB, so workers start only if this much data remains to be hashed, or if a
+ * source of many small files still has a backlog of requests after the delay.
  */
+const WORKER_START_BYTES_MIN = 512 * 1024 * 1024;
 const WORKER_START_DELAY_MS = 8_000;
 const WORKER_START_BACKLOG_MIN = 6;
-const REQUESTS_PER_WORKER = 2; // Requests in flight per worker thread, so that the next one is ready when one finishes.
+const REQUESTS_PER_WORKER = 3; // Requests in flight per worker thread, so that the next one is ready when one finishes.
 const CONTEXT = { db: "" as RootName }; // A client has no database directory.
 const MAIN_THREAD_CONTEXT = { ...CONTEXT, precompose }; // A function cannot be sent to a worker.
 
-/** `close` releases the open source directories, as soon as the running requests have ended. */
-export type SourceStorage = Storage & { close(): void };
+export type SourceStorage = Storage & {
+  /** Releases the open source directories, as soon as the running requests have ended. */
+  close(): void;
+  /** Await this before the process exits, which would abort it if a worker were loading its native module. */
+  stopWorkers(): Promise<void>;
+};
 
 type QueuedRequest = { readonly request: DiskRequest; readonly done: (result: DiskResult) => void };
 type RunningRoutine = {
@@ -49,8 +55,8 @@ export async function createSourceStorage(threads: number, usesCache = false): P
   const hashQueue: QueuedRequest[] = [];
   let isHashingOnMainThread = false;
   let workerRequestCount = 0;
-  let workers: Storage | null = null;
-  let hasStartedWorkers = false;
+  let workers: StorageThreadPool | null = null;
+  let workerStart: Promise<void> | null = null;
   let hashingStartedAt = 0;
 
   function resumeRoutines(): void {
@@ -80,15 +86,8 @@ export async function createSourceStorage(threads: number, usesCache = false): P
     scheduleResume();
   }
 
-  /** Dispatches queued hashing requests to any free thread, and starts the workers if there is a backlog. */
+  /** Dispatches queued hashing requests to any free thread. */
   function dispatchHashRequests(): void {
-    if (
-      workerCount > 0 &&
-      !hasStartedWorkers &&
-      hashQueue.length >= WORKER_START_BACKLOG_MIN &&
-      performance.now() - hashingStartedAt > WORKER_START_DELAY_MS
-    )
-      startWorkers().catch(() => {}); // If no worker starts, the main thread hashes everything.
     while (hashQueue.length > 0) {
       const threadIsFree = workers !== null && workerRequestCount < workerCount * REQUESTS_PER_WORKER;
       if (isHashingOnMainThread && !threadIsFree) return;
@@ -116,7 +115,6 @@ export async function createSourceStorage(threads: number, usesCache = false): P
   }
 
   async function startWorkers(): Promise<void> {
-    hasStartedWorkers = true;
     const { openStorageThreadPool } = await import("../../disk/storage-threads.ts");
     workers = await openStorageThreadPool({
       // A thread pool with several threads reserves its first thread for short requests, so add one to get
@@ -158,6 +156,10 @@ export async function createSourceStorage(threads: number, usesCache = false): P
       isClosed = true;
       scheduleResume();
     },
+    async stopWorkers() {
+      await workerStart;
+      await workers?.close();
+    },
     run(request, done) {
       // A removed working directory would be scanned as an empty tree and then deployed, so fail instead.
       if (request.kind === "walk" && isInRemovedWorkingDirectory(request.root)) {
@@ -168,6 +170,11 @@ export async function createSourceStorage(threads: number, usesCache = false): P
         return runOnMainThread(usesCache ? withScanCache({ request, done }) : { request, done });
       if (hashingStartedAt === 0) hashingStartedAt = performance.now();
       hashQueue.push({ request, done });
+      const isSlow =
+        hashQueue.length >= WORKER_START_BACKLOG_MIN &&
+        performance.now() - hashingStartedAt > WORKER_START_DELAY_MS;
+      if (workerCount > 0 && (isSlow || (request.backlogBytes ?? 0) >= WORKER_START_BYTES_MIN))
+        workerStart ??= startWorkers().catch(() => {}); // If no worker starts, the main thread hashes everything.
       dispatchHashRequests();
     },
   };

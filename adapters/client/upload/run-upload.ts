@@ -144,7 +144,10 @@ async function runUploader(
         );
       },
     },
-  ).finally(() => disk.close());
+  ).finally(() => {
+    disk.close();
+    return disk.stopWorkers();
+  });
   await cacheChangedIndexes(state);
   return { succeeded: didUploadsSucceed(state), sourceFailed, transfers: state.transfers };
 }

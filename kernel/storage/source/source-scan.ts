@@ -28,7 +28,7 @@ export const SCANS_MAX = 4;
 const RESCAN_DELAY_MS = 250;
 /** Once a change has been seen, the source must stay unchanged for this long before a scan is accepted. */
 export const SETTLE_MS = 500;
-/** Target number of file bytes to hash in one disk request. */
+/** Target number of file bytes to hash in one disk request. A larger file is split, so that several threads can hash it. */
 const DIGEST_CHUNK_BYTES = 8 * 1024 * 1024;
 const CONCURRENT_DIGESTS_MAX = 8;
 /**
@@ -62,6 +62,8 @@ type DigestPass = {
   readonly found: Uint8Array | null;
   /** Hashing has been requested for all entries before this entry number. */
   requested: number;
+  /** The bytes of entry `requested` for which hashing has been requested too. */
+  requestedBytes: number;
   running: number;
   digestedBytes: number;
   /**
@@ -76,7 +78,7 @@ type DigestPass = {
   readonly failed: (DigestRange & { readonly file: string })[];
 };
 
-type DigestRange = { readonly from: number; readonly to: number };
+type DigestRange = Pick<DiskRequest<"digest_files">, "from" | "to" | "part">;
 export type ScanStep =
   | { readonly kind: "walk" }
   | { readonly kind: "verify" }
@@ -163,30 +165,50 @@ function planDigests(root: RootName, pass: DigestPass): readonly ScanRequest[] {
   while (pass.running < CONCURRENT_DIGESTS_MAX) {
     const from = nextUnknown(pass, pass.requested);
     if (from === tree.entryCount) break;
-    let to = from;
-    for (let at = from, bytes = 0; at < tree.entryCount && bytes < DIGEST_CHUNK_BYTES; ) {
-      bytes += sizeOf(tree, at) + 1024;
-      pass.cost += sizeOf(tree, at) + FILE_AS_BYTES;
-      to = at + 1;
-      at = nextUnknown(pass, to);
-    }
-    pass.requested = to;
+    const range = sizeOf(tree, from) > DIGEST_CHUNK_BYTES ? takeFilePart(pass, from) : takeFiles(pass, from);
+    const { to } = range;
     pass.running += 1;
     requests.push({
-      step: { kind: "digest", from, to },
+      step: { kind: "digest", ...range },
       // Send only the relevant slices of the arrays, because the request may be copied to another thread.
       request: {
         kind: "digest_files",
         root,
         tree: sliceIndex(tree, from, to),
+        ...range,
         from: 0,
         to: to - from,
+        backlogBytes: tree.totalBytes - pass.digestedBytes,
         stamps: observed.stamps.slice(from * FINGERPRINT_WORDS, to * FINGERPRINT_WORDS),
         ...(found === null ? {} : { found: found.slice(from, to) }),
       },
     });
   }
   return requests;
+}
+
+function takeFiles(pass: DigestPass, from: number): DigestRange {
+  const { tree } = pass.walked;
+  for (
+    let at = from, bytes = 0;
+    at < tree.entryCount && Math.max(bytes, sizeOf(tree, at)) <= DIGEST_CHUNK_BYTES;
+  ) {
+    bytes += sizeOf(tree, at) + 1024;
+    pass.cost += sizeOf(tree, at) + FILE_AS_BYTES;
+    pass.requested = at + 1;
+    at = nextUnknown(pass, at + 1);
+  }
+  return { from, to: pass.requested };
+}
+
+function takeFilePart(pass: DigestPass, entry: number): DigestRange {
+  const { tree } = pass.walked;
+  const offset = pass.requestedBytes;
+  const remaining = sizeOf(tree, entry) - offset;
+  const length = Math.min(Math.ceil(DIGEST_CHUNK_BYTES / tree.blockBytes) * tree.blockBytes, remaining);
+  pass.cost += length + FILE_AS_BYTES;
+  [pass.requested, pass.requestedBytes] = length < remaining ? [entry, offset + length] : [entry + 1, 0];
+  return { from: entry, to: entry + 1, part: { offset, length } };
 }
 
 export function finishScanStep(
@@ -210,7 +232,7 @@ export function finishScanStep(
   switch (step.kind) {
     case "digest": {
       pass.running -= 1;
-      pass.digestedBytes += unknownBytes(pass, step);
+      pass.digestedBytes += step.part?.length ?? unknownBytes(pass, step);
       if (changed !== null) pass.failed.push({ from: step.from, to: step.to, file: changed });
       else if (result.ok && result.value.kind === "digests") putDigests(pass, step, result.value.hashes);
       const [first] = pass.failed;
@@ -250,6 +272,7 @@ function beginPass({ attempt, previous }: SourceScan, walked: ScannedTree, now: 
     verifyAt,
     found,
     requested: 0,
+    requestedBytes: 0,
     running: 0,
     digestedBytes: 0,
     cost: 0,
@@ -311,8 +334,10 @@ function unknownBytes(pass: DigestPass, { from, to }: DigestRange): number {
  * Stores the result of a hash request in the tree.
  * @param digests  the concatenated block hashes of the files in the range that had none
  */
-function putDigests(pass: DigestPass, { from, to }: DigestRange, digests: Uint8Array): void {
+function putDigests(pass: DigestPass, { from, to, part }: DigestRange, digests: Uint8Array): void {
   const { tree } = pass.walked;
+  if (part !== undefined)
+    return tree.hashes.set(digests, (firstBlockOf(tree, from) + part.offset / tree.blockBytes) * 32);
   if (pass.found === null) return tree.hashes.set(digests, firstBlockOf(tree, from) * 32);
   let start = 0;
   for (let entry = nextUnknown(pass, from); entry < to; entry = nextUnknown(pass, entry + 1)) {

@@ -47,7 +47,7 @@ import {
   using,
   usingPath,
 } from "../io/syscalls.ts";
-import { digestFile } from "../io/hash-blocks.ts";
+import { digestRange } from "../io/hash-blocks.ts";
 import { lookUpCachedDigests, isWorthCaching } from "./digest-cache.ts";
 import {
   createExclusions,
@@ -359,8 +359,7 @@ export function* digestFiles(request: DigestFilesRequest): StorageRoutine<Uint8A
     if (batchDigests !== null) parts.push(batchDigests);
     const end = Math.max(at, ...small) + 1;
     for (; at < end; at++)
-      if (batchDigests === null && found?.[at] !== 1)
-        parts.push(yield* digestSingleEntry(top, tree, at, stamps));
+      if (batchDigests === null && found?.[at] !== 1) parts.push(yield* digestSingleEntry(top, request, at));
     yield* checkpoint();
   }
   return concatChunks(parts);
@@ -369,16 +368,15 @@ export function* digestFiles(request: DigestFilesRequest): StorageRoutine<Uint8A
 /** Hashes a single entry. Returns no bytes if the entry is not a regular file. */
 function* digestSingleEntry(
   top: Handle,
-  tree: IndexBody,
+  { tree, stamps, part }: DigestFilesRequest,
   at: number,
-  stamps?: Uint32Array,
 ): StorageRoutine<Uint8Array> {
   const { kind, path } = entryOf(tree, at);
   if (kind !== "file") return NOTHING;
   const parents = partsOfPath(path).slice(0, -1);
   return yield* withSourceEntry(
     path,
-    usingPath(top, parents, (dir) => digestEntry(dir, tree, at, stamps)),
+    usingPath(top, parents, (dir) => digestEntry(dir, tree, at, stamps, part)),
   );
 }
 const NOTHING = new Uint8Array();
@@ -392,24 +390,18 @@ export function digestEntry(
   tree: IndexBody,
   at: number,
   stamps?: Uint32Array,
+  { offset, length } = { offset: 0, length: sizeOf(tree, at) },
 ): StorageRoutine<Uint8Array> {
-  return using(openFile(dir, baseNameOf(tree, at) as FileName), (file) => digestOpen(file, tree, at, stamps));
-}
-
-function* digestOpen(
-  file: Handle,
-  tree: IndexBody,
-  at: number,
-  stamps?: Uint32Array,
-): StorageRoutine<Uint8Array> {
-  yield* checkUnchanged(file, tree, at, stamps);
-  try {
-    return yield* digestFile(file, sizeOf(tree, at), tree.blockBytes, tree.hashName);
-  } catch (failure) {
-    // Truncating a file during the read looks like a disk error, so check whether the file has changed.
-    if (failure instanceof FsFailure) yield* checkUnchanged(file, tree, at, stamps);
-    throw failure;
-  }
+  return using(openFile(dir, baseNameOf(tree, at) as FileName), function* (file) {
+    yield* checkUnchanged(file, tree, at, stamps);
+    try {
+      return yield* digestRange(file, offset, length, tree.blockBytes, tree.hashName);
+    } catch (failure) {
+      // Truncating a file during the read looks like a disk error, so check whether the file has changed.
+      if (failure instanceof FsFailure) yield* checkUnchanged(file, tree, at, stamps);
+      throw failure;
+    }
+  });
 }
 
 function* checkUnchanged(

@@ -18,6 +18,7 @@ import {
 } from "../../../../../kernel/storage/io/syscall-types.ts";
 import * as calls from "../../../../../kernel/storage/io/syscalls.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
+import { withConstants } from "../../../../../sim/scenarios/script/kernel-constants.ts";
 import {
   fileName,
   useFreshWorld,
@@ -158,6 +159,18 @@ describe.each(Object.entries(CHANGES))("files that are %s at any moment of the s
 
   test("never produce a mixed image, even if their timestamps do not change", () =>
     expectNoMixture(() => withinOneTick(createWorldWithSource(TREE)), change));
+});
+
+test("files that are hashed in parts give the same image, and never mix two states", () => {
+  const text = Array.from({ length: 16_000 }, (_, at) => at).join();
+  const tree = { "api/a": "small", "api/file": text, "api/z": "small", "web/file": text.slice(-65_536) };
+  const changeEnds: SourceChange = (dir) =>
+    calls.using(calls.openForWrite(dir, fileName("file")), function* (file) {
+      for (const offset of [0, 65_000]) yield* calls.write(file, offset, Buffer.from("pink"));
+    });
+  withConstants({ "source-scan.DIGEST_CHUNK_BYTES": 30_000 }, () =>
+    expectNoMixture(() => createWorldWithSource(tree), changeEnds),
+  );
 });
 
 test("a cached scan never produces an image that mixes old and new content when files change while it runs", () => {
