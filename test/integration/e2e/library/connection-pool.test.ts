@@ -34,24 +34,33 @@ afterAll(async () => {
   await rig.close();
 });
 
+/** Returns the highest number of new connections that were open at once during the work. */
 async function countConnections(work) {
-  let count = 0;
-  const onSocket = () => void (count += 1);
+  const sockets = [];
+  let peak = 0;
+  const onSocket = ({ socket }) => {
+    sockets.push(socket);
+    peak = Math.max(peak, sockets.filter((each) => !each.destroyed && !each.writableEnded).length);
+  };
   subscribe("net.client.socket", onSocket);
   await work().finally(() => unsubscribe("net.client.socket", onSocket));
-  return count;
+  return peak;
 }
 
-test("later calls reuse the connections, and parallel ones stay below a server's limit", async () => {
-  const inTurn = async () => {
-    for (let at = 0; at < 20; at++) await increment().then(() => cluster.history(PATH));
-  };
-  expect(await countConnections(inTurn)).toBeLessThan(40); // Each turn would otherwise open more than ten.
-  const inParallel = await countConnections(() =>
+// The pool drops a connection whose response is later than the end of its call, so a total would depend on the machine's load.
+test.each([
+  ["update", () => increment()],
+  ["history", () => cluster.history(PATH)],
+])("a repeated %s opens no connection", async (_, call) => {
+  await expect.poll(() => countConnections(call), { timeout: 50_000 }).toBe(0);
+});
+
+test("parallel calls stay below a server's limit of 125 connections", async () => {
+  const peak = await countConnections(() =>
     Promise.all(Array.from({ length: 200 }, () => cluster.read(PATH, "other"))),
   );
-  expect(inParallel).toBeGreaterThan(0);
-  expect(inParallel).toBeLessThan(100);
+  expect(peak).toBeGreaterThan(0);
+  expect(peak).toBeLessThan(125);
 });
 
 test("does not use its own last version after another program has changed or deleted the path", async () => {
@@ -71,6 +80,8 @@ test("waits again for a server that has returned", async () => {
   await rig.stop(3, "SIGKILL");
   for (let at = 0; at < 2; at++) expect((await increment()).servers).toHaveLength(2);
   await rig.start(3);
+  // The first change may be decided before the server has completed its handshake.
+  await expect.poll(async () => (await increment()).servers, { timeout: 50_000 }).toHaveLength(3);
   expect((await increment()).servers).toHaveLength(3);
 });
 
