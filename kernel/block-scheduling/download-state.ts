@@ -384,7 +384,7 @@ export type DownloadContext = {
   /** Returns the factor by which compression has shrunk the source's recent responses. */
   compressionRatioOf(holder: BlockSourceId): number;
   /** Returns the speed of the link to the source in bytes per millisecond, or null if it is unknown or limited. */
-  linkSpeedOf(holder: BlockSourceId): number | null;
+  linkSpeedOf(holder: BlockSourceId, kind?: "peak"): number | null;
   /** Returns true if every listed server supports non-UTF-8 file names. */
   supportsNonUtf8Names(): boolean;
   /** Returns true if the indexes of all running downloads fit the memory budget. */

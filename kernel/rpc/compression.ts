@@ -255,11 +255,19 @@ function requestLevel<Tag>(table: ConnectionTable<Tag>, id: ConnId, level: numbe
   sendRpcMessage(table, id, { kind: "notification", notification: { type: "Compression", level } }, out);
 }
 
-/** Returns the speed of a connection's link in bytes per millisecond, or null if it has not been measured. */
-export function linkSpeedOf<Tag>(table: ConnectionTable<Tag>, id: ConnId | null): number | null {
+/**
+ * Returns the speed of a connection's link in bytes per millisecond, or null if it has not been measured.
+ * @param kind  `peak` selects the fastest recent response, which is known at once but can exceed a shaped link's rate
+ */
+export function linkSpeedOf<Tag>(
+  table: ConnectionTable<Tag>,
+  id: ConnId | null,
+  kind?: "peak",
+): number | null {
   const conn = id === null ? undefined : table.conns.get(id);
   if (conn === undefined) return null;
   const { link } = conn.compression;
+  if (kind === "peak") return link.peakSpeed;
   const measured = speedOf(link);
   const isUnlimited = link.peakSpeed >= LOOPBACK_SPEED_MIN && LOOPBACK_ADDRESS.test(conn.address);
   return measured !== null && isUnlimited ? Math.max(measured, link.peakSpeed) : measured;

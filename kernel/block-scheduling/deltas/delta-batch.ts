@@ -56,7 +56,7 @@ import {
   planSearches,
   recordMatches,
 } from "./block-plan.ts";
-import { isDeltaCandidate, STRIKES_MAX, isLinkFasterThanSearch } from "./delta-policy.ts";
+import { isDeltaCandidate, STRIKES_MAX, isLinkFasterThanSearch, shouldMeasureLink } from "./delta-policy.ts";
 import type { ActiveDeltas, DeltaBatch } from "./delta-state.ts";
 import { declineDeltas, requestBasis } from "./prepare-basis.ts";
 import { type IndexedBasis, recordAnchors, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
@@ -225,7 +225,13 @@ function needsFullBasis({ deltas, batch }: BatchScope): boolean {
 }
 
 /** Returns the batch to its first round, which then waits for the full basis. */
-function restartSearch({ deltas, index, batch }: BatchScope): void {
+function restartSearch(scope: BatchScope): void {
+  const { download, deltas, index, batch, view } = scope;
+  if (shouldMeasureLink(download, batch, view)) {
+    // The batch ends, so that its part of the window is free for the whole blocks while the basis is built.
+    fetchWhole(scope, batch.plans);
+    batch.plans = [];
+  }
   deltas.maySample = false;
   batch.plans = batch.plans.map(({ block }) => createBlockPlan(index, block));
   batch.isSampled = false;

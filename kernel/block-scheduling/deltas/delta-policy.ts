@@ -1,12 +1,14 @@
 /** The queries with which the scheduler decides when to use block deltas. */
+import { sizeOf } from "../../core/index/accessors.ts";
+import type { DeltaBatch } from "./delta-state.ts";
 import { MASK_WHOLE } from "../../core/wire/packets/packet-codec.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
-import type { Download, DownloadContext } from "../download-state.ts";
+import type { Download, DownloadContext, FetchingDownload } from "../download-state.ts";
 
 /** After this many refused or useless responses, a source is used only for whole blocks. */
 export const STRIKES_MAX = 3;
-/** Below this many bytes per millisecond (200 Mbit/s), a wrong decision to stop a search would cost too much. */
-const FAST_LINK_SPEED = 25_000;
+/** Below this many bytes per millisecond (100 Mbit/s), a wrong decision to stop a search would cost too much. */
+const FAST_LINK_SPEED = 12_500;
 
 /** Returns true if the source supports block deltas and has not failed at them too often. */
 export function suppliesDeltas({ deltas }: Download, holder: BlockSourceId, view: DownloadContext): boolean {
@@ -46,6 +48,27 @@ export function isLinkFasterThanSearch(
   const speed = view.linkSpeedOf(holder) ?? 0;
   return (
     speed >= FAST_LINK_SPEED &&
-    speed * (view.now - deltas.startedAt) > deltas.reusedBytes + progress.fetchedBytes
+    speed * view.compressionRatioOf(holder) * (view.now - deltas.startedAt) >
+      deltas.reusedBytes + progress.fetchedBytes
+  );
+}
+
+/**
+ * Returns true if the link should be measured with whole blocks before the full search starts. The search's own responses
+ * are small and compete with it for the CPU, so they make any link look slow. Only a large file with dense changes is worth
+ * these bytes, and only if an earlier response, such as the index, arrived fast.
+ */
+export function shouldMeasureLink(
+  { deltas, index, neighbours }: FetchingDownload,
+  { holder, plans }: DeltaBatch,
+  view: DownloadContext,
+): boolean {
+  return (
+    deltas.kind === "active" &&
+    deltas.maySample &&
+    neighbours.all.get(holder)?.isInOtherZone !== true &&
+    deltas.pieceSearch === "timed" &&
+    (view.linkSpeedOf(holder, "peak") ?? 0) >= FAST_LINK_SPEED &&
+    plans.some(({ entry }) => sizeOf(index, entry) >= view.limits.movedBytesMin)
   );
 }

@@ -93,3 +93,16 @@ test("stops searching for pieces only for a large change on a fast link without 
   expect(fetchedWith(`${measured} movedBytesMin=1`)).toBe(searched);
   expect(fetchedWith(`${fast} movedBytesMin=1 download-rate=10000000`)).toBeLessThan(2 * searched);
 });
+
+test("measures a link with one batch of whole blocks, but only if the link appears to be fast", () => {
+  const tree = "files=1 bytes=9000000";
+  const fetched = (options: string) =>
+    runUpdate(
+      `cluster 1 sampledAfterBytes=1 movedBytesMin=1 delta-batch.BATCH_BLOCKS_MAX=8 delta-batch.SAMPLED_LEFTOVERS_MAX=1 ${options}`,
+      `at 26s upload c2 /site/a #541 ${tree} to n1`,
+      `#540 ${tree}`,
+    ).fetched.get("n1") ?? NaN;
+  const extra = fetched("delta-policy.FAST_LINK_SPEED=1") - fetched("");
+  expect(extra).toBeGreaterThan(32_768);
+  expect(extra).toBeLessThanOrEqual(8 * 32_768);
+});

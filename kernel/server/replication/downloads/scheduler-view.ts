@@ -42,8 +42,10 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     supportsNonUtf8Names: () => allPeersSupportNonUtf8(node),
     supports: (holder, feature) => sourceSupports(node, holder, feature),
     compressionRatioOf: (holder) => receivedRatioOf(node.connections, connOf(node, holder)),
-    linkSpeedOf: (holder) =>
-      node.config.settings.downloadRate === null ? linkSpeedOf(node.connections, connOf(node, holder)) : null,
+    linkSpeedOf: (holder, kind) =>
+      node.config.settings.downloadRate === null
+        ? linkSpeedOf(node.connections, connOf(node, holder), kind)
+        : null,
     hasIndexMemory: () => fitsIndexBudget(node.downloads.running.values(), node.config.limits),
     waitsForCheck: (download) => mustHoldBeforeCommit(node, download),
     replacesRelease: ({ path }) => getEntry(node.catalog, path).committed?.release !== undefined,
