@@ -5,7 +5,7 @@
 /** An invalid command line, or a request that cannot be carried out. The process exits with status 64. */
 export class SimUsageError extends Error {}
 
-/** Exit statuses, documented in `docs/dev/simulator.md`. */
+/** Exit statuses, which `--help` lists. */
 export const EXIT = {
   ok: 0,
   violation: 1,
