@@ -1,7 +1,9 @@
-/** Keeps the decisions of release commands in the kernel, and the manual's table of guards equal to the kernel's. */
+/** Keeps the decisions of release commands in the kernel, and the manual's tables of guards and roles equal to the kernel's. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { GUARDS } from "../../kernel/client/deployment/guards.ts";
+import { ROLES } from "../../kernel/reconciliation/version-role.ts";
+import { tableBelow } from "../support/doc-tables.ts";
 
 test("only the adapter that runs the uploader handles its jobs", () => {
   const files = readdirSync("adapters", { recursive: true, encoding: "utf8" }).filter(
@@ -12,5 +14,18 @@ test("only the adapter that runs the uploader handles its jobs", () => {
 
 test.each(Object.keys(GUARDS.deploy))("the manual states the guard %s for every intent", (guard) => {
   const cells = Object.values(GUARDS).map((rules) => rules[guard]);
-  expect(readFileSync("docs/guarantees.md", "utf8")).toContain(`(${guard}) | ${cells.join(" | ")} |`);
+  expect(readFileSync("docs/versions.md", "utf8")).toContain(`(${guard}) | ${cells.join(" | ")} |`);
+});
+
+test("the manual states what each role inherits", () => {
+  const approvals = { none: "No", accepted: "If its key is still accepted", recorded: "Yes" };
+  const expected = Object.entries(ROLES).map(([role, { event, author, message, expiry, approval }]) => [
+    `\`${role}\``,
+    event === null ? "None" : `\`${event}\``,
+    ...[author, message, expiry].map((isInherited) => (isInherited ? "Yes" : "No")),
+    approvals[approval],
+  ]);
+  // One column covers both the author and the message.
+  const stated = tableBelow("docs/versions.md", "Roles").map(([role, , event, author, ...rest]) => [role, event, author, author, ...rest]);
+  expect(stated).toEqual(expected);
 });

@@ -1,7 +1,6 @@
 /**
- * A model of one path, as the manual describes it to a user: docs/rollouts.md, docs/reference/retain.md,
- * docs/reference/records.md and the rollbacks in docs/reference/behaviour.md. It knows builds and commands, and no
- * timestamps, image IDs or messages.
+ * A model of one path, as the manual describes it to a user: docs/versions.md, docs/reference/retain.md and
+ * docs/reference/records.md. It knows builds and commands, and no timestamps, image IDs or messages.
  */
 import { type CommandOperation, isInterruption } from "./operations.ts";
 

@@ -24,7 +24,7 @@ test.each(FILES)(
   "the downgrade steps remove exactly the keys that were added to $file",
   ({ file, keys, original }) => {
     const removal = new RegExp(`^Remove (.*) from \`${file}\``);
-    const removed = tableBelow("docs/reference/behaviour.md", "Downgrades").flatMap(([, change = ""]) =>
+    const removed = tableBelow("docs/migrate.md", "Downgrades").flatMap(([, change = ""]) =>
       codeSpansOf(removal.exec(change)?.[1]),
     );
     expect(new Set([...original.split(/\s+/), ...removed])).toEqual(new Set(keys));
