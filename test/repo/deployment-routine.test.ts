@@ -26,6 +26,12 @@ test("the manual states what each role inherits", () => {
     approvals[approval],
   ]);
   // One column covers both the author and the message.
-  const stated = tableBelow("docs/versions.md", "Roles").map(([role, , event, author, ...rest]) => [role, event, author, author, ...rest]);
+  const stated = tableBelow("docs/versions.md", "Roles").map(([role, , event, author, ...rest]) => [
+    role,
+    event,
+    author,
+    author,
+    ...rest,
+  ]);
   expect(stated).toEqual(expected);
 });
