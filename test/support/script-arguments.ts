@@ -13,18 +13,6 @@ export function reportUsageError(command: string, message: string): number {
 }
 
 /**
- * Handles the arguments of a script that takes none. Returns the exit status after `--help` or an unexpected argument,
- * or null if the script should run.
- */
-export function expectNoArguments(command: string, description: string): number | null {
-  const [first] = process.argv.slice(2);
-  if (first === undefined) return null;
-  if (first !== "--help") return reportUsageError(command, `${first}: unexpected argument`);
-  process.stdout.write(`Usage: npm run ${command}\n\n${description}\n`);
-  return 0;
-}
-
-/**
  * Parses this process's arguments. Exits after printing the help for `--help`, and with a usage error if `parse`
  * throws.
  */

@@ -11,7 +11,7 @@ import {
 import { IMAGE_NAME_BYTES_MAX } from "../../../kernel/reconciliation/image-name.ts";
 import { LISTING_ENTRIES_MAX } from "../../../kernel/core/wire/limits.ts";
 import { tableBelow } from "../../support/doc-tables.ts";
-import { readLimits } from "./extract-limits.ts";
+import { readLimits } from "../../../packaging/manual/extract-limits.ts";
 
 const REFERENCE_DOC = "docs/reference/limits.md";
 const MIB = 1024 * 1024;

@@ -1,6 +1,6 @@
 /** Tests the extraction of limits from the source code. */
 import { expect, test } from "vitest";
-import { limitsOf, printLimits, readLimits } from "./extract-limits.ts";
+import { limitsOf, printLimits, readLimits } from "../../../packaging/manual/extract-limits.ts";
 
 test("printLimits prints one Markdown table row for each limit constant", () => {
   const printed = printLimits(limitsOf("kernel/x.ts", "const WAIT_MS_MAX = 5_000; // a | b"));

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { loadAllCommands } from "../../../adapters/cli/args/command-line.ts";
 import { buildHelpModel } from "../../../adapters/cli/args/help-model.ts";
 import { readVersion } from "../../../adapters/process/package-version.ts";
-import { manualPages } from "./man-pages.ts";
+import { manualPages } from "../../../packaging/manual/man-pages.ts";
 import { COMMANDS } from "../../../adapters/cli/command-list.ts";
 
 const describeClient = await loadAllCommands();

@@ -1,9 +1,9 @@
 /** Checks that the generated sections of `docs/reference/` are up to date, and tests their Markdown formatting. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { paragraph, sentence, table } from "./markdown.ts";
-import { referencePages, withSections } from "./reference.ts";
-import { statusOverview } from "./exit-statuses.ts";
+import { paragraph, sentence, table } from "../../../packaging/manual/markdown.ts";
+import { referencePages, withSections } from "../../../packaging/manual/reference.ts";
+import { statusOverview } from "../../../packaging/manual/exit-statuses.ts";
 
 const pages = await referencePages();
 

@@ -1,7 +1,7 @@
 /** `npm run manual`: regenerates `packaging/man/`, its list in `package.json`, and the generated sections of `docs/reference/`. */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { readVersion } from "../../../adapters/process/package-version.ts";
-import { expectNoArguments } from "../../support/script-arguments.ts";
+import { readVersion } from "../../adapters/process/package-version.ts";
+import { expectNoArguments } from "./script-arguments.ts";
 import { manualPages } from "./man-pages.ts";
 import { referencePages } from "./reference.ts";
 

@@ -9,8 +9,8 @@ import {
   type RetryAdvice,
   type UPLOAD_OUTCOME_TEXTS,
   type ReasonText,
-} from "../../../adapters/client/report/reason-codes.ts";
-import { WARNING_REASONS } from "../../../adapters/client/report/warning-codes.ts";
+} from "../../adapters/client/report/reason-codes.ts";
+import { WARNING_REASONS } from "../../adapters/client/report/warning-codes.ts";
 import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
 
 type Reasons = Readonly<Record<string, ReasonText>>;

@@ -1,15 +1,10 @@
 /** The generated sections of `docs/reference/server.md`: metrics, problems, disk codes and log events. */
-import { processMetrics } from "../../../adapters/daemon/monitoring/process-metrics.ts";
-import { securityMetrics } from "../../../adapters/daemon/monitoring/security-metrics.ts";
-import { generateCertificate } from "../../../adapters/crypto/auth/self-signed-certificate.ts";
-import { PROBLEMS } from "../../../kernel/boundary/status/problem-catalog.ts";
-import { logEventSpecOf } from "../../../kernel/boundary/log-events.ts";
-import { metricsOf } from "../../../kernel/server/monitoring/status/status.ts";
-import { DISK_ERROR_EXPLANATIONS } from "../../../kernel/storage/io/error-messages.ts";
-import { createRig } from "../../unit/kernel/node-rig.ts";
-import { TEST_CLUSTER_KEY } from "../../support/rig/closed-mode.ts";
+import { PROBLEMS } from "../../kernel/boundary/status/problem-catalog.ts";
+import { logEventSpecOf } from "../../kernel/boundary/log-events.ts";
+import { DISK_ERROR_EXPLANATIONS } from "../../kernel/storage/io/error-messages.ts";
 import { LOG_EVENT_MEANINGS } from "./log-event-meanings.ts";
 import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
+import { sampleMetrics } from "./sample-metrics.ts";
 
 export async function serverSections(): Promise<Readonly<Record<string, string>>> {
   return {
@@ -23,19 +18,8 @@ export async function serverSections(): Promise<Readonly<Record<string, string>>
   };
 }
 
-/**
- * Metrics have no static table, so this function reads them from a server in a closed cluster, which exports all of
- * them.
- */
 async function metricRows(): Promise<readonly MarkdownRow[]> {
-  const metrics = [
-    ...metricsOf(createRig().node),
-    ...securityMetrics(
-      { mode: "closed", keys: [TEST_CLUSTER_KEY], certificate: await generateCertificate(TEST_CLUSTER_KEY) },
-      null,
-    ),
-    ...processMetrics("1"),
-  ];
+  const metrics = await sampleMetrics();
   return metrics.map(({ name, type, help, samples }) => {
     const labels = new Set(samples.flatMap((sample) => Object.keys(sample.labels)));
     return [code(name), type, [...labels].map(code).join(", "), sentence(help)];

@@ -3,13 +3,13 @@
  *
  * No man page text is written by hand, so the pages cannot disagree with `--help`.
  */
-import { loadAllCommands } from "../../../adapters/cli/args/command-line.ts";
+import { loadAllCommands } from "../../adapters/cli/args/command-line.ts";
 import {
   type OptionModel,
   type CommandModel,
   buildHelpModel,
-} from "../../../adapters/cli/args/help-model.ts";
-import { defineServerCommand } from "../../../adapters/daemon/config/command-line/server-options.ts";
+} from "../../adapters/cli/args/help-model.ts";
+import { defineServerCommand } from "../../adapters/daemon/config/command-line/server-options.ts";
 
 const describeClient = await loadAllCommands();
 

@@ -1,5 +1,5 @@
 /** `npm run limits`: prints every limit in the source code as a Markdown table. */
-import { expectNoArguments } from "../../support/script-arguments.ts";
+import { expectNoArguments } from "./script-arguments.ts";
 import { printLimits, readLimits } from "./extract-limits.ts";
 
 const status = expectNoArguments(

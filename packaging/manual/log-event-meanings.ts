@@ -1,5 +1,5 @@
 /** The meaning of each log event, for `docs/reference/server.md`. A new event does not compile until it is described here. */
-import type { LogEvent } from "../../../kernel/boundary/log-events.ts";
+import type { LogEvent } from "../../kernel/boundary/log-events.ts";
 
 export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   starting: "The process has started. `node` is the Node.js version.",

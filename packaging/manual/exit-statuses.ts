@@ -7,7 +7,7 @@ import {
   type StatusDescriptions,
   statusRows,
   SYSEXIT,
-} from "../../../adapters/cli/session/exit-status.ts";
+} from "../../adapters/cli/session/exit-status.ts";
 import { table } from "./markdown.ts";
 
 const BY_REASON = "Depends on `reason`";
