@@ -6,11 +6,7 @@ import { loadCommand } from "../../adapters/cli/command-list.ts";
 import { statusRows } from "../../adapters/cli/session/exit-status.ts";
 import { loadAllCommands } from "../../adapters/cli/args/command-line.ts";
 import type { CommandHelp } from "../../adapters/cli/args/help.ts";
-import {
-  type OptionModel,
-  type CommandModel,
-  buildHelpModel,
-} from "../../adapters/cli/args/help-model.ts";
+import { type OptionModel, type CommandModel, buildHelpModel } from "../../adapters/cli/args/help-model.ts";
 import { defineServerCommand } from "../../adapters/daemon/config/command-line/server-options.ts";
 import { readVersion } from "../../adapters/process/package-version.ts";
 import { blocks, code, paragraph, sentence, table } from "./markdown.ts";

@@ -4,11 +4,7 @@
  * No man page text is written by hand, so the pages cannot disagree with `--help`.
  */
 import { loadAllCommands } from "../../adapters/cli/args/command-line.ts";
-import {
-  type OptionModel,
-  type CommandModel,
-  buildHelpModel,
-} from "../../adapters/cli/args/help-model.ts";
+import { type OptionModel, type CommandModel, buildHelpModel } from "../../adapters/cli/args/help-model.ts";
 import { defineServerCommand } from "../../adapters/daemon/config/command-line/server-options.ts";
 
 const describeClient = await loadAllCommands();

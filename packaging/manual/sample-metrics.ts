@@ -3,7 +3,12 @@ import { clusterKeyOf } from "../../adapters/crypto/auth/cluster-key.ts";
 import { generateCertificate } from "../../adapters/crypto/auth/self-signed-certificate.ts";
 import { processMetrics } from "../../adapters/daemon/monitoring/process-metrics.ts";
 import { securityMetrics } from "../../adapters/daemon/monitoring/security-metrics.ts";
-import { type Config, DEFAULT_LIMITS, DEFAULT_SETTINGS, directoryConfig } from "../../kernel/boundary/config.ts";
+import {
+  type Config,
+  DEFAULT_LIMITS,
+  DEFAULT_SETTINGS,
+  directoryConfig,
+} from "../../kernel/boundary/config.ts";
 import { OPEN_SECURITY } from "../../kernel/boundary/security-mode.ts";
 import { FEATURES } from "../../kernel/core/features/feature.ts";
 import type { MachineId, MonoMs, UnixMs } from "../../kernel/core/model/ids.ts";

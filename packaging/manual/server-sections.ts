@@ -6,6 +6,11 @@ import { LOG_EVENT_MEANINGS } from "./log-event-meanings.ts";
 import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
 import { sampleMetrics } from "./sample-metrics.ts";
 
+/** The labels of the metrics for which an idle server has no sample. */
+const UNSAMPLED_LABELS: Readonly<Record<string, readonly string[]>> = {
+  ciruela_available_voters: ["directory"],
+};
+
 export async function serverSections(): Promise<Readonly<Record<string, string>>> {
   return {
     metrics: table(["Metric", "Type", "Labels", "Meaning"], await metricRows()),
@@ -21,7 +26,7 @@ export async function serverSections(): Promise<Readonly<Record<string, string>>
 async function metricRows(): Promise<readonly MarkdownRow[]> {
   const metrics = await sampleMetrics();
   return metrics.map(({ name, type, help, samples }) => {
-    const labels = new Set(samples.flatMap((sample) => Object.keys(sample.labels)));
+    const labels = new Set(UNSAMPLED_LABELS[name] ?? samples.flatMap((sample) => Object.keys(sample.labels)));
     return [code(name), type, [...labels].map(code).join(", "), sentence(help)];
   });
 }
@@ -39,7 +44,9 @@ function remedyRows(
 function logEventRow([event, meaning]: readonly [string, string]): MarkdownRow {
   const row = logEventSpecOf(event);
   if (row === null) throw new Error(`${event} is not a log event`);
-  const fields = [...row.members.map(code), ...(row.optional ?? []).map((name) => `[${code(name)}]`)];
+  // The logger renames an event's own `time`, because every line already has that field.
+  const required = row.members.map((name) => (name === "time" ? "time_" : name));
+  const fields = [...required.map(code), ...(row.optional ?? []).map((name) => `[${code(name)}]`)];
   const peerLevel = row.levelOfPeers === undefined ? "" : ` (${row.levelOfPeers} if \`peer\` is set)`;
   return [code(event), `${row.level}${peerLevel}`, fields.join(", "), meaning];
 }
