@@ -13,6 +13,11 @@ export function code(text: string): string {
   return `\`${text}\``;
 }
 
+/** Links to the section of a client command from within `docs/reference/cli.md`. */
+export function commandLink(name: string): string {
+  return `[${code(name)}](#ciruela-${name})`;
+}
+
 /**
  * Turns a fragment of program text into a sentence. Options become code spans, names of pages become links, and other Markdown
  * syntax is escaped.

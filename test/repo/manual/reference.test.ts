@@ -3,7 +3,9 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { paragraph, sentence, table } from "../../../packaging/manual/markdown.ts";
 import { referencePages, withSections } from "../../../packaging/manual/reference.ts";
-import { statusOverview } from "../../../packaging/manual/exit-statuses.ts";
+import { findSharedOptions, optionBlocks } from "../../../packaging/manual/option-tables.ts";
+import { DEFAULT_STATUSES } from "../../../adapters/cli/session/exit-status.ts";
+import { statusList, statusOverview } from "../../../packaging/manual/exit-statuses.ts";
 
 const pages = await referencePages();
 
@@ -35,6 +37,30 @@ test("the manual generator rejects a page with a missing, unknown or repeated se
 
 test("the manual generator throws when an exit status has no description in its overview table", () => {
   expect(() => statusOverview([{ 42: "new" }])).toThrow("exit status 42 is missing");
+});
+
+test("the manual generator names every exit status of a command, and describes only the new ones", () => {
+  const statuses = { ...DEFAULT_STATUSES, 0: "done", 65: "invalid", 66: "absent", 74: "disk full" };
+  expect(statusList(statuses, [["ls", { 0: "listed", 65: "invalid", 66: "absent" }]]).split("\n")).toEqual([
+    "Exit statuses, besides [64, 69, 70, 77, 78, 129, 130, 143](#exit-statuses):",
+    "",
+    "- 0: Done.",
+    "- 65, 66: As for [`ls`](#ciruela-ls).",
+    "- 74: Disk full.",
+  ]);
+});
+
+test("the manual generator keeps a command's own meaning or default of a shared option", () => {
+  const usual = { short: null, long: "--wait", form: null, value: null, about: "wait", defaultText: "1s" };
+  const slow = { ...usual, defaultText: "1h" };
+  const other = { ...usual, about: "sleep" };
+  const shared = findSharedOptions([other, slow, slow, usual, usual, usual, { ...usual, long: "--once" }]);
+  expect(shared).toEqual([usual]);
+  expect([usual, slow, other].flatMap((option) => optionBlocks([option], shared))).toEqual([
+    "[Shared options](#shared-options): `--wait`.",
+    "[Shared options](#shared-options): `--wait` (default: 1h).",
+    expect.stringContaining("| `--wait` | Sleep. Default: 1s. |"),
+  ]);
 });
 
 test.each([
