@@ -30,14 +30,35 @@ function firstColumn(page: string, heading: string): readonly string[] {
   return tableBelow(page, heading).flatMap(([names]) => codeSpansOf(names));
 }
 
-/** The documented fields and their types, in the notation of `json/json-schema.ts`. */
-function documentedFields(heading: string): FieldTypes {
+function sectionOf(heading: string): string {
+  return objectSections.find((text) => text.startsWith(`${heading}\n`)) ?? "";
+}
+
+/** The fields in the table below a heading, and their types, in the notation of `json-schema.ts`. */
+function tabulatedFields(heading: string): FieldTypes {
   const fields = tableBelow(JSON_PAGE, heading).flatMap(([names, type = ""]) =>
     codeSpansOf(names).map((name) =>
       type.endsWith(", optional") ? [`${name}?`, type.replace(", optional", "")] : [name, type],
     ),
   );
   return Object.fromEntries(fields) as FieldTypes;
+}
+
+const sharedTypes = tabulatedFields("Shared fields");
+
+/** The shared fields that an object's section names, and the fields in its own table. */
+function documentedFields(heading: string): FieldTypes {
+  const section = sectionOf(heading);
+  const list = section.split("\n\n").find((text) => text.includes("(#shared-fields)")) ?? "";
+  const shared = Array.from(list.matchAll(/`(\w+)`( \(nullable\))?/g), (match) => {
+    const [, name = "", nullable] = match;
+    const isOptional = list.slice(0, match.index).includes("Optional");
+    return [isOptional ? `${name}?` : name, `${sharedTypes[name]}${nullable ? " or null" : ""}`] as const;
+  });
+  return {
+    ...Object.fromEntries(shared),
+    ...(section.includes("\n| Field |") ? tabulatedFields(heading) : {}),
+  };
 }
 
 test("the reference documents every object that --json prints, with the correct fields and types", () => {
@@ -71,7 +92,7 @@ function findFieldMismatches(value: object, table: FieldTypes, name: string): re
 test.each(Object.entries<FieldTypes>(JSON_SCHEMAS))(
   "the reference's example of the JSON object %s has exactly the fields in its schema",
   (name, table) => {
-    const section = objectSections.find((text) => text.startsWith(`${headingOf(name)}\n`)) ?? "";
+    const section = sectionOf(headingOf(name));
     const [, line = ""] = /```json\n(.*)\n```/.exec(section) ?? [];
     const { type, ...fields } = JSON.parse(line) as { readonly type: string };
     expect(type).toBe(name.split(" ")[0]);
