@@ -2,7 +2,7 @@
  * Generates the sections of `docs/reference/cli.md` on commands, options and exit statuses from the tables that
  * `--help` uses.
  */
-import { loadCommand } from "../../adapters/cli/command-list.ts";
+import { type COMMANDS, loadCommand } from "../../adapters/cli/command-list.ts";
 import { loadAllCommands } from "../../adapters/cli/args/command-line.ts";
 import type { CommandHelp } from "../../adapters/cli/args/help.ts";
 import { type OptionModel, type CommandModel, buildHelpModel } from "../../adapters/cli/args/help-model.ts";
@@ -14,6 +14,15 @@ import { findSharedOptions, optionBlocks, optionsOf, optionTable } from "./optio
 
 /** The usage of most commands, which the page states once. */
 const COMMON_USAGE = "[options] [--] [HOST...]";
+
+/** The help of these commands only summarises other pages, so the reference links to those instead of repeating its remarks. */
+const EXPLAINED_IN: Readonly<Partial<Record<string, string>>> = {
+  approve:
+    "[Require a second person](../teams.md#require-a-second-person) and [Policies](records.md#policies)",
+  doctor: "[Doctor](doctor.md)",
+  mount: "[Mounting a path](../mount.md). `discard` also switches the mount to the newest version",
+  voters: "[Voters](voters.md#commands)",
+} satisfies Partial<Record<keyof typeof COMMANDS, string>>;
 
 type DocumentedCommand = CommandModel & { readonly help: CommandHelp };
 
@@ -50,6 +59,7 @@ function commandSection(
   shared: readonly OptionModel[],
 ): string {
   const { examples, remarks = [], statuses } = command.help;
+  const pages = EXPLAINED_IN[command.name];
   const notes = remarks.map((remark) => {
     const first = earlier.find(({ help }) => help.remarks?.includes(remark));
     return first === undefined
@@ -59,7 +69,7 @@ function commandSection(
   return blocks([
     ...introduction("ciruela", command),
     ["```sh", ...examples, "```"].join("\n"),
-    ...new Set(notes),
+    ...(pages === undefined ? new Set(notes) : [`See ${pages}.`]),
     ...optionBlocks(optionsOf(command), shared),
     statusList(
       statuses,
