@@ -19,8 +19,11 @@ const COMMON_USAGE = "[options] [--] [HOST...]";
 const EXPLAINED_IN: Readonly<Partial<Record<string, string>>> = {
   approve:
     "[Require a second person](../teams.md#require-a-second-person) and [Policies](records.md#policies)",
+  delete: "[Deletion](../versions.md#deletion)",
   doctor: "[Doctor](doctor.md)",
   mount: "[Mounting a path](../mount.md). `discard` also switches the mount to the newest version",
+  release: "[Stop and retry](../versions.md#stop-and-retry)",
+  rollback: "[Rollbacks](../versions.md#rollbacks)",
   voters: "[Voters](voters.md#commands)",
 } satisfies Partial<Record<keyof typeof COMMANDS, string>>;
 
