@@ -8,7 +8,7 @@ import type { CommandHelp } from "../../adapters/cli/args/help.ts";
 import { type OptionModel, type CommandModel, buildHelpModel } from "../../adapters/cli/args/help-model.ts";
 import { defineServerCommand } from "../../adapters/daemon/config/command-line/server-options.ts";
 import { readVersion } from "../../adapters/process/package-version.ts";
-import { blocks, code, commandLink, paragraph, sentence, table } from "./markdown.ts";
+import { blocks, code, commandLink, paragraph, sentence } from "./markdown.ts";
 import { statusList, statusOverview } from "./exit-statuses.ts";
 import { findSharedOptions, optionBlocks, optionsOf, optionTable } from "./option-tables.ts";
 
@@ -21,9 +21,11 @@ const EXPLAINED_IN: Readonly<Partial<Record<string, string>>> = {
     "[Require a second person](../teams.md#require-a-second-person) and [Policies](records.md#policies)",
   delete: "[Deletion](../versions.md#deletion)",
   doctor: "[Doctor](doctor.md)",
+  init: "[Project file](project-file.md), and the [assets that it recognises](../web-application.md#set-it-up)",
   mount: "[Mounting a path](../mount.md). `discard` also switches the mount to the newest version",
   release: "[Stop and retry](../versions.md#stop-and-retry)",
   rollback: "[Rollbacks](../versions.md#rollbacks)",
+  sync: "[Deploying](../deploy.md). OLD_ID is a full image ID, and makes the upload a [conditional change](../guarantees.md#conditional-changes)",
   voters: "[Voters](voters.md#commands)",
 } satisfies Partial<Record<keyof typeof COMMANDS, string>>;
 
@@ -38,10 +40,7 @@ export async function commandSections(): Promise<Readonly<Record<string, string>
   );
   const shared = findSharedOptions(commands.flatMap(optionsOf));
   return {
-    "command list": table(
-      ["Command", "Purpose"],
-      client.commands.map(({ name, about }) => [commandLink(name), sentence(about)]),
-    ),
+    "command list": paragraph(`Commands: ${commands.map(({ name }) => commandLink(name)).join(", ")}.`),
     "exit statuses": statusOverview(commands.map(({ help }) => help.statuses)),
     "global options": optionTable(client.options),
     "shared options": optionTable(shared),

@@ -1,4 +1,5 @@
 /** Generates the sections of `docs/reference/reasons.md` from the tables of explanations that the client prints. */
+import { isDeepStrictEqual } from "node:util";
 import {
   CHANGE_REASONS,
   COMMAND_REASONS,
@@ -11,7 +12,8 @@ import {
   type ReasonText,
 } from "../../adapters/client/report/reason-codes.ts";
 import { WARNING_REASONS } from "../../adapters/client/report/warning-codes.ts";
-import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
+import type { DISK_ERROR_EXPLANATIONS } from "../../kernel/storage/io/error-messages.ts";
+import { blocks, code, type MarkdownRow, paragraph, sentence, table } from "./markdown.ts";
 
 type Reasons = Readonly<Record<string, ReasonText>>;
 type Outcome = keyof typeof UPLOAD_OUTCOME_TEXTS | "unfinished";
@@ -44,13 +46,33 @@ const OUTCOMES: Readonly<Record<Outcome, string>> = {
   unfinished: "The command exited before the upload finished.",
 };
 
+/** Rejections that only pass on a disk code, which the server reference explains in more detail. */
+const DISK_REJECTIONS: readonly (keyof typeof UPLOAD_REASONS & keyof typeof DISK_ERROR_EXPLANATIONS)[] = [
+  "images_of_other_levels",
+  "index_conflict",
+  "index_name_too_long",
+  "io",
+  "is_a_link",
+  "not_a_directory",
+  "not_permitted",
+  "other_device",
+  "read_only",
+  "stage_incomplete",
+  "stage_unsynced",
+  "too_many_open",
+];
+
 export function reasonSections(): Readonly<Record<string, string>> {
   return {
-    "server rejections": errorTable(UPLOAD_REASONS),
+    "server rejections": errorTableExcept(
+      UPLOAD_REASONS,
+      DISK_REJECTIONS,
+      "[disk codes](server.md#disk-codes), which a retry does not fix",
+    ),
     "source errors": errorTable(SOURCE_REASONS),
     "read errors": errorTable(READ_REASONS),
-    "patch errors": errorTable(CHANGE_REASONS),
-    "voter errors": errorTable(VOTERS_REASONS),
+    "patch errors": errorTableExceptReads(CHANGE_REASONS),
+    "voter errors": errorTableExceptReads(VOTERS_REASONS),
     "command errors": errorTable(COMMAND_REASONS),
     warnings: table(
       ["Code", "Meaning", "What to do"],
@@ -71,6 +93,26 @@ function errorTable(reasons: Reasons): string {
   return table(
     ["Code", "Meaning", "What to do", "Retry?"],
     Object.entries(reasons).map((entry) => [...explanationRow(entry), retry(entry[1][2])]),
+  );
+}
+
+/** Names the codes in `omitted` below the table, with the link `home` to their explanations. */
+function errorTableExcept(reasons: Reasons, omitted: readonly string[], home: string): string {
+  const own = Object.fromEntries(Object.entries(reasons).filter(([name]) => !omitted.includes(name)));
+  return blocks([
+    errorTable(own),
+    paragraph(`The other codes are ${home}: ${omitted.map(code).join(", ")}.`),
+  ]);
+}
+
+function errorTableExceptReads(reasons: Reasons): string {
+  const repeated = Object.entries<ReasonText>(READ_REASONS).filter(([name, text]) =>
+    isDeepStrictEqual(reasons[name], text),
+  );
+  return errorTableExcept(
+    reasons,
+    repeated.map(([name]) => name),
+    "[read errors](#read-errors)",
   );
 }
 
