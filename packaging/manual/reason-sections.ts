@@ -47,7 +47,7 @@ const OUTCOMES: Readonly<Record<Outcome, string>> = {
 };
 
 /** Rejections that only pass on a disk code, which the server reference explains in more detail. */
-const DISK_REJECTIONS: readonly (keyof typeof UPLOAD_REASONS & keyof typeof DISK_ERROR_EXPLANATIONS)[] = [
+const DISK_REJECTIONS: readonly (keyof typeof DISK_ERROR_EXPLANATIONS)[] = [
   "images_of_other_levels",
   "index_conflict",
   "index_name_too_long",
