@@ -3,11 +3,14 @@ import { EXIT } from "../../command-spec.ts";
 import { createBundle } from "../../workers/bundle.ts";
 import { createSimWorkerPool, type SimWorkerPool, WorkerExitedError } from "../../workers/pool.ts";
 import { createMutantSwitches } from "../mutant-switching.ts";
+import type { FixedScript } from "./check-lists.ts";
 import type { Sample } from "./draw-sample.ts";
 import { ACTIVE_VARIABLE, type Hits } from "./switches.ts";
 
 export type SeedTask = {
   readonly seed: number;
+  /** If present, this script runs instead of the one that the seed generates. */
+  readonly script?: FixedScript | undefined;
   readonly active: readonly number[];
   /** The active mutants that act while the kernel loads. They need a process that starts with them. */
   readonly activeAtLoad: readonly number[];

@@ -46,7 +46,7 @@ const HANG_ALLOWANCE_SECONDS = 15;
 
 export async function runBaselines({ seeds, jobs, run }: SeedTrialOptions): Promise<readonly Baseline[]> {
   const baselines: Baseline[] = [];
-  const progress = startProgress(seeds.length, process.stderr, "seeds run without mutants");
+  const progress = startProgress(seeds.length, process.stderr, "simulations run without mutants");
   await forEachInParallel(seeds, jobs, async (seed) => {
     const outcome = await run({
       seed,

@@ -1,5 +1,5 @@
 /**
- * Runs unit tests against the sampled mutants that seeds did not kill, in an instrumented copy of the sources.
+ * Runs test files against the sampled mutants that seeds or scripts did not kill, in an instrumented copy of the sources.
  *
  * One pass without mutants records the hits of each test file. A mutant then runs only the files that passed and in
  * which it acts: first alone, with the files that mirror its source file, and then together with the other survivors.
