@@ -101,6 +101,7 @@ const OWNERS: Readonly<Record<string, string>> = {
   runtime: "dispatch",
   scrub: "scrub",
   serving: "serving",
+  space: "space",
   stalls: "stalls",
 };
 const WRITE = new RegExp(

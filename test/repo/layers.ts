@@ -52,11 +52,12 @@ const SERVER_MODULES = [
   "records/",
   "replication/receipts/",
   "maintenance/gc/",
+  "releases/history/",
+  "maintenance/space/",
   "maintenance/scrub/",
   "releases/hooks/",
   "monitoring/outdated-paths.ts",
   "replication/serving/",
-  "releases/history/",
   "replication/downloads/",
   "replication/admission/",
   "replication/votes/",
@@ -83,22 +84,8 @@ const UPWARD: Readonly<Record<string, readonly string[]>> = {
     "replication/admission/upload-outcome.ts",
     "replication/downloads/downloads.ts",
   ],
-  "releases/history/eviction.ts": ["maintenance/gc/space-reservations.ts"],
-  "releases/history/retained-versions.ts": [
-    "maintenance/gc/free-space-monitor.ts",
-    "maintenance/scrub/presence-check.ts",
-  ],
-  "releases/hooks/persistent-state.ts": ["releases/canary/canary.ts", "replication/receipts/receipts.ts"],
-  "replication/admission/admission.ts": [
-    "releases/canary/canary.ts",
-    "replication/serving/handle-requests.ts",
-  ],
+  "replication/admission/admission.ts": ["releases/canary/canary.ts"],
   "replication/downloads/downloads.ts": ["releases/hooks/check-hook.ts"],
-  "replication/downloads/retry-backoff.ts": [
-    "maintenance/gc/space-reservations.ts",
-    "monitoring/problems/image-problems.ts",
-    "releases/hooks/settings-reload.ts",
-  ],
 };
 
 /** The exceptions to the order of the server's modules, as paths from the repository root. */

@@ -18,7 +18,7 @@ import {
 } from "../replication/downloads/downloads.ts";
 import { responsePolicyOf } from "../replication/downloads/response-policy.ts";
 import { trackOrphanedDownloads } from "../replication/downloads/orphaned-downloads.ts";
-import { handleRequest } from "../replication/serving/handle-requests.ts";
+import { handleRequest } from "./handle-requests.ts";
 import { closeWatchSession } from "../replication/serving/push-versions.ts";
 import { invalidatePeerVersions } from "../cluster/membership/version-detection.ts";
 import { handleLegacyPushResponse } from "../cluster/membership/legacy-push.ts";

@@ -46,6 +46,7 @@ import {
   parentOf,
 } from "../../core/model/ids.ts";
 import { recordPresence } from "../cluster/membership/departures.ts";
+import { hasPendingHook, hookReportOf } from "../state/releases/hooks.ts";
 import { mayBeAwaited, clientsServing } from "../state/replication/receipts.ts";
 import { isInBulkMode } from "../state/replication/bulk-mode.ts";
 import { ownDigest } from "../replication/anti-entropy/digests.ts";
@@ -65,7 +66,6 @@ import { requestIdentity, handleOwnIdDatagram } from "../cluster/membership/veri
 import { deletedImages, trackLegacyDownload } from "../cluster/membership/legacy-downloads.ts";
 import { handleMachineMoved } from "../cluster/membership/duplicate-ids.ts";
 import { handleCanaryMessage } from "../releases/canary/canary.ts";
-import { hasPendingHook, hookReportOf } from "../releases/hooks/persistent-state.ts";
 import { completeMessageOf } from "../releases/hooks/report-results.ts";
 import { hasSupplyingClient } from "../replication/downloads/unavailable-blocks.ts";
 import {

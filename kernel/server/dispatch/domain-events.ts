@@ -36,7 +36,8 @@ import {
   recordUncertainCommit,
 } from "../state/maintenance/gc.ts";
 import type { DirectoryConfig } from "../../boundary/config.ts";
-import { startRetryBackoff, clearRetryBackoffs } from "../replication/downloads/retry-backoff.ts";
+import { hasPendingHook } from "../state/releases/hooks.ts";
+import { startRetryBackoff, clearRetryBackoffs } from "../state/replication/retry-backoff.ts";
 import { endDownload, prioritiseDownloads } from "../state/replication/downloads.ts";
 import { endSubscriptions } from "../replication/downloads/subscriptions.ts";
 import { commitStatusOf, type Download, downloadLocationOf } from "../../block-scheduling/download-state.ts";
@@ -58,7 +59,6 @@ import {
   cancelCheckHook,
   cancelDirectoryHooks,
   discardHookReport,
-  hasPendingHook,
 } from "../releases/hooks/persistent-state.ts";
 import { completeMessageOf } from "../releases/hooks/report-results.ts";
 import { updateHookProblem } from "../releases/hooks/report-failures.ts";

@@ -19,6 +19,7 @@ import { handleRecoveryResult, handleRestoreResult } from "../maintenance/direct
 import { handleStartupCheck } from "../maintenance/directories/clear-startup-problems.ts";
 import { createDirectoriesState } from "../state/maintenance/directories.ts";
 import { dispatchDownloadDiskResult } from "../replication/downloads/downloads.ts";
+import { createSpaceState } from "../state/maintenance/space.ts";
 import { createDownloadsState, findDownloadByStage } from "../state/replication/downloads.ts";
 import { createGossip, setSealOverhead, scheduleRoundNow } from "../../gossip/state.ts";
 import { handleReclaimEstimate } from "../releases/history/eviction.ts";
@@ -67,7 +68,7 @@ import {
 } from "../cluster/membership/version-detection.ts";
 import { handleIdentityPage } from "../cluster/membership/verify-machine-id.ts";
 import { saveOnShutdown } from "../maintenance/gc/save-counters-and-clock.ts";
-import { serveQueuedRequests } from "../replication/serving/handle-requests.ts";
+import { serveQueuedRequests } from "./handle-requests.ts";
 import {
   handleDirectoryScan,
   scanNextDirectory,
@@ -84,9 +85,9 @@ import {
 } from "../cluster/membership/failure-detector.ts";
 import { recordIncarnation } from "../cluster/membership/duplicate-ids.ts";
 import { sendPendingSubscriptions, announceNewBlocks } from "../replication/downloads/subscriptions.ts";
-import { recomputeReservations } from "../maintenance/gc/space-reservations.ts";
-import { detectReplacedRoots, handleSpaceMeasurement } from "../maintenance/gc/free-space-monitor.ts";
-import { reportWriteFailures } from "../maintenance/gc/write-failures.ts";
+import { recomputeReservations } from "../maintenance/space/space-reservations.ts";
+import { detectReplacedRoots, handleSpaceMeasurement } from "../maintenance/space/free-space-monitor.ts";
+import { reportWriteFailures } from "../maintenance/space/write-failures.ts";
 import { createHistoryState } from "../state/releases/history.ts";
 import { setProblemAndRelog, logProblemChanges } from "../monitoring/problems/logging.ts";
 import { keyedPrng, nextUint32 } from "../../core/base/prng.ts";
@@ -175,6 +176,7 @@ export function createNode(config: Config, seed: string, now: Now): NodeState {
     scrub: createScrubState(now.mono, limits.scrubAfterMs),
     presence: createPresenceState(now),
     gc: createGcState(now, limits),
+    space: createSpaceState(now),
     history: createHistoryState(),
     directories: createDirectoriesState(config.directories),
     problems: createProblemsState(),

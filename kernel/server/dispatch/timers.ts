@@ -31,7 +31,7 @@ import { gossipStorageFailures } from "../replication/downloads/storage-failures
 import { gossipPayloadOf } from "./datagrams.ts";
 import { checkDuplicateIds } from "../cluster/membership/duplicate-ids.ts";
 import { savePeriodically } from "../maintenance/gc/save-counters-and-clock.ts";
-import { closeStuckConnections } from "../replication/serving/handle-requests.ts";
+import { closeStuckConnections } from "./handle-requests.ts";
 import { sendWatchHeartbeats } from "../replication/serving/push-versions.ts";
 import { checkKeyNames, isScanning, rescanPartlyRead } from "../maintenance/directories/reload.ts";
 import { pacingWakeAt } from "../replication/downloads/bandwidth-limits.ts";

@@ -2,6 +2,7 @@
  * The complete state of a server, with one part per module. Any module may read any part, but only the owning module
  * may modify it.
  */
+import type { SpaceState } from "./maintenance/space.ts";
 import type { CanaryState } from "./releases/canary.ts";
 import type { Catalog, PendingUpload } from "../../reconciliation/catalog.ts";
 import type { GcState, GcOperation } from "./maintenance/gc.ts";
@@ -60,6 +61,7 @@ export type NodeState = {
   readonly scrub: ScrubState;
   readonly presence: PresenceState;
   readonly gc: GcState;
+  readonly space: SpaceState;
   readonly history: HistoryState;
   readonly directories: DirectoriesState;
   readonly problems: ProblemsState;

@@ -1,5 +1,5 @@
 /**
- * Computes the disk space that a stage still needs. The storage routine and the space accounting (`gc/space-reservations.ts`)
+ * Computes the disk space that a stage still needs. The storage routine and the space accounting (`space/space-reservations.ts`)
  * must agree, so both use this module.
  */
 import { KIND_DIRECTORY, type PackedIndex } from "../../core/index/packed.ts";

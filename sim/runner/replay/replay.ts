@@ -118,12 +118,20 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   };
   const fresh = createNode(config, "", now);
   const view = { ...fresh.gossip.view, ...node.gossip.view };
-  const gc = { ...node.gc, space: upgradeSpace({ ...fresh.gc.space, ...node.gc.space }) };
+  // Earlier releases kept the space accounting in `gc`.
+  const {
+    space: old,
+    fullRoots = new Set(),
+    identities = new Map(),
+    ...gc
+  } = node.gc as Record<string, unknown>;
+  const moved: object = { ...(old as object), fullRoots, identities };
+  const space = node.space ?? upgradeSpace({ ...fresh.space, ...moved });
   for (const download of [...node.downloads.running.values(), ...node.downloads.early.values()])
     upgradeDownload(download, now);
   for (const conn of node.connections.conns.values())
     Object.assign(conn, { ...CONNECTION_DEFAULTS, ...(conn as object) });
-  const restored = { ...node, config, gc, gossip: { ...node.gossip, view } };
+  const restored = { ...node, config, gc, space, gossip: { ...node.gossip, view } };
   return withDefaults(fresh, restored) as NodeState;
 }
 
@@ -140,7 +148,7 @@ function upgradeDownload(download: Record<string, unknown>, now: Now): void {
   }
 }
 
-type SpaceAccounting = NodeState["gc"]["space"] & { readonly chargedBytes?: Map<string, number> };
+type SpaceAccounting = NodeState["space"] & { readonly chargedBytes?: Map<string, number> };
 
 /** Converts the space accounting of releases that reserved only bytes. */
 function upgradeSpace({ chargedBytes, ...space }: SpaceAccounting): SpaceAccounting {

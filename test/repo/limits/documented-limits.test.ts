@@ -54,7 +54,7 @@ test.each([
     "Servers",
     "Free space kept in reserve",
     formatNumber(
-      valueOf("RESERVE_BYTES_MAX", "kernel/server/maintenance/gc/free-space-monitor.ts") / MIB,
+      valueOf("RESERVE_BYTES_MAX", "kernel/server/maintenance/space/free-space-monitor.ts") / MIB,
       "MiB",
     ),
   ],

@@ -22,9 +22,9 @@ import {
 } from "../../records/removal-rules.ts";
 import { canaryOf, recordCanaryFailure } from "../../releases/canary/commit-gate.ts";
 import { dropRetainedVersions } from "../../releases/history/retained-versions.ts";
-import { hasPendingHook } from "../../releases/hooks/persistent-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { retainedAt } from "../../state/releases/history.ts";
+import { hasPendingHook } from "../../state/releases/hooks.ts";
 import { logAt } from "../../state/replication/records.ts";
 import { isOnUnmountedVolume } from "../scrub/unmounted-volumes.ts";
 import { startRemovalNow } from "./retention.ts";

@@ -21,7 +21,7 @@ import type { FileName, RootName } from "../../../storage/io/syscall-types.ts";
 import { foreignTreeProblem, type StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { type DISK_ERROR_EXPLANATIONS, describeDiskError } from "../../../storage/io/error-messages.ts";
-import { setRetryBackoff } from "../../replication/downloads/retry-backoff.ts";
+import { setRetryBackoff } from "../../state/replication/retry-backoff.ts";
 import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
 import { clearExpiringProblem, reportExpiringProblem } from "./expiring-problems.ts";
 import type { NodeState } from "../../state/node-state.ts";

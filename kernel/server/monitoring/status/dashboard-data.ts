@@ -77,10 +77,8 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
  * Free space on the fullest disk of the base directories, or null before the first measurement. It is rounded, because every change of
  * an overview is sent to the browsers again.
  */
-function leastFreeBytes({ gc }: NodeState): number | null {
-  const disks = [...gc.space.volumes.values()].filter(
-    ({ root, totalBytes }) => root !== null && totalBytes > 0,
-  );
+function leastFreeBytes({ space }: NodeState): number | null {
+  const disks = [...space.volumes.values()].filter(({ root, totalBytes }) => root !== null && totalBytes > 0);
   if (disks.length === 0) return null;
   return Number(Math.min(...disks.map(({ freeBytes }) => freeBytes)).toPrecision(FREE_BYTES_DIGITS));
 }

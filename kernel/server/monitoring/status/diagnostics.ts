@@ -15,7 +15,7 @@ import type { PublicKey } from "../../../signatures/public-key.ts";
 import { lastSeenAtAddress } from "../../../gossip/peer-table.ts";
 import { uploadersOf } from "../../cluster/auth/read-authorisation.ts";
 import { addressesOfServers } from "../../cluster/membership/roster.ts";
-import { isBelowReserve } from "../../maintenance/gc/free-space-monitor.ts";
+import { isBelowReserve } from "../../maintenance/space/free-space-monitor.ts";
 import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
 import { authorisedKeysFor, everAcceptedKeysOf } from "../../cluster/auth/authorised-keys.ts";
 import { isActiveVoter } from "../../replication/votes/register.ts";
@@ -48,7 +48,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
   const { key, root, appendOnly, numLevels, autoClean, keepMin, keepMax, keepRecentMs } = directory;
   const { settings } = node.config;
   const own = settingsOf(settings, key);
-  const { volumes } = node.gc.space;
+  const { volumes } = node.space;
   const volume = volumes.get(root);
   const deployKeys = new Set(uploadersOf(node, directory));
   const retiredKeys = everAcceptedKeysOf(node, directory).filter((each) => !deployKeys.has(each));
@@ -79,7 +79,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
     ...(retiredKeys.length === 0 ? {} : { retired_keys: retiredKeys.toSorted(compareText) }),
     ...(names.length === 0 ? {} : { self_approving_names: names }),
     free_bytes: volume === undefined || volume.totalBytes === 0 ? null : volume.freeBytes,
-    // `gc.fullRoots` omits a full disk while the server is still deleting kept versions from it.
+    // `space.fullRoots` omits a full disk while the server is still deleting kept versions from it.
     is_full: [volume, volumes.get(null)].some((each) => each !== undefined && isBelowReserve(each)),
     directory: root,
     write_error: volume?.refusal?.code ?? null,

@@ -23,7 +23,7 @@ import { metricsOf } from "./metrics.ts";
 import { type Download, progressMask } from "../../../block-scheduling/download-state.ts";
 import { recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import { countServers, lastSeenAtAddress, peersOf } from "../../../gossip/peer-table.ts";
-import { historyPage } from "../../releases/history/history-endpoint.ts";
+import { historyPage } from "./history-endpoint.ts";
 import { type VPath, compareVPath, keyOf, parseVPath } from "../../../core/model/ids.ts";
 import { deletedImages } from "../../cluster/membership/legacy-downloads.ts";
 import { formatWallTime } from "../../cluster/membership/failure-detector.ts";
@@ -51,7 +51,7 @@ import type { Version } from "../../../reconciliation/version.ts";
 
 export { keysAcceptedFromPeers } from "./diagnostics.ts";
 export { type Health, formatHealth, formatHealthSummary } from "./health.ts";
-export { type HistoryPage, type HistoryRow, signedBytes } from "../../releases/history/history-endpoint.ts";
+export { type HistoryPage, type HistoryRow, signedBytes } from "./history-endpoint.ts";
 export type { LogPage } from "../../records/log-endpoint.ts";
 export { counter, gauge, type Metric, metricsOf, printMetrics } from "./metrics.ts";
 export { planRelay, type RelayPlan } from "../../cluster/membership/relay-authorisation.ts";

@@ -11,7 +11,7 @@
 import { commitStatusOf } from "../../../block-scheduling/download-state.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
-import { isHookStateLoaded, hasAfterHookFailed, hasPendingHook } from "../hooks/persistent-state.ts";
+import { isHookStateLoaded, hasPendingHook, hasAfterHookFailed } from "../../state/releases/hooks.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { type Peer, peersOf } from "../../../gossip/peer-table.ts";
 import { stateOf } from "../../../reconciliation/version.ts";

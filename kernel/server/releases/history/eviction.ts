@@ -34,7 +34,7 @@ export function freeSpaceFor(node: NodeState, stage: string, root: RootName, sho
   if (estimate === undefined || versions.some((each) => !estimate.stages.has(each.stage))) {
     const trees = versions.map((each) => ({ path: each.path, stage: each.stage }));
     const pending = { stages: new Set(trees.map((each) => each.stage)), bytes: null };
-    const countsLinks = node.gc.space.volumes.get(root)?.inodes?.countsLinks === true;
+    const countsLinks = node.space.volumes.get(root)?.inodes?.countsLinks === true;
     estimates.set(stage, pending);
     requestDisk(
       node,
@@ -62,9 +62,9 @@ export function handleReclaimEstimate(
 }
 
 /** Discards the reclaimable-space estimates of stages that neither have a reservation nor wait for one. */
-export function pruneEstimates({ history, gc }: NodeState): void {
+export function pruneEstimates({ history, space }: NodeState): void {
   for (const stage of history.estimates.keys())
-    if (!gc.space.awaitingMeasurement.has(stage) && !gc.space.reservations.has(stage))
+    if (!space.awaitingMeasurement.has(stage) && !space.reservations.has(stage))
       history.estimates.delete(stage);
 }
 

@@ -18,8 +18,8 @@ import { getEntry, heldVersionAt, headOf } from "../../../reconciliation/catalog
 import { roleAt } from "../../../reconciliation/logged-version.ts";
 import { isRollbackOf, type VersionRole } from "../../../reconciliation/version-role.ts";
 import { wasPermanent } from "../../records/removal-rules.ts";
+import { hasAfterHookFailed } from "../../state/releases/hooks.ts";
 import { logAt } from "../../state/replication/records.ts";
-import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
 import { canaryOf, isRollbackTarget, isUnverified } from "../canary/commit-gate.ts";
 import {
   compareVersions,

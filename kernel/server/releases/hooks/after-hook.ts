@@ -11,14 +11,8 @@ import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
 import type { HookHandler } from "./handler-interface.ts";
-import {
-  isSameOrResigned,
-  storeHookReport,
-  persistHookState,
-  cacheHookState,
-  hookReportOf,
-} from "./persistent-state.ts";
-import type { HookJob } from "../../state/releases/hooks.ts";
+import { isSameOrResigned, storeHookReport, persistHookState, cacheHookState } from "./persistent-state.ts";
+import { type HookJob, hookReportOf } from "../../state/releases/hooks.ts";
 import { announceHookResults } from "./report-results.ts";
 import { updateHookProblem, describeHookOutcome } from "./report-failures.ts";
 

@@ -20,13 +20,12 @@ import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
 import type { HookHandler } from "./handler-interface.ts";
 import {
   scanForModifications,
-  isRejectedByCheck,
   storeHookReport,
   persistHookState,
   checkRejectionReason,
   cacheHookState,
 } from "./persistent-state.ts";
-import type { HookJob } from "../../state/releases/hooks.ts";
+import { type HookJob, isRejectedByCheck } from "../../state/releases/hooks.ts";
 import { gossipRejections } from "./report-results.ts";
 import { checkRejectedMessage, describeHookOutcome } from "./report-failures.ts";
 import { commitHeldDownload } from "../../../block-scheduling/stage-lifecycle.ts";

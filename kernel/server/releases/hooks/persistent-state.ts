@@ -5,23 +5,18 @@
  * The hook state is persisted in `NAME.hook` before a version becomes visible, so that a restart reruns interrupted
  * hooks but not finished ones.
  */
+import { hookSettingsAt, isHookStateLoaded } from "../../state/releases/hooks.ts";
 import { canaryOf } from "../canary/commit-gate.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
-import {
-  type DirectoryConfig,
-  type DirectorySettings,
-  directoryAt,
-  settingsOf,
-} from "../../../boundary/config.ts";
+import { type DirectoryConfig, directoryAt } from "../../../boundary/config.ts";
 import {
   commitStatusOf,
   type Download,
   downloadLocationOf,
   incomingVersionOf,
 } from "../../../block-scheduling/download-state.ts";
-import { HOOK_EVENTS } from "../../../core/model/hook-events.ts";
-import { type ImageId, keyOf, type VPath } from "../../../core/model/ids.ts";
+import { keyOf, type VPath } from "../../../core/model/ids.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
 import {
   type PersistedHookState,
@@ -35,10 +30,6 @@ import {
   type HookReport,
 } from "../../../core/model/hook-report.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
-
-export function hookSettingsAt({ config }: Pick<NodeState, "config">, path: VPath): DirectorySettings {
-  return settingsOf(config.settings, keyOf(path));
-}
 
 /**
  * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook and its
@@ -98,19 +89,6 @@ export function withoutReplacedFailure(
 function hasStarted({ hooks }: NodeState, path: VPath, pendingHook: VersionRank): boolean {
   const running = hooks.running.get(path);
   return running?.job.kind === "after" && running.op !== null && isSameOrResigned(running.job, pendingHook);
-}
-
-export function hasHooks(node: NodeState, key: string): boolean {
-  const settings = settingsOf(node.config.settings, key);
-  return HOOK_EVENTS.some((event) => settings[event] !== null);
-}
-
-/**
- * Returns true if the path's hook state has been read from the disk, or is not needed because the directory has no
- * hooks.
- */
-export function isHookStateLoaded(node: NodeState, path: VPath): boolean {
-  return !hasHooks(node, keyOf(path)) || node.hooks.loadStatus.get(keyOf(path)) === "known";
 }
 
 /**
@@ -186,31 +164,6 @@ export function cacheHookState({ hooks }: NodeState, path: VPath, hookState: Per
 }
 
 /**
- * Returns true if the image's `after` hook is, or may be, still pending. Until it finishes, the image is not reported
- * as complete.
- */
-export function hasPendingHook(node: NodeState, path: VPath, image: ImageId): boolean {
-  const { hooks } = node;
-  if (hookSettingsAt(node, path).after !== null && !isHookStateLoaded(node, path)) return true;
-  return hooks.persisted.get(path)?.owed.some((each) => each.image === image) === true;
-}
-
-/** Returns true if this server's `check` hook rejected the version. A newer signature makes it a different version. */
-export function isRejectedByCheck(
-  { hooks }: NodeState,
-  path: VPath,
-  { image, timestamp }: VersionRank,
-): boolean {
-  const refused = hooks.persisted.get(path)?.refused ?? null;
-  return refused !== null && refused.image === image && timestamp <= refused.timestamp;
-}
-
-/** Returns true if the `after` hook failed for this version, including before a restart. */
-export function hasAfterHookFailed({ hooks }: NodeState, path: VPath, { image }: VersionRank): boolean {
-  return hooks.persisted.get(path)?.failed?.image === image;
-}
-
-/**
  * Number of hook reports kept per path. Clients may still be waiting for the result of a version that was quickly
  * replaced.
  */
@@ -225,22 +178,6 @@ export function storeHookReport(
 ): void {
   const others = (hooks.reports.get(path) ?? []).filter((each) => each.image !== image);
   hooks.reports.set(path, [{ timestamp, image, report, rejectionReason }, ...others].slice(0, REPORTS_MAX));
-}
-
-/**
- * Returns the hook results for an image, or null if no hook on this server has run for it.
- *
- * @param abortReason a rejection for another reason belongs to an earlier attempt at the same image, and is omitted
- */
-export function hookReportOf(
-  { hooks }: NodeState,
-  path: VPath,
-  image: ImageId,
-  abortReason?: string,
-): HookReport | null {
-  const { report = null, rejectionReason = null } =
-    hooks.reports.get(path)?.find((each) => each.image === image) ?? {};
-  return rejectionReason === null || rejectionReason === (abortReason ?? rejectionReason) ? report : null;
 }
 
 /** Discards the hook report of a removed image, since no client waits for it. Reports of rejected versions are kept. */

@@ -25,17 +25,19 @@ import { AFTER_HOOK_HANDLER, reportHooksIfLive } from "./after-hook.ts";
 import { CHECK_HOOK_HANDLER, downloadAwaitingCheck, abortCheckedDownload } from "./check-hook.ts";
 import type { HookHandler } from "./handler-interface.ts";
 import {
-  isHookStateLoaded,
-  hasHooks,
-  hookSettingsAt,
-  hasPendingHook,
   isSameOrResigned,
   storeHookReport,
   checkRejectionReason,
   cacheHookState,
   withoutReplacedFailure,
 } from "./persistent-state.ts";
-import type { HookJob } from "../../state/releases/hooks.ts";
+import {
+  type HookJob,
+  hookSettingsAt,
+  hasHooks,
+  isHookStateLoaded,
+  hasPendingHook,
+} from "../../state/releases/hooks.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { announceHookResults } from "./report-results.ts";
 import { updateHookProblem } from "./report-failures.ts";

@@ -7,8 +7,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import { delayFieldOf, sendReceipts } from "../../replication/receipts/receipts.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
-import { hasPendingHook, hookReportOf } from "./persistent-state.ts";
-import type { VersionHookReport } from "../../state/releases/hooks.ts";
+import { type VersionHookReport, hasPendingHook, hookReportOf } from "../../state/releases/hooks.ts";
 import { AFTER_FAILED, type HookReport } from "../../../core/model/hook-report.ts";
 import { broadcastGossip, sendGossip } from "../../state/network-effects.ts";
 

@@ -3,7 +3,7 @@
  * pass. A lower limit on retained versions takes effect after a delay, since it may be a mistake.
  */
 import { type ServerSettings, settingsOf } from "../../../boundary/config.ts";
-import { clearRetryBackoffs } from "../../replication/downloads/retry-backoff.ts";
+import { clearRetryBackoffs } from "../../state/replication/retry-backoff.ts";
 import { delayVersionLimits } from "../../state/releases/history.ts";
 import { keyOf, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";

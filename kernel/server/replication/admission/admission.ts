@@ -246,7 +246,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
     return storeState(node, upload, merged, supersedes);
   }
   // On a full disk, reject only new paths. A replacement may free space, which we will know once we have its index.
-  const { fullRoots } = node.gc;
+  const { fullRoots } = node.space;
   if ((fullRoots.has(directory.root) || fullRoots.has(null)) && entry.committed === null)
     return finish(
       node,

@@ -22,8 +22,8 @@ import { advertisedHeadAt, heldVersionAt } from "../../../reconciliation/catalog
 import { compareVersions } from "../../../reconciliation/version.ts";
 import { addressesOfServers, isOwnPeerEntry } from "../../cluster/membership/roster.ts";
 import { awaitedServers, canaryOf } from "../../releases/canary/commit-gate.ts";
-import { isRejectedByCheck } from "../../releases/hooks/persistent-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { isRejectedByCheck } from "../../state/releases/hooks.ts";
 import { type ListingKey, listingKeyOf, type PeerOffer } from "../../state/replication/anti-entropy.ts";
 import {
   forgetUnsignedVersions,

@@ -12,10 +12,10 @@ import { type CatalogEntry, getEntry } from "../../../reconciliation/catalog.ts"
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, stateOf } from "../../../reconciliation/version.ts";
 import { type Config, directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
-import { isInRetryBackoff, takeExpiredBackoffs } from "../downloads/retry-backoff.ts";
+import { isRejectedByCheck } from "../../state/releases/hooks.ts";
+import { isInRetryBackoff, takeExpiredBackoffs } from "../../state/replication/retry-backoff.ts";
 import { type Download, isDownloadIdle } from "../../../block-scheduling/download-state.ts";
 import { isInBulkMode, WAVE_DOWNLOADS, waveBaseOf } from "../../state/replication/bulk-mode.ts";
-import { isRejectedByCheck } from "../../releases/hooks/persistent-state.ts";
 import {
   type Address,
   type ConnId,

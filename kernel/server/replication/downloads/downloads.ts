@@ -36,7 +36,7 @@ import { grantIndexMemory } from "../../../block-scheduling/index-memory-budget.
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { withRetainedTree } from "../../releases/history/restore.ts";
-import { hookSettingsAt, queueCheckHook } from "../../releases/hooks/persistent-state.ts";
+import { queueCheckHook } from "../../releases/hooks/persistent-state.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
 import {
   type Address,
@@ -47,6 +47,7 @@ import {
   parentOf,
   keyOf,
 } from "../../../core/model/ids.ts";
+import { hookSettingsAt } from "../../state/releases/hooks.ts";
 import { isUploader } from "../../state/replication/receipts.ts";
 import { sendRpcRequest, connectionTo, isAtRequestLimit, mayDial } from "../../../rpc/connections.ts";
 import { cacheCompressed } from "../../../rpc/compressed-cache.ts";
@@ -66,7 +67,7 @@ import {
   requestMeasurement,
   updateReservation,
   withSpaceLimit,
-} from "../../maintenance/gc/space-reservations.ts";
+} from "../../maintenance/space/space-reservations.ts";
 import { recordRecyclingResult, withSpareTree } from "../../maintenance/gc/tree-recycling.ts";
 import { trackCommitDelay, withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";

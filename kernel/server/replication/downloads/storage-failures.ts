@@ -16,7 +16,7 @@ import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { Download, DownloadDiskPurpose } from "../../../block-scheduling/download-state.ts";
 import type { FsCode } from "../../../storage/io/syscall-types.ts";
-import { handleFailedWrite } from "../../maintenance/gc/space-reservations.ts";
+import { handleFailedWrite } from "../../maintenance/space/space-reservations.ts";
 import { failCanaryOnAbort } from "../../releases/canary/commit-gate.ts";
 import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import type { NodeState } from "../../state/node-state.ts";

@@ -2,11 +2,11 @@
 import type { ReceiptCount } from "../../../core/wire/messages/vote-types.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { type Peer, exceedsGossipFanout, mayServePath, peersOf } from "../../../gossip/peer-table.ts";
-import { hasPendingHook, hookReportOf } from "../../releases/hooks/persistent-state.ts";
 import type { Feature } from "../../../core/features/feature.ts";
 import { HOOK_EVENTS } from "../../../core/model/hook-events.ts";
 import type { HookReport } from "../../../core/model/hook-report.ts";
 import type { ConnId, ImageId, VPath } from "../../../core/model/ids.ts";
+import { hasPendingHook, hookReportOf } from "../../state/releases/hooks.ts";
 import {
   recordIfUnsent,
   clientsServing,

@@ -2,7 +2,6 @@
  * Decides whether a server may confirm an image to a client, either in `GetIndexAt` or at `/confirmation/PATH/`.
  */
 import { heldVersionAt } from "../../../reconciliation/catalog.ts";
-import { hasPendingHook } from "../../releases/hooks/persistent-state.ts";
 import { type ImageId, levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
@@ -11,6 +10,7 @@ import { peersOf } from "../../../gossip/peer-table.ts";
 import { silentPeerEntries } from "../../cluster/membership/roster.ts";
 import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
 import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
+import { hasPendingHook } from "../../state/releases/hooks.ts";
 
 /**
  * Returns true if this server may confirm the image to a client: its `after` hook is not pending, it is not being

@@ -1,13 +1,9 @@
-/** State of garbage collection: trees and indexes awaiting deletion, disk space accounting, and transfer counters. */
+/** State of garbage collection: trees and indexes awaiting deletion, and transfer counters. */
 import { type Catalog, getEntry } from "../../../reconciliation/catalog.ts";
-import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig, Limits } from "../../../boundary/config.ts";
-import type { DiskSpace } from "../../../boundary/event.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import type { ImageRemoval } from "./retention.ts";
-import type { Space } from "../../../storage/staging/stage-size.ts";
-import type { RootName } from "../../../storage/io/syscall-types.ts";
 import type {
   FileGenerations,
   InheritedEntries,
@@ -23,11 +19,6 @@ export type GcState = {
   readonly failedCleanups: FailedCleanup[];
   /** Image removals that failed partway, each with the time of its next retry. */
   readonly failedRemovals: { readonly waiting: RemovalOperation; readonly at: MonoMs }[];
-  /** Root directories whose disks are full. Null stands for the database directory. */
-  fullRoots: ReadonlySet<RootName | null>;
-  readonly space: SpaceAccounting;
-  /** Last seen file-system identity of each root directory, used to detect that it was replaced. */
-  readonly identities: Map<RootName, string>;
   /**
    * State of index garbage collection. Null (disabled) if a state file was unreadable, since its image may use any
    * index.
@@ -138,36 +129,6 @@ export type GcOperation =
   | { readonly kind: "drop_index"; readonly image: ImageId }
   | { readonly kind: "save"; readonly what: DiskRequest["kind"] };
 
-/** Disk space reserved for one stage, in bytes. */
-export type SpaceReservation = {
-  /** Reserved for missing blocks and for directories. */
-  content: Space;
-  /** Reserved for hard links that the commit replaces with copies. */
-  copies: Space;
-  /** Provisionally reserved for copies while the stage is being prepared, and released afterwards. */
-  advance: Space;
-};
-
-/** Disk space accounting for downloads (see `gc/space-reservations.ts`). */
-type SpaceAccounting = {
-  /** The latest free-space measurement of each root directory. */
-  volumes: ReadonlyMap<DiskSpace["root"], DiskSpace>;
-  measuredAt: MonoMs;
-  /** Space per device that is reserved for downloads or was written since the last measurement. */
-  readonly charged: Map<string, Space>;
-  /** Stages whose links and directories are being written although they may not fit, with the worst-case shortfall. */
-  readonly unreserved: Map<string, Space>;
-  /** Space reservations, keyed by stage name. */
-  readonly reservations: Map<string, SpaceReservation>;
-  /** Stages that did not fit on the disk. Each waits for a free-space measurement taken after the given time. */
-  readonly awaitingMeasurement: Map<string, MonoMs>;
-  /** Versions aborted because they did not fit, with the space that each needs. */
-  readonly oversized: Map<
-    VPath,
-    { readonly version: VersionRank; readonly root: RootName; readonly need: Space; readonly at: MonoMs }
-  >;
-};
-
 const ZERO_TRANSFER: TransferCounters = {
   fetched: { bytes: 0, blocks: 0 },
   reused: { bytes: 0, blocks: 0 },
@@ -182,17 +143,6 @@ export function createGcState(now: Now, { indexCollectMs, indexCollectBytes }: L
     successors: new Map(),
     failedCleanups: [],
     failedRemovals: [],
-    fullRoots: new Set(),
-    space: {
-      volumes: new Map(),
-      measuredAt: now.mono,
-      charged: new Map(),
-      unreserved: new Map(),
-      reservations: new Map(),
-      awaitingMeasurement: new Map(),
-      oversized: new Map(),
-    },
-    identities: new Map(),
     indexGc: {
       directories: null,
       waiting: [],

@@ -1,9 +1,10 @@
 /** State of the operator's hooks: which are queued or running, and their results. */
-import type { ImageId, OpId, VPath } from "../../../core/model/ids.ts";
+import { type Config, type DirectorySettings, settingsOf } from "../../../boundary/config.ts";
+import { type ImageId, type OpId, type VPath, keyOf } from "../../../core/model/ids.ts";
 import type { PersistedHookState, PendingAfterHook } from "../../../core/wire/files/hook-file.ts";
 import type { VersionRef } from "../../../core/wire/files/floor-file.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
-import type { HookEvent } from "../../../core/model/hook-events.ts";
+import { type HookEvent, HOOK_EVENTS } from "../../../core/model/hook-events.ts";
 import type { HookOutcome, HookReport } from "../../../core/model/hook-report.ts";
 
 export type HooksState = {
@@ -78,4 +79,64 @@ export type HooksOperation =
 
 export function createHooksState(): HooksState {
   return { queue: [], running: new Map(), reports: new Map(), persisted: new Map(), loadStatus: new Map() };
+}
+
+type HooksView = { readonly config: Config; readonly hooks: HooksState };
+
+export function hookSettingsAt({ config }: HooksView, path: VPath): DirectorySettings {
+  return settingsOf(config.settings, keyOf(path));
+}
+
+export function hasHooks(node: HooksView, key: string): boolean {
+  const settings = settingsOf(node.config.settings, key);
+  return HOOK_EVENTS.some((event) => settings[event] !== null);
+}
+
+/**
+ * Returns true if the path's hook state has been read from the disk, or is not needed because the directory has no
+ * hooks.
+ */
+export function isHookStateLoaded(node: HooksView, path: VPath): boolean {
+  return !hasHooks(node, keyOf(path)) || node.hooks.loadStatus.get(keyOf(path)) === "known";
+}
+
+/**
+ * Returns true if the image's `after` hook is, or may be, still pending. Until it finishes, the image is not reported
+ * as complete.
+ */
+export function hasPendingHook(node: HooksView, path: VPath, image: ImageId): boolean {
+  const { hooks } = node;
+  if (hookSettingsAt(node, path).after !== null && !isHookStateLoaded(node, path)) return true;
+  return hooks.persisted.get(path)?.owed.some((each) => each.image === image) === true;
+}
+
+/** Returns true if this server's `check` hook rejected the version. A newer signature makes it a different version. */
+export function isRejectedByCheck(
+  { hooks }: HooksView,
+  path: VPath,
+  { image, timestamp }: VersionRef,
+): boolean {
+  const refused = hooks.persisted.get(path)?.refused ?? null;
+  return refused !== null && refused.image === image && timestamp <= refused.timestamp;
+}
+
+/** Returns true if the `after` hook failed for this version, including before a restart. */
+export function hasAfterHookFailed({ hooks }: HooksView, path: VPath, { image }: VersionRef): boolean {
+  return hooks.persisted.get(path)?.failed?.image === image;
+}
+
+/**
+ * Returns the hook results for an image, or null if no hook on this server has run for it.
+ *
+ * @param abortReason a rejection for another reason belongs to an earlier attempt at the same image, and is omitted
+ */
+export function hookReportOf(
+  { hooks }: HooksView,
+  path: VPath,
+  image: ImageId,
+  abortReason?: string,
+): HookReport | null {
+  const { report = null, rejectionReason = null } =
+    hooks.reports.get(path)?.find((each) => each.image === image) ?? {};
+  return rejectionReason === null || rejectionReason === (abortReason ?? rejectionReason) ? report : null;
 }

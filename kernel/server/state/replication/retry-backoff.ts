@@ -7,7 +7,7 @@ import { UNSTORABLE_NAME_CODES } from "../../../block-scheduling/download.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { MonoMs, Now, VPath } from "../../../core/model/ids.ts";
-import type { DownloadsState } from "../../state/replication/downloads.ts";
+import type { DownloadsState } from "./downloads.ts";
 
 const BACKOFF_MS = 120_000; // same as 0.6.12
 /**

@@ -2,60 +2,60 @@
  * Handles requests from clients and peers: checks permissions, passes uploads to admission, and queues requests for
  * indexes, blocks and listings behind flow control and the upload bandwidth limit.
  */
-import { canariesIn } from "../../releases/canary/commit-gate.ts";
-import { unreachable } from "../../../core/base/assert.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import { consultVoters, openDirectoryVotes } from "../../state/replication/votes.ts";
-import { directoryAt, directoryFor } from "../../../boundary/config.ts";
-import { type ConnId, levelOf } from "../../../core/model/ids.ts";
-import { lengthsOfRanges } from "../../../core/delta/ranges.ts";
-import { rangeBytesMaxOf, responseBytesOf } from "../../../core/delta/requests.ts";
-import { MTIME_BYTES } from "../../../core/index/packed.ts";
-import { cachedIndex } from "../../../core/index/cache.ts";
-import { retainedAt } from "../../state/releases/history.ts";
-import { cachedListing, partOfListing } from "../../../reconciliation/listing-cache.ts";
-import { receiveUpload } from "../admission/admission.ts";
-import type { Upload } from "../../state/replication/admission.ts";
-import { watchPath } from "../../state/replication/receipts.ts";
-import { listedNames } from "../../state/maintenance/retention.ts";
+import { canariesIn } from "../releases/canary/commit-gate.ts";
+import { unreachable } from "../../core/base/assert.ts";
+import { getEntry } from "../../reconciliation/catalog.ts";
+import { consultVoters, openDirectoryVotes } from "../state/replication/votes.ts";
+import { directoryAt, directoryFor } from "../../boundary/config.ts";
+import { type ConnId, levelOf } from "../../core/model/ids.ts";
+import { lengthsOfRanges } from "../../core/delta/ranges.ts";
+import { rangeBytesMaxOf, responseBytesOf } from "../../core/delta/requests.ts";
+import { MTIME_BYTES } from "../../core/index/packed.ts";
+import { cachedIndex } from "../../core/index/cache.ts";
+import { retainedAt } from "../state/releases/history.ts";
+import { cachedListing, partOfListing } from "../../reconciliation/listing-cache.ts";
+import { receiveUpload } from "../replication/admission/admission.ts";
+import type { Upload } from "../state/replication/admission.ts";
+import { watchPath } from "../state/replication/receipts.ts";
+import { listedNames } from "../state/maintenance/retention.ts";
 import {
   acquireCredit,
   INDEX_CREDIT_BYTES_MAX,
   resumeNextParked,
   stuckConnections,
-} from "../../../rpc/flow-control.ts";
+} from "../../rpc/flow-control.ts";
 import {
   responseBytesMaxOf,
   beginIncomingRequest,
   proofOf,
   sendRpcMessage,
   connSupports,
-} from "../../../rpc/connections.ts";
-import { reserveTransfer, availableBytesAt } from "../../../rpc/rate-limiter.ts";
-import { CREDIT_UNIT_BYTES, MTIMES_PER_RESPONSE } from "../../../core/wire/limits.ts";
+} from "../../rpc/connections.ts";
+import { reserveTransfer, availableBytesAt } from "../../rpc/rate-limiter.ts";
+import { CREDIT_UNIT_BYTES, MTIMES_PER_RESPONSE } from "../../core/wire/limits.ts";
 import {
   BUSY,
   type Request,
   type Response,
   TOO_MANY_REQUESTS,
-} from "../../../core/wire/messages/message-types.ts";
-import { digestOfKeepList } from "../../../core/wire/files/state-file.ts";
-import { sendResponse, sendErrorResponse } from "./send-response.ts";
-import { serveBlocks } from "./serve-blocks.ts";
-import { trimQueuedRequest, serveIndex } from "./serve-indexes.ts";
-import { handleChecksumRequest } from "./serve-checksums.ts";
-import { serveRecipes } from "./serve-deltas.ts";
-import { handlePutRecords } from "./serve-records.ts";
-import { logDigestFieldOf, respondWithRecords } from "../../records/reconcile-logs.ts";
-import { listingRecordsOf } from "../../records/version-records.ts";
-import { handleWatchRequest } from "./push-versions.ts";
-import { serveTimes } from "./serve-mtimes.ts";
-import type { Requester, BulkRequest, QueuedRequest } from "../../state/replication/serving.ts";
-import { type NodeState, logEvent } from "../../state/node-state.ts";
-import { MAY_NOT_READ, type AuthProof } from "../../../boundary/security-mode.ts";
-import { mayRead, mayUploadTo, hasFullAccess } from "../../cluster/auth/read-authorisation.ts";
-import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
-import { peerAddressOf } from "../../state/network-effects.ts";
+} from "../../core/wire/messages/message-types.ts";
+import { digestOfKeepList } from "../../core/wire/files/state-file.ts";
+import { sendResponse, sendErrorResponse } from "../replication/serving/send-response.ts";
+import { serveBlocks } from "../replication/serving/serve-blocks.ts";
+import { trimQueuedRequest, serveIndex } from "../replication/serving/serve-indexes.ts";
+import { handleChecksumRequest } from "../replication/serving/serve-checksums.ts";
+import { serveRecipes } from "../replication/serving/serve-deltas.ts";
+import { handlePutRecords } from "../replication/serving/serve-records.ts";
+import { logDigestFieldOf, respondWithRecords } from "../records/reconcile-logs.ts";
+import { listingRecordsOf } from "../records/version-records.ts";
+import { handleWatchRequest } from "../replication/serving/push-versions.ts";
+import { serveTimes } from "../replication/serving/serve-mtimes.ts";
+import type { Requester, BulkRequest, QueuedRequest } from "../state/replication/serving.ts";
+import { type NodeState, logEvent } from "../state/node-state.ts";
+import { MAY_NOT_READ, type AuthProof } from "../../boundary/security-mode.ts";
+import { mayRead, mayUploadTo, hasFullAccess } from "../cluster/auth/read-authorisation.ts";
+import { announceEpoch } from "../state/replication/epoch-announcements.ts";
+import { peerAddressOf } from "../state/network-effects.ts";
 
 type ServedRequest = Exclude<Request, { type: "Reset" }>;
 

@@ -12,7 +12,8 @@
  * A repair, or a version smaller than the one it replaces, may use half of all free space, including the reserve. This
  * lets a deployment free up a full disk.
  */
-import { setRetryBackoff } from "../../replication/downloads/retry-backoff.ts";
+import type { SpaceReservation } from "../../state/maintenance/space.ts";
+import { setRetryBackoff } from "../../state/replication/retry-backoff.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
 import type { DownloadDiskPurpose, Download } from "../../../block-scheduling/download-state.ts";
 import { freeSpaceFor, pruneEstimates } from "../../releases/history/eviction.ts";
@@ -33,7 +34,6 @@ import {
   stageSpaceMax,
 } from "../../../storage/staging/stage-size.ts";
 import { usageOf } from "./free-space-monitor.ts";
-import type { SpaceReservation } from "../../state/maintenance/gc.ts";
 import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import type { DiskResult, DiskValue } from "../../../storage/disk-results.ts";
 
@@ -48,7 +48,7 @@ const OVERSIZED_EXPIRY_MS = 120_000;
 
 /** Recomputes reservations from a new free-space measurement, and ends the backoff of aborted versions that now fit. */
 export function recomputeReservations(node: NodeState, volumes: readonly DiskSpace[]): void {
-  const { space } = node.gc;
+  const { space } = node;
   const running = new Map(Array.from(node.downloads.running.values(), (each) => [each.pending.stage, each]));
   space.volumes = new Map(volumes.map((volume) => [volume.root, volume]));
   space.measuredAt = node.now.mono;
@@ -81,7 +81,7 @@ export function recomputeReservations(node: NodeState, volumes: readonly DiskSpa
  * periodic sweep.
  */
 export function requestMeasurement(node: NodeState): void {
-  const { awaitingMeasurement, measuredAt } = node.gc.space;
+  const { awaitingMeasurement, measuredAt } = node.space;
   const due = [...awaitingMeasurement].filter(([, after]) => measuredAt < after && after <= node.now.mono);
   if (due.length === 0) return;
   if (isDeleting(node))
@@ -96,13 +96,13 @@ function isDeleting({ gc, now, runtime }: NodeState): boolean {
 }
 
 /** Returns true if free space has been measured again since this download's stage failed to fit. */
-export function isMeasured({ gc: { space } }: NodeState, { pending }: Download): boolean {
+export function isMeasured({ space }: NodeState, { pending }: Download): boolean {
   return space.measuredAt >= (space.awaitingMeasurement.get(pending.stage) ?? Infinity);
 }
 
 /** Returns the disk request with a limit on the bytes that it may use for copying files. */
 export function withSpaceLimit(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
-  const { reservations, unreserved } = node.gc.space;
+  const { reservations, unreserved } = node.space;
   const { index, pending, directory } = download;
   if (request.kind === "ready_stage" || request.kind === "commit") {
     const reservation = reservations.get(pending.stage);
@@ -137,7 +137,7 @@ export function updateReservation(
   purpose: DownloadDiskPurpose,
   result: DiskResult,
 ): void {
-  const { reservations, awaitingMeasurement, unreserved } = node.gc.space;
+  const { reservations, awaitingMeasurement, unreserved } = node.space;
   if (!result.ok && result.code !== "no_space") unreserved.delete(download.pending.stage);
   if (!result.ok) awaitingMeasurement.delete(download.pending.stage); // use the failure's normal backoff
   const reservation = reservations.get(download.pending.stage);
@@ -173,7 +173,7 @@ const isExhausted = (available: Space): boolean => RESOURCES.some((each) => avai
  */
 export function handleFailedWrite(node: NodeState, download: Download, isLastAttempt: boolean): void {
   const { index, path, pending, directory } = download;
-  const { reservations, unreserved } = node.gc.space;
+  const { reservations, unreserved } = node.space;
   const reservation = reservations.get(pending.stage);
   const known = unreserved.get(pending.stage) ?? (reservation ? totalOf(reservation) : NO_SPACE);
   // If several downloads fail, another stage may hold the space, and will soon release it.
@@ -196,7 +196,7 @@ export function reserveSpace(
 ): "now" | "later" | "never" {
   const { index, path, pending, directory } = download;
   const { root } = directory;
-  const { space, fullRoots } = node.gc;
+  const { space } = node;
   const before = space.reservations.get(pending.stage);
   const reserved = before === undefined ? NO_SPACE : totalOf(before);
   if (index === null) return "now"; // it is prepared again once its index is reloaded
@@ -228,7 +228,8 @@ export function reserveSpace(
   }
   const measureAfter = space.awaitingMeasurement.get(pending.stage);
   if (measureAfter !== undefined && space.measuredAt < measureAfter) return "later";
-  const isConfirmedFull = measureAfter !== undefined || fullRoots.has(root) || fullRoots.has(null);
+  const isConfirmedFull =
+    measureAfter !== undefined || space.fullRoots.has(root) || space.fullRoots.has(null);
   space.awaitingMeasurement.delete(pending.stage);
   // The advances of stages that are being prepared may be released soon.
   const advances = downloadsOn(node, root).flatMap(
@@ -264,7 +265,7 @@ function reportRefusal(node: NodeState, { path }: Download, cause: string, resou
   reportExpiringProblem(node, `download ${path}`, `${cause} (no_space): ${remedy}`);
 }
 
-function downloadsOn({ gc: { space }, downloads }: NodeState, root: RootName): readonly Download[] {
+function downloadsOn({ space, downloads }: NodeState, root: RootName): readonly Download[] {
   const device = deviceOf(space.volumes, root);
   return [...downloads.running.values()].filter(
     ({ directory }) => deviceOf(space.volumes, directory.root) === device,
@@ -280,9 +281,9 @@ type AvailableSpace = {
   readonly capacity: Space;
 };
 
-function availableSpaceIn({ gc: { space, fullRoots } }: NodeState, root: RootName): AvailableSpace {
+function availableSpaceIn({ space }: NodeState, root: RootName): AvailableSpace {
   const volume = space.volumes.get(root);
-  const database = fullRoots.has(null) ? space.volumes.get(null) : undefined;
+  const database = space.fullRoots.has(null) ? space.volumes.get(null) : undefined;
   const charged = space.charged.get(deviceOf(space.volumes, root)) ?? NO_SPACE;
   const free = spaceOf((each) => Math.max(0, usageOf(volume, each).free - charged[each]));
   const reserve = spaceOf((each) => usageOf(volume, each).reserve);
@@ -293,7 +294,7 @@ function availableSpaceIn({ gc: { space, fullRoots } }: NodeState, root: RootNam
   };
 }
 
-function chargeSpace({ gc: { space } }: NodeState, root: RootName, amount: Space, sign: 1 | -1 = 1): void {
+function chargeSpace({ space }: NodeState, root: RootName, amount: Space, sign: 1 | -1 = 1): void {
   const device = deviceOf(space.volumes, root);
   const charged = spaceOf((each) => (space.charged.get(device)?.[each] ?? 0) + sign * amount[each]);
   space.charged.set(device, charged);

@@ -40,15 +40,15 @@ export function usageOf(volume: DiskSpace | undefined, resource: Resource): Usag
  * none are left.
  */
 export function handleSpaceMeasurement(node: NodeState, volumes: readonly DiskSpace[]): void {
-  const before = node.gc.fullRoots;
+  const before = node.space.fullRoots;
   const lowRoots = volumes.filter(isBelowReserve).map(({ root }) => root);
   // The shortage may be caused by a stage that is about to be refused, which must not cost any retained version.
-  const free = node.gc.space.unreserved.size > 0 ? freeUnretained : freeDiskSpace;
+  const free = node.space.unreserved.size > 0 ? freeUnretained : freeDiskSpace;
   const freed = new Set(lowRoots.filter((root) => free(node, root)));
-  node.gc.fullRoots = new Set(lowRoots.filter((root) => !freed.has(root)));
-  for (const root of before) if (!node.gc.fullRoots.has(root)) setProblem(node, spaceSubject(root), null);
+  node.space.fullRoots = new Set(lowRoots.filter((root) => !freed.has(root)));
+  for (const root of before) if (!node.space.fullRoots.has(root)) setProblem(node, spaceSubject(root), null);
   for (const volume of volumes) {
-    if (!node.gc.fullRoots.has(volume.root)) continue;
+    if (!node.space.fullRoots.has(volume.root)) continue;
     const { isLow, reserve } = usageOf(volume, "bytes");
     const message = isLow
       ? `less than ${Math.ceil(reserve / 2 ** 20)} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`
@@ -61,8 +61,8 @@ export function handleSpaceMeasurement(node: NodeState, volumes: readonly DiskSp
 export function detectReplacedRoots(node: NodeState, volumes: readonly DiskSpace[]): void {
   for (const { root, identity } of volumes) {
     if (root === null || identity === undefined) continue;
-    const before = node.gc.identities.get(root);
-    node.gc.identities.set(root, identity);
+    const before = node.space.identities.get(root);
+    node.space.identities.set(root, identity);
     if (before === undefined || before === identity) continue;
     const keys = node.config.directories.filter((each) => each.root === root).map(({ key }) => key);
     scrubBases(

@@ -1,6 +1,6 @@
 /** Tests how the signed payload is reconstructed from a row of the version history page. */
 import { expect, test } from "vitest";
-import { signedBytes } from "../../../../../../kernel/server/releases/history/history-endpoint.ts";
+import { signedBytes } from "../../../../../../kernel/server/monitoring/status/history-endpoint.ts";
 import { uploadPayload } from "../../../../../../kernel/signatures/payload.ts";
 import { imageOf, pathOf } from "../../../node-rig.ts";
 

@@ -4,7 +4,8 @@
  */
 import { roleAt } from "../../../reconciliation/logged-version.ts";
 import type { VersionRole } from "../../../reconciliation/version-role.ts";
-import { newerRejectedVersionAt } from "../../monitoring/outdated-paths.ts";
+import { hasAfterHookFailed } from "../../state/releases/hooks.ts";
+import { newerRejectedVersionAt } from "../outdated-paths.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
@@ -12,8 +13,7 @@ import { settingsOf } from "../../../boundary/config.ts";
 import { keyOf, levelOf, parseImageId, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { logAt } from "../../state/replication/records.ts";
-import { isUnverified } from "../canary/commit-gate.ts";
-import { hasAfterHookFailed } from "../hooks/persistent-state.ts";
+import { isUnverified } from "../../releases/canary/commit-gate.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { parseRfc3339, rfc3339 } from "../../../core/base/rfc3339.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";

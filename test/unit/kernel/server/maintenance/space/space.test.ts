@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import {
   isBelowReserve,
   RESERVE_BYTES_MAX,
-} from "../../../../../../kernel/server/maintenance/gc/free-space-monitor.ts";
+} from "../../../../../../kernel/server/maintenance/space/free-space-monitor.ts";
 import { FsFailure, type RootName } from "../../../../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../../../../kernel/storage/request-table.ts";
 
