@@ -113,11 +113,6 @@ export function headOf(entry: Pick<CatalogEntry, "committed" | "pending">): Vers
   return entry.pending ?? entry.committed;
 }
 
-/** Returns the image that is on disk at the path, or null if there is none or a commit may be replacing it. */
-export function readableImageOf({ committed, work }: CatalogEntry): ImageId | null {
-  return work === "committing" || work === "unsure" ? null : (committed?.image ?? null);
-}
-
 /** Returns the version that this server holds at a path: the committed one, unless its files are missing. */
 export function heldVersionAt(catalog: Catalog, path: VPath): Version | null {
   return isMissingAt(catalog, path) ? null : getEntry(catalog, path).committed;
@@ -131,17 +126,6 @@ export function isMissingAt(catalog: Catalog, path: VPath): boolean {
 export function advertisedHeadAt(catalog: Catalog, path: VPath): Version | null {
   const entry = getEntry(catalog, path);
   return isMissingAt(catalog, path) && headOf(entry)?.image === entry.committed?.image ? null : headOf(entry);
-}
-
-/** Returns the held image if peers can rely on it, that is, if it is not being replaced or removed. */
-export function stableImageAt(catalog: Catalog, path: VPath): ImageId | null {
-  const { pending, work } = getEntry(catalog, path);
-  return pending !== null || work === "removing" ? null : (heldVersionAt(catalog, path)?.image ?? null);
-}
-
-/** Returns the committed image if it is on disk and no upload or other operation is in progress at its path. */
-export function idleImageAt(catalog: Catalog, path: VPath): ImageId | null {
-  return getEntry(catalog, path).work === "none" ? stableImageAt(catalog, path) : null;
 }
 
 /**

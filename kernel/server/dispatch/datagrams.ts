@@ -3,7 +3,7 @@
  * modules.
  */
 import { unreachable } from "../../core/base/assert.ts";
-import { basesOf, stableImageAt, getEntry, headOf } from "../../reconciliation/catalog.ts";
+import { basesOf, getEntry, headOf } from "../../reconciliation/catalog.ts";
 import type { Event } from "../../boundary/event.ts";
 import { type Features, supportsFeature } from "../../core/features/feature.ts";
 import { progressMask } from "../../block-scheduling/download-state.ts";
@@ -46,7 +46,8 @@ import {
   parentOf,
 } from "../../core/model/ids.ts";
 import { recordPresence } from "../cluster/membership/departures.ts";
-import { hasPendingHook, hookReportOf } from "../state/releases/hooks.ts";
+import { imageFor } from "../state/copy-status.ts";
+import { hookReportOf } from "../state/releases/hooks.ts";
 import { mayBeAwaited, clientsServing } from "../state/replication/receipts.ts";
 import { isInBulkMode } from "../state/replication/bulk-mode.ts";
 import { ownDigest } from "../replication/anti-entropy/digests.ts";
@@ -79,7 +80,6 @@ import { notePeerRestart } from "../replication/votes/votes.ts";
 import { authenticateDatagram } from "../cluster/auth/incoming-datagrams.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { forgetHolder } from "../maintenance/scrub/missing-paths.ts";
-import { isDamagedOrRechecking } from "../state/maintenance/scrub.ts";
 import { handlePeerLogDigest, logDigestFieldOf } from "../records/reconcile-logs.ts";
 import { sendGossip } from "../state/network-effects.ts";
 
@@ -89,8 +89,7 @@ const NO_FEATURES: Features = [];
 
 /** Returns the image to advertise as complete at a path. Null if there is none, or if a hook, check or repair is pending. */
 function completeImageAt(node: NodeState, path: VPath): ImageId | null {
-  const image = isDamagedOrRechecking(node.scrub, path) ? null : stableImageAt(node.catalog, path);
-  return image === null || hasPendingHook(node, path, image) ? null : image;
+  return imageFor(node, path, "offer") === null ? null : imageFor(node, path, "confirm");
 }
 
 /** Returns true if a download has lost its source, or a peer cannot subscribe to blocks and has only gossip to find them. */
@@ -336,7 +335,7 @@ function advertiseCompleteImage(node: NodeState, peer: Peer, path: VPath, image:
     return sendGossip(node, peer, completeMessageOf(node, path, image));
   const download = node.downloads.running.get(path);
   const isWhole = download?.pending.image === image && progressMask(download) === MASK_WHOLE;
-  if (!isWhole && stableImageAt(node.catalog, path) !== image) return;
+  if (!isWhole && imageFor(node, path, "offer") !== image) return;
   const source = clientsServing(node.receipts, image).length > 0;
   sendGossip(node, peer, { type: "Downloading", path, image, mask: MASK_WHOLE, source, watches: [] });
 }

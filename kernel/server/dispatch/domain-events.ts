@@ -29,6 +29,7 @@ import {
   endRecycling,
 } from "../maintenance/gc/tree-recycling.ts";
 import { usesVerifiedCache } from "../maintenance/scrub/cache-trust.ts";
+import { noteFailedDownload } from "../maintenance/scrub/repairs.ts";
 import {
   countStoredIndex,
   countRemovedImage,
@@ -79,12 +80,11 @@ import { clearDownloadStall } from "../monitoring/stalls/stalled-downloads.ts";
 import { countCommitted, receiptCountOf } from "../replication/votes/register.ts";
 import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
-import { reportIfMissing, resolveMissing } from "../maintenance/scrub/missing-paths.ts";
+import { resolveMissing } from "../maintenance/scrub/missing-paths.ts";
 import { closeLog } from "../records/log-store.ts";
 import { respondToWaitingClients } from "../replication/serving/serve-records.ts";
 import { pushVersion } from "../replication/serving/push-versions.ts";
 import { checkRemovalSoon } from "../state/replication/records.ts";
-import { resumeRepair } from "../maintenance/scrub/repairs.ts";
 import { broadcastGossip } from "../state/network-effects.ts";
 import { removalCauseOf } from "../records/removal-rules.ts";
 import { noteFailedVersion } from "../monitoring/problems/failed-versions.ts";
@@ -120,7 +120,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateDownloads,
     updateIndexCache,
     updateCatalog,
-    updateMissing,
+    updateCopyHealth,
     updateVotes,
     updateProblems,
     updateGc,
@@ -134,8 +134,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateHistory,
     updateDownloads,
     updateCatalog,
-    updateMissing,
-    updateRepairs,
+    updateCopyHealth,
     updateProblems,
     updateGc,
     updateGossip,
@@ -156,7 +155,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateHistory,
     updateIndexCache,
     updateCatalog,
-    updateMissing,
+    updateCopyHealth,
     updateProblems,
     updateGc,
     updateGossip,
@@ -173,7 +172,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateGc,
     updateDownloads,
     updateCatalog,
-    updateMissing,
+    updateCopyHealth,
     updateAntiEntropy,
     updateRetention,
     updateRecords,
@@ -326,19 +325,24 @@ function updateCatalog(
   }
 }
 
-function updateMissing(
+function updateCopyHealth(
   node: NodeState,
   event: EventOfKind<"committed" | "given_up" | "removed" | "directory_gone">,
 ): void {
-  if (event.kind === "given_up") return reportIfMissing(node, event.download.path);
-  if (event.kind === "committed") return resolveMissing(node, event.download.path);
-  if (event.kind === "removed") return resolveMissing(node, event.removal.path);
-  for (const path of node.presence.restores.keys())
-    if (keyOf(path) === event.directory.key) resolveMissing(node, path);
-}
-
-function updateRepairs(node: NodeState, { download }: EventOfKind<"given_up">): void {
-  resumeRepair(node, download.path, download.pending.image);
+  if (event.kind === "directory_gone") {
+    for (const path of node.presence.restores.keys())
+      if (keyOf(path) === event.directory.key) resolveMissing(node, path);
+    return;
+  }
+  const { path } = event.kind === "removed" ? event.removal : event.download;
+  if (event.kind === "given_up") return noteFailedDownload(node, path, event.download.pending.image, true);
+  // Scrub again if damage was suspected during the commit, because a commit that recycles a tree or trusts the
+  // verified-file cache does not read every file.
+  const skipsFiles =
+    node.gc.lineages.has(path) || (event.kind === "committed" && usesVerifiedCache(node, event.download));
+  if (node.scrub.damaged.has(path) && skipsFiles) scrubFirst(node.scrub, [path]);
+  clearScrubState(node.scrub, path);
+  resolveMissing(node, path);
 }
 
 function updateProblems(
@@ -368,14 +372,7 @@ function updateProblems(
     case "committed":
     case "removed": {
       const { path, directory } = event.kind === "committed" ? event.download : event.removal;
-      // Scrub again if damage was suspected during the commit, because a commit that recycles a tree or trusts the
-      // verified-file cache does not read every file.
-      const skipsFiles =
-        node.gc.lineages.has(path) || (event.kind === "committed" && usesVerifiedCache(node, event.download));
-      if (node.scrub.damaged.has(path) && skipsFiles) scrubFirst(node.scrub, [path]);
-      clearScrubState(node.scrub, path);
       clearDownloadStall(node, path);
-      setProblem(node, `damage of ${path}`, null);
       setProblem(node, `download ${path}`, null);
       clearStartupProblem(node, path);
       updateHookProblem(node, path);

@@ -47,8 +47,8 @@ import { admitOffers } from "../replication/anti-entropy/download-queue.ts";
 import { createAntiEntropyState } from "../state/replication/anti-entropy.ts";
 import { handleKeepListChange, handleRemovalResult } from "../maintenance/retention/retention.ts";
 import { createRetentionState, recordFailedSave } from "../state/maintenance/retention.ts";
-import { handleRecheckResult, handleScrubResult } from "../maintenance/scrub/repairs.ts";
-import { handlePresenceResult, repairDeletedTrees } from "../maintenance/scrub/presence-check.ts";
+import { handleRecheckResult, handleScrubResult, runRepairs } from "../maintenance/scrub/repairs.ts";
+import { handlePresenceResult } from "../maintenance/scrub/presence-check.ts";
 import { trackVolumes } from "../maintenance/scrub/unmounted-volumes.ts";
 import { createPresenceState } from "../state/maintenance/presence.ts";
 import { createScrubState } from "../state/maintenance/scrub.ts";
@@ -386,7 +386,7 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
       );
       if (waiting.purpose.kind !== "commit") return;
       evaluateNextUpload(node, waiting.path);
-      return repairDeletedTrees(node);
+      return runRepairs(node);
     }
     case "load_votes":
     case "save_votes":
@@ -427,7 +427,8 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
     case "scrub":
       return handleScrubResult(node, waiting.path, result);
     case "find_deleted":
-      return handlePresenceResult(node, waiting, result);
+      handlePresenceResult(node, waiting, result);
+      return runRepairs(node);
     case "recheck":
       return handleRecheckResult(node, waiting, result, announceHookResults);
     case "list_index_folders":

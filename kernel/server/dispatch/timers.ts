@@ -20,7 +20,7 @@ import { compareLogs } from "../records/reconcile-logs.ts";
 import { reportRefusedRemovals } from "../records/refused-removals.ts";
 import { trimLogs } from "../records/trim-log.ts";
 import { checkPresence } from "../maintenance/scrub/presence-check.ts";
-import { runScrub } from "../maintenance/scrub/repairs.ts";
+import { runScrub, runRepairs } from "../maintenance/scrub/repairs.ts";
 import { type NodeState, requestDisk } from "../state/node-state.ts";
 import { advanceRound, sendRound } from "../../gossip/rounds.ts";
 import { expirePeerState } from "../../gossip/peer-activity.ts";
@@ -153,6 +153,7 @@ function runRound(node: NodeState): void {
   collectIndexes(node);
   runScrub(node);
   checkPresence(node);
+  runRepairs(node);
   retryCleanups(node);
   retryRemovals(node);
   const lastSeenAt = node.gossip.view.lastPacketAt;

@@ -132,7 +132,19 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   for (const conn of node.connections.conns.values())
     Object.assign(conn, { ...CONNECTION_DEFAULTS, ...(conn as object) });
   const restored = { ...node, config, gc, space, gossip: { ...node.gossip, view } };
-  return withDefaults(fresh, restored) as NodeState;
+  return upgradeDamage(withDefaults(fresh, restored) as NodeState);
+}
+
+/** Earlier releases kept the findings about a copy only in the list of problems. */
+function upgradeDamage(node: NodeState): NodeState {
+  const { list } = node.problems;
+  for (const [path, suspect] of node.scrub.damaged) {
+    const problem = list.get(`damage of ${path}`) ?? null;
+    Object.assign(suspect, { problem, needsRepair: false, ...(suspect as object) });
+  }
+  for (const [path, restore] of node.presence.restores)
+    restore.hasOwnProblem ??= list.has(`damage of ${path}`);
+  return node;
 }
 
 /** Moves the fields of a download from an earlier release into their groups. */

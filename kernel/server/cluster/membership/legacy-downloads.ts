@@ -11,11 +11,12 @@
  * ended.
  */
 import { setNewest } from "../../../core/base/bounded-map.ts";
-import { getEntry, heldVersionAt } from "../../../reconciliation/catalog.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import type { LocalGossipState } from "../../../gossip/rounds.ts";
 import { type Peer, peerAt } from "../../../gossip/peer-table.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
+import { imageFor } from "../../state/copy-status.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { LegacyDownload } from "../../state/cluster/membership.ts";
 
@@ -106,7 +107,6 @@ function droppedDownloads({ membership }: NodeState): readonly LegacyDownload[] 
 }
 
 /** Returns true if this server is downloading the image, or has an intact copy at the path. */
-function hasImage({ catalog, scrub }: NodeState, path: VPath, image: ImageId): boolean {
-  if (getEntry(catalog, path).pending?.image === image) return true;
-  return heldVersionAt(catalog, path)?.image === image && !scrub.damaged.has(path);
+function hasImage(node: NodeState, path: VPath, image: ImageId): boolean {
+  return getEntry(node.catalog, path).pending?.image === image || imageFor(node, path, "supply") === image;
 }

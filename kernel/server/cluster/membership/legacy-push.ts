@@ -9,7 +9,7 @@
  * 0.6.12 accepts a replace regardless of its timestamp. Every push must therefore follow a fresh listing, and name the listed image as
  * `old_image`, or it could overwrite a newer upload.
  */
-import { getEntry, idleImageAt } from "../../../reconciliation/catalog.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
 import {
   compareVersions,
   type VersionRank,
@@ -18,6 +18,7 @@ import {
 } from "../../../reconciliation/version.ts";
 import { type Peer, peerAt } from "../../../gossip/peer-table.ts";
 import { type ConnId, type MonoMs, nameOf, parentOf, type VPath } from "../../../core/model/ids.ts";
+import { imageFor } from "../../state/copy-status.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { awaitsResponse } from "../../../rpc/connections.ts";
 import type { Request, Response } from "../../../core/wire/messages/message-types.ts";
@@ -114,8 +115,8 @@ function mayBeBehind(node: NodeState, peer: Peer, { path, image, pushed }: Legac
 }
 
 /** Returns the committed version, or null while a download, a repair or a removal is in progress at the path. */
-function settledVersion({ catalog }: NodeState, path: VPath): Version | null {
-  return idleImageAt(catalog, path) === null ? null : getEntry(catalog, path).committed;
+function settledVersion(node: NodeState, path: VPath): Version | null {
+  return imageFor(node, path, "offer") === null ? null : getEntry(node.catalog, path).committed;
 }
 
 function sendPushRequest(

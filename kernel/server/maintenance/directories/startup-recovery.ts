@@ -25,6 +25,7 @@ import { compareVersions, type VersionRank, versionOf, rankOf } from "../../../r
 import { requestCleanup } from "../gc/delete-queue.ts";
 import { restoreTransferCounters } from "../gc/transfer-counters.ts";
 import { startPendingDownload } from "../../replication/downloads/downloads.ts";
+import { noteFailedDownload, runRepairs } from "../scrub/repairs.ts";
 import { reportScanProblems } from "./retry-scan.ts";
 import type { ScanFailure } from "../../state/maintenance/directories.ts";
 import { missingImagesSubject, reportStartupFinding } from "../../monitoring/problems/image-problems.ts";
@@ -39,8 +40,7 @@ import {
 } from "../../state/node-state.ts";
 import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { markMissing, reportIfMissing, markDeleted } from "../scrub/missing-paths.ts";
-import { deferRepair, repair } from "../scrub/repairs.ts";
+import { markMissing, markDeleted } from "../scrub/missing-paths.ts";
 import type { DiskResult, FoundImage } from "../../../storage/disk-results.ts";
 import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
 
@@ -73,16 +73,15 @@ export function loadFoundImages(node: NodeState, all: readonly FoundImage[]): vo
   // Deduplicate by path. Two pending uploads at one path would share a stage and receive each other's responses.
   const found = [...new Map(all.map((each) => [each.path, each])).values()];
   for (const each of found) loadFoundImage(node, each);
+  const isMissing = (path: VPath): boolean => node.presence.restores.get(path)?.isFromStartup === true;
+  runRepairs(node, found.map(({ path }) => path).filter(isMissing));
   scrubUnidentified(node.scrub, unidentifiedPaths(node, found));
   const counts = new Map<string, { images: number; gone: number }>();
   for (const { path, committed } of found) {
     if (committed === null) continue;
     const key = keyOf(path);
     const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
-    counts.set(key, {
-      images: images + 1,
-      gone: gone + (node.presence.restores.get(path)?.isFromStartup === true ? 1 : 0),
-    });
+    counts.set(key, { images: images + 1, gone: gone + (isMissing(path) ? 1 : 0) });
   }
   for (const { key, root } of node.config.directories) {
     const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
@@ -159,7 +158,6 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
   else if (committed !== null && found.missing) {
     markMissing(node, found.path, true);
     logEvent(node, "image_missing", { path: found.path, image: committed.image });
-    if (found.promised === null) return repair(node, found.path, "append");
   }
   const version = found.promised === null ? null : versionOf(found.promised.state);
   if (found.promised === null || version === null) return;
@@ -210,8 +208,7 @@ export function handleRestoreResult(
   if (result.ok) return startPendingDownload(node, path, directory);
   logDiskFailure(node, "restore", result, path);
   abortPendingUpload(node.catalog, path, promised.stage);
-  reportIfMissing(node, path);
-  deferRepair(node, path);
+  noteFailedDownload(node, path, promised.image, false);
   scheduleRevert(node, path, { stage: promised.stage }, result);
   notifyAborted(node, path, promised.image, result.code);
 }

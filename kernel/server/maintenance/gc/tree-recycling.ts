@@ -8,10 +8,10 @@
  * commits. Whenever the lineage might be wrong, it must be discarded. Its spare trees are then deleted, its other old
  * trees expire normally, and the next version is hard-linked file by file.
  */
-import { getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { MonoMs, VPath } from "../../../core/model/ids.ts";
+import { copyStatusAt } from "../../state/copy-status.ts";
 import { requestDisk, type NodeState } from "../../state/node-state.ts";
 import {
   AGE_MAX,
@@ -21,7 +21,7 @@ import {
 } from "../../../storage/reuse/file-generations.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import type { GcOperation, TreeLineage, OldTree } from "../../state/maintenance/gc.ts";
-import { mayBeDamaged, markUnidentified } from "../../state/maintenance/scrub.ts";
+import { markUnidentified } from "../../state/maintenance/scrub.ts";
 import { reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
@@ -80,15 +80,11 @@ function isLarge({ config }: NodeState, { directory, index }: Download): boolean
  * Returns true if recycling is unsafe: an operation failed, or the live tree may be damaged or differ from the recorded
  * one.
  */
-function isRecyclingUnsafe(
-  { catalog, gc, scrub }: NodeState,
-  { path, pending, failures }: Download,
-): boolean {
-  const present = getEntry(catalog, path).committed?.image;
-  const isLiveTreeKnown = !gc.uncertainCommits.has(path) && !isMissingAt(catalog, path);
-  const isRepair = present === pending.image;
-  const isLineageStale = present !== gc.lineages.get(path)?.image;
-  return failures > 0 || !isLiveTreeKnown || isRepair || isLineageStale || mayBeDamaged(scrub, path);
+function isRecyclingUnsafe(node: NodeState, { path, pending, failures }: Download): boolean {
+  const { image, health } = copyStatusAt(node, path);
+  const isLiveTreeKnown = !node.gc.uncertainCommits.has(path) && (image === null || health === "intact");
+  const isLineageStale = image !== (node.gc.lineages.get(path)?.image ?? null);
+  return failures > 0 || !isLiveTreeKnown || image === pending.image || isLineageStale;
 }
 
 function liveVersionOf({ image, generations }: TreeLineage): CurrentVersionAges {

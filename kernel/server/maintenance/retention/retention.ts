@@ -18,11 +18,11 @@ import {
   headOf,
   setHidden,
   setPathActivity,
-  isMissingAt,
   pathsIn,
 } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, rankOf } from "../../../reconciliation/version.ts";
+import { imageFor } from "../../state/copy-status.ts";
 import { nextRetryAt } from "../gc/delete-queue.ts";
 import { deferTreeDeletion } from "../gc/deferred-deletion.ts";
 import {
@@ -63,7 +63,6 @@ import {
 import { retainDeleted } from "../../releases/history/retained-versions.ts";
 import { isOnUnmountedVolume } from "../scrub/unmounted-volumes.ts";
 import { checkPresenceSoon } from "../../state/maintenance/presence.ts";
-import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
@@ -216,7 +215,7 @@ function survivorsOf(node: NodeState, base: VPath, directory: DirectoryConfig): 
   const all = committedImageAges(catalog, base);
   const held = all.filter(({ name }) => {
     const path = `${base}/${name}` as VPath;
-    return !isMissingAt(catalog, path) && !presence.suspected.has(path) && !isKnownDamaged(node.scrub, path);
+    return imageFor(node, path, "count") !== null && !presence.suspected.has(path);
   });
   const views = held.length === all.length ? [all] : [all, held];
   return new Set(

@@ -11,7 +11,7 @@ import { BLOCK_BYTES } from "../../../core/index/packed.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { PAGE_BYTES } from "../../../storage/staging/stage-size.ts";
-import { mayBeDamaged } from "../../state/maintenance/scrub.ts";
+import { imageFor } from "../../state/copy-status.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 /** Extends a download's disk request with the way in which it may use the cache. */
@@ -46,11 +46,8 @@ export function usesVerifiedCache({ config }: NodeState, { index }: Download): b
   );
 }
 
-function isSuspect(
-  { catalog, scrub }: NodeState,
-  { path, pending, failures }: Download,
-  { sources }: DiskRequest<"prepare_stage">,
-): boolean {
-  const isRepair = getEntry(catalog, path).committed?.image === pending.image;
-  return failures > 0 || isRepair || sources.some((source) => mayBeDamaged(scrub, source.path));
+function isSuspect(node: NodeState, download: Download, { sources }: DiskRequest<"prepare_stage">): boolean {
+  const isRepair = getEntry(node.catalog, download.path).committed?.image === download.pending.image;
+  const hasDoubtfulSource = sources.some(({ path }) => imageFor(node, path, "reuse") === null);
+  return download.failures > 0 || isRepair || hasDoubtfulSource;
 }

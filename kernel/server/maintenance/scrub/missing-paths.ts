@@ -10,37 +10,48 @@ import { type Address, type ImageId, keyOf, parentOf, type VPath } from "../../.
 import type { Listing } from "../../../core/wire/signed-state.ts";
 import { getEntry, removeCommitted, setMissing } from "../../../reconciliation/catalog.ts";
 import { updateSparseMetadata } from "../../../reconciliation/sparse-metadata.ts";
-import { missingImagesSubject } from "../../monitoring/problems/image-problems.ts";
+import {
+  missingImagesSubject,
+  updateDamageProblem,
+  TREE_DELETED,
+  TREE_DELETED_PROBLEM,
+} from "../../monitoring/problems/image-problems.ts";
+import { copyStatusAt } from "../../state/copy-status.ts";
 import { PRESENCE_INTERVAL_MS } from "../../state/maintenance/presence.ts";
-import { isKnownDamaged, rescheduleScrub } from "../../state/maintenance/scrub.ts";
+import { rescheduleScrub, clearScrubState } from "../../state/maintenance/scrub.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { logEvent, type NodeState } from "../../state/node-state.ts";
 import type { MissingVersion } from "../../state/replication/catch-up.ts";
-import { setDamageProblem } from "./repairs.ts";
-import { markDamaged } from "./scrub-scheduler.ts";
+import { setSuspect } from "./scrub-scheduler.ts";
 
-const DELETED = "its directory or an entry in it was deleted or renamed";
 /** Each pass of the presence check renews a holder, so this expires only one that has become unreachable. */
 const HOLDER_EXPIRY_MS = 3 * PRESENCE_INTERVAL_MS;
 
 export function markMissing(node: NodeState, path: VPath, isFromStartup: boolean): void {
   setMissing(node.catalog, path, true);
-  node.presence.restores.set(path, { holder: null, isQueued: false, isFromStartup });
+  node.presence.restores.set(path, {
+    holder: null,
+    isQueued: false,
+    isFromStartup,
+    hasOwnProblem: !isFromStartup,
+  });
+  updateDamageProblem(node, path);
 }
 
 /** Records a live tree that the presence check found to be deleted. */
 export function markDeleted(node: NodeState, path: VPath, image: ImageId): void {
+  if (copyStatusAt(node, path).health !== "damaged")
+    logEvent(node, "image_damaged", { path, image, what: TREE_DELETED, detail: "" });
   markMissing(node, path, false);
   node.presence.untried.add(path);
-  if (!isKnownDamaged(node.scrub, path))
-    logEvent(node, "image_damaged", { path, image, what: DELETED, detail: "" });
-  reportIfMissing(node, path);
 }
 
 /** Reports a path that is still missing. The paths found at start-up share one problem until their downloads end. */
 export function reportIfMissing(node: NodeState, path: VPath): void {
-  if (!node.presence.restores.has(path)) return;
-  setDamageProblem(node, path, DELETED, "if no other server has it, deploy it again");
+  const restore = node.presence.restores.get(path);
+  if (restore === undefined) return;
+  restore.hasOwnProblem = true;
+  updateDamageProblem(node, path);
   clearStartupSummary(node, path);
 }
 
@@ -48,7 +59,7 @@ export function reportIfMissing(node: NodeState, path: VPath): void {
 export function markReturned(node: NodeState, path: VPath): void {
   if (node.presence.restores.has(path)) {
     if (getEntry(node.catalog, path).pending !== null) return;
-    markDamaged(node, path, DELETED);
+    setSuspect(node, path, { isDamaged: true, needsRepair: false, problem: TREE_DELETED_PROBLEM });
     rescheduleScrub(node.scrub, path, node.now.mono);
   }
   resolveMissing(node, path);
@@ -59,6 +70,7 @@ export function resolveMissing(node: NodeState, path: VPath): void {
   clearStartupSummary(node, path);
   node.presence.restores.delete(path);
   node.presence.suspected.delete(path);
+  updateDamageProblem(node, path);
 }
 
 function clearStartupSummary(node: NodeState, path: VPath): void {
@@ -78,10 +90,10 @@ export function yieldLostVersion(node: NodeState, path: VPath, image: ImageId): 
   if (node.presence.restores.get(path)?.isFromStartup !== true) return;
   const { committed, pending, work } = getEntry(node.catalog, path);
   if (committed === null || committed.image === image || pending !== null || work !== "none") return;
+  clearScrubState(node.scrub, path);
   resolveMissing(node, path);
   removeCommitted(node.catalog, path, committed);
   updateSparseMetadata(node.catalog.sparse, path, { published: null });
-  setProblem(node, `damage of ${path}`, null);
 }
 
 /** Records which of our missing paths a peer lists, queues their restores, and returns them. */

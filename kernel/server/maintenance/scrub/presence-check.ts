@@ -14,9 +14,9 @@ import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type Version, type VersionRank } from "../../../reconciliation/version.ts";
 import type { LiveTree } from "../../../storage/disk-requests.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
+import { copyStatusAt } from "../../state/copy-status.ts";
 import { PRESENCE_INTERVAL_MS, type PresenceOperation } from "../../state/maintenance/presence.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
-import { hasRepairSlot, repair } from "./repairs.ts";
 import { SUSPECTS_MAX } from "./scrub-scheduler.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 import { treeIdOf } from "../../../storage/recovery/find-deleted-trees.ts";
@@ -24,7 +24,6 @@ import { retainedAt, type RetainedVersion } from "../../state/releases/history.t
 import { dropRetainedVersions } from "../../releases/history/retained-versions.ts";
 import { invalidateReconciledBase } from "../../state/replication/anti-entropy.ts";
 import { markDeleted, markReturned } from "./missing-paths.ts";
-import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /** Limits the cost on a large server. A pass over more than 60,000 paths takes longer than its interval. */
@@ -43,7 +42,6 @@ export function checkPresence(node: NodeState): void {
     else if (at <= now.mono) due.push(path);
   }
   examine(node, due, true);
-  repairDeletedTrees(node);
   if (state.paths.length + state.bases.length === 0 && now.mono >= state.nextPassAt) {
     state.nextPassAt = (now.mono + PRESENCE_INTERVAL_MS) as MonoMs;
     state.bases = basesOf(node.catalog).toReversed();
@@ -67,7 +65,7 @@ function takeNextPaths({ presence: state, catalog }: NodeState): readonly VPath[
 }
 
 /** Returns the version that should be on the disk at a path, or null if the path must be left alone for now. */
-function expectedVersionAt(node: NodeState, path: VPath): Version | null {
+export function expectedVersionAt(node: NodeState, path: VPath): Version | null {
   const { committed, pending, work } = getEntry(node.catalog, path);
   // A path that is hidden for removal may have lost its tree to a removal that failed halfway.
   if (sparseMetadataAt(node.catalog.sparse, path).isHidden || isOnUnmountedVolume(node, path)) return null;
@@ -119,7 +117,7 @@ export function handlePresenceResult(
       if (isNewlyDeleted) markDeleted(node, path, version.image);
     } else if (
       isNewlyDeleted ||
-      (isKnownDamaged(node.scrub, path) && !found.has(path)) ||
+      (copyStatusAt(node, path).health === "damaged" && !found.has(path)) ||
       retainedAt(node.history, path).some(isGone)
     ) {
       if (!state.suspected.has(path) && state.suspected.size < SUSPECTS_MAX)
@@ -132,26 +130,4 @@ export function handlePresenceResult(
   }
   // Compare the listings again, to learn whether a peer still has these paths.
   for (const base of incomplete) invalidateReconciledBase(node.antiEntropy, base);
-  repairDeletedTrees(node);
-}
-
-/** Starts the restores that are waiting for a slot. A path that no peer lists never takes the slot of one that is listed. */
-export function repairDeletedTrees(node: NodeState): void {
-  const { offered, untried, restores } = node.presence;
-  if (offered.length + untried.size === 0 || node.runtime.phase !== "running") return;
-  const start = (path: VPath): void => {
-    untried.delete(path);
-    const isIdle = getEntry(node.catalog, path).pending === null && expectedVersionAt(node, path) !== null;
-    if (isIdle && isMissingAt(node.catalog, path)) repair(node, path);
-  };
-  while (offered.length > 0 && hasRepairSlot(node, "active")) {
-    const path = offered.pop() as VPath;
-    const restore = restores.get(path);
-    if (restore !== undefined) restore.isQueued = false;
-    if (restore?.holder != null) start(path);
-  }
-  for (const path of untried) {
-    if (!hasRepairSlot(node, "all")) return;
-    start(path);
-  }
 }

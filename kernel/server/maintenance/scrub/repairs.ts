@@ -1,30 +1,24 @@
 /**
  * Performs the disk reads for scrubbing (`scrub-scheduler.ts`) and for re-uploaded images, and repairs the damage that they
- * find. A repair is an ordinary download of the same version.
+ * find. A repair is an ordinary download of the same version: intact files are linked, and the rest are fetched.
  */
-import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { assert } from "../../../core/base/assert.ts";
 import { canaryFieldOf } from "../../releases/canary/commit-gate.ts";
-import {
-  getEntry,
-  type PendingUpload,
-  putPendingUpload,
-  isMissingAt,
-} from "../../../reconciliation/catalog.ts";
+import { getEntry, type PendingUpload, putPendingUpload } from "../../../reconciliation/catalog.ts";
 import { directoryAt, directoryFor } from "../../../boundary/config.ts";
 import type { ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
 import { fileRangesOf } from "../../../core/index/blocks/file-ranges.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
+import { imageFor, copyStatusAt } from "../../state/copy-status.ts";
+import { reportIfMissing } from "./missing-paths.ts";
+import { expectedVersionAt } from "./presence-check.ts";
 import {
   markDamaged,
   tryVerifyInline,
-  scrubbableImageAt,
   type ScrubReadResult,
   type ScrubTask,
   applyScrubResult,
   nextScrubTask,
-  type ImageDamage,
-  damageIn,
 } from "./scrub-scheduler.ts";
 import {
   addRecheck,
@@ -33,13 +27,10 @@ import {
   finishRecheck,
 } from "../../state/maintenance/scrub-rechecks.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
-import { formatFileList, describeDiskError } from "../../../storage/io/error-messages.ts";
-import type { ByteString } from "../../../core/base/text.ts";
+import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { stateOf } from "../../../reconciliation/version.ts";
 import { notifyAborted } from "../../replication/receipts/receipts.ts";
-import { type NodeState, requestDisk, logEvent, logDiskFailure } from "../../state/node-state.ts";
-import { setProblem } from "../../state/monitoring/problems.ts";
-import { isKnownDamaged, rescheduleScrub } from "../../state/maintenance/scrub.ts";
+import { type NodeState, requestDisk, logDiskFailure } from "../../state/node-state.ts";
 import { isDownloadIdle } from "../../../block-scheduling/download-state.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
@@ -64,73 +55,72 @@ function diskRequestOf(node: NodeState, task: ScrubTask): DiskRequest {
   return { kind: "scrub_blocks", place: location, ...fileRangesOf(task.index, task.from, task.end) };
 }
 
-/**
- * Handles a scrub result. Damage is reported and repaired: intact files are linked, and the rest are downloaded again.
- */
-export function handleScrubResult(node: NodeState, requestedPath: VPath, result: DiskResult): void {
-  // An image that is itself a mount point cannot be read, but is not damaged. It is reported as the problem
-  // `mount in PATH`.
-  const isMounted = !result.ok && result.code === "other_device";
-  if (!result.ok && result.code !== "index_missing") logDiskFailure(node, "scrub", result, requestedPath);
-  const finding = applyScrubResult(node, scrubResultOf(result));
-  if (finding === null) return;
-  const { path, image, verdict } = finding;
-  if (verdict.kind === "whole") return setProblem(node, damageSubject(path), null);
-  if (verdict.kind === "unread") {
-    if (isMounted || isKnownDamaged(node.scrub, path)) return;
-    const cause = result.ok ? "unexpected" : describeDiskError(result);
-    const what = `cannot read the stored version: ${cause}; the server retries later`;
-    return setProblem(node, damageSubject(path), what);
-  }
-  reportNewDamage(node, path, image, verdict, result);
-  repairOrDefer(node, path);
-}
-
-/** Schedules another attempt at a repair that could not start. */
-export function deferRepair(node: NodeState, path: VPath): void {
-  rescheduleScrub(node.scrub, path, (node.now.mono + REPAIR_RETRY_MS) as MonoMs);
-}
-
-/**
- * Resumes the repair of a damaged image once the download of another image at its path is aborted. A path has one
- * download at a time, so the repair would otherwise wait for the next scrub.
- */
-export function resumeRepair(node: NodeState, path: VPath, aborted: ImageId): void {
-  if (isKnownDamaged(node.scrub, path) && getEntry(node.catalog, path).committed?.image !== aborted)
-    rescheduleScrub(node.scrub, path, node.now.mono);
-}
-
-function repairOrDefer(node: NodeState, path: VPath): void {
-  if (hasRepairSlot(node, "active")) repair(node, path);
-  else deferRepair(node, path);
-}
-
-/**
- * Reports and repairs a live image whose files a `check` hook modified through hard links in the new version's stage.
- */
-export function reportHookDamage(
-  node: NodeState,
-  { path, image }: { readonly path: VPath; readonly image: ImageId },
-  files: readonly ByteString[],
-): void {
-  if (getEntry(node.catalog, path).committed?.image !== image) return;
-  const what = `the \`check\` hook modified ${formatFileList(files)}`;
-  const { isNew } = markDamaged(node, path, what);
-  if (isNew) logEvent(node, "image_damaged", { path, image, what, detail: "" });
-  setDamageProblem(node, path, what, "change the hook so that it writes elsewhere");
-  if (scrubbableImageAt(node, path) === image) repairOrDefer(node, path);
-  else deferRepair(node, path);
+export function handleScrubResult(node: NodeState, path: VPath, result: DiskResult): void {
+  if (!result.ok && result.code !== "index_missing") logDiskFailure(node, "scrub", result, path);
+  applyScrubResult(node, scrubResultOf(result));
+  runRepairs(node);
 }
 
 function scrubResultOf(result: DiskResult): ScrubReadResult {
-  if (!result.ok) return { kind: result.code === "index_missing" ? "no_index" : "failed" };
-  const { value } = result;
-  if (value.kind === "shape") return value;
-  return value.kind === "scrubbed" ? { kind: "blocks", wrong: value.wrong } : { kind: "failed" };
+  if (result.ok && result.value.kind === "shape") return result.value;
+  if (result.ok && result.value.kind === "scrubbed") return { kind: "blocks", wrong: result.value.wrong };
+  if (!result.ok && result.code === "index_missing")
+    return { kind: "no_index", wrong: "its index is missing", detail: result.detail };
+  // An image that is itself a mount point cannot be read, but is not damaged. Its problem is `mount in PATH`.
+  if (!result.ok && result.code === "other_device") return { kind: "failed", problem: null };
+  const cause = result.ok ? "unexpected" : describeDiskError(result);
+  return { kind: "failed", problem: `cannot read the stored version: ${cause}; the server retries later` };
+}
+
+/**
+ * The repair loop. It runs once per gossip round, and other calls only save time.
+ *
+ * @param urgent  paths that need no repair slot, because an uploader or start-up is waiting for them
+ */
+export function runRepairs(node: NodeState, urgent: readonly VPath[] = []): void {
+  for (const path of repairCandidates(node, urgent)) {
+    const { image, health, activity } = copyStatusAt(node, path);
+    const isBusy = activity === "changing" || activity === "switching";
+    if (image !== null && !isBusy && (health === "damaged" || health === "missing")) repair(node, path);
+  }
+}
+
+/** Yields paths by priority while slots are free. A path that no peer lists never takes the slot of one that is listed. */
+function* repairCandidates(node: NodeState, urgent: readonly VPath[]): Generator<VPath> {
+  yield* urgent;
+  if (node.runtime.phase !== "running") return;
+  const { offered, untried, restores } = node.presence;
+  while (offered.length > 0 && hasRepairSlot(node, "active")) {
+    const path = offered.pop() as VPath;
+    const restore = restores.get(path);
+    if (restore !== undefined) restore.isQueued = false;
+    if (restore?.holder == null) continue;
+    untried.delete(path);
+    if (expectedVersionAt(node, path) !== null) yield path;
+  }
+  for (const [path, { needsRepair }] of node.scrub.damaged) {
+    if (!needsRepair || imageFor(node, path, "scrub") === null) continue;
+    if (!hasRepairSlot(node, "active")) return;
+    yield path;
+  }
+  for (const path of untried) {
+    if (!hasRepairSlot(node, "all")) return;
+    untried.delete(path);
+    if (restores.has(path) && expectedVersionAt(node, path) !== null) yield path;
+  }
+}
+
+/** Handles a download that failed or could not start. If it was a repair, the next attempt waits for a scrub or an offer. */
+export function noteFailedDownload(node: NodeState, path: VPath, image: ImageId, hasStarted: boolean): void {
+  reportIfMissing(node, path);
+  const suspect = node.scrub.damaged.get(path);
+  if (suspect === undefined || copyStatusAt(node, path).image !== image) return;
+  suspect.needsRepair = false;
+  if (!hasStarted) suspect.at = (node.now.mono + REPAIR_RETRY_MS) as MonoMs;
 }
 
 /** Downloading a different image does not count as a repair. */
-export function hasRepairSlot(node: NodeState, counted: "active" | "all"): boolean {
+function hasRepairSlot(node: NodeState, counted: "active" | "all"): boolean {
   let repairs = 0;
   for (const { kind } of node.runtime.operations.waiting.values()) if (kind === "restore") repairs += 1;
   for (const download of node.downloads.running.values()) {
@@ -142,12 +132,15 @@ export function hasRepairSlot(node: NodeState, counted: "active" | "all"): boole
 }
 
 /** Starts a repair by downloading the committed version of a path again. */
-export function repair(node: NodeState, path: VPath, mode: PendingUpload["mode"] = "replace"): void {
+function repair(node: NodeState, path: VPath): void {
   const { committed } = getEntry(node.catalog, path);
   assert(committed !== null, "only a committed image is repaired");
   const directory = directoryAt(node.config, path);
   assert(directory !== undefined, "a repaired image belongs to a configured directory");
   const stage = nextUint32(node.runtime.prng).toString(16);
+  const suspect = node.scrub.damaged.get(path);
+  if (suspect?.isDamaged) suspect.needsRepair = true; // so that it resumes if another download interrupts it
+  const mode = node.presence.restores.get(path)?.hasOwnProblem === false ? "append" : "replace";
   const promised: PendingUpload = { ...committed, stage, mode };
   const location = { path, root: directory.root };
   const state = stateOf(promised);
@@ -164,8 +157,8 @@ export function repair(node: NodeState, path: VPath, mode: PendingUpload["mode"]
  */
 export function recheckUploaded(node: NodeState, path: VPath, image: ImageId): void {
   const { committed, pending } = getEntry(node.catalog, path);
-  const needsRepair = isKnownDamaged(node.scrub, path) || isMissingAt(node.catalog, path);
-  if (needsRepair && committed?.image === image && pending === null) return repair(node, path);
+  if (committed?.image === image && pending === null && imageFor(node, path, "count") === null)
+    return runRepairs(node, [path]);
   const directory = directoryAt(node.config, path);
   if (directory === undefined) return;
   const recheck = { path, root: directory.root, image };
@@ -238,31 +231,7 @@ export function handleRecheckResult(
     logDiskFailure(node, "uploaded_again", failure, path);
     return notifyAborted(node, path, image, failure.code);
   }
-  const damage = damageIn(outcome);
-  if (damage === null) return confirm(node, path, image);
-  reportNewDamage(node, path, image, markDamaged(node, path, damage), result);
-  // Repair the image only if no upload or removal is in progress at its path. If that work is aborted, the image is
-  // scrubbed again later.
-  if (scrubbableImageAt(node, path) === image) repair(node, path);
-}
-
-function reportNewDamage(
-  node: NodeState,
-  path: VPath,
-  image: ImageId,
-  { what, isNew }: ImageDamage,
-  result: DiskResult,
-): void {
-  if (!isNew) return; // keep the first message, which may name the cause
-  logEvent(node, "image_damaged", { path, image, what, detail: result.ok ? "" : result.detail });
-  setDamageProblem(node, path, what, "look for a program that writes there, or check the disk");
-}
-
-export function setDamageProblem(node: NodeState, path: VPath, what: string, remedy: string): void {
-  const next = `the server downloads it again as soon as a peer has it; ${remedy}`;
-  setProblem(node, damageSubject(path), `the stored version is damaged, ${what}: ${next}`);
-}
-
-function damageSubject(path: VPath): ProblemSubject {
-  return `damage of ${path}`;
+  if (outcome.wrong === null) return confirm(node, path, image);
+  markDamaged(node, path, { ...outcome, wrong: outcome.wrong });
+  if (imageFor(node, path, "scrub") === image) runRepairs(node, [path]);
 }

@@ -16,14 +16,20 @@
  *
  * Scrubbing issues at most one disk request per gossip round, which leaves most of the disk bandwidth to uploads.
  */
-import { basesOf, getEntry, idleImageAt, pathsIn } from "../../../reconciliation/catalog.ts";
-import { directoryAt } from "../../../boundary/config.ts";
+import { basesOf, getEntry, pathsIn } from "../../../reconciliation/catalog.ts";
 import { type ImageId, type MonoMs, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
-import type { NodeState } from "../../state/node-state.ts";
+import { updateDamageProblem, damageMessage } from "../../monitoring/problems/image-problems.ts";
+import { imageFor, copyStatusAt } from "../../state/copy-status.ts";
+import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { blockAtCursor, scrubCursorAt } from "../../state/maintenance/scrub-cursor.ts";
-import { type ScrubProgress, rescheduleScrub, type ScrubState } from "../../state/maintenance/scrub.ts";
+import {
+  type ScrubProgress,
+  rescheduleScrub,
+  type ScrubState,
+  type SuspectImage,
+} from "../../state/maintenance/scrub.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 
 export type ScrubTask =
@@ -39,19 +45,11 @@ export type ScrubTask =
 export type ScrubReadResult =
   | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
   | { readonly kind: "blocks"; readonly wrong: string | null }
-  | { readonly kind: "no_index" }
+  | { readonly kind: "no_index"; readonly wrong: string; readonly detail: string }
   /** The read failed, so the image's condition is unknown. */
-  | { readonly kind: "failed" };
+  | { readonly kind: "failed"; readonly problem: string | null };
 
-export type ScrubFinding = {
-  readonly path: VPath;
-  readonly image: ImageId;
-  readonly verdict: { readonly kind: "whole" } | ImageDamage | { readonly kind: "unread" };
-};
-/** Damage found in an image. `isNew` is true if the image was not already known to be damaged. */
-export type ImageDamage = { readonly kind: "wrong"; readonly what: string; readonly isNew: boolean };
-
-/** Maximum number of suspect images remembered. Any others are found again by the next scrub pass. */
+/** Maximum number of suspect images remembered, unless known to be damaged. The next scrub pass finds any others. */
 export const SUSPECTS_MAX = 1_000;
 /**
  * Time budget for verifying one block, equivalent to 8 MiB/s. It limits the average rate at which re-uploaded images
@@ -68,7 +66,7 @@ const SMALL_BLOCKS_PER_BLOCK = 10;
 export function nextScrubTask(node: NodeState): ScrubTask | null {
   const state = node.scrub;
   if (state.isReadInFlight) return null;
-  if (state.current !== null && scrubbableImageAt(node, state.current.path) !== state.current.image) {
+  if (state.current !== null && imageFor(node, state.current.path, "scrub") !== state.current.image) {
     postpone(node, state.current);
     state.current = null;
   }
@@ -93,8 +91,9 @@ function pickNextImage(node: NodeState): ScrubProgress | null {
 function nextSuspect(node: NodeState): ScrubProgress | null {
   for (const [path, suspect] of node.scrub.damaged) {
     if (suspect.at > node.now.mono) continue;
-    node.scrub.damaged.set(path, { ...suspect, at: nextSuspectScrubAt(node) });
     const progress = newProgressFor(node, path);
+    // A busy path stays due, unless a repair will settle the question.
+    if (progress !== null || suspect.needsRepair) suspect.at = nextSuspectScrubAt(node);
     if (progress !== null) return progress;
   }
   return null;
@@ -148,47 +147,33 @@ function nextPostponed(node: NodeState): ScrubProgress | null {
 }
 
 function newProgressFor(node: NodeState, path: VPath): ScrubProgress | null {
-  const image = scrubbableImageAt(node, path);
+  const image = imageFor(node, path, "scrub");
   return image === null || isOnUnmountedVolume(node, path) ? null : { path, image, index: null, from: 0 };
 }
 
-/** Returns the live image at a path if no upload or removal is about to change it, and otherwise null. */
-export function scrubbableImageAt(node: NodeState, path: VPath): ImageId | null {
-  const isServed = directoryAt(node.config, path) !== undefined;
-  return isServed && !node.admission.queues.has(path) ? idleImageAt(node.catalog, path) : null;
-}
-
-/**
- * Applies the result of the last scrub read.
- *
- * @returns The verdict on the image, or null if its scrub is unfinished or it was replaced in the meantime.
- */
-export function applyScrubResult(node: NodeState, result: ScrubReadResult): ScrubFinding | null {
+/** Applies the result of the last scrub read. */
+export function applyScrubResult(node: NodeState, result: ScrubReadResult): void {
   const state = node.scrub;
   const { current } = state;
   state.isReadInFlight = false;
   state.current = null;
-  if (current === null) return null;
+  if (current === null) return;
   const { path, image } = current;
-  if (scrubbableImageAt(node, path) !== image) {
+  if (imageFor(node, path, "scrub") !== image) {
     // The image at the path changed during the scrub read. Trust the result if it found no damage. Otherwise read the
     // range again, because the new version may explain the mismatch.
-    const isIntact = result.kind !== "failed" && damageIn(result) === null;
+    const isIntact = result.kind !== "failed" && result.wrong === null;
     const remaining = isIntact ? advanceProgress(node, current, result) : current;
     if (remaining !== null) postpone(node, remaining);
-    return null;
+    return;
   }
-  if (result.kind === "failed") {
-    markSuspect(node, path, state.damaged.get(path)?.isDamaged ?? false);
-    return { path, image, verdict: { kind: "unread" } };
-  }
-  const what = damageIn(result);
-  if (what !== null) return { path, image, verdict: markDamaged(node, path, what) };
+  if (result.kind === "failed") return markSuspect(node, path, result.problem);
+  if (result.wrong !== null) return markDamaged(node, path, { ...result, wrong: result.wrong });
   state.current = advanceProgress(node, current, result);
-  if (state.current !== null) return null;
+  if (state.current !== null) return;
   state.damaged.delete(path);
   state.unidentified.delete(path);
-  return { path, image, verdict: { kind: "whole" } };
+  updateDamageProblem(node, path);
 }
 
 /** Advances the scrub position after a successful read. Returns null at the end of the image. */
@@ -204,22 +189,34 @@ function advanceProgress(
   return index !== null && from < index.blockCount ? { path, image, index, from } : null;
 }
 
-export function damageIn(result: Exclude<ScrubReadResult, { kind: "failed" }>): string | null {
-  return result.kind === "no_index" ? "its index is missing" : result.wrong;
+type Damage = { readonly wrong: string; readonly detail?: string; readonly remedy?: string };
+
+/** Records damage in the committed copy. The repair loop (`repairs.ts`) then downloads it again. */
+export function markDamaged(node: NodeState, path: VPath, { wrong, detail = "", remedy }: Damage): void {
+  const [{ image }, known] = [copyStatusAt(node, path), node.scrub.damaged.get(path)];
+  if (image === null) return;
+  if (!known?.isDamaged) logEvent(node, "image_damaged", { path, image, what: wrong, detail });
+  // Keep the first message, unless this finding names the cause.
+  const kept = known?.isDamaged && remedy === undefined ? known.problem : null;
+  const advice = remedy ?? "look for a program that writes there, or check the disk";
+  setSuspect(node, path, {
+    isDamaged: true,
+    needsRepair: true,
+    problem: kept ?? damageMessage(wrong, advice),
+  });
 }
 
-/** Marks an image as damaged. Called after a scrub read, and by other code that detects damage. */
-export function markDamaged(node: NodeState, path: VPath, what: string): ImageDamage {
-  const isNew = node.scrub.damaged.get(path)?.isDamaged !== true;
-  markSuspect(node, path, true);
-  if (isNew) rescrubSiblings(node.scrub, path);
-  return { kind: "wrong", what, isNew };
+function markSuspect(node: NodeState, path: VPath, problem: string | null): void {
+  const known = node.scrub.damaged.get(path);
+  if (known === undefined && node.scrub.damaged.size >= SUSPECTS_MAX) return;
+  setSuspect(node, path, known?.isDamaged ? known : { isDamaged: false, needsRepair: false, problem });
 }
 
-function markSuspect(node: NodeState, path: VPath, isDamaged: boolean): void {
-  if (!node.scrub.damaged.has(path) && node.scrub.damaged.size >= SUSPECTS_MAX) return;
+export function setSuspect(node: NodeState, path: VPath, suspect: Omit<SuspectImage, "at">): void {
+  if (suspect.isDamaged && !node.scrub.damaged.get(path)?.isDamaged) rescrubSiblings(node.scrub, path);
   node.scrub.postponed.delete(path); // a suspect is scrubbed from the beginning
-  node.scrub.damaged.set(path, { at: nextSuspectScrubAt(node), isDamaged });
+  node.scrub.damaged.set(path, { ...suspect, at: nextSuspectScrubAt(node) });
+  updateDamageProblem(node, path);
 }
 
 /** Returns the time at which a suspect image is scrubbed again. */
@@ -257,13 +254,18 @@ export function tryVerifyInline(node: NodeState, path: VPath, index: PackedIndex
   return false;
 }
 
+/** Handles a block or index that could not be served. A scrub decides, since the error may be transient. */
+export function noteFailedRead(node: NodeState, path: VPath, image: ImageId): void {
+  if (imageFor(node, path, "scrub") === image) scrubSoon(node, path);
+}
+
 /** Scrubs a path ahead of its turn. A cooldown keeps requests from making the server read it continuously. */
-export function scrubSoon(node: NodeState, path: VPath): void {
+function scrubSoon(node: NodeState, path: VPath): void {
   const state = node.scrub;
   for (const [each, until] of state.priorityCooldowns)
     if (until <= node.now.mono) state.priorityCooldowns.delete(each);
   if (state.priorityCooldowns.has(path) || state.priorityCooldowns.size >= SUSPECTS_MAX) return;
   state.priorityCooldowns.set(path, nextSuspectScrubAt(node));
-  if (!state.damaged.has(path)) markSuspect(node, path, false);
+  if (!state.damaged.has(path)) markSuspect(node, path, null);
   rescheduleScrub(state, path, node.now.mono);
 }

@@ -148,17 +148,31 @@ export function reportLevelMismatch(
   reportExpiringProblem(node, `num-levels of ${key}`, message);
 }
 
+export const TREE_DELETED = "its directory or an entry in it was deleted or renamed";
+export const TREE_DELETED_PROBLEM = damageMessage(TREE_DELETED, "if no other server has it, deploy it again");
+
+export function damageMessage(what: string, remedy: string): string {
+  return `the stored version is damaged, ${what}: the server downloads it again as soon as a peer has it; ${remedy}`;
+}
+
+/** Derives the problem `damage of PATH` from the state of the copy. No other code sets or clears it. */
+export function updateDamageProblem(node: NodeState, path: VPath): void {
+  const isDeleted = node.presence.restores.get(path)?.hasOwnProblem === true;
+  const message = isDeleted ? TREE_DELETED_PROBLEM : node.scrub.damaged.get(path)?.problem;
+  setProblem(node, `damage of ${path}`, message ?? null);
+}
+
 /** Forgets the damage that scrubbing found in a directory, except at the paths for which `shouldKeep` returns true. */
 export function forgetDamage(
   node: NodeState,
   key: string,
   shouldKeep: (path: VPath) => boolean = () => false,
 ): void {
-  const shouldForget = (path: VPath): boolean => keyOf(path) === key && !shouldKeep(path);
-  for (const path of node.scrub.damaged.keys()) if (shouldForget(path)) clearScrubState(node.scrub, path);
-  for (const subject of node.problems.list.keys())
-    if (subject.startsWith("damage of ") && shouldForget(subject.slice("damage of ".length) as VPath))
-      setProblem(node, subject, null);
+  for (const path of node.scrub.damaged.keys()) {
+    if (keyOf(path) !== key || shouldKeep(path)) continue;
+    clearScrubState(node.scrub, path);
+    updateDamageProblem(node, path);
+  }
 }
 
 /**

@@ -7,7 +7,6 @@ import { assert } from "../../../core/base/assert.ts";
 import { getEntry, heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
-import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
 import type { HookHandler } from "./handler-interface.ts";
@@ -47,9 +46,5 @@ function finishAfterHook(node: NodeState, job: HookJob<"after">, outcome: HookOu
   persistHookState(node, { path, image, stage: null }, hookState, directory);
   // Report a failed hook before its state is written to disk, because a rollback may replace the version before that
   // write completes.
-  if (failed !== null) reportHooksIfLive(node, path, image);
-}
-
-export function reportHooksIfLive(node: NodeState, path: VPath, image: ImageId): void {
-  if (getEntry(node.catalog, path).committed?.image === image) announceHookResults(node, path, image);
+  if (failed !== null) announceHookResults(node, path, image);
 }

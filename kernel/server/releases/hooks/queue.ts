@@ -21,7 +21,7 @@ import {
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { AFTER_HOOK_HANDLER, reportHooksIfLive } from "./after-hook.ts";
+import { AFTER_HOOK_HANDLER } from "./after-hook.ts";
 import { CHECK_HOOK_HANDLER, downloadAwaitingCheck, abortCheckedDownload } from "./check-hook.ts";
 import type { HookHandler } from "./handler-interface.ts";
 import {
@@ -31,13 +31,7 @@ import {
   cacheHookState,
   withoutReplacedFailure,
 } from "./persistent-state.ts";
-import {
-  type HookJob,
-  hookSettingsAt,
-  hasHooks,
-  isHookStateLoaded,
-  hasPendingHook,
-} from "../../state/releases/hooks.ts";
+import { type HookJob, hookSettingsAt, hasHooks, isHookStateLoaded } from "../../state/releases/hooks.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { announceHookResults } from "./report-results.ts";
 import { updateHookProblem } from "./report-failures.ts";
@@ -98,8 +92,7 @@ export function handleHookStatesLoaded(
 function sendWithheldReceipts(node: NodeState, key: string): void {
   for (const path of [...node.receipts.paths.keys()].toSorted(compareVPath)) {
     const { committed } = getEntry(node.catalog, path);
-    if (keyOf(path) === key && committed !== null && !hasPendingHook(node, path, committed.image))
-      announceHookResults(node, path, committed.image);
+    if (keyOf(path) === key && committed !== null) announceHookResults(node, path, committed.image);
   }
 }
 
@@ -196,7 +189,7 @@ export function handleHookStatePersisted(
   result: DiskResult,
 ): void {
   if (!result.ok) logDiskFailure(node, "put_mark", result, path);
-  if (stage === null) return reportHooksIfLive(node, path, image);
+  if (stage === null) return announceHookResults(node, path, image);
   const download = downloadAwaitingCheck(node, { path, stage });
   if (download !== null) abortCheckedDownload(node, download, checkRejectionReason(download));
 }

@@ -1,13 +1,13 @@
 /** Sends hook results to clients that wait for an image on this server, and to peers on which clients are waiting. */
-import { getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
+import { imageFor } from "../../state/copy-status.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
 import { delayFieldOf, sendReceipts } from "../../replication/receipts/receipts.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
-import { type VersionHookReport, hasPendingHook, hookReportOf } from "../../state/releases/hooks.ts";
+import { type VersionHookReport, hookReportOf } from "../../state/releases/hooks.ts";
 import { AFTER_FAILED, type HookReport } from "../../../core/model/hook-report.ts";
 import { broadcastGossip, sendGossip } from "../../state/network-effects.ts";
 
@@ -18,10 +18,7 @@ const REJECTIONS_PER_ROUND_MAX = 8;
 
 /** Sends receipts and gossips completion once the live image's hooks have finished. */
 export function announceHookResults(node: NodeState, path: VPath, image: ImageId): void {
-  if (hasPendingHook(node, path, image)) return; // the version was re-signed, so its hook runs again
-  if (isMissingAt(node.catalog, path)) return; // reported when the tree is restored
-  if (isKnownDamaged(node.scrub, path)) return; // reported when the copy is repaired
-  if (node.scrub.rechecks.some((each) => each.path === path && each.image === image)) return; // reported when verified
+  if (imageFor(node, path, "confirm") !== image) return; // the hook, verification or repair reports it later
   sendReceipts(node, path, image);
   broadcastGossip(node, path, completeMessageOf(node, path, image));
 }

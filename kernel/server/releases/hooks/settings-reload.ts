@@ -7,9 +7,9 @@ import { clearRetryBackoffs } from "../../state/replication/retry-backoff.ts";
 import { delayVersionLimits } from "../../state/releases/history.ts";
 import { keyOf, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { setProblem } from "../../state/monitoring/problems.ts";
 import { invalidateReconciledBase } from "../../state/replication/anti-entropy.ts";
 import { persistHookState, cacheHookState } from "./persistent-state.ts";
+import { updateHookProblem } from "./report-failures.ts";
 
 export function reloadSettings(node: NodeState, settings: ServerSettings): void {
   const before = node.config.settings;
@@ -28,7 +28,7 @@ export function reloadSettings(node: NodeState, settings: ServerSettings): void 
       if (hookState.refused === null) continue;
       const cleared = { ...hookState, refused: null };
       cacheHookState(node, path, cleared);
-      setProblem(node, `hooks of ${path}`, null);
+      updateHookProblem(node, path);
       persistHookState(node, { path, image: hookState.refused.image, stage: null }, cleared, directory);
       const base = parentOf(path);
       if (base !== null) invalidateReconciledBase(node.antiEntropy, base); // peers may still offer the rejected version

@@ -6,13 +6,14 @@
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { HookOutcome } from "../../../core/model/hook-report.ts";
+import { runRepairs } from "../../maintenance/scrub/repairs.ts";
+import { markDamaged } from "../../maintenance/scrub/scrub-scheduler.ts";
 import {
   type NodeState,
   type PendingOperation,
   requestDisk,
   logDiskFailure,
 } from "../../state/node-state.ts";
-import { reportHookDamage } from "../../maintenance/scrub/repairs.ts";
 import { scrubFirst } from "../../state/maintenance/scrub.ts";
 import { formatFileList } from "../../../storage/io/error-messages.ts";
 import type { ByteString } from "../../../core/base/text.ts";
@@ -71,5 +72,8 @@ export function handleLinkedImageScan(
     return scrubFirst(node.scrub, [path]);
   }
   const files = result.value.kind === "written" ? result.value.files : [];
-  if (files.length > 0) reportHookDamage(node, { path, image }, files);
+  if (files.length === 0 || getEntry(node.catalog, path).committed?.image !== image) return;
+  const wrong = `the \`check\` hook modified ${formatFileList(files)}`;
+  markDamaged(node, path, { wrong, remedy: "change the hook so that it writes elsewhere" });
+  runRepairs(node);
 }

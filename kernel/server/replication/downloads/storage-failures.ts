@@ -12,13 +12,12 @@ import { supportsFeature } from "../../../core/features/feature.ts";
 import { EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
 import type { MonoMs, VPath } from "../../../core/model/ids.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
-import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { Download, DownloadDiskPurpose } from "../../../block-scheduling/download-state.ts";
 import type { FsCode } from "../../../storage/io/syscall-types.ts";
 import { handleFailedWrite } from "../../maintenance/space/space-reservations.ts";
 import { failCanaryOnAbort } from "../../releases/canary/commit-gate.ts";
-import { isKnownDamaged } from "../../state/maintenance/scrub.ts";
+import { imageFor } from "../../state/copy-status.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { notifyAborted } from "../receipts/receipts.ts";
 import { sendGossip } from "../../state/network-effects.ts";
@@ -81,8 +80,8 @@ function reportToPeers(
 }
 
 /** Returns true if the server serves an intact copy of the image, so that only an additional signature failed. */
-function isStored({ catalog, scrub }: NodeState, path: VPath, { image }: VersionRank): boolean {
-  return heldVersionAt(catalog, path)?.image === image && !isKnownDamaged(scrub, path);
+function isStored(node: NodeState, path: VPath, { image }: VersionRank): boolean {
+  return imageFor(node, path, "count") === image;
 }
 
 /** Sends the current reports to the peers that have waiting clients. Called once per gossip round. */

@@ -1,27 +1,18 @@
 /**
  * Decides whether a server may confirm an image to a client, either in `GetIndexAt` or at `/confirmation/PATH/`.
  */
-import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { type ImageId, levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
+import { imageFor } from "../../state/copy-status.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import { peersOf } from "../../../gossip/peer-table.ts";
 import { silentPeerEntries } from "../../cluster/membership/roster.ts";
 import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
-import { isDamagedOrRechecking } from "../../state/maintenance/scrub.ts";
-import { hasPendingHook } from "../../state/releases/hooks.ts";
 
-/**
- * Returns true if this server may confirm the image to a client: its `after` hook is not pending, it is not being
- * verified or repaired, and no failed commit may have displaced it.
- */
-export function mayConfirm(node: NodeState, path: VPath, image: ImageId): boolean {
-  return (
-    !hasPendingHook(node, path, image) &&
-    !isDamagedOrRechecking(node.scrub, path) &&
-    !mayBeDisplaced(node.gc, node.catalog, path)
-  );
+/** Returns the image that this server may confirm to a client, unless a failed commit may have displaced it. */
+export function confirmedImageAt(node: NodeState, path: VPath): ImageId | null {
+  return mayBeDisplaced(node.gc, node.catalog, path) ? null : imageFor(node, path, "confirm");
 }
 
 type ConfirmationPage = {
@@ -34,10 +25,9 @@ type ConfirmationPage = {
 export function confirmationPage(node: NodeState, encodedPath: string): ConfirmationPage | null {
   const path = parseVPath(percentDecode(encodedPath.replace(/\/$/, "")));
   if (path === null || levelOf(path) === 0) return null;
-  const held = heldVersionAt(node.catalog, path);
   return {
     path,
-    image: held !== null && mayConfirm(node, path, held.image) ? held.image : null,
+    image: confirmedImageAt(node, path),
     hostname: node.config.hostname,
     peers_digest: areAllPeersIdentified(node) ? digestOfPeers(peersOf(node.gossip.view)) : null,
   };

@@ -3,12 +3,14 @@
  * and only from that image's tree. A batch request names its image, which may be a retained version, so a client can
  * keep reading a version after it is replaced.
  */
-import { getEntry, readableImageOf } from "../../../reconciliation/catalog.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { findHintedBlock } from "../../../core/index/blocks/location-hint.ts";
 import { readCachedBlocks } from "../../../block-scheduling/blocks/block-cache.ts";
 import { type Download, hasStored } from "../../../block-scheduling/download-state.ts";
+import { noteFailedRead } from "../../maintenance/scrub/scrub-scheduler.ts";
+import { imageFor } from "../../state/copy-status.ts";
 import { isRetainedStage, retainedAt } from "../../state/releases/history.ts";
 import { type ImageId, type VPath, levelOf } from "../../../core/model/ids.ts";
 import { cacheIndex, cachedIndex } from "../../../core/index/cache.ts";
@@ -150,8 +152,7 @@ function serveFrom(
   const { path } = query;
   const directory = directoryAt(node.config, path);
   const isLive = download === null && retainedStage === null;
-  if (directory === undefined || (isLive && readableImageOf(getEntry(node.catalog, path)) !== index.image))
-    return false;
+  if (directory === undefined || (isLive && imageFor(node, path, "serve") !== index.image)) return false;
   const place = { path, root: directory.root };
   // During a commit, read from the live path instead of the stage. The read runs after the commit, when the stage's
   // name already refers to the replaced tree.
@@ -234,6 +235,7 @@ export function handleBlocksRead(
   const { requester, image, blocks, lengths, given } = waiting;
   const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : null;
   const count = data === null ? 0 : countWholeBlocks(lengths, data.length);
+  if (count < blocks.length && waiting.stage === null) noteFailedRead(node, waiting.path, image);
   if (data === null || count === 0 || !isReadFromImage(node, waiting))
     return sendErrorResponse(node, requester, result.ok ? BLOCK_NOT_FOUND : result.code);
   const contents = { image, blocks: blocks.slice(0, count) };

@@ -4,7 +4,9 @@
  */
 import { getEntry, heldVersionAt, isMissingAt } from "../../../reconciliation/catalog.ts";
 import type { ConnId, ImageId } from "../../../core/model/ids.ts";
+import { noteFailedRead } from "../../maintenance/scrub/scrub-scheduler.ts";
 import { requestDisk, type NodeState } from "../../state/node-state.ts";
+import { confirmedImageAt } from "./confirmation.ts";
 import { hostListFor } from "./host-list.ts";
 import { BLOCKS_PER_REQUEST_MAX } from "../../../core/wire/limits.ts";
 import { connSupports } from "../../../rpc/connections.ts";
@@ -16,9 +18,7 @@ import type {
   IndexQuery,
   ServingOperation,
 } from "../../state/replication/serving.ts";
-import { mayConfirm } from "./confirmation.ts";
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
-import { scrubbableImageAt, scrubSoon } from "../../maintenance/scrub/scrub-scheduler.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
 const FOOTER_BYTES = 65;
@@ -91,13 +91,7 @@ export function handleIndexRead(node: NodeState, waiting: IndexRead, result: Dis
     return readIndex(node, waiting, false);
   // Without its index, a version can be neither confirmed nor replicated, so do not wait for the periodic scrub.
   const path = query.type === "GetIndex" ? query.hint : query.path;
-  if (
-    !result.ok &&
-    result.code === "index_missing" &&
-    path !== null &&
-    scrubbableImageAt(node, path) === image
-  )
-    scrubSoon(node, path);
+  if (!result.ok && result.code === "index_missing" && path !== null) noteFailedRead(node, path, image);
   const value = result.ok ? result.value : null;
   const data = value?.kind === "bytes" || value?.kind === "difference" ? value.bytes : null;
   const form = value?.kind === "difference" ? ({ isDifference: true } as const) : {};
@@ -106,7 +100,7 @@ export function handleIndexRead(node: NodeState, waiting: IndexRead, result: Dis
     return sendResponse(node, requester, { type: "GetIndex", data, ...form });
   }
   const hosts = hostListFor(node, requester.conn, query.path, { withAddresses: false });
-  const unconfirmedFlag = mayConfirm(node, query.path, image) ? {} : ({ isOwing: true } as const);
+  const unconfirmedFlag = confirmedImageAt(node, query.path) === image ? {} : ({ isOwing: true } as const);
   // To send only the image ID, send the last line of the index, which holds that ID. An index delta ends with the same
   // line.
   const payload = query.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };

@@ -1,8 +1,7 @@
 /** Serves the modification times that a version's files have on this server, for clients that display them. */
-import { getEntry, readableImageOf } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
-import { levelOf } from "../../../core/model/ids.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
+import { imageFor } from "../../state/copy-status.ts";
 import { sendResponse } from "./send-response.ts";
 import { isReadFromImage } from "./serve-blocks.ts";
 import type { Requester } from "../../state/replication/serving.ts";
@@ -15,7 +14,7 @@ export function serveTimes(
   { image, path, from }: Extract<Request, { type: "GetTimes" }>,
 ): void {
   const directory = directoryAt(node.config, path);
-  const isLive = levelOf(path) > 0 && readableImageOf(getEntry(node.catalog, path)) === image;
+  const isLive = imageFor(node, path, "serve") === image;
   if (directory === undefined || !isLive)
     return sendResponse(node, requester, { type: "GetTimes", data: null });
   const place = { path, root: directory.root };

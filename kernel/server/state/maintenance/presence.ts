@@ -28,6 +28,8 @@ export type Restore = {
   holder: { readonly address: Address; readonly at: MonoMs } | null;
   isQueued: boolean;
   readonly isFromStartup: boolean;
+  /** False until the first download ends for a path found at start-up, since those paths share one problem. */
+  hasOwnProblem: boolean;
 };
 
 export type VolumeHistory = {

@@ -57,7 +57,14 @@ export type ScrubProgress = {
 };
 
 /** An image that may be damaged, or is known to be if `isDamaged` is set. It is scrubbed again at `at`. */
-type SuspectImage = { readonly at: MonoMs; readonly isDamaged: boolean };
+export type SuspectImage = {
+  at: MonoMs;
+  readonly isDamaged: boolean;
+  /** The message for the operator, if there is a finding. */
+  readonly problem: string | null;
+  /** Set whenever damage is found. A failed repair clears it, so that the next attempt waits for a scrub. */
+  needsRepair: boolean;
+};
 
 export function createScrubState(now: MonoMs, afterMs: number): ScrubState {
   return {
@@ -107,27 +114,10 @@ export function scrubBases(state: ScrubState, bases: readonly VPath[]): void {
   state.bases = [...state.bases.filter((each) => !prioritised.has(each)), ...bases];
 }
 
-/** Reschedules the next scrub of a suspect image, for example because its repair had to wait. */
+/** Reschedules the next scrub of a suspect image, for example because its repair could not start. */
 export function rescheduleScrub(state: ScrubState, path: VPath, at: MonoMs): void {
   const suspect = state.damaged.get(path);
-  if (suspect !== undefined) state.damaged.set(path, { ...suspect, at });
-}
-
-/**
- * Returns true if the stored copy is damaged or is being verified for an uploader, so that it must not be confirmed to
- * clients.
- */
-export function isDamagedOrRechecking(state: ScrubState, path: VPath): boolean {
-  return isKnownDamaged(state, path) || state.rechecks.some((each) => each.path === path);
-}
-
-/** Returns true if damage is known or a pending verification may find it, so that no file may be reused unread. */
-export function mayBeDamaged(state: ScrubState, path: VPath): boolean {
-  return state.damaged.has(path) || isDamagedOrRechecking(state, path);
-}
-
-export function isKnownDamaged(state: ScrubState, path: VPath): boolean {
-  return state.damaged.get(path)?.isDamaged === true;
+  if (suspect !== undefined) suspect.at = at;
 }
 
 /** Clears a path's scrub state after its image was downloaded again or removed. */

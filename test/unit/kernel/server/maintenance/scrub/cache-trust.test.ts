@@ -58,7 +58,7 @@ test.each([
 
 test.each(["a", "sibling"])("an update reads every linked file while /site/%s is damaged", (name) => {
   const rig = startWithImages();
-  markDamaged(rig.node, pathOf(name), "bit rot");
+  markDamaged(rig.node, pathOf(name), { wrong: "bit rot" });
   upload(rig, 3);
   expect(cacheModeOf(rig, "prepare_stage")).toBe("refresh");
 });

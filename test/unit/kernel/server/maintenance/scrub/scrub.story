@@ -113,18 +113,40 @@ skip 2min; repeat 3: done scrub_shape blocks=0; wait 1s; unmended // All damaged
   after 1s: disk scrub_shape /site/bad3 C
   after 1s: disk scrub_shape /site/good4 N
 
-# limits concurrent repairs, and retries the other damaged images after a minute
+# limits concurrent repairs, and starts the next one when a slot is free
 repeat 8: has x% I%@-%
 server; next; repeat 8: bad; wait 1s
-count put_promise; page /status/ problems.length; watch scrub_shape put_promise; next; bad
+count put_promise; page /status/ problems.length; watch put_promise; wait 10s
 ----
   put_promise: 5 so far
   /status/ problems.length=8
-  after 57s: disk scrub_shape /site/x6 F
-fail put_promise no_space; wait 1s; bad
+fail put_promise no_space; wait 10s
 ----
-  after 1s: disk scrub_shape /site/x7 G
-  disk put_promise /site/x7 G@-7
+  after 1s: disk put_promise /site/x6 F@-6
+
+# resumes a repair when the download that interrupted it is aborted
+two; next; bad; done put_promise load_index blocks=1; done prepare_stage missing=all; upload a C@0; done put_promise load_index
+watch put_promise; fail prepare_stage index_conflict; done abort; wait 10s
+----
+  after 1s: disk put_promise /site/a A@-1
+
+# marks a copy as damaged and repairs it when a requested block cannot be read
+two; send c1 GetBlocks image=A blocks=[0 1]; done load_index blocks=2; watch scrub_shape put_promise problems
+done read_blocks bytes=32KiB; wait 1s; bad; page /confirmation/site/a/ image
+----
+  after 1s: disk scrub_shape /site/a A
+  disk put_promise /site/a A@-1
+  problem: damage of /site/a
+  /confirmation/site/a/ image=null
+
+# scrubs only once after transient read errors, and not at all after a successful read
+define get: send c1 GetBlocks image=A blocks=[0]
+two; watch scrub_shape put_promise problems; get; done load_index; done read_blocks bytes=32KiB; wait 10s
+----
+  nothing
+get; done read_blocks; wait 1s; read; get; done read_blocks; wait 10s
+----
+  after 1s: disk scrub_shape /site/a A
 
 # does not count downloads that replace suspect images with newer ones towards the repair limit
 repeat 6: has x% I%@-%

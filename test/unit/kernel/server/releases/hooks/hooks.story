@@ -222,6 +222,12 @@ config site check=fixed; page /history/site/a refused
   problem over: hooks of /site/a
   /history/site/a refused=null
 
+# keeps reporting a failed after hook when a changed check hook clears a rejection
+has a A@0; restarted check=lint after=reload; done read_marks refused=B@5 failed=A@0
+config site check=fixed after=reload; page /status/ problems.about
+----
+  /status/ problems.about=["hooks of /site/a"]
+
 # reruns a failed after hook when the version is signed again, and delays the receipt until it finishes
 has a A@0; restarted after=reload; done read_marks failed=A@0{why="exit code 1"}; watch receipts GetIndexAt=isOwing problems
 upload a A@5; done put_state put_mark list_changes
