@@ -1,6 +1,7 @@
 import { defineConfig, type TestProjectConfiguration } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { BUNDLE_V8_FLAGS } from "./sim/cli/workers/bundle.ts";
+import { TEST_TIMEOUT_MS, WAIT_TIMEOUT_MS } from "./test/support/time-limits.ts";
 
 // Every child process would load these certificates at start-up, which takes longer than most tests. No test needs them.
 delete process.env["NODE_EXTRA_CA_CERTS"];
@@ -109,8 +110,9 @@ const REPEATED: Readonly<Record<string, TestProjectConfiguration[]>> = {
 export default defineConfig(({ mode }) => ({
   plugins: [STORIES],
   test: {
-    testTimeout: 60_000,
-    hookTimeout: 60_000,
+    testTimeout: TEST_TIMEOUT_MS,
+    hookTimeout: TEST_TIMEOUT_MS,
+    expect: { poll: { timeout: WAIT_TIMEOUT_MS } },
     pool: "forks",
     // The last flag wins. Tests are short, so a smaller young generation saves more page faults than it costs collections.
     execArgv: [...BUNDLE_V8_FLAGS, "--max-semi-space-size=32"],

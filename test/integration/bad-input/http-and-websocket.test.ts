@@ -308,7 +308,7 @@ test("BH9 still serves new clients while 2,000 connections are idle, even from t
   expect(idle.filter(({ destroyed }) => !destroyed).length).toBeGreaterThan(1_900);
   for (const socket of idle) socket.destroy();
   await expectServerUnaffected();
-}, 60_000);
+});
 
 test("BC1 closes a WebSocket connection that sends only malformed frames", async () => {
   const malformedFrames = Array.from({ length: 20 }, () => frameOf(BINARY, Buffer.from([0xff])));

@@ -65,7 +65,7 @@ describe("TLS connections to a server without TLS", () => {
     socket.resume();
     expect(await closed).toBe(true);
     await expectAlive();
-  }, 10_000);
+  });
 });
 
 test("BH11 reports `tls: required` in a directory's configuration file as an error in that file", () => {

@@ -36,4 +36,4 @@ test("saveRegressionRecording copies a recording unchanged, and returns whether 
   } finally {
     rmSync(directory, { recursive: true });
   }
-}, 120_000);
+});

@@ -80,7 +80,7 @@ test("the recorder drops its oldest events in a long run, and the recording stil
   expect(status).toBe(0);
   expect(events).toBeGreaterThan(2 * packets);
   expect(events).toBeLessThan(rounds * packets);
-}, 60_000);
+});
 
 test("keeps the first recording of a crash when the server crashes repeatedly on the same bug", () => {
   const crashDirectory = mkdtempSync(join(tmpdir(), "ciruela-kept-"));

@@ -57,7 +57,7 @@ test("the recorder stays below 32 MiB with 10,000 images, however many events ar
   expect(recorder.failure()).toBeNull();
   expect(peakBytes).toBeGreaterThan(5 * MIB);
   expect(peakBytes).toBeLessThan(32 * MIB);
-}, 60_000);
+});
 
 test("the recorder drops the indexes of old versions, although a small update records only a few bytes of events", () => {
   const { recorder } = recorderWith(1);

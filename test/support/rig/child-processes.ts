@@ -2,10 +2,10 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { setTimeout as pause } from "node:timers/promises";
 import { checkedPid } from "./process-ids.ts";
+import { WAIT_TIMEOUT_MS } from "../time-limits.ts";
 
 export { pause };
 
-const DEFAULT_TIMEOUT_MS = 20_000;
 const FIRST_POLL_DELAY_MS = 5;
 const POLL_DELAY_MS_MAX = 50;
 
@@ -109,7 +109,7 @@ export function collectOutput(child: ChildProcess): Promise<ProcessResult> {
 export async function until(
   description: string,
   condition: () => boolean | Promise<boolean>,
-  timeoutMs = DEFAULT_TIMEOUT_MS,
+  timeoutMs = WAIT_TIMEOUT_MS,
 ): Promise<void> {
   const deadline = performance.now() + timeoutMs;
   for (let polls = 0; !(await condition()); polls++) {

@@ -15,8 +15,8 @@ import {
   type ProcessOptions,
 } from "./child-processes.ts";
 import { type TestServerConfig, type DirectoryOptions, writeConfig } from "./server-config.ts";
+import { WAIT_TIMEOUT_MS } from "../time-limits.ts";
 
-const START_TIMEOUT_MS = 55_000; // Allows for a machine with a load of twenty times its CPU count.
 const CRASH_EXIT_STATUS = 70; // The server's exit status after an internal error.
 const PAGE_TIMEOUT_MS = 5_000;
 
@@ -94,7 +94,7 @@ export class ServerProcesses {
     server: number,
     command: readonly string[],
     options: ProcessOptions = {},
-    startMs = START_TIMEOUT_MS,
+    startMs = WAIT_TIMEOUT_MS,
   ): Promise<void> {
     const running = spawnProcess([...this.testNetwork.commandPrefix(server), ...command], options);
     this.#starts.set(server, [...this.processesOf(server), running]);

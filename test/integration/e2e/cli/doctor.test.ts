@@ -92,12 +92,12 @@ test("reports nothing on a healthy cluster, using only the project file and its 
       "",
     ],
   });
-}, 120_000);
+});
 
 test("reports nothing for a key that may deploy but may not read", async () => {
   const run = () => doctor("-i", uploadOnly.file, "-d", "/drop/a", rig.addressOf(1));
   await expect.poll(run, WAIT).toEqual({ status: 0, findings: [] });
-}, 120_000);
+});
 
 test.each([
   {
@@ -148,7 +148,6 @@ test.each([
       .poll(() => doctor(...args(), rig.addressOf(1)), WAIT)
       .toMatchObject({ status: 2, findings: [finding] });
   },
-  120_000,
 );
 
 test("warns about a misspelt voter", async () => {
@@ -161,4 +160,4 @@ test("warns about a misspelt voter", async () => {
   await expect
     .poll(() => doctor("-i", rig.keyFile, rig.addressOf(1)), WAIT)
     .toMatchObject({ status: 0, findings: [finding] });
-}, 120_000);
+});

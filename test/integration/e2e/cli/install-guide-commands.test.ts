@@ -123,4 +123,4 @@ test("the documented installation steps and README commands deploy a directory a
     served.push(existsSync(rig.path(page)) ? read(page) : "nothing");
   }
   expect(served).toEqual(["nothing", "nothing", "two", "two", "one"]); // After init, doctor, sync, status and rollback.
-}, 240_000);
+});

@@ -57,7 +57,7 @@ test("`doctor --all` fails for a target whose destination no server has", async 
     spawn(process.execPath, argv, { cwd: project, env: rig.environment({}) }),
   );
   expect(stdout).toMatch(/FAIL +access +no server has the base directory \/typo\n/);
-}, 30_000);
+});
 
 test("`sync` suggests -m when it is given several hosts of the same cluster without that flag", async () => {
   const hosts = [rig.addressOf(1), rig.addressOf(2)];

@@ -203,7 +203,7 @@ test("when two `patch` commands conflict, the same one wins on all servers and t
     for (const server of SERVERS)
       for (const name of names) expect(existsSync(current(server, `/${name}`))).toBe(true);
   }
-}, 120_000);
+});
 
 test("all concurrent patches succeed with --redo", async () => {
   const names = ["r1", "r2", "r3"];

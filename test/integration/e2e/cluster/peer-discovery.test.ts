@@ -41,7 +41,7 @@ test("servers form a cluster when they discover their peers only through the can
     cantal.closeAllConnections();
     cantal.close();
   }
-}, 60_000);
+});
 
 test("keeps the last peer list and reports a problem while peers.txt is unreadable", async () => {
   rig.configure(3, [3, 4]);
@@ -63,7 +63,7 @@ test("keeps the last peer list and reports a problem while peers.txt is unreadab
   rmSync(file, { recursive: true });
   renameSync(`${file}.was`, file);
   await until("the problem is resolved", async () => (await status()).problems.length === 0);
-}, 60_000);
+});
 
 test("accepts the new machine ID of a reinstalled peer when that peer announces it", async () => {
   const [first, second] = [String(6).padStart(32, "0"), "f".repeat(32)];
@@ -82,4 +82,4 @@ test("accepts the new machine ID of a reinstalled peer when that peer announces 
   expect(await known()).toEqual([second]);
   expect(rig.logOf(5)).toContain('"peer_id_changed"');
   await until("the reinstalled server has caught up", () => existsSync(rig.rootOf(6, "site/kept/file")));
-}, 60_000);
+});

@@ -5,7 +5,7 @@ import { until } from "../../../support/rig/child-processes.ts";
 import { configureClosedMode } from "../../../support/rig/closed-mode.ts";
 import { ClusterRig, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 
-test("succeeds only once a running server is delisted and has no seat", { timeout: 90_000 }, async () => {
+test("succeeds only once a running server is delisted and has no seat", async () => {
   await build();
   const rig = await ClusterRig.create("127.0.187");
   onTestFinished(() => rig.close());

@@ -66,4 +66,4 @@ test("`sync` reports which stopped server it is waiting for, and succeeds once t
   expect(rows.filter(({ type }) => type === "membership")).toMatchObject([
     { change: "left", address: stopped },
   ]);
-}, 120_000);
+});

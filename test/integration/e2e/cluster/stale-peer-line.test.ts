@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 
-test("doctor and put-file name a line whose server has never run", { timeout: 60_000 }, async () => {
+test("doctor and put-file name a line whose server has never run", async () => {
   await build();
   const rig = await ClusterRig.create("127.0.188");
   onTestFinished(() => rig.close());

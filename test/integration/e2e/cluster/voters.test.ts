@@ -29,7 +29,7 @@ beforeAll(async () => {
   const source = writeFileTree(rig.path("source"), { first: "first" });
   const deployed = await rig.sync("--replace", `${source}:/site/current`, "--confirm", "3", rig.addressOf(1));
   expect(deployed.status).toBe(0);
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 const has = (server: number, file: string): boolean => existsSync(join(rig.rootOf(server), "current", file));
@@ -142,7 +142,7 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
     expect(
       await own.sync("--replace", `${source}:/site/current`, "--confirm", "4", own.addressOf(1)),
     ).toMatchObject({ status: 0 });
-  }, 60_000);
+  });
   afterAll(() => own.close());
 
   /** Runs a command, in which a number stands for the address of that server. */
@@ -196,7 +196,7 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
       warnings: ["voters_at_risk"],
     });
     expect(await change("/before")).toMatchObject({ status: 0, warnings: [] });
-  }, 60_000);
+  });
 
   test("adds a voter, replaces a stopped one through the second host, and removes one", async () => {
     expect(await run("voters", "add", "n3", 1)).toMatchObject({ status: 0, names: ["n1", "n2", "n3"] });
@@ -211,7 +211,7 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
         list: { changed },
       });
     expect(await run("voters", "remove", 3, 3)).toMatchObject({ status: 0, names: ["n1", "n4"] });
-  }, 60_000);
+  });
 
   test("resets a list that has lost its majority", async () => {
     await own.stop(4);
@@ -228,5 +228,5 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
     });
     expect(await change("/after")).toMatchObject({ status: 0, warnings: [] });
     expect(existsSync(join(own.rootOf(3), "current", "before"))).toBe(true);
-  }, 60_000);
+  });
 });

@@ -26,7 +26,7 @@ beforeEach(async () => {
   await rig.start(1);
   expect(await upload("first")).toMatchObject({ status: 0 });
   await waitForLegacyServer("first");
-}, 60_000);
+});
 afterEach(async () => {
   legacyServer.close();
   await rig.close();
@@ -53,9 +53,9 @@ async function startBlockedUpload(page: string, step: "blocks" | "commit"): Prom
   const ended = collectOutput(client);
   await until("0.6.12 downloads", () => legacyServer.isHeld, 30_000);
   await expect
-    .poll(() => rig.page(1, "/downloading/"), { timeout: 30_000 })
+    .poll(() => rig.page(1, "/downloading/"))
     .toMatchObject({ [PATH]: { is_checked: true } });
-  await until("the check hook is blocked", () => !existsSync(rig.path("slow")), 30_000);
+  await until("the check hook is blocked", () => !existsSync(rig.path("slow")));
   client.kill("SIGKILL");
   await ended;
 }
@@ -63,8 +63,8 @@ async function startBlockedUpload(page: string, step: "blocks" | "commit"): Prom
 test("release stop ends the download on a 0.6.12 server, and the same image can be uploaded again later", async () => {
   await startBlockedUpload("bad", "blocks");
   const stop = rig.client([...rig.signed("release", "stop", "-d", PATH), "-t", "30s", rig.addressOf(1)]);
-  await expect.poll(() => rig.page(1, "/downloading/"), { timeout: 30_000 }).toEqual({});
-  await until("0.6.12 rejects the stop", () => legacyServer.rejections.includes(BUSY), 30_000);
+  await expect.poll(() => rig.page(1, "/downloading/")).toEqual({});
+  await until("0.6.12 rejects the stop", () => legacyServer.rejections.includes(BUSY));
   legacyServer.holdAt = null;
   const stopped = await stop;
   expect(stopped, stopped.stderr).toMatchObject({ status: 0 });
@@ -72,7 +72,7 @@ test("release stop ends the download on a 0.6.12 server, and the same image can 
   expect(await upload("bad")).toMatchObject({ status: 0 });
   await waitForLegacyServer("bad");
   expect(await rig.page(1, "/deleted/")).not.toContainEqual([PATH, expect.any(String)]);
-}, 120_000);
+});
 
 test("a 0.6.12 server that rejected a new version as busy fetches it after finishing its download of the older version", async () => {
   await startBlockedUpload("bad", "commit");
@@ -81,4 +81,4 @@ test("a 0.6.12 server that rejected a new version as busy fetches it after finis
   await until("0.6.12 has compared the digest", () => legacyServer.rejections.length >= 2, 30_000);
   legacyServer.holdAt = null;
   await waitForLegacyServer("fixed");
-}, 120_000);
+});

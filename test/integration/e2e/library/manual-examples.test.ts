@@ -75,7 +75,7 @@ test("the manual's examples pass strict type checks, and work against three serv
     return `http://${rig.addressOf(host)}:${rig.port}`;
   });
   const readAll = () => Promise.all(services.map(async (url) => (await fetch(url)).json()));
-  const expectFlags = (flags: object) => expect.poll(readAll, { timeout: 30_000 }).toEqual([flags, flags]);
+  const expectFlags = (flags: object) => expect.poll(readAll).toEqual([flags, flags]);
   await expectFlags({});
   await Promise.all(services.map((url, at) => fetch(`${url}/flag${at}`, { method: "PUT" })));
   expect((await fetch(`${services[1]}/flag0`, { method: "DELETE" })).status).toBe(204);

@@ -208,7 +208,7 @@ describe.runIf(canMount)("writable mount", () => {
     for (const name of ["/id", "/key"]) expect(statSync(at(name)).mode & 0o777).toBe(0o600);
     const output = await runMountCommand("commit");
     expect(output).toMatch(/private files will be readable.*"\/id", "\/key"/);
-    await expect.poll(() => statSync(at("/id")).mode & 0o777, { timeout: 3_000 }).toBe(0o644);
+    await expect.poll(() => statSync(at("/id")).mode & 0o777).toBe(0o644);
     await runMountCommand("end");
   });
 

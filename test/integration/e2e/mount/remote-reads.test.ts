@@ -30,7 +30,7 @@ beforeAll(async () => {
   await rig.startAll(3);
   await upload(FIRST);
   version = await open();
-}, 120_000);
+});
 afterAll(async () => {
   await rig.close();
   version.close();

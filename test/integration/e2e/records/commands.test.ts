@@ -37,7 +37,7 @@ beforeAll(async () => {
     writeFileSync(join(rig.configOf(server), "server.yaml"), `${settings.join("\n")}\n`);
   }
   await rig.startAll(3);
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 const sourceOf = (text: string): string => writeFileTree(rig.path(`source-${text}`), { page: text });
@@ -108,7 +108,7 @@ test.concurrent("a preview expires on every server", async () => {
   );
   expect((await run("rollback", "-d", "/site/preview")).stderr).toContain("the path expired at ");
   await succeed(run("delete", "-d", "/site/preview"));
-}, 30_000);
+});
 
 test.concurrent("dry runs show what would happen, and change nothing", async () => {
   const { image } = parseJsonResult(
@@ -148,7 +148,7 @@ test.concurrent("dry runs show what would happen, and change nothing", async () 
     });
   expect(pagesOf("/site/tested")).toEqual(["tested", "tested", "tested"]);
   expect((await run("history", "-d", "/prod/dry", "--all")).stderr).toContain("the log has no entry");
-}, 30_000);
+});
 
 test.concurrent("`doctor` fails a target that does not name the directory's environment", async () => {
   const project = writeFileTree(rig.path("unnamed"), {
@@ -157,7 +157,7 @@ test.concurrent("`doctor` fails a target that does not name the directory's envi
   const line = rig.commandLine(rig.signed("doctor"));
   const ended = await collectOutput(spawn("sh", ["-c", line], { cwd: project, env: rig.environment() }));
   expect(ended.stdout).toMatch(/FAIL +target +\/prod requires the environment production on .* names none/);
-}, 30_000);
+});
 
 test.concurrent("a rejection prints the approver's command on a line of its own", async () => {
   const { stderr } = await sync("/prod/plain", "plain", "--environment", "production");
@@ -233,7 +233,7 @@ test.concurrent("a promotion needs the environment and a second key, and a rollb
     signature: "valid",
     record: { message: "first", meta: { promoted_from: "/site/staging" } },
   });
-}, 60_000);
+});
 
 test.concurrent("approvers and users see one ID for a build with retained files", async () => {
   const options = ["--retain", "*.js", "--retain-for", "2h", "--environment", "production", "--json"];
@@ -282,7 +282,7 @@ test.concurrent("approvers and users see one ID for a build with retained files"
   );
   expect(await concise("rollback", "--to", id)).toContain(`${id} (served as ${own}) is already`);
   expect(await concise("rollback", "--dry-run")).toContain(`from ${id} to ${later}`);
-}, 60_000);
+});
 
 test.concurrent("a version whose message and metadata are at their limits can be promoted", async () => {
   const meta = Array.from({ length: 32 }, (_, at) => `--meta=k${at + 10}=v`);
@@ -294,7 +294,7 @@ test.concurrent("a version whose message and metadata are at their limits can be
   const [version] = parseJsonRows(await run("history", "-d", "/site/fuller", "--json"));
   expect(version).toMatchObject({ record: { message, meta: { k41: "v", promoted_from: "/site/full" } } });
   expect((await promote("--meta", "one=more")).stderr).toContain("there are 33 metadata keys");
-}, 30_000);
+});
 
 test.concurrent.each(["/site/whole", "/deep/a/b"])(
   "`delete --if-exists` fails for a file inside %s",
@@ -306,7 +306,6 @@ test.concurrent.each(["/site/whole", "/deep/a/b"])(
     });
     await succeed(run("delete", "-d", `${path}-absent`, "--if-exists"));
   },
-  30_000,
 );
 
 test.concurrent("`rollback --dry-run` mentions approvals only for a version that may need one", async () => {
@@ -320,7 +319,7 @@ test.concurrent("`rollback --dry-run` mentions approvals only for a version that
   expect(await preview("--to", String(image))).toContain(
     "needs 2 keys, and a dry run does not check the approvals",
   );
-}, 30_000);
+});
 
 test("the library has every command", async () => {
   for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
@@ -348,7 +347,7 @@ test("the library has every command", async () => {
   expect(log[2]).toMatchObject({ signature: "valid", record: { message: "Why" } });
   await Promise.all([own.close(), other.close()]);
   vi.unstubAllEnvs();
-}, 30_000);
+});
 
 test("a deletion reaches a server that was down, and a rollback restores the path", async () => {
   await succeed(sync("/site/old", "old"));
@@ -364,7 +363,7 @@ test("a deletion reaches a server that was down, and a rollback restores the pat
   await succeed(run("rollback", "-d", "/site/old", "--confirm", "all"));
   expect(pagesOf("/site/old")).toEqual(["old", "old", "old"]);
   expect((await logOf("/site/old")).map(({ action }) => action)).toEqual(["rollback", "delete", "deploy"]);
-}, 60_000);
+});
 
 test("a conditional deployment on a deleted version is rejected without retries", async () => {
   const { image } = parseJsonResult(await succeed(sync("/site/gone", "gone", "--json")));
@@ -375,7 +374,7 @@ test("a conditional deployment on a deleted version is rejected without retries"
     (server) => rig.logOf(server).match(/"\/site\/gone".*upload_refused/g) ?? [],
   );
   expect(refusals.length).toBeLessThanOrEqual(1);
-}, 60_000);
+});
 
 test("`status` and `doctor` name the server that has refused a deletion, and blame no other", async () => {
   await succeed(sync("/site/revoked", "revoked"));
@@ -384,14 +383,14 @@ test("`status` and `doctor` name the server that has refused a deletion, and bla
   writeFileSync(join(rig.configOf(3), "master.key"), `${rig.publicKey}\n`);
   await rig.start(3);
   const status = async () => (await run("status", "-d", "/site/revoked", "--concise")).stdout;
-  await expect.poll(status, { timeout: 20_000 }).toContain("Problem on n3: deletion of /site/revoked");
+  await expect.poll(status).toContain("Problem on n3: deletion of /site/revoked");
   expect(await status()).not.toContain("not serving the newest version");
   const doctor = await run("doctor", "-d", "/site/revoked");
   expect(doctor.stdout).toContain("n3 reports deletion of /site/revoked");
   expect(doctor.stdout).not.toContain("not have the newest version");
   await succeed(run("delete", "-d", "/site/revoked"));
   expect(pagesOf("/site/revoked")).toEqual([null, null, null]);
-}, 60_000);
+});
 
 test("`rollback` restores a deleted path that one server still serves", async () => {
   for (const text of ["older", "newer"]) await succeed(sync("/site/split", text));
@@ -408,4 +407,4 @@ test("`rollback` restores a deleted path that one server still serves", async ()
   });
   await succeed(run("rollback", "-d", "/site/split", "--confirm", "all", "-t", "20s"));
   expect(pagesOf("/site/split")).toEqual(["newer", "newer", "newer"]);
-}, 60_000);
+});

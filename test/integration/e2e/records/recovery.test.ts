@@ -23,7 +23,7 @@ beforeAll(async () => {
     );
   }
   await rig.startAll(2);
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 const run = (command, ...more) => rig.client(rig.signed(command, ...more, rig.addressOf(1)));

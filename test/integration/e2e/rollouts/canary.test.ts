@@ -41,7 +41,7 @@ beforeAll(async () => {
     );
   }
   await Promise.all(SERVERS.map((server) => rig.start(server)));
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 const pageOn = (server: number): string => {
@@ -73,7 +73,7 @@ test("other servers wait until the canary's hook succeeds, and then install the 
   await ended;
   rmSync(rig.path("hold"));
   await until("all servers have the version", () => SERVERS.every((server) => pageOn(server) === "new"));
-}, 60_000);
+});
 
 test("put-file waits for a running rollout, instead of deploying the canary version everywhere", async () => {
   writeFileSync(rig.path("hold"), "");
@@ -93,7 +93,7 @@ test("put-file waits for a running rollout, instead of deploying the canary vers
   expect(await changed).toMatchObject({ status: 0 });
   await rollout;
   expect(readFileSync(join(rig.rootOf(2), "current/copy"), "utf8")).toBe("unverified");
-}, 60_000);
+});
 
 test("rejects the pre-signed rollback once the rollout has completed", async () => {
   const ended = await rig.sync(...syncArgs({ page: "complete" }, "--canary", "1,all"));
@@ -123,7 +123,7 @@ test("rejects the pre-signed rollback once the rollout has completed", async () 
   expect(response).toMatchObject({ accepted: false, reason: "older_than_present" });
   const history = await rig.client(["history", "-d", DEST, rig.addressOf(1)]);
   expect(history.stdout.split("\n")[0]).toMatch(/ present .* on 4 of 4 servers$/);
-}, 60_000);
+});
 
 test("installs a version on no server when the canary's check hook rejects it", async () => {
   const ended = await rig.sync(...syncArgs({ page: "new", broken: "x" }, "--canary", "1,all"));
@@ -138,7 +138,7 @@ test("installs a version on no server when the canary's check hook rejects it", 
   expect((await rig.client(["history", "-d", DEST, rig.addressOf(1)])).stdout).toMatch(
     / kept .* \(rejected by a `check` hook\) {2}on \d of 4 servers {2}taken back\n/,
   );
-}, 60_000);
+});
 
 test("exits with status 3 when the canary rejects the first version of a new path", async () => {
   const source = writeFileTree(rig.path("first"), { page: "new", broken: "x" });
@@ -146,7 +146,7 @@ test("exits with status 3 when the canary rejects the first version of a new pat
   expect(ended.status, ended.stderr).toBe(3);
   expect(ended.stderr).toContain("line 3: unexpected }");
   expect(SERVERS.some((server) => existsSync(join(rig.rootOf(server), "first")))).toBe(false);
-}, 60_000);
+});
 
 test("put-file refuses to spread the first version of a path after it failed on the canary", async () => {
   const source = writeFileTree(rig.path("lonely"), { awkward: "x" });
@@ -158,7 +158,7 @@ test("put-file refuses to spread the first version of a path after it failed on 
     stderr: expect.stringContaining("unverified_base"),
   });
   expect(OTHERS.some((server) => existsSync(join(rig.rootOf(server), "lonely")))).toBe(false);
-}, 60_000);
+});
 
 test("rolls the canary back to the previous version when its after hook fails", async () => {
   const ended = await rig.sync(
@@ -183,7 +183,7 @@ test("rolls the canary back to the previous version when its after hook fails", 
   expect(preview).toContain("to repeat the steps, add --canary 1,2,all");
   expect(preview).toContain('would publish environment settings: "/.env"');
   expect(preview).toContain('would publish a private key: "/server.pem"');
-}, 60_000);
+});
 
 test.each(["second", "first"])(
   "two overlapping broken rollouts return to the last verified version (first, then %s)",
@@ -204,7 +204,6 @@ test.each(["second", "first"])(
     await until("the canary has rolled back", () => pageOn(1) === `before ${baselineCount}`);
     expect(OTHERS.map(pageOn)).toEqual(OTHERS.map(() => `before ${baselineCount}`));
   },
-  60_000,
 );
 
 test("`release stop` rolls back a rollout that has reached the canary, and `release retry` then deploys the version everywhere", async () => {
@@ -228,7 +227,7 @@ test("`release stop` rolls back a rollout that has reached the canary, and `rele
   const retried = await release("retry");
   expect(retried, retried.stderr).toMatchObject({ status: 0 });
   expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => "new"));
-}, 60_000);
+});
 
 test("`sync --canary` uploads nothing when a server does not support canary rollouts, and names that server", async () => {
   await rig.stop(3);
@@ -237,4 +236,4 @@ test("`sync --canary` uploads nothing when a server does not support canary roll
   expect(ended.status).toBe(3);
   expect(ended.stderr).toMatch(/canary rollouts are not supported by n3 \(\S+\):/);
   expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => `before ${baselineCount}`));
-}, 60_000);
+});

@@ -23,7 +23,7 @@ beforeAll(async () => {
     if (server === 1) writeFileSync(join(rig.configOf(server), "server.yaml"), `check: [${check}]\n`);
   }
   await Promise.all(SERVERS.map((server) => rig.start(server)));
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 const upload = (files: Record<string, string>) => {
@@ -47,5 +47,4 @@ test.each(["0", "1"])(
     expect([fileOf(1, "version"), fileOf(2, "version")]).toEqual([`before ${status}`, `after ${status}`]);
     await until("no problem is left", async () => !JSON.stringify(await rig.page(1)).includes("damage of"));
   },
-  60_000,
 );

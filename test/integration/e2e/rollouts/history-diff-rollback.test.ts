@@ -34,7 +34,7 @@ beforeAll(async () => {
     expect(ended, ended.stderr).toMatchObject({ status: 0 });
     images.push(String(parseJsonResult(ended)["image"]));
   }
-}, 120_000);
+});
 afterAll(() => rig.close());
 
 const upload = (files: Record<string, string>): Promise<ProcessResult> => {

@@ -36,7 +36,7 @@ beforeAll(async () => {
       );
   }
   await Promise.all(SERVERS.map((server) => rig.start(server)));
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 const DEST = "/site/current";
@@ -76,7 +76,7 @@ test("installs each version that passes the check hook, and runs the after hook 
   expect(hookResults).toHaveLength(4);
   expect(hookResults).toContainEqual(null);
   expect(hookResults).toContainEqual({ check: "passed", after: "done", how: "", output: "" });
-}, 60_000);
+});
 
 test("never serves a version that the check hook rejects, and prints the hook's output on the client", async () => {
   const ended = await upload({ page: "three", broken: "x" }, "--early-timeout", "3s");
@@ -95,7 +95,7 @@ test("never serves a version that the check hook rejects, and prints the hook's 
   await until("the status page reports the rejection", async () =>
     JSON.stringify(await rig.page(2)).includes("hooks of /site/current"),
   );
-}, 60_000);
+});
 
 test("a version stays live when its `after` hook fails, and the client exits with status 3", async () => {
   const ended = await upload({ page: "four", awkward: "x" }, "--json");
@@ -104,4 +104,4 @@ test("a version stays live when its `after` hook fails, and the client exits wit
   for (const server of SERVERS) expect(pageOn(server)).toBe("four");
   const { stdout } = await rig.client(["status", "-d", DEST, rig.addressOf(4)]);
   expect(stdout.match(/the `after` hook failed for/g)).toHaveLength(WITH_HOOKS.length);
-}, 60_000);
+});

@@ -28,7 +28,7 @@ beforeAll(async () => {
     const source = writeFileTree(rig.path(page), { page, other: "x" });
     expect(await rig.sync("--replace", `${source}:${DEST}`, rig.addressOf(1))).toMatchObject({ status });
   }
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 const contentsOnServers = (file: string): readonly string[] =>
@@ -50,7 +50,7 @@ test("`put-file` modifies the newest version in the cluster even when the server
   await until("the check hook of server 3 has rejected the change", () =>
     readFileSync(rig.path("refused"), "utf8").includes("y"),
   );
-}, 60_000);
+});
 
 test("`release retry` installs a previously rejected version once the check hook passes, without a new upload", async () => {
   writeFileSync(rig.path("fixed"), "");
@@ -58,4 +58,4 @@ test("`release retry` installs a previously rejected version once the check hook
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   expect(contentsOnServers("page")).toEqual(["two", "two", "two", "two"]);
   expect(await rig.page(3)).toMatchObject({ problems: [] });
-}, 60_000);
+});

@@ -35,7 +35,7 @@ beforeAll(async () => {
     writeFileSync(join(rig.configOf(server), "server.yaml"), settings);
   }
   await rig.startAll(3);
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 let sources = 0;
@@ -101,7 +101,7 @@ test("a release is one entry in the history, one kept version and one run of the
   });
   images.push(await deploy("d"));
   expect(await history()).toEqual(images.slice(1).toReversed());
-}, 30_000);
+});
 
 test("a rollback keeps the assets in both directions, also to an older release and after a restart", async () => {
   const { deploy, state, history, run } = site("rollback");
@@ -118,7 +118,7 @@ test("a rollback keeps the assets in both directions, also to an older release a
   expect(ended.status, ended.stderr).toBe(0);
   expect(state()).toBe("a: a b c");
   expect((await history()).slice(1)).toEqual([c, b]);
-}, 40_000);
+});
 
 test("the next deployment after the period removes the old files, and a rollback brings back only its own", async () => {
   const { deploy, state, words, run } = site("expiry");
@@ -135,7 +135,7 @@ test("the next deployment after the period removes the old files, and a rollback
   expect(state()).toBe("d: d");
   expect(await run("rollback", "--to", b)).toMatchObject({ status: 0 });
   expect(state()).toBe("b: b d");
-}, 30_000);
+});
 
 test("a failed canary and a rejected version leave the old pages live, with the assets of both", async () => {
   const { deploy, state, words, run, history } = site("failures");
@@ -173,7 +173,7 @@ test("a failed canary and a rejected version leave the old pages live, with the 
   });
   expect(await run("rollback")).toMatchObject({ status: 0 });
   expect(state()).toBe("first: first good page unhealthy");
-}, 30_000);
+});
 
 test("no server switches while one is missing the assets, and a second run completes the work of a killed client", async () => {
   const { deploy, state, stateOn, words, history } = site("killed");
@@ -193,7 +193,7 @@ test("no server switches while one is missing the assets, and a second run compl
   const b = parseJsonResult(await second)["image"];
   expect(state()).toBe("b: a b");
   expect(await history()).toEqual([b, a]);
-}, 30_000);
+});
 
 test("`release stop` during the first step keeps the current release", async () => {
   const { deploy, state, stateOn, words, run } = site("stopped");
@@ -211,7 +211,7 @@ test("`release stop` during the first step keeps the current release", async () 
   expect(state()).toBe("b: a b");
   expect(await run("rollback")).toMatchObject({ status: 0 });
   expect(state()).toBe("a: a b");
-}, 30_000);
+});
 
 test("a rollback after a sync without the option does not bring back the files that it dropped", async () => {
   const { deploy, state, path, run } = site("leak");
@@ -221,7 +221,7 @@ test("a rollback after a sync without the option does not bring back the files t
   await rig.sync("--replace", `${sourceOf("c")}:${path}`, rig.addressOf(1));
   expect(await run("rollback")).toMatchObject({ status: 0 });
   expect(state()).toBe("a: a c");
-}, 30_000);
+});
 
 test("a rollback succeeds even if the `check` hook now rejects the current files", async () => {
   const { deploy, state, run } = site("emergency");
@@ -232,7 +232,7 @@ test("a rollback succeeds even if the `check` hook now rejects the current files
   for (const server of SERVERS) rmSync(rig.path(`hook${server}.strict`));
   expect(ended).toMatchObject({ status: 0, stderr: expect.stringContaining("restored as it was kept") });
   expect(state()).toBe("a: a");
-}, 30_000);
+});
 
 test("concurrent deployments keep each other's assets, unless a later one supersedes them", async () => {
   const { deploy, state, words } = site("concurrent");
@@ -245,7 +245,7 @@ test("concurrent deployments keep each other's assets, unless a later one supers
   expect(deployed).not.toEqual([]);
   const assets = builds.map((build) => (deployed.includes(build) ? ` ${build}` : `( ${build})?`)).join("");
   await until("the servers agree", () => new RegExp(`^[${deployed.join("")}]: a${assets}$`).test(state()));
-}, 40_000);
+});
 
 test.each([1, 3])(
   "server %d does not block the next build after its `check` hook has rejected the current one",
@@ -263,7 +263,6 @@ test.each([1, 3])(
     rmSync(rig.path(`hook${server}.strict`));
     expect(state()).toBe("fixed: a fixed strict");
   },
-  30_000,
 );
 
 test("a name with new content is reported, and a sync without the option suggests it", async () => {
@@ -284,7 +283,7 @@ test("a name with new content is reported, and a sync without the option suggest
     stderr: expect.stringContaining("add --retain 'assets/**'"),
   });
   expect(existsSync(join(rig.rootOf(3), "names/.ciruela-retain"))).toBe(false);
-}, 30_000);
+});
 
 test("the library retains files, and a change to one file is a release of its own", async () => {
   const { state, path, history } = site("library");
@@ -310,7 +309,7 @@ test("the library retains files, and a change to one file is a release of its ow
   await expect(deploy("invalid")).rejects.toMatchObject({ outcome: "not_applied" });
   await cluster.close();
   vi.unstubAllEnvs();
-}, 30_000);
+});
 
 test("a server that was down catches up with the retained files, and no file of a revoked key is retained", async () => {
   const { deploy, state, words, path } = site("returning");
@@ -338,4 +337,4 @@ test("a server that was down catches up with the retained files, and no file of 
   const ended = await rig.client(words(sourceOf("trusted")));
   expect(ended).toMatchObject({ status: 0, stderr: expect.stringContaining("no longer accept its key") });
   expect(state()).toBe("trusted: trusted");
-}, 60_000);
+});

@@ -14,7 +14,7 @@ beforeAll(async () => {
   rig.configure(1, [1]);
   writeFileSync(join(rig.configOf(1), "server.yaml"), "keep-versions: 3\n");
   await rig.start(1);
-}, 120_000);
+});
 afterAll(() => rig.close());
 
 const site = (...names: readonly string[]): string => join(rig.rootOf(1, "site"), ...names);

@@ -22,7 +22,7 @@ beforeAll(async () => {
   const settings = `keep-versions: 3\ncheck: [/bin/true]\nafter: [${after}]\n`;
   writeFileSync(join(rig.configOf(1), "server.yaml"), settings);
   await rig.start(1);
-}, 120_000);
+});
 afterAll(() => rig.close());
 
 /** Uploads one file to `/site/NAME`, making the `after` hook succeed or fail, and returns the image ID. */

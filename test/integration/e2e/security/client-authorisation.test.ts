@@ -61,7 +61,7 @@ beforeAll(async () => {
   }
   await Promise.all(SERVERS.map((each) => rig.start(each)));
   writeFileTree(rig.path("source"), { "a.txt": "first", "b/c.txt": "second" });
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 const runAs = (key: UploadKeyPair, command: string, ...more: readonly string[]) =>
@@ -78,7 +78,7 @@ test("the first upload to a closed cluster prints the cluster's key fingerprint 
   expect(second).toMatchObject({ status: 0 });
   expect(second.stderr).not.toContain("first connection");
   for (const each of SERVERS) expect(readFileSync(join(rig.rootOf(each), "a/a.txt"), "utf8")).toBe("first");
-}, 30_000);
+});
 
 test("every read and edit command succeeds with a key that has access to only one base directory", async () => {
   const text = async (...args: readonly [string, ...string[]]): Promise<string> => {
@@ -109,7 +109,7 @@ test("every read and edit command succeeds with a key that has access to only on
   );
   expect(edited, edited.stderr).toMatchObject({ status: 0 });
   expect(await text("cat", "-d", "/site/a", "-f", "/d.txt")).toBe("fourth");
-}, 60_000);
+});
 
 test.each(["all", "2"])(
   "--confirm %s fails immediately when the key has no read access",
@@ -122,7 +122,6 @@ test.each(["all", "2"])(
       status: 0,
     });
   },
-  60_000,
 );
 
 test("`approve` without read access does not claim that the path has no live version", async () => {
@@ -130,7 +129,7 @@ test("`approve` without read access does not claim that the path has no live ver
   const { status, stderr } = await runAs(team, "approve", "-d", "/secret/a", "--version", "0".repeat(64));
   expect([status, stderr]).toEqual([77, expect.stringContaining("`approve` needs read access")]);
   expect(stderr).not.toMatch(/no live version|no path of this cluster/);
-}, 30_000);
+});
 
 test("with enforce-download-keys, an upload key cannot read and a download key cannot upload", async () => {
   const upload = ["--replace", `${rig.path("source")}:/secret/a`] as const;
@@ -157,7 +156,7 @@ test("with enforce-download-keys, an upload key cannot read and a download key c
   expect(allowed.stderr).not.toContain("would fail");
   // The status output for this key must not mention other base directories.
   expect((await runAs(reader, "status")).stdout).not.toMatch(/site|other/);
-}, 30_000);
+});
 
 test("the client reports a server that denies it access as refused, not as unresponsive or unconfigured", async () => {
   const source = rig.path("source");
@@ -181,7 +180,7 @@ test("the client reports a server that denies it access as refused, not as unres
     const refused = await runAs(team, command, "--json", "-d", "/pay/a");
     expect(parseJsonResult(refused), command).toMatchObject({ status: 77, reason: "may_not_read" });
   }
-}, 60_000);
+});
 
 test("watch reports versions only to a key with read access", async () => {
   const watch = (key: UploadKeyPair, path: string) =>
@@ -203,7 +202,7 @@ test("watch reports versions only to a key with read access", async () => {
   expect(refused).toMatchObject({ status: 77, stdout: "" });
   expect(refused.stderr).toContain("none of your keys has read access to this path");
   expect(await watch(unknownKey, "/site/a")).toMatchObject({ status: 77, stdout: "" });
-}, 30_000);
+});
 
 test("a closed server returns key_not_allowed and no other details to a client with an unknown key or no key", async () => {
   for (const args of [["-i", unknownKey.file], []]) {
@@ -216,7 +215,7 @@ test("a closed server returns key_not_allowed and no other details to a client w
   expect(upload.status).toBe(3);
   expect(upload.stderr).toContain("the cluster is closed and accepts none of your keys");
   expect(existsSync(join(rig.rootOf(1), "b"))).toBe(false);
-}, 30_000);
+});
 
 test("prints the cause once in a terminal when the key is rejected, and that nothing was deployed", async () => {
   const source = rig.path("source");
@@ -233,14 +232,14 @@ test("prints the cause once in a terminal when the key is rejected, and that not
     "REJECTED\nError: nothing was deployed.\n",
     "REJECTED\n",
   ]);
-}, 60_000);
+});
 
 test("put-file ends with the outcome when the key is rejected", async () => {
   const args = ["-d", "/site/a", "-f", "/a.txt", "--source", rig.path("source/a.txt")];
   expect((await runAs(unknownKey, "put-file", ...args)).stderr).toMatch(
     /\nerror: nothing was deployed: a server is running, but accepts none of your keys\n$/,
   );
-}, 30_000);
+});
 
 test("reports a missing key once in a terminal, and that nothing was deployed", async () => {
   const args = ["sync", "--replace", `${rig.path("source")}:/site/b`, entry];
@@ -249,7 +248,7 @@ test("reports a missing key once in a terminal, and that nothing was deployed", 
     /^Warning: no private key was found, .*\nScanned .*\nError: \S+: the cluster is closed and requires a key\nError: nothing was deployed to \/site\/b\.\n$/,
   );
   expect(status).toBe(3);
-}, 60_000);
+});
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
   "a mount can read from and upload to a closed cluster, even after the mount process was killed",
@@ -273,7 +272,6 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
       mounts.close();
     }
   },
-  30_000,
 );
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
@@ -314,7 +312,6 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
       spawnSync("umount", ["-l", mountPoint]);
     }
   },
-  30_000,
 );
 
 test("--cluster trusts only the given fingerprint, which may also come from a file or an environment variable", async () => {
@@ -329,7 +326,7 @@ test("--cluster trusts only the given fingerprint, which may also come from a fi
   expect(parseJsonResult(other)).toMatchObject({ reason: "other_cluster_key" });
   for (const wrong of ["SHA256:x", rig.path("missing"), rig.path("source/a.txt"), ""])
     expect(parseJsonResult(await ls(["--cluster", wrong]))).toMatchObject({ status: 64, reason: "usage" });
-}, 30_000);
+});
 
 test("the client rejects a server whose cluster key differs from the one in known_clusters, or that no longer uses TLS", async () => {
   const home = rig.path("other-home");
@@ -360,7 +357,7 @@ test("the client rejects a server whose cluster key differs from the one in know
     expect(stderr, args.join(" ")).toContain("server is running, but does not use TLS");
     expect(stderr).not.toContain("check the host");
   }
-}, 30_000);
+});
 
 test("uploads succeed during a cluster key rotation, even if the client has not learnt the new key yet", async () => {
   const steps = [
@@ -388,4 +385,4 @@ test("uploads succeed during a cluster key rotation, even if the client has not 
       return own.length === keys.length && keys.every(({ id }) => own.includes(id));
     });
   }
-}, 120_000);
+});

@@ -57,7 +57,7 @@ test("three closed servers authenticate each other and reveal nothing to an unli
   expect(await statusOf(1)).toMatchObject({ problems: [] });
   expect(datagrams).toEqual([]);
   udp.close();
-}, 60_000);
+});
 
 test("replicates an upload to all closed servers without exposing names or content on the wire", async () => {
   const captured: Buffer[] = [];
@@ -94,4 +94,4 @@ test("replicates an upload to all closed servers without exposing names or conte
   const all = Buffer.concat(captured);
   expect(all.length).toBeGreaterThan(0);
   for (const secret of ["secret", "site", "ciruela_internal"]) expect(all.includes(secret)).toBe(false);
-}, 60_000);
+});

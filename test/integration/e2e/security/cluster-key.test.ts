@@ -108,7 +108,7 @@ test("a server picks up new and rotated cluster keys while running, but refuses 
   await rig.start(2, "--mode", "open");
   expect(await checkConfig(2)).toEqual(["mode open"]);
   expect(await rig.stop(2)).toBe(0);
-}, 120_000); // The test runs about a dozen processes in sequence.
+}); // The test runs about a dozen processes in sequence.
 
 test("applies `mode: closed` on reload, and stays closed when the setting is removed", async () => {
   rig.configure(3, [3]);
@@ -124,4 +124,4 @@ test("applies `mode: closed` on reload, and stays closed when the setting is rem
   expect(await checkConfig(3)).toEqual(["mode closed", `cluster key ${id}`]);
   writeFileSync(settings, "mode: mixed\n");
   expect(await checkConfig(3)).toEqual(["mode mixed", `cluster key ${id}`]);
-}, 120_000); // The test runs about a dozen processes in sequence.
+}); // The test runs about a dozen processes in sequence.

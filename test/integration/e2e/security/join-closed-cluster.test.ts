@@ -29,7 +29,7 @@ beforeAll(async () => {
     rig.addressOf(1),
   );
   if (sent.status !== 0) throw new Error(sent.stderr);
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 /** Polls a status page over plain HTTP until the server has the image, and returns the distinct responses. */
@@ -51,7 +51,7 @@ test("a new server that no peer lists switches to closed mode before it serves i
     "426 This cluster requires HTTPS. Use https:// with the same host and port.",
   ]);
   await rig.stop(3);
-}, 60_000);
+});
 
 test("a new server that restarts while its closed peers are down adopts closed mode later and keeps it", async () => {
   await rig.stop(1);
@@ -64,4 +64,4 @@ test("a new server that restarts while its closed peers are down adopts closed m
   await Promise.all([rig.stop(1), rig.stop(2, "SIGKILL")]);
   await rig.start(2);
   expect(await rig.page(2)).toMatchObject({ security: { mode: "closed", follows: false } });
-}, 120_000);
+});

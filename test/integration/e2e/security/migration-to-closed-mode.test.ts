@@ -121,4 +121,4 @@ test("no upload fails while the cluster switches to closed mode and rotates its 
       "all have the last version",
       () => readFileSync(join(rig.rootOf(each), "x/file"), "utf8") === `version ${results.length - 1}`,
     );
-}, 180_000);
+});

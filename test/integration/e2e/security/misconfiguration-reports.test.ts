@@ -39,7 +39,7 @@ beforeAll(async () => {
       rig.start(each, ...(each === MISCONFIGURED ? ["--override-clock", rig.path("clock")] : [])),
     ),
   );
-}, 120_000);
+});
 afterAll(() => rig.close());
 
 type Problem = { readonly about: string; readonly what: string };
@@ -119,7 +119,6 @@ test.each([
         .slice(0, -1)
         .filter((line) => line.includes('"event":"problem"'))
         .map((line) => (JSON.parse(line) as Problem).about);
-    await expect.poll(loggedSubjects, { timeout: 10_000 }).toContain(about);
+    await expect.poll(loggedSubjects).toContain(about);
   },
-  60_000,
 );

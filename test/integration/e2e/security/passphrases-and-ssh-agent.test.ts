@@ -32,7 +32,7 @@ beforeAll(async () => {
   socket = rig.path("agent");
   agent = spawn("ssh-agent", ["-D", "-a", socket], { stdio: "ignore" });
   await until("the agent listens", () => existsSync(socket));
-}, 60_000);
+});
 afterAll(async () => {
   agent.kill();
   await rig.close();
@@ -76,7 +76,6 @@ test.each([["cat", "-f", "/file"], ["status"], ["audit"]])(
     expect(ended, ended.stderr).toMatchObject({ status: 0 });
     expect(promptCount()).toBe(1);
   },
-  30_000,
 );
 
 test("does not prompt for a passphrase when the server is in mixed mode, even over TLS", async () => {
@@ -110,4 +109,4 @@ test("the client authenticates through ssh-agent, skips a key that the agent ref
   const skipped = await run(["cat", "-f", "/file"], home);
   expect(skipped).toMatchObject({ status: 0, stdout: "content" });
   expect(skipped.stderr.match(/skipping a key/g)).toHaveLength(1);
-}, 30_000);
+});

@@ -47,4 +47,4 @@ test("a new server replicates an image signed before its key was retired, but on
     await until("the other servers reject the image", () => rig.logOf(each).includes("upload-keys of site"));
     expect(existsSync(rig.rootOf(each, "site/old"))).toBe(false);
   }
-}, 60_000);
+});

@@ -54,4 +54,4 @@ test("a revocation covers versions that a failed canary or a rollback restored, 
     /skipped \w+ because the servers no longer accept its key/,
   );
   expect(readFileSync(join(rig.rootOf(1), "canary/page"), "utf8")).toBe("good");
-}, 60_000);
+});

@@ -41,7 +41,7 @@ beforeAll(async () => {
   const targets = ["shared", "secret"].flatMap((key) => ["--append", `${source}:/${key}/a`]);
   const sent = await rig.sync("--cluster", TEST_CLUSTER_KEY.id, ...targets, rig.addressOf(2));
   if (sent.status !== 0) throw new Error(sent.stderr);
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 type HeaderFactory = (session: TLSSocket) => Readonly<Record<string, string>>;
@@ -88,7 +88,7 @@ test("status pages show another server's base directory only to users whose key 
     expect([path, await get(path, asUser)]).toEqual([path, expect.stringMatching(/^200 (?![^]*secret)/)]);
   for (const path of ["/cluster/dirs/?only=secret", "/cluster/dirs/?x&only=secret", `/readable/?key=${USER}`])
     expect(await get(path, asUser)).toMatch(/^40[34] /);
-}, 60_000);
+});
 
 test("status pages accept a token until it is removed from page-tokens.txt, and accept a metrics token only for /metrics", async () => {
   const file = join(rig.configOf(1), "page-tokens.txt");
@@ -126,4 +126,4 @@ test("status pages accept a token until it is removed from page-tokens.txt, and 
     problems: [{ about: "page tokens", what: expect.stringContaining("page-tokens.txt:1:1: line ignored") }],
   });
   expect(rig.logOf(1)).not.toContain(anna);
-}, 60_000);
+});

@@ -193,7 +193,7 @@ test("edit prompts about a new signer before opening the editor, and remembers t
     status: 0,
     output: expect.not.stringContaining("trust"),
   });
-}, 60_000);
+});
 
 describe.runIf(canMount)("mount commit", () => {
   let mounts: FuseMounts;
@@ -223,7 +223,7 @@ describe.runIf(canMount)("mount commit", () => {
     const redone = await mounts.control("commit", "m", "--redo");
     expect(redone).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyMessage()) });
     expect([servedFile("three"), await mounts.control("end", "m")]).toMatchObject(["three", { status: 0 }]);
-  }, 60_000);
+  });
 });
 
 test.each(["ls", "history", PUT])(
@@ -288,4 +288,4 @@ test("no command signs the files of a revoked key again unless it names the vers
     status: 0,
     stderr: expect.stringContaining("the servers no longer accept"),
   });
-}, 60_000);
+});

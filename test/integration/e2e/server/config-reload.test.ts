@@ -79,7 +79,7 @@ test("adds, changes and removes base directories without a restart, and restores
   );
   expect(await rig.page(1, "/list-dir/late")).toMatchObject({ x: {} });
   expect(await rig.bytesOf(1, "fetched")).toBe(100_000);
-}, 60_000);
+});
 
 test("a reload keeps the old configuration when one file is invalid, and reports the error until the file is corrected", async () => {
   rig.configure(3, [3]);
@@ -101,7 +101,7 @@ test("a reload keeps the old configuration when one file is invalid, and reports
   reload(3);
   await until("both are served", async () => (await keysOf(3)).length === 2);
   expect(await problemsOf(3)).toEqual([]);
-}, 60_000);
+});
 
 test("a reload that removes a base directory aborts its download, notifies the client and deletes the stage", async () => {
   rig.configure(4, [4]);
@@ -119,7 +119,7 @@ test("a reload that removes a base directory aborts its download, notifies the c
   const left = readdirSync(rig.path("server-4/db/signatures/late"));
   expect(left).toEqual([]);
   expect(rig.logOf(4)).toContain('"reason":"no_config"');
-}, 60_000);
+});
 
 test("starts when a configured upload key is missing, and reports a problem until the key file exists", async () => {
   rig.configure(5, [5], { site: { more: "upload-keys: [robot]\n" } });
@@ -144,7 +144,7 @@ test("starts when a configured upload key is missing, and reports a problem unti
   writeFileSync(`${directory}/robot.key`, `${rig.publicKey}\n`);
   await until("the key is loaded", async () => (await problemsOf(5)).length === 0);
   expect((await check()).status).toBe(0);
-}, 60_000);
+});
 
 test("keeps its images, peers and keys when the configuration directory disappears", async () => {
   rig.configure(6, [6]);
@@ -162,7 +162,7 @@ test("keeps its images, peers and keys when the configuration directory disappea
   renameSync(`${directory}.away`, directory);
   reload(6);
   await until("the problems are resolved", async () => (await problemsOf(6)).length === 0);
-}, 60_000);
+});
 
 test("a starting server applies a reload requested by SIGHUP, and does not open the Node debugger on SIGUSR1", async () => {
   rig.configure(8, [8]);
@@ -179,4 +179,4 @@ test("a starting server applies a reload requested by SIGHUP, and does not open 
   expect(await rig.stop(8)).toBe(0);
   // Check last, because Node prints this message asynchronously from another thread.
   expect(rig.logOf(8)).not.toContain("Debugger");
-}, 60_000);
+});

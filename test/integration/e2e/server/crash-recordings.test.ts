@@ -124,7 +124,7 @@ test("a crashed server writes a recording that reproduces the same crash on anot
     expect(content).not.toContain(line);
   expect(content).not.toContain(publicKeyOf(rig).toString("latin1"));
   expect(content).not.toContain(publicKeyOf(rig).toString("hex"));
-}, 240_000);
+});
 
 test("writes a recording on SIGUSR2 and keeps only the newest three", async () => {
   const before = existsSync(rig.path("server-1/db/recordings")) ? recordingsOf(1) : [];
@@ -141,7 +141,7 @@ test("writes a recording on SIGUSR2 and keeps only the newest three", async () =
   const replayed = await runSimulator("replay", recordings[2] ?? "");
   expect(replayed).toMatchObject({ status: 0 });
   expect(replayed.stdout).toContain("The server did not crash.");
-}, 60_000);
+});
 
 test("keeps running when the recordings directory cannot be written", async () => {
   const directory = rig.path("server-2/db/recordings");
@@ -149,7 +149,7 @@ test("keeps running when the recordings directory cannot be written", async () =
   process.kill(rig.pidOf(2), "SIGUSR2");
   await until("the error is logged", () => rig.logOf(2).includes(`${directory} cannot be written`));
   expect(await rig.page(2)).toMatchObject({ hostname: "n2" });
-}, 60_000);
+});
 
 test("--record captures the whole run, and refuses to overwrite a file that is not a recording", async () => {
   await rig.stop(2);
@@ -167,4 +167,4 @@ test("--record captures the whole run, and refuses to overwrite a file that is n
   await rig.start(2, "--record", notes);
   expect(rig.logOf(2)).toContain(`${notes} exists and is not a recording`);
   expect(readFileSync(notes, "utf8")).toBe("mine");
-}, 120_000);
+});

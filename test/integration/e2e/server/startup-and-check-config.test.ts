@@ -447,7 +447,7 @@ test("applies added and removed keys without a restart, and keeps the old keys w
   writeFileSync(master, `${keys.public}\nnonsense\n`);
   await until("the error is logged", () => rig.logOf(5).includes("keys_kept"));
   expect((await upload()).status).toBe(0);
-}, 60_000);
+});
 
 function readFileSafely(path: string): string {
   try {

@@ -39,9 +39,7 @@ function configure(server: number, peers: readonly number[]): void {
   rig.configure(server, peers, { old: { more } });
 }
 
-test("auto-clean permanently removes expired images from every server, but removes nothing while the keep list file is missing", {
-  timeout: 120_000,
-}, async () => {
+test("auto-clean permanently removes expired images from every server, but removes nothing while the keep list file is missing", async () => {
   writeFileSync(rig.path("keep"), "# for the archive\nv1\n");
   for (const server of SERVERS) configure(server, SERVERS);
   await Promise.all(SERVERS.map((each) => rig.start(each, "--aggressive-index-gc")));

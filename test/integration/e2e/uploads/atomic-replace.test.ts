@@ -165,7 +165,7 @@ test("during repeated replaces, a reader never sees two versions through one ope
   const { whole, mixed, missing } = await read;
   expect(whole).toBeGreaterThan(90);
   expect({ mixed, missing }).toEqual({ mixed: 0, missing: 0 });
-}, 200_000);
+});
 
 test("a process that opened the directory before a replace keeps reading the old version", async () => {
   const source = rig.path("held");

@@ -79,5 +79,4 @@ test.each([
     expect(ended.status).not.toBe(0);
     expect(ended.stderr).toMatch(/not made by a key that you trust[^]*older_than_present/);
   },
-  20_000,
 );

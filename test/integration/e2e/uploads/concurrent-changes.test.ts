@@ -28,7 +28,7 @@ beforeAll(async () => {
   await Promise.all(SERVERS.map((server) => rig.start(server)));
   writeFileTree(rig.path("source"), { app: "v1", "app.bak": "v0", "guides/inner": "" });
   writeFileSync(rig.path("new"), "v2");
-}, 60_000);
+});
 afterAll(() => rig.close());
 
 const at = (server: number, name: string, file = ""): string => join(rig.rootOf(server), name, file);
