@@ -11,7 +11,7 @@ import { createFuzzer, type FuzzFinding, checkInput, shrink } from "./engine.ts"
 import { plantedCrash } from "./targets/deliberately-broken.ts";
 import { corpusOf, loadTarget, TARGET_NAMES } from "./target-registry.ts";
 
-const SHORT_RUN_MS = 300;
+const SHORT_RUN_BATCHES = 10;
 const FUZZ = ["--import", "tsx", "test/fuzz/parsers/main.ts"];
 
 let directory = "";
@@ -36,7 +36,7 @@ describe.each(TARGET_NAMES)("fuzz target %s", (name) => {
     const target = await loadTarget(name);
     if (target === null) throw new Error("no such target");
     const fuzzer = createFuzzer(target, target.seeds(), 1);
-    for (const until = performance.now() + SHORT_RUN_MS; performance.now() < until; )
+    for (let batch = 0; batch < SHORT_RUN_BATCHES; batch++)
       expect(describeFinding(fuzzer.batch(50))).toBeNull();
     expect(fuzzer.executions()).toBeGreaterThan(50);
     expect(fuzzer.outcomes.size).toBeGreaterThan(3);

@@ -73,7 +73,7 @@ export const TESTED_ELSEWHERE: readonly (readonly [id: string, file: string, tex
   ["BY8", DIRECTORY_FILE_TESTS, "a misspelt option"],
   ["BY9", DIRECTORY_FILE_TESTS, "a key name that contains a slash"],
   ["BY10", DIRECTORY_FILE_TESTS, "a duplicate option"],
-  ["BY11", DIRECTORY_FILE_TESTS, "rejects a YAML alias bomb quickly with at most ten errors"],
+  ["BY11", DIRECTORY_FILE_TESTS, "rejects a YAML alias bomb without expanding it, with at most ten errors"],
   [
     "BY12",
     DIRECTORY_FILE_TESTS,

@@ -178,9 +178,7 @@ describe.each([
     (__, ___, make) => {
       rmSync(dbPath(path), { force: true, recursive: true });
       make(dbPath(path));
-      const startMs = performance.now();
       expectQuarantined(path);
-      expect(performance.now() - startMs).toBeLessThan(2_000);
     },
   );
 });

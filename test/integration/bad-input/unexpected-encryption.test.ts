@@ -16,6 +16,7 @@ import { collectOutput } from "../../support/rig/child-processes.ts";
 import { ClusterRig } from "../../support/rig/cluster-rig.ts";
 import { SERVER_PROGRAM } from "../../support/rig/server-config.ts";
 import { addressOf, createRig, machineOf, EMPTY_GOSSIP } from "../../unit/kernel/node-rig.ts";
+import { WAIT_TIMEOUT_MS } from "../../support/time-limits.ts";
 
 let rig: ClusterRig;
 beforeAll(async () => {
@@ -25,7 +26,6 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-const CLOSE_TIMEOUT_MS = 6_000; // The server's five-second timeout, plus a margin for slow machines.
 
 async function expectAlive(): Promise<void> {
   expect(await rig.page(1)).toMatchObject({ state: "running" });
@@ -60,7 +60,7 @@ describe("TLS connections to a server without TLS", () => {
     socket.write(Buffer.alloc(16 * 1024, 0x16));
     const closed = new Promise<boolean>((done) => {
       socket.on("close", () => done(true));
-      setTimeout(done, CLOSE_TIMEOUT_MS, false).unref();
+      setTimeout(done, WAIT_TIMEOUT_MS, false).unref();
     });
     socket.resume();
     expect(await closed).toBe(true);

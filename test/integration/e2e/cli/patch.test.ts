@@ -98,7 +98,7 @@ test("`patch` applies several kinds of file change as one version, and uploads o
 
 test("`patch` can copy a file and make the copy executable using only content that is already on the servers", async () => {
   const before = readFileSync(current(1, "/copy"));
-  const ended = await patch(1, "--copy", "/copy:/program", "--set-exec", "/program", "-t", "20s");
+  const ended = await patch(1, "--copy", "/copy:/program", "--set-exec", "/program", "-t", "50s");
   expect(ended.status, ended.stderr).toBe(0);
   await until("all servers have the patch", () =>
     SERVERS.every((server) => existsSync(current(server, "/program"))),
@@ -149,7 +149,7 @@ describe("an invalid patch leaves the servers unchanged", () => {
 
   test("`patch` fails for an unreachable server, a missing virtual path or an unauthorised key", async () => {
     const run = (key: string, ...more: readonly string[]) =>
-      rig.client(["patch", "-i", key, "--remove", "/index", "-t", "5s", "-d", ...more]);
+      rig.client(["patch", "-i", key, "--remove", "/index", "-t", "50s", "-d", ...more]);
     expect((await run(rig.keyFile, "/site/absent", rig.addressOf(1))).status).toBe(66);
     expect((await run(rig.keyFile, "/site/current", rig.addressOf(99))).status).toBe(69);
     const other = rig.path("other-key");

@@ -14,6 +14,7 @@ import {
 } from "../../../support/rig/cluster-rig.ts";
 import { type ConnectProxy, startConnectProxy } from "../../../support/rig/connect-proxy.ts";
 import { CLIENT_PROGRAM } from "../../../support/rig/server-config.ts";
+import { withGrowingPeriod } from "../../../support/time-limits.ts";
 
 const OPEN_SERVER = 4;
 let rig: ClusterRig;
@@ -120,7 +121,7 @@ test("rollback warns about sensitive files through a proxy that is slow to open 
 });
 
 test("a failed connection names the proxy's reason, or the option if HTTPS_PROXY is set", async () => {
-  const list = ["ls", "-d", "/site/current", "-t", "2s"];
+  const list = ["ls", "-d", "/site/current"];
   const results = await Promise.all([
     run([...list, "--proxy", `deploy:wrong@${proxy.address}`, `server1.invalid:${rig.port}`]),
     run([...list, "server1.invalid:1"], proxyVariable()),
@@ -144,7 +145,7 @@ test("the last line of `doctor` names a proxy that rejects the password", async 
 test("the project file cannot override a remembered fingerprint", async () => {
   const remembered = `${hosts.join(",")} SHA256:${"A".repeat(43)}\n`;
   const XDG_CONFIG_HOME = writeFileTree(rig.path("config"), { "ciruela/known_clusters": remembered });
-  const ended = await run(["ls", "--json", "-t", "2s"], { XDG_CONFIG_HOME });
+  const ended = await withGrowingPeriod(2, (seconds) => run(["ls", "--json", "-t", `${seconds}s`], { XDG_CONFIG_HOME }), ({ stdout }) => stdout.includes("other_cluster_key"));
   expect(parseJsonResult(ended)).toMatchObject({
     reason: "other_cluster_key",
     message: expect.stringContaining("known_clusters"),

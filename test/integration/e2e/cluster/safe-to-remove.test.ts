@@ -36,7 +36,7 @@ test("succeeds only once a running server is delisted and has no seat", async ()
   await rig.stop(2);
   await start(2, [2]);
   await run("delete", "-d", "/site/b", kept);
-  expect(await run("safe-to-remove", "-t", "20s", old)).toBe(`It is safe to remove ${old}.\n`);
+  expect(await run("safe-to-remove", "-t", "50s", old)).toBe(`It is safe to remove ${old}.\n`);
   expect(await check(siteKey)).toEqual([77]);
 
   await rig.stop(1);

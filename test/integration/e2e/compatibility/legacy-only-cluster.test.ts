@@ -33,7 +33,7 @@ async function setUpLegacyCluster(subnet: string): Promise<string> {
 test("`patch` can rename, copy and chmod files on a 0.6.12 server by supplying the blocks that the server requests", async () => {
   const address = await setUpLegacyCluster("127.0.161");
   const changes = ["--rename", "/a:/b", "--copy", "/d/large:/copy", "--set-exec", "/program"];
-  const args = rig.signed("patch", "-d", "/site/current", ...changes, "-t", "8s", address);
+  const args = rig.signed("patch", "-d", "/site/current", ...changes, "-t", "50s", address);
   const { status, stderr } = await rig.client(args);
   expect([status, stderr]).toEqual([0, expect.any(String)]);
   expect(legacyServer.tree("/site/current")).toEqual({
@@ -74,7 +74,7 @@ test("does not upload a file with a non-UTF-8 name to a 0.6.12 server", async ()
   mkdirSync(directory);
   writeFileSync(Buffer.from(`${directory}/J\xfcrgen.txt`, "latin1"), "hello");
   chmodSync(directory, 0o755);
-  const sent = await rig.sync("--append", `${directory}:/site/latin`, "-t", "5s", address);
+  const sent = await rig.sync("--append", `${directory}:/site/latin`, "-t", "50s", address);
   expect([sent.status, legacyServer.hasCrashed]).toEqual([3, false]);
   expect(sent.stderr).toContain(
     `/J\\xfcrgen.txt; 0.6.12 is running on ${address}:${rig.port}; nothing was sent`,

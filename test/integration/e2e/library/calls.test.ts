@@ -6,6 +6,7 @@ import type * as api from "../../../../adapters/client/api/declarations.d.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { pause, until } from "../../../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+import { withGrowingPeriod } from "../../../support/time-limits.ts";
 
 const SERVERS = [1, 2, 3];
 let rig: ClusterRig;
@@ -270,21 +271,23 @@ test("a deployment with oldImage fails if a rival has deployed the same content"
 
 test("an update that loses a race and may not repeat has a known outcome", async () => {
   const rival = await connect({ hosts: [rig.addressOf(2)] });
-  for (const limit of ["oldImage", "timeoutMs"]) {
+  async function race(limit: string, timeoutMs: number) {
     const { image } = await cluster.deploy("/site/race", { files: { a: limit } });
     const overtaken = vi.fn(async () => {
       await Promise.all([
         rival.update("/site/race", "a", () => "rival"),
-        pause(limit === "timeoutMs" ? 3_000 : 0),
+        pause(limit === "timeoutMs" ? timeoutMs : 0),
       ]);
       return "ours";
     });
-    const options = limit === "oldImage" ? { oldImage: image } : { timeoutMs: 3_000 };
-    expect(await failureOf(cluster.update("/site/race", "a", overtaken, options))).toMatchObject({
-      code: "superseded",
-      outcome: "not_applied",
-    });
-    expect([overtaken.mock.calls.length, ...served("race/a")]).toEqual([1, "rival", "rival", "rival"]);
+    const options = limit === "oldImage" ? { oldImage: image } : { timeoutMs };
+    const failure = await failureOf(cluster.update("/site/race", "a", overtaken, options));
+    return { failure, calls: overtaken.mock.calls.length };
+  }
+  for (const limit of ["oldImage", "timeoutMs"]) {
+    const { failure, calls } = await withGrowingPeriod(3, (seconds) => race(limit, seconds * 1_000), (result) => result.calls > 0);
+    expect(failure).toMatchObject({ code: "superseded", outcome: "not_applied" });
+    expect([calls, ...served("race/a")]).toEqual([1, "rival", "rival", "rival"]);
   }
 });
 
@@ -354,7 +357,7 @@ test("a watch loop can read while its host is down, and that host later passes o
   await Promise.all([rig.stop(2), rig.stop(3)]);
   await rig.start(1);
   expect(
-    await failureOf(cluster.update("/site/switch", "state", () => "off", { timeoutMs: 4_000 })),
+    await withGrowingPeriod(4, (seconds) => failureOf(cluster.update("/site/switch", "state", () => "off", { timeoutMs: seconds * 1_000 })), ({ code }) => code !== "deadline" && code !== "unreachable"),
   ).toMatchObject({ code: "no_majority", outcome: "not_applied" });
   await rig.stop(1);
   await Promise.all([rig.start(2), rig.start(3)]);

@@ -279,10 +279,10 @@ test("stops a canary rollout that the same object is running, and retries it", a
   expect(await stopping).toMatchObject({ image, deployed: true });
   expectServed(path, { a: "1" });
   expect(changesOf(await cluster.retryRollout(path, DRY))).toEqual(["removed /a", "added /slow"]);
-  await Promise.all([
-    cluster.retryRollout(path, { canary: "1,all" }),
-    cluster.patch(path, [{ put: "b", content: "2" }]),
-  ]);
+  const retrying = cluster.retryRollout(path, { canary: "1,all" });
+  // A patch that overtook the retry would be replaced by it.
+  await until("a canary has the version again", isOnCanary);
+  await Promise.all([retrying, cluster.patch(path, [{ put: "b", content: "2" }])]);
   expectServed(path, { slow: "", b: "2" });
 });
 

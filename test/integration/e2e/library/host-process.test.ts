@@ -131,7 +131,7 @@ test("a refused key or a wrong cluster key affects only its own object", async (
     const clusters = await Promise.all(variants.map((more) => connect({ ...options, ...more })));
     const codeOf = (call) => call.then(() => "ok", ({ code, outcome }) => code + " " + outcome);
     report(await Promise.all(clusters.map(async (cluster) => [
-      await codeOf(cluster.deploy("/site/keys", { files: { a: "1" } }, { timeoutMs: cluster === clusters[0] ? 60000 : 2000 })),
+      await codeOf(cluster.deploy("/site/keys", { files: { a: "1" } })),
       await codeOf(cluster.status()),
     ])));`,
   );

@@ -5,6 +5,7 @@ import { resolve } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+import { TEST_TIMEOUT_MS } from "../../../support/time-limits.ts";
 
 const SERVERS = [1, 2, 3];
 
@@ -50,7 +51,7 @@ test("the manual's examples pass strict type checks, and work against three serv
       cwd,
       encoding: "utf8",
       env: rig.environment(),
-      timeout: 45_000,
+      timeout: TEST_TIMEOUT_MS,
     });
   expect(run(resolve("node_modules/typescript/bin/tsc"))).toMatchObject({ status: 0, stdout: "" });
   const result = run("main.mjs");

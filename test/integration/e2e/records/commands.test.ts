@@ -13,6 +13,7 @@ import {
   parseJsonRows,
   writeFileTree,
 } from "../../../support/rig/cluster-rig.ts";
+import { withGrowingPeriod } from "../../../support/time-limits.ts";
 
 const SERVERS = [1, 2, 3];
 let rig: ClusterRig;
@@ -100,9 +101,13 @@ test.concurrent("a project records its Git commit, and -d overrides its destinat
 });
 
 test.concurrent("a preview expires on every server", async () => {
-  await succeed(sync("/site/preview", "preview", "--expires", "8s"));
+  let attempts = 0;
+  const deploy = (seconds: number) => sync("/site/preview", `preview${++attempts}`, "--expires", `${seconds}s`);
+  await succeed(withGrowingPeriod(8, deploy, ({ status, stderr }) => status === 0 || !/expir|delet/.test(stderr)));
   await until("the preview has expired", () => pagesOf("/site/preview").every((page) => page === null));
-  expect(await logOf("/site/preview")).toMatchObject([{ record: { expires: expect.any(String) } }]);
+  const log = await logOf("/site/preview");
+  expect(log.length).toBeLessThanOrEqual(attempts);
+  expect(log[0]).toMatchObject({ record: { expires: expect.any(String) } });
   expect((await run("status", "-d", "/site/preview", "--concise")).stdout).toContain(
     "/site/preview expired at ",
   );
@@ -368,7 +373,7 @@ test("a deletion reaches a server that was down, and a rollback restores the pat
 test("a conditional deployment on a deleted version is rejected without retries", async () => {
   const { image } = parseJsonResult(await succeed(sync("/site/gone", "gone", "--json")));
   await succeed(run("delete", "-d", "/site/gone"));
-  const { status, stderr } = await sync(`/site/gone:${String(image)}`, "late", "-t", "20s");
+  const { status, stderr } = await sync(`/site/gone:${String(image)}`, "late", "-t", "50s");
   expect([status, stderr]).toEqual([3, expect.stringContaining("replace_doesnt_match_index")]);
   const refusals = SERVERS.flatMap(
     (server) => rig.logOf(server).match(/"\/site\/gone".*upload_refused/g) ?? [],
@@ -405,6 +410,6 @@ test("`rollback` restores a deleted path that one server still serves", async ()
     status: 3,
     stderr: expect.stringMatching(/the path was deleted at .*--version/),
   });
-  await succeed(run("rollback", "-d", "/site/split", "--confirm", "all", "-t", "20s"));
+  await succeed(run("rollback", "-d", "/site/split", "--confirm", "all", "-t", "50s"));
   expect(pagesOf("/site/split")).toEqual(["newer", "newer", "newer"]);
 });

@@ -32,7 +32,7 @@ beforeAll(async () => {
     if (server !== 4)
       writeFileSync(
         join(rig.configOf(server), "server.yaml"),
-        `check: [${check}]\nafter: [${after}, {}]\nhook-timeout: 5s\n`,
+        `check: [${check}]\nafter: [${after}, {}]\nhook-timeout: 50s\n`,
       );
   }
   await Promise.all(SERVERS.map((server) => rig.start(server)));

@@ -276,7 +276,8 @@ test("a name with new content is reported, and a sync without the option suggest
   expect(dropping.stderr).toContain("the replaced version was deployed with `retain`");
   writeFileSync(rig.path("hook1.hold.names"), "");
   const plain = rig.sync("--replace", `${hashed("D0pq-71z", "three")}:${path}`, rig.addressOf(1));
-  await pause(1_500);
+  await until("the upload has started", async () => path in ((await rig.page(1, "/downloading/")) as object));
+  await pause(1_500); // The client looks for the hint only while it waits.
   rmSync(rig.path("hook1.hold.names"));
   expect(await plain).toMatchObject({
     status: 0,

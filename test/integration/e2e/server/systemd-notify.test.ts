@@ -1,5 +1,5 @@
 /** Tests the server's sd_notify messages. The test takes the place of systemd and listens on `NOTIFY_SOCKET`. */
-import { closeSync } from "node:fs";
+import { closeSync, readFileSync } from "node:fs";
 import koffi from "koffi";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { unixSocketAddress, sendUnixDatagram } from "../../../../adapters/net/udp/unix-datagram.ts";
@@ -67,6 +67,7 @@ test("notifies systemd of startup, status, reload and shutdown, and pings the wa
 
   received.length = 0;
   process.kill(rig.pidOf(1), "SIGSTOP");
+  await until("the server is suspended", () => /^State:\s+T/m.test(readFileSync(`/proc/${rig.pidOf(1)}/status`, "utf8")));
   manager.lines();
   await new Promise((done) => setTimeout(done, 500)); // Longer than the watchdog timeout.
   expect(manager.lines()).toEqual([]);

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { type ProcessResult, collectOutput, until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, parseJsonResult, ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { withGrowingPeriod } from "../../../support/time-limits.ts";
 
 let rig: ClusterRig;
 let source: string;
@@ -57,7 +58,7 @@ test("--confirm all waits for a dead server to restart, while 2 and majority suc
     ["sync", 3, ...replace],
     ["patch", 75, "-d", "/site/current", "--remove", "/c"],
   ] as const)
-    expect(await client(command, ...args, "--confirm", "all", "--deadline", "4s")).toMatchObject({ status });
+    expect(await withGrowingPeriod(4, (seconds) => client(command, ...args, "--confirm", "all", "--deadline", `${seconds}s`), (result) => result.status !== 69)).toMatchObject({ status });
   writeFileSync(`${source}/c`, "five");
   const args = rig.signed("sync", ...replace, "--confirm", "all", "--json", rig.addressOf(1));
   const waiting = rig.spawnClient(args);

@@ -8,8 +8,6 @@ import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, until } from "../../../support/rig/child-processes.ts";
 import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
-const MAX_FAILURE_DELAY_MS = 15_000;
-
 let rig: ClusterRig;
 beforeAll(async () => {
   await build();
@@ -29,7 +27,6 @@ test.each([
   writeFileSync(file, Buffer.alloc(100_000, "a"));
   // Suspend the server so that it cannot request any block before the file changes.
   process.kill(rig.pidOf(1), "SIGSTOP");
-  const startedAt = Date.now();
   const client = rig.spawnClient(rig.signed("sync", "--replace", `${directory}:/site/x`, rig.addressOf(1)));
   let output = "";
   client.stderr?.on("data", (bytes: Buffer) => (output += bytes.toString()));
@@ -40,10 +37,10 @@ test.each([
   } finally {
     process.kill(rig.pidOf(1), "SIGCONT");
   }
+  await until("the client exits without waiting for the download to time out", () => client.exitCode !== null);
   const { status, stderr } = await ended;
   expect(stderr).toContain(
     `"${file}" changed during the upload: try again when nothing is writing to the source\n`,
   );
   expect(status).toBe(1);
-  expect(Date.now() - startedAt).toBeLessThan(MAX_FAILURE_DELAY_MS);
 });

@@ -129,13 +129,13 @@ test("the hook runner waits for a free file descriptor before starting a command
   const limit = /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? "";
   const setLimitCommand = (newLimit: string): string => `prlimit --pid ${process.pid} --nofile=${newLimit}:`;
   const lowered = pathOf("lowered");
-  spawn("sh", ["-c", `${setLimitCommand("3")}; touch ${lowered}; sleep 0.3; ${setLimitCommand(limit)}`], {
-    stdio: "ignore",
-  });
+  const script = `${setLimitCommand("3")}; touch ${lowered}; read line; ${setLimitCommand(limit)}`;
+  const { stdin } = spawn("sh", ["-c", script], { stdio: ["pipe", "ignore", "ignore"] });
   await until(() => existsSync(lowered));
-  const startedAt = performance.now();
-  expect(await run([pathOf("good")])).toEqual(OK);
-  expect(performance.now() - startedAt).toBeGreaterThan(100);
+  const outcome = run([pathOf("good")]);
+  const early = await Promise.race([outcome, new Promise((done) => setTimeout(done, 100, "waiting"))]);
+  stdin.end("\n");
+  expect([early, await outcome]).toEqual(["waiting", OK]);
 });
 
 test("the hook runner stops trying to start a busy executable when the hook times out or is cancelled", async () => {

@@ -198,10 +198,10 @@ test("never closes a 0.6.12 client's connection immediately after its handshake 
     return client;
   });
   if (early === undefined || late === undefined) throw new Error("there are two");
+  const openAt = performance.now();
   early.socket.write(HANDSHAKE);
   late.socket.write(HANDSHAKE.slice(0, 20));
   await until(() => early.heard.startsWith("HTTP/1.1 101"));
-  const openAt = performance.now();
   server?.stop();
   expect(await canConnect(port)).toBe(false);
   late.socket.write(HANDSHAKE.slice(20));

@@ -2,7 +2,7 @@
  * Tests that storage threads release large buffers promptly, and force a garbage collection only when one is needed.
  */
 import { setImmediate as turn } from "node:timers/promises";
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { createBufferReleaser } from "../../../../adapters/process/buffer-release.ts";
 
 const MIB = 1024 * 1024;
@@ -60,7 +60,7 @@ test("the buffer releaser counts the memory of an index shared by many requests 
   }
   const isCollected = (): boolean => weak.deref() === undefined;
   expect(isCollected()).toBe(false);
-  await vi.waitFor(() => expect(isCollected()).toBe(true));
+  await expect.poll(isCollected).toBe(true);
 });
 
 test("the buffer releaser runs GC once many small indexes have accumulated", async () => {

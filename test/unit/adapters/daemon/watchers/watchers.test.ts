@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, afterEach, expect, test } from "vitest";
+import { afterAll, afterEach, expect, onTestFinished, test, vi } from "vitest";
 import type { PeerEntry } from "../../../../../adapters/daemon/config/peers-file.ts";
 import { createFileWatch } from "../../../../../adapters/daemon/watchers/file-watch.ts";
 import { createPeerWatch, type PeerWatch } from "../../../../../adapters/daemon/watchers/peer-resolver.ts";
@@ -72,15 +72,15 @@ test("the peer resolver retries a failed name within seconds, and keeps the last
 });
 
 test("the file watcher notices a file replaced by a rename without waiting for its timer", async () => {
+  vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
+  onTestFinished(() => void vi.useRealTimers());
   let polls = 0;
   const files = createFileWatch([directory, join(directory, "absent")], () => {
     polls += 1;
   });
-  const from = performance.now();
   writeFileSync(join(directory, "master.key.new"), "x");
   renameSync(join(directory, "master.key.new"), join(directory, "master.key"));
   await until(() => polls === 1);
-  expect(performance.now() - from).toBeLessThan(3_000);
   files.close();
 });
 
