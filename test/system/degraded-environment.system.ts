@@ -24,7 +24,6 @@ import { build } from "../support/ensure-built.ts";
 import { until } from "../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../support/rig/cluster-rig.ts";
 import { CLIENT_PROGRAM } from "../support/rig/server-config.ts";
-import { expectPrerequisites } from "./rig/prerequisites.ts";
 
 const RECOVERY_TIMEOUT_MS = 60_000;
 const SERVERS = [1, 2, 3];
@@ -33,7 +32,6 @@ const NOBODY = 65_534;
 let rig: ClusterRig;
 let mounted: string[] = [];
 beforeAll(async () => {
-  expectPrerequisites("losetup", "nsenter", "strace");
   await build();
 });
 beforeEach(async () => {

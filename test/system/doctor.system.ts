@@ -18,7 +18,6 @@ import {
 } from "../support/rig/child-processes.ts";
 import { type JsonRow, parseJsonRows } from "../support/rig/cluster-rig.ts";
 import { CLIENT_PROGRAM, machineOf, SERVER_PROGRAM } from "../support/rig/server-config.ts";
-import { expectPrerequisites } from "./rig/prerequisites.ts";
 
 const WAIT = { timeout: 45_000, interval: 1_000 };
 const SERVERS = [1, 2, 3];
@@ -51,7 +50,6 @@ function shell(script: string): string {
 }
 
 beforeAll(async () => {
-  expectPrerequisites("ip", "nsenter", "nft");
   await build();
 });
 

@@ -10,7 +10,6 @@ import { build } from "../support/ensure-built.ts";
 import { pause, type ProcessResult } from "../support/rig/child-processes.ts";
 import { type JsonRow, parseJsonRows, writeFileTree } from "../support/rig/cluster-rig.ts";
 import { FLEET_NAME, NamedFleet, requireSuccess } from "./rig/named-fleet.ts";
-import { expectPrerequisites } from "./rig/prerequisites.ts";
 
 /** Well below the ten minutes after which a delisted address is forgotten anyway. */
 const WAIT = { timeout: 150_000, interval: 2_000 };
@@ -24,7 +23,6 @@ let serial = 0;
 const acknowledged = { deployment: 0, edits: [] as string[] };
 
 beforeAll(async () => {
-  expectPrerequisites("ip", "nsenter");
   await build();
   fleet = new NamedFleet();
   await fleet.initialise();

@@ -5,13 +5,11 @@ import { defineConfig } from "vitest/config";
 process.env["NPM_EXTRA_CA_CERTS"] = process.env["NODE_EXTRA_CA_CERTS"] ?? "";
 delete process.env["NODE_EXTRA_CA_CERTS"];
 
-/**
- * System tests are slow or need more than Node. Each file lists the Debian packages that it requires, and fails without
- * them.
- */
+/** System tests are slow or need more than Node. */
 export default defineConfig({
   test: {
     include: ["test/system/**/*.system.ts"],
+    setupFiles: ["test/system/requirements.setup.ts"],
     testTimeout: 120_000,
     hookTimeout: 180_000,
     pool: "forks",

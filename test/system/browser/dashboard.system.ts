@@ -5,7 +5,7 @@
  * Requires the Debian packages chromium and fonts-dejavu-core, and user namespaces to mount the small disk.
  */
 import { randomBytes } from "node:crypto";
-import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../support/ensure-built.ts";
@@ -13,6 +13,7 @@ import { collectOutput } from "../../support/rig/child-processes.ts";
 import { ClusterRig } from "../../support/rig/cluster-rig.ts";
 import { launchChromium } from "./chromium.ts";
 import { findLayoutDefects } from "./layout-check.ts";
+import { takeScreenshot } from "./screenshot.ts";
 
 const SERVERS = 10;
 const FULL_DISK_SERVER = 7;
@@ -119,10 +120,8 @@ test("shows upload progress, a killed server, a full disk and the signing key", 
       `n${KILLED_SERVER}`,
     ]);
   }
-  await wide.screenshot({ path: "docs/page.png" });
-  await narrow.screenshot({ path: "docs/page-narrow.png" });
-  for (const file of ["docs/page.png", "docs/page-narrow.png"])
-    expect(statSync(file).size).toBeLessThan(SCREENSHOT_BYTES_MAX);
+  expect(await takeScreenshot(wide, "docs/page.png")).toBeLessThan(SCREENSHOT_BYTES_MAX);
+  expect(await takeScreenshot(narrow, "docs/page-narrow.png")).toBeLessThan(SCREENSHOT_BYTES_MAX);
 
   const markup = rig.signed(
     "sync",

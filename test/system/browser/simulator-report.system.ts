@@ -17,6 +17,7 @@ import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
 import { recordRun } from "../../../sim/reports/recording/recorder.ts";
 import { launchChromium } from "./chromium.ts";
 import { findLayoutDefects } from "./layout-check.ts";
+import { takeScreenshot } from "./screenshot.ts";
 
 const SCRIPT = "test/simulation/regressions/reported-then-cut.sim";
 /** With this mutant, a power cut undoes the rename of an image that was already confirmed. */
@@ -268,10 +269,9 @@ test("recomputes a host's state on demand when the report does not embed it", as
   await page.close();
 });
 
-test("saves a screenshot of the report for the documentation", async () => {
+test("takes a screenshot of the report for the documentation", async () => {
   const { page } = await openReport(SIZES[0]);
   await waitForDigest(page, await textOf(page, "#digest-node"));
-  await page.screenshot({ path: SCREENSHOT });
-  expect((await stat(SCREENSHOT)).size).toBeLessThan(SCREENSHOT_BYTES_MAX);
+  expect(await takeScreenshot(page, SCREENSHOT)).toBeLessThan(SCREENSHOT_BYTES_MAX);
   await page.close();
 });

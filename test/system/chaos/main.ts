@@ -4,12 +4,12 @@
 import { randomInt } from "node:crypto";
 import { build } from "../../support/ensure-built.ts";
 import { SIGNAL_EXIT_STATUS, isInHub, runInHub } from "../../support/rig/test-network.ts";
-import { expectPrerequisites } from "../rig/prerequisites.ts";
 import { HELP, type ChaosOptions, parseOptions } from "./options.ts";
 import { abortTestbed } from "./testbed.ts";
 import { summaryToJson, formatChaosSummary } from "./report.ts";
 import { parseScriptOptions, reportUsageError } from "../../support/script-arguments.ts";
 import { runChaos } from "./run.ts";
+import { expectRequirements } from "../../../packaging/release-check/requirements.ts";
 
 const SEED_MAX = 1_000_000;
 
@@ -29,7 +29,7 @@ async function run({ minutes, plant, json, ...options }: ChaosOptions): Promise<
       stopping ??= abortTestbed().then(() => process.exit(status));
     });
   }
-  expectPrerequisites("ip", "nsenter", "mkfs.ext4", "losetup", "/usr/bin/python3");
+  expectRequirements("chaos");
   const seed = options.seed ?? randomInt(1, SEED_MAX);
   await build();
   process.stderr.write(`seed ${seed}\n`);

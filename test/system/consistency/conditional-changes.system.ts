@@ -3,13 +3,11 @@ import { spawn } from "node:child_process";
 import { beforeAll, expect, test } from "vitest";
 import { build } from "../../support/ensure-built.ts";
 import { collectOutput } from "../../support/rig/child-processes.ts";
-import { expectPrerequisites } from "../rig/prerequisites.ts";
 import { buildOldPrograms } from "./cluster.ts";
 
 const SECONDS = "60";
 
 beforeAll(async () => {
-  expectPrerequisites("ip", "nft", "nsenter");
   await build();
 }, 120_000);
 

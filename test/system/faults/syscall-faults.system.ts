@@ -9,7 +9,6 @@
  * The test prints a table for each scenario, showing which recovery steps were needed.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { expectPrerequisites } from "../rig/prerequisites.ts";
 import { findFaultPoints } from "../rig/strace/fault-points.ts";
 import { runScenario, type PlannedFault } from "../rig/scenarios/runner.ts";
 import type { CrashFixture } from "../rig/scenarios/fixture.ts";
@@ -26,7 +25,6 @@ const MAX_ATTEMPTS = 4;
 let fixture: CrashFixture;
 
 beforeAll(async () => {
-  expectPrerequisites("strace", "mkfs.ext4", "losetup", "/usr/bin/python3");
   fixture = await createCrashFixture("127.0.42");
 }, 300_000);
 afterAll(() => fixture.close());

@@ -17,7 +17,6 @@ import { build } from "../../support/ensure-built.ts";
 import { expectCaseFolding, expectNameLengthLimit } from "../../integration/contract/file-name-checks.ts";
 import { until } from "../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../support/rig/cluster-rig.ts";
-import { expectPrerequisites } from "../rig/prerequisites.ts";
 import {
   CRYPT_NAME_BYTES_MAX,
   createRestrictedFileSystems,
@@ -31,7 +30,6 @@ const COLLIDING_FILES = { README: "capital", readme: "small", "d/other": "other"
 let rig: ClusterRig;
 let mounts: RestrictedFileSystems;
 beforeAll(async () => {
-  expectPrerequisites("/dev/fuse", "cc", "/usr/include/fuse3/fuse.h", "gocryptfs", "mkntfs");
   await build();
 });
 beforeEach(async () => {

@@ -19,7 +19,6 @@ import {
 } from "../../support/rig/child-processes.ts";
 import { CLIENT_PROGRAM, machineOf } from "../../support/rig/server-config.ts";
 import { checkStep, FINGERPRINT, parseSteps } from "../../support/tutorial-steps.ts";
-import { expectPrerequisites } from "../rig/prerequisites.ts";
 import { SystemdSandbox } from "./systemd-sandbox.ts";
 
 const TIMEOUT_MS = 900_000; // Allows for a busy machine.
@@ -45,7 +44,6 @@ async function succeed(command: string): Promise<void> {
 }
 
 beforeAll(async () => {
-  expectPrerequisites("ip", "nsenter");
   home = mkdtempSync(join(tmpdir(), "ciruela-tutorial-"));
   for (const name of ["bin", "project", ".ssh"]) mkdirSync(join(home, name));
   const file = execFileSync("npm", ["run", "--silent", "deb", "--", home], { encoding: "utf8" }).trim();

@@ -23,7 +23,6 @@ import { build } from "../../support/ensure-built.ts";
 import { collectOutput, until } from "../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../support/rig/cluster-rig.ts";
 import { CLIENT_PROGRAM } from "../../support/rig/server-config.ts";
-import { expectPrerequisites } from "../rig/prerequisites.ts";
 import { AUTO_CLEAN_YAML } from "../rig/scenarios/definitions.ts";
 import {
   CONFINEMENT_TRACED_CALLS,
@@ -40,7 +39,6 @@ let rig: ClusterRig;
 let outside: string;
 
 beforeAll(async () => {
-  expectPrerequisites("strace");
   await build();
   rig = await ClusterRig.create("127.0.43");
   outside = realpathSync(mkdtempSync(join(tmpdir(), "ciruela-outside-")));

@@ -26,7 +26,6 @@ import {
   sealSource,
   runUpload,
 } from "../../unit/kernel/storage/storage-fixtures.ts";
-import { expectPrerequisites } from "../rig/prerequisites.ts";
 
 const FLIPS = 1_000_000;
 const TMPFS_ROOT = "/dev/shm"; // Renames are fastest on tmpfs.
@@ -35,7 +34,6 @@ const SOURCE = new URL("flip.c", import.meta.url).pathname;
 test("BF4 writes nothing outside the base directory while a parent is repeatedly swapped with a symlink", {
   timeout: 300_000,
 }, async () => {
-  expectPrerequisites("cc");
   const workDirectory = mkdtempSync(join(TMPFS_ROOT, "ciruela-races-"));
   const before = process.env["TMPDIR"];
   process.env["TMPDIR"] = workDirectory;

@@ -7,7 +7,6 @@
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { JournalFate } from "../rig/loopback-disk.ts";
-import { expectPrerequisites } from "../rig/prerequisites.ts";
 import { type FaultPoint, findFaultPoints } from "../rig/strace/fault-points.ts";
 import { runScenario, restartUnlessStable, restartAndInspect } from "../rig/scenarios/runner.ts";
 import { findOutsideChanges, type CrashObservations, findViolations } from "../rig/disk-invariants.ts";
@@ -32,7 +31,6 @@ let cuts = 0;
 const rows: string[] = [];
 
 beforeAll(async () => {
-  expectPrerequisites("strace", "mkfs.ext4", "losetup", "/usr/bin/python3", "cc");
   fixture = await createCrashFixture("127.0.41");
 }, 300_000);
 afterAll(() => fixture.close());

@@ -1,0 +1,112 @@
+/**
+ * Declares what each part of the release check needs from the machine. The check skips a part with a missing
+ * requirement, and a system test that is run directly fails with the same explanation. Nothing is ever installed.
+ */
+import { spawnSync } from "node:child_process";
+import { existsSync, statfsSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { delimiter, resolve } from "node:path";
+
+type Requirement = { readonly name: string; readonly isMet: () => boolean };
+
+const LARGE_DISK_BYTES = 12e9;
+
+/** Returns true if an absolute path exists, or a program is on `PATH`. */
+function isInstalled(file: string): boolean {
+  return (process.env["PATH"] ?? "").split(delimiter).some((directory) => existsSync(resolve(directory, file)));
+}
+
+/** A Debian package, which counts as installed if any of the files is. */
+function debian(name: string, ...files: readonly string[]): Requirement {
+  return { name: `package ${name}`, isMet: () => (files.length > 0 ? files : [name]).some(isInstalled) };
+}
+
+function outputOf(program: string, ...args: readonly string[]): string {
+  const { status, stdout } = spawnSync(program, args, { encoding: "utf8" });
+  return status === 0 ? stdout.trim() : "";
+}
+
+const ROOT: Requirement = { name: "root", isMet: () => process.getuid?.() === 0 };
+const HISTORY: Requirement = {
+  name: "the full Git history",
+  isMet: () => outputOf("git", "rev-parse", "--is-shallow-repository") === "false",
+};
+const GO: Requirement = {
+  name: "Go 1.25",
+  isMet: () => Number(/go1\.(\d+)/.exec(outputOf("go", "version"))?.[1]) >= 25,
+};
+const LARGE_DISK: Requirement = {
+  name: `${LARGE_DISK_BYTES / 1e9} GB in the temporary directory`,
+  isMet() {
+    const { bavail, bsize } = statfsSync(tmpdir());
+    return bavail * bsize >= LARGE_DISK_BYTES;
+  },
+};
+const WINDOWS_NODE: Requirement = {
+  name: "the path of node.exe in CIRUELA_WINDOWS_NODE",
+  isMet: () => existsSync(process.env["CIRUELA_WINDOWS_NODE"] ?? ""),
+};
+const GCC = debian("gcc", "cc");
+const STRACE = debian("strace");
+const NGINX = debian("nginx");
+const NFTABLES = debian("nftables", "nft");
+const SYSTEMD = debian("systemd", "systemd-analyze");
+const PYTHON = debian("python3", "/usr/bin/python3");
+const FUSE = [ROOT, { name: "/dev/fuse", isMet: () => existsSync("/dev/fuse") }];
+const NAMESPACES = [ROOT, debian("iproute2", "ip"), debian("util-linux", "nsenter")];
+const LOOP_DISKS = [ROOT, debian("e2fsprogs", "mkfs.ext4"), debian("mount", "losetup"), PYTHON];
+const BOOTED_SYSTEM = [...NAMESPACES, SYSTEMD, debian("adduser"), debian("debconf")];
+
+/** A part has the requirements of every key that its name starts with. */
+export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
+  "browser/": [
+    debian("chromium", process.env["CHROMIUM"] ?? "chromium", "chromium-browser", "google-chrome"),
+    debian("fonts-dejavu-core", "/usr/share/fonts/truetype/dejavu"),
+  ],
+  "browser/dashboard-tls-and-proxy": [NGINX, debian("firefox-esr", process.env["FIREFOX"] ?? "firefox-esr")],
+  "browser/web-application": [NGINX],
+  chaos: [...NAMESPACES, ...LOOP_DISKS],
+  "check-hooks-and-canary": [NGINX],
+  "consistency/": [HISTORY],
+  "consistency/conditional-changes": [...NAMESPACES, NFTABLES],
+  "degraded-environment": [ROOT, debian("mount", "losetup"), debian("util-linux", "nsenter"), STRACE],
+  doctor: [...NAMESPACES, NFTABLES],
+  "faults/": [...LOOP_DISKS, STRACE],
+  "fleet-lifecycle": NAMESPACES,
+  "fuse-mount": [...FUSE, ...["git", "make", "python3", "rsync", "sqlite3", "vim"].map((name) => debian(name))],
+  "hostile/": [ROOT],
+  "hostile/abusive-connections": [GCC],
+  "hostile/closed-cluster": [debian("tcpdump")],
+  "hunt-workflow": [debian("git")],
+  "large-rollback": [LARGE_DISK],
+  "mutation-score": [debian("git")],
+  "names/": [...FUSE, GCC, debian("libfuse3-dev", "/usr/include/fuse3/fuse.h"), debian("gocryptfs"), debian("ntfs-3g", "mkntfs")],
+  "npm-install": [debian("git")],
+  "packaging/container-image": NAMESPACES,
+  "packaging/debian-package": [...BOOTED_SYSTEM, debian("man-db", "mandb")],
+  "packaging/prometheus-": [debian("prometheus")],
+  "packaging/systemd-unit-hardening": [SYSTEMD],
+  "packaging/tutorial": BOOTED_SYSTEM,
+  "paths/path-confinement": [ROOT, STRACE],
+  "paths/symlink-race": [ROOT, GCC],
+  "power-cut/": [...LOOP_DISKS, STRACE, GCC],
+  "reader-examples": [GO, debian("php-cli", "php")],
+  "readers-during-deploys": [debian("python3")],
+  "record-compatibility": [HISTORY],
+  "script-compatibility": [HISTORY],
+  "stored-data": [HISTORY],
+  "windows/": [debian("wine (with wine64)", "wine"), WINDOWS_NODE],
+};
+
+export function requirementsOf(part: string): readonly Requirement[] {
+  return [...new Set(Object.entries(REQUIREMENTS).flatMap(([prefix, all]) => (part.startsWith(prefix) ? all : [])))];
+}
+
+export function findMissingRequirements(part: string): readonly string[] {
+  return requirementsOf(part).flatMap(({ name, isMet }) => (isMet() ? [] : [name]));
+}
+
+export function expectRequirements(part: string): void {
+  const missing = findMissingRequirements(part);
+  if (missing.length > 0) throw new Error(`${part} needs ${missing.join(", ")}`);
+}
