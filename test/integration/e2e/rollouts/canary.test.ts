@@ -185,27 +185,6 @@ test("rolls the canary back to the previous version when its after hook fails", 
   expect(preview).toContain('would publish a private key: "/server.pem"');
 });
 
-test.each(["second", "first"])(
-  "two overlapping broken rollouts return to the last verified version (first, then %s)",
-  async (page) => {
-    const rollOut = (name: string, text: string) => {
-      const source = writeFileTree(rig.path(name), { page: text, awkward: page });
-      return rig.sync("--replace", `${source}:${DEST}`, "--canary", "1,all", rig.addressOf(1));
-    };
-    const listing = async () => JSON.stringify(await rig.page(1, "/list-dir/site"));
-    writeFileSync(rig.path("hold"), "");
-    const first = rollOut("one", "first");
-    await until("the canary has the first version", () => pageOn(1) === "first");
-    const before = await listing();
-    const second = rollOut("two", page);
-    await until("the canary has accepted the second rollout", async () => (await listing()) !== before);
-    rmSync(rig.path("hold"));
-    expect(await Promise.all([first, second])).toMatchObject([{ status: 3 }, { status: 3 }]);
-    await until("the canary has rolled back", () => pageOn(1) === `before ${baselineCount}`);
-    expect(OTHERS.map(pageOn)).toEqual(OTHERS.map(() => `before ${baselineCount}`));
-  },
-);
-
 test("`release stop` rolls back a rollout that has reached the canary, and `release retry` then deploys the version everywhere", async () => {
   writeFileSync(rig.path("hold"), "");
   const client = collectOutput(

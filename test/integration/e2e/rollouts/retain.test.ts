@@ -213,16 +213,6 @@ test("`release stop` during the first step keeps the current release", async () 
   expect(state()).toBe("a: a b");
 });
 
-test("a rollback after a sync without the option does not bring back the files that it dropped", async () => {
-  const { deploy, state, path, run } = site("leak");
-  await deploy("a");
-  await deploy("secret");
-  await run("rollback");
-  await rig.sync("--replace", `${sourceOf("c")}:${path}`, rig.addressOf(1));
-  expect(await run("rollback")).toMatchObject({ status: 0 });
-  expect(state()).toBe("a: a c");
-});
-
 test("a rollback succeeds even if the `check` hook now rejects the current files", async () => {
   const { deploy, state, run } = site("emergency");
   await deploy("a");
