@@ -52,13 +52,19 @@ function hashSources(): string {
   const hash = createHash("sha256");
   for (const name of execFileSync("git", args, { cwd: CHECKOUT, encoding: "utf8" }).split("\0").toSorted()) {
     const file = join(CHECKOUT, name);
-    if (statSync(file, { throwIfNoEntry: false })?.isFile()) hash.update(`\0${name}\0`).update(readFileSync(file));
+    if (statSync(file, { throwIfNoEntry: false })?.isFile())
+      hash.update(`\0${name}\0`).update(readFileSync(file));
   }
   return hash.digest("hex").slice(0, 12);
 }
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
-const { parts, list, report, "keep-passed": keepPassed = false } = parseScriptOptions("release-check", HELP, parseOptions);
+const {
+  parts,
+  list,
+  report,
+  "keep-passed": keepPassed = false,
+} = parseScriptOptions("release-check", HELP, parseOptions);
 if (list) {
   for (const { name } of parts) {
     const needs = requirementsOf(name).map((each) => each.name);

@@ -13,7 +13,9 @@ const LARGE_DISK_BYTES = 12e9;
 
 /** Returns true if an absolute path exists, or a program is on `PATH`. */
 function isInstalled(file: string): boolean {
-  return (process.env["PATH"] ?? "").split(delimiter).some((directory) => existsSync(resolve(directory, file)));
+  return (process.env["PATH"] ?? "")
+    .split(delimiter)
+    .some((directory) => existsSync(resolve(directory, file)));
 }
 
 /** A Debian package, which counts as installed if any of the files is. */
@@ -73,14 +75,23 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   doctor: [...NAMESPACES, NFTABLES],
   "faults/": [...LOOP_DISKS, STRACE],
   "fleet-lifecycle": NAMESPACES,
-  "fuse-mount": [...FUSE, ...["git", "make", "python3", "rsync", "sqlite3", "vim"].map((name) => debian(name))],
+  "fuse-mount": [
+    ...FUSE,
+    ...["git", "make", "python3", "rsync", "sqlite3", "vim"].map((name) => debian(name)),
+  ],
   "hostile/": [ROOT],
   "hostile/abusive-connections": [GCC],
   "hostile/closed-cluster": [debian("tcpdump")],
   "hunt-workflow": [debian("git")],
   "large-rollback": [LARGE_DISK],
   "mutation-score": [debian("git")],
-  "names/": [...FUSE, GCC, debian("libfuse3-dev", "/usr/include/fuse3/fuse.h"), debian("gocryptfs"), debian("ntfs-3g", "mkntfs")],
+  "names/": [
+    ...FUSE,
+    GCC,
+    debian("libfuse3-dev", "/usr/include/fuse3/fuse.h"),
+    debian("gocryptfs"),
+    debian("ntfs-3g", "mkntfs"),
+  ],
   "npm-install": [debian("git")],
   "packaging/container-image": NAMESPACES,
   "packaging/debian-package": [...BOOTED_SYSTEM, debian("man-db", "mandb")],
@@ -99,7 +110,9 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
 };
 
 export function requirementsOf(part: string): readonly Requirement[] {
-  return [...new Set(Object.entries(REQUIREMENTS).flatMap(([prefix, all]) => (part.startsWith(prefix) ? all : [])))];
+  return [
+    ...new Set(Object.entries(REQUIREMENTS).flatMap(([prefix, all]) => (part.startsWith(prefix) ? all : []))),
+  ];
 }
 
 export function findMissingRequirements(part: string): readonly string[] {

@@ -92,7 +92,8 @@ export function runParts(check: ReleaseCheck, parts: readonly Part[]): void {
 export function reportParts(check: ReleaseCheck, parts: readonly Part[]): number {
   const all = parts.map((part) => ({ ...part, ...statusOf(check, part) }));
   const inState = (state: PartStatus["state"]): typeof all => all.filter((each) => each.state === state);
-  for (const { state, name, detail } of STATES.flatMap(inState)) check.print(`${state.padEnd(8)}${name}: ${detail}`);
+  for (const { state, name, detail } of STATES.flatMap(inState))
+    check.print(`${state.padEnd(8)}${name}: ${detail}`);
   check.print(STATES.map((state) => `${inState(state).length} ${state}`).join(", "));
   if (inState("failed").length > 0) return EXIT.failed;
   return inState("pending").length > 0 ? EXIT.pending : EXIT.passed;

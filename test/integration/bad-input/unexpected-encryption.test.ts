@@ -26,7 +26,6 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-
 async function expectAlive(): Promise<void> {
   expect(await rig.page(1)).toMatchObject({ state: "running" });
 }

@@ -34,7 +34,10 @@ test("continues after a failure, and resumes with the parts that failed or were 
   expect(first).toMatchObject({ status: 1, ran: "x/a b c d" });
   expect(readFileSync(/^failed +x\/a: see (.*)/m.exec(first.report)![1]!, "utf8")).toBe("why\n");
   writeFileSync(join(directory, "d.json"), "{");
-  expect(check({ "x/a": "true", b: "true", c: "true", d: "true" })).toMatchObject({ status: 0, ran: "x/a c d" });
+  expect(check({ "x/a": "true", b: "true", c: "true", d: "true" })).toMatchObject({
+    status: 0,
+    ran: "x/a c d",
+  });
 });
 
 test("accepts a pass of other sources only on request, and then names them", () => {
@@ -70,7 +73,9 @@ test("lists the cases that a part has skipped", () => {
 
 test("every requirement belongs to a part, and no two parts share a name", () => {
   const names = listParts().map(({ name }) => name);
-  expect(Object.keys(REQUIREMENTS).filter((prefix) => !names.some((name) => name.startsWith(prefix)))).toEqual([]);
+  expect(
+    Object.keys(REQUIREMENTS).filter((prefix) => !names.some((name) => name.startsWith(prefix))),
+  ).toEqual([]);
   expect(new Set(names).size).toBe(names.length);
 });
 

@@ -95,7 +95,11 @@ test("`audit` succeeds on a healthy cluster, both by default and with --expect, 
 test("`audit` reports a suspended server as silent and exits with status 75", async () => {
   process.kill(rig.pidOf(2), "SIGSTOP");
   try {
-    const { status, rows } = await withGrowingPeriod(4, (seconds) => audit("-t", `${seconds}s`, rig.addressOf(1)), (result) => states(result.rows).includes("ok"));
+    const { status, rows } = await withGrowingPeriod(
+      4,
+      (seconds) => audit("-t", `${seconds}s`, rig.addressOf(1)),
+      (result) => states(result.rows).includes("ok"),
+    );
     // A shell that started the tests in the background can send SIGCONT to its jobs when it exits.
     const processStatus = readFileSync(`/proc/${rig.pidOf(2)}/status`, "utf8");
     expect(processStatus, "another process has resumed the server").toMatch(/^State:\s+T/m);
@@ -145,7 +149,11 @@ test("`audit` reports how a server tampered with its index: wrong image ID, miss
   const found: string[] = [];
   for (const [at, [sent, listed, state, entries]] of cases.entries()) {
     const address = await startFakeServer(50 + at, sent, listed);
-    const { status, rows } = await withGrowingPeriod(2, (seconds) => audit("--expect", image, "-t", `${seconds}s`, rig.addressOf(1), address), (result) => result.status !== 69 && !states(result.rows).includes("silent"));
+    const { status, rows } = await withGrowingPeriod(
+      2,
+      (seconds) => audit("--expect", image, "-t", `${seconds}s`, rig.addressOf(1), address),
+      (result) => result.status !== 69 && !states(result.rows).includes("silent"),
+    );
     expect(status, state).toBe(2);
     const own = rows.filter((row) => String(row["address"]).startsWith(`${address}:`));
     expect(states(own)).toEqual([state]);

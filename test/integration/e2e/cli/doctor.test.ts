@@ -135,20 +135,17 @@ test.each([
     message: "/site/a/b has the wrong depth",
     remedy: "/site/NAME",
   },
-])(
-  "names the cause and the remedy of $name",
-  async ({ args, check, message, remedy }) => {
-    const finding = {
-      check,
-      status: "failed",
-      message: expect.stringContaining(message),
-      remedy: expect.stringContaining(remedy),
-    };
-    await expect
-      .poll(() => doctor(...args(), rig.addressOf(1)), WAIT)
-      .toMatchObject({ status: 2, findings: [finding] });
-  },
-);
+])("names the cause and the remedy of $name", async ({ args, check, message, remedy }) => {
+  const finding = {
+    check,
+    status: "failed",
+    message: expect.stringContaining(message),
+    remedy: expect.stringContaining(remedy),
+  };
+  await expect
+    .poll(() => doctor(...args(), rig.addressOf(1)), WAIT)
+    .toMatchObject({ status: 2, findings: [finding] });
+});
 
 test("warns about a misspelt voter", async () => {
   const voters = `[${rig.addressOf(1)}, n2, wbe3]`;

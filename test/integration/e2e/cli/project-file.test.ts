@@ -145,7 +145,11 @@ test("the last line of `doctor` names a proxy that rejects the password", async 
 test("the project file cannot override a remembered fingerprint", async () => {
   const remembered = `${hosts.join(",")} SHA256:${"A".repeat(43)}\n`;
   const XDG_CONFIG_HOME = writeFileTree(rig.path("config"), { "ciruela/known_clusters": remembered });
-  const ended = await withGrowingPeriod(2, (seconds) => run(["ls", "--json", "-t", `${seconds}s`], { XDG_CONFIG_HOME }), ({ stdout }) => stdout.includes("other_cluster_key"));
+  const ended = await withGrowingPeriod(
+    2,
+    (seconds) => run(["ls", "--json", "-t", `${seconds}s`], { XDG_CONFIG_HOME }),
+    ({ stdout }) => stdout.includes("other_cluster_key"),
+  );
   expect(parseJsonResult(ended)).toMatchObject({
     reason: "other_cluster_key",
     message: expect.stringContaining("known_clusters"),

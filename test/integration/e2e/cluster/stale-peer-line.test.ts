@@ -15,7 +15,25 @@ test("doctor and put-file name a line whose server has never run", async () => {
   expect((await rig.sync("--confirm=2", `--replace=${source}:/site/a`, host)).status).toBe(0);
   const [doctor, change] = await Promise.all([
     rig.client(rig.signed("doctor", host)),
-    withGrowingPeriod(8, (seconds) => rig.client(rig.signed("put-file", "-t", `${seconds}s`, "-d", "/site/a", "-s", `${source}/file`, "-f", "/b", host)), ({ stderr }) => stderr.includes("waiting for every listed server")),
+    withGrowingPeriod(
+      8,
+      (seconds) =>
+        rig.client(
+          rig.signed(
+            "put-file",
+            "-t",
+            `${seconds}s`,
+            "-d",
+            "/site/a",
+            "-s",
+            `${source}/file`,
+            "-f",
+            "/b",
+            host,
+          ),
+        ),
+      ({ stderr }) => stderr.includes("waiting for every listed server"),
+    ),
   ]);
   const remedy = `correct the line "${rig.addressOf(3)}" in peers.txt`;
   const lines = change.stderr.trimEnd().split("\n");

@@ -52,9 +52,7 @@ async function startBlockedUpload(page: string, step: "blocks" | "commit"): Prom
   const client = rig.spawnClient(syncArgs(page));
   const ended = collectOutput(client);
   await until("0.6.12 downloads", () => legacyServer.isHeld, 30_000);
-  await expect
-    .poll(() => rig.page(1, "/downloading/"))
-    .toMatchObject({ [PATH]: { is_checked: true } });
+  await expect.poll(() => rig.page(1, "/downloading/")).toMatchObject({ [PATH]: { is_checked: true } });
   await until("the check hook is blocked", () => !existsSync(rig.path("slow")));
   client.kill("SIGKILL");
   await ended;

@@ -285,7 +285,11 @@ test("an update that loses a race and may not repeat has a known outcome", async
     return { failure, calls: overtaken.mock.calls.length };
   }
   for (const limit of ["oldImage", "timeoutMs"]) {
-    const { failure, calls } = await withGrowingPeriod(3, (seconds) => race(limit, seconds * 1_000), (result) => result.calls > 0);
+    const { failure, calls } = await withGrowingPeriod(
+      3,
+      (seconds) => race(limit, seconds * 1_000),
+      (result) => result.calls > 0,
+    );
     expect(failure).toMatchObject({ code: "superseded", outcome: "not_applied" });
     expect([calls, ...served("race/a")]).toEqual([1, "rival", "rival", "rival"]);
   }
@@ -357,7 +361,12 @@ test("a watch loop can read while its host is down, and that host later passes o
   await Promise.all([rig.stop(2), rig.stop(3)]);
   await rig.start(1);
   expect(
-    await withGrowingPeriod(4, (seconds) => failureOf(cluster.update("/site/switch", "state", () => "off", { timeoutMs: seconds * 1_000 })), ({ code }) => code !== "deadline" && code !== "unreachable"),
+    await withGrowingPeriod(
+      4,
+      (seconds) =>
+        failureOf(cluster.update("/site/switch", "state", () => "off", { timeoutMs: seconds * 1_000 })),
+      ({ code }) => code !== "deadline" && code !== "unreachable",
+    ),
   ).toMatchObject({ code: "no_majority", outcome: "not_applied" });
   await rig.stop(1);
   await Promise.all([rig.start(2), rig.start(3)]);

@@ -48,7 +48,9 @@ describe.concurrent("watch", () => {
       for (const { value } of await Promise.all(results.slice(200)))
         expect(value).toMatchObject({ image, record: { message: "first", meta: { by: "ci" } } });
       // The deployment may have left a connection in the pool.
-      await expect.poll(async () => ((await rig.page(server)) as { connections: number }).connections).toBeLessThanOrEqual(2);
+      await expect
+        .poll(async () => ((await rig.page(server)) as { connections: number }).connections)
+        .toBeLessThanOrEqual(2);
       await Promise.all(loops.slice(1).map((each) => each.return()));
       expect(await results[1]).toEqual({ done: true, value: undefined });
       await rig.stop(server);

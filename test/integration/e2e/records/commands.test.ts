@@ -102,8 +102,11 @@ test.concurrent("a project records its Git commit, and -d overrides its destinat
 
 test.concurrent("a preview expires on every server", async () => {
   let attempts = 0;
-  const deploy = (seconds: number) => sync("/site/preview", `preview${++attempts}`, "--expires", `${seconds}s`);
-  await succeed(withGrowingPeriod(8, deploy, ({ status, stderr }) => status === 0 || !/expir|delet/.test(stderr)));
+  const deploy = (seconds: number) =>
+    sync("/site/preview", `preview${++attempts}`, "--expires", `${seconds}s`);
+  await succeed(
+    withGrowingPeriod(8, deploy, ({ status, stderr }) => status === 0 || !/expir|delet/.test(stderr)),
+  );
   await until("the preview has expired", () => pagesOf("/site/preview").every((page) => page === null));
   const log = await logOf("/site/preview");
   expect(log.length).toBeLessThanOrEqual(attempts);

@@ -112,18 +112,15 @@ test("every read and edit command succeeds with a key that has access to only on
   expect(await text("cat", "-d", "/site/a", "-f", "/d.txt")).toBe("fourth");
 });
 
-test.each(["all", "2"])(
-  "--confirm %s fails immediately when the key has no read access",
-  async (count) => {
-    const upload = ["--json", "-t", "25s", "--replace", `${rig.path("source")}:/secret/${count}`] as const;
-    const ended = await runAs(team, "sync", "--confirm", count, ...upload);
-    expect([ended.status, parseJsonResult(ended)]).toMatchObject([3, { reason: "may_not_read" }]);
-    expect(JSON.stringify(parseJsonResult(ended))).toContain("--confirm needs read access");
-    expect(await runAs(team, "sync", "-i", reader.file, "--confirm", count, ...upload)).toMatchObject({
-      status: 0,
-    });
-  },
-);
+test.each(["all", "2"])("--confirm %s fails immediately when the key has no read access", async (count) => {
+  const upload = ["--json", "-t", "25s", "--replace", `${rig.path("source")}:/secret/${count}`] as const;
+  const ended = await runAs(team, "sync", "--confirm", count, ...upload);
+  expect([ended.status, parseJsonResult(ended)]).toMatchObject([3, { reason: "may_not_read" }]);
+  expect(JSON.stringify(parseJsonResult(ended))).toContain("--confirm needs read access");
+  expect(await runAs(team, "sync", "-i", reader.file, "--confirm", count, ...upload)).toMatchObject({
+    status: 0,
+  });
+});
 
 test("`approve` without read access does not claim that the path has no live version", async () => {
   await runAs(team, "sync", "--replace", `${rig.path("source")}:/secret/a`);
@@ -212,7 +209,11 @@ test("a closed server returns key_not_allowed and no other details to a client w
     expect(parseJsonRows(ended)[0]).toMatchObject({ type: "error", reason: "key_not_allowed" });
     expect(parseJsonResult(ended)).toMatchObject({ reason: "key_not_allowed" });
   }
-  const upload = await withGrowingPeriod(3, (seconds) => runAs(unknownKey, "sync", "-t", `${seconds}s`, "--replace", `${rig.path("source")}:/site/b`), ({ status, stderr }) => status === 0 || stderr.includes("the cluster is closed"));
+  const upload = await withGrowingPeriod(
+    3,
+    (seconds) => runAs(unknownKey, "sync", "-t", `${seconds}s`, "--replace", `${rig.path("source")}:/site/b`),
+    ({ status, stderr }) => status === 0 || stderr.includes("the cluster is closed"),
+  );
   expect(upload.status).toBe(3);
   expect(upload.stderr).toContain("the cluster is closed and accepts none of your keys");
   expect(existsSync(join(rig.rootOf(1), "b"))).toBe(false);

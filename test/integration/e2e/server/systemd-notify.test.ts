@@ -67,7 +67,9 @@ test("notifies systemd of startup, status, reload and shutdown, and pings the wa
 
   received.length = 0;
   process.kill(rig.pidOf(1), "SIGSTOP");
-  await until("the server is suspended", () => /^State:\s+T/m.test(readFileSync(`/proc/${rig.pidOf(1)}/status`, "utf8")));
+  await until("the server is suspended", () =>
+    /^State:\s+T/m.test(readFileSync(`/proc/${rig.pidOf(1)}/status`, "utf8")),
+  );
   manager.lines();
   await new Promise((done) => setTimeout(done, 500)); // Longer than the watchdog timeout.
   expect(manager.lines()).toEqual([]);

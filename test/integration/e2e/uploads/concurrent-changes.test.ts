@@ -119,5 +119,11 @@ test("a patch succeeds with two of three servers running, and fails with only on
   await rig.stop(3);
   expect(await change("patch", "few", put("two"))).toMatchObject({ status: 0 });
   await rig.stop(2);
-  expect(await withGrowingPeriod(4, (seconds) => change("patch", "few", `${put("one")} --deadline ${seconds}s`), ({ status }) => status !== 69)).toMatchObject({ status: 75 });
+  expect(
+    await withGrowingPeriod(
+      4,
+      (seconds) => change("patch", "few", `${put("one")} --deadline ${seconds}s`),
+      ({ status }) => status !== 69,
+    ),
+  ).toMatchObject({ status: 75 });
 });

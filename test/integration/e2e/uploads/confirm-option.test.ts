@@ -58,7 +58,13 @@ test("--confirm all waits for a dead server to restart, while 2 and majority suc
     ["sync", 3, ...replace],
     ["patch", 75, "-d", "/site/current", "--remove", "/c"],
   ] as const)
-    expect(await withGrowingPeriod(4, (seconds) => client(command, ...args, "--confirm", "all", "--deadline", `${seconds}s`), (result) => result.status !== 69)).toMatchObject({ status });
+    expect(
+      await withGrowingPeriod(
+        4,
+        (seconds) => client(command, ...args, "--confirm", "all", "--deadline", `${seconds}s`),
+        (result) => result.status !== 69,
+      ),
+    ).toMatchObject({ status });
   writeFileSync(`${source}/c`, "five");
   const args = rig.signed("sync", ...replace, "--confirm", "all", "--json", rig.addressOf(1));
   const waiting = rig.spawnClient(args);

@@ -37,7 +37,10 @@ test.each([
   } finally {
     process.kill(rig.pidOf(1), "SIGCONT");
   }
-  await until("the client exits without waiting for the download to time out", () => client.exitCode !== null);
+  await until(
+    "the client exits without waiting for the download to time out",
+    () => client.exitCode !== null,
+  );
   const { status, stderr } = await ended;
   expect(stderr).toContain(
     `"${file}" changed during the upload: try again when nothing is writing to the source\n`,
