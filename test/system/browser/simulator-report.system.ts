@@ -1,5 +1,5 @@
 /**
- * Opens the simulator's HTML report for a shrunk failure in Chromium. The report must explain the failure and have no
+ * Opens the simulator's HTML report for a failure in Chromium. The report must explain the failure and have no
  * layout defects, and its embedded simulator must produce the same results as on Node. Requires the Debian packages
  * chromium and fonts-dejavu-core.
  */
@@ -19,15 +19,19 @@ import { launchChromium } from "./chromium.ts";
 import { findLayoutDefects } from "./layout-check.ts";
 import { takeScreenshot } from "./screenshot.ts";
 
-const SCRIPT = "test/simulation/regressions/reported-then-cut.sim";
+/** The tests name the hosts and the path of this script, so it is not shrunk. */
+const SCRIPT = `cluster 2 levels=1 append=yes disk=weak
+at 1s upload c3 /site/v1 #6 files=1 bytes=150000 mode=append to n2
+at 2s crash n1 disk=weak
+`;
+const SEEDS_MAX = 20;
 /** With this mutant, a power cut undoes the rename of an image that was already confirmed. */
 const MUTANT = "exchange_not_synced";
 const PAGE_BYTES_MAX = 5_000_000;
 const SCREENSHOT = "docs/dev/sim-report.png";
 const SCREENSHOT_BYTES_MAX = 300_000;
 const RUN_TIMEOUT_MS = 30_000;
-const LOAD_TIME_LIMIT_MS = 2_000;
-const LOAD_ATTEMPTS = 4;
+const LOAD_CPU_SECONDS_MAX = 2;
 const SIZES = [
   { width: 1280, height: 800 },
   { width: 390, height: 844 },
@@ -43,7 +47,7 @@ type SimulatorOutput = { readonly out: string; readonly code: number };
 /** Runs the simulator from its command line. */
 function runSimulator(...args: readonly string[]): Promise<SimulatorOutput> {
   return new Promise((done) => {
-    execFile("npx", ["tsx", "sim/main.ts", ...args], { maxBuffer: 1e8 }, (error, out) => {
+    execFile("npx", ["tsx", "sim/start.ts", ...args], { maxBuffer: 1e8 }, (error, out) => {
       done({ out, code: typeof error?.code === "number" ? error.code : 0 });
     });
   });
@@ -78,9 +82,14 @@ async function waitForDigest(page: Page, digest: string): Promise<void> {
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "ciruela-report-"));
   file = join(directory, "report.html");
-  const { out, code } = await runSimulator("shrink", SCRIPT, "--mutant", MUTANT, "--html", file);
-  expect(out).toContain("// fails: acked_lost");
-  expect(code).toBe(1);
+  const script = join(directory, "failing.sim");
+  let result: SimulatorOutput = { out: "", code: 0 };
+  // The seed decides whether the power cut undoes the rename, and any change to the kernel can alter that.
+  for (let seed = 1; seed <= SEEDS_MAX && result.code === 0; seed++) {
+    await writeFile(script, `seed ${seed}\n${SCRIPT}`);
+    result = await runSimulator("run", script, "--no-shrink", "--mutant", MUTANT, "--html", file);
+  }
+  expect(result).toEqual({ code: 1, out: expect.stringContaining("acked_lost") });
   browser = await launchChromium();
 });
 
@@ -96,16 +105,17 @@ test("is a single small file that references no external URL", async () => {
   expect(/https?:/.test(text)).toBe(false);
 });
 
-test("loads within two seconds", async () => {
-  const times: number[] = [];
-  while (times.length < LOAD_ATTEMPTS) {
-    const startedAt = performance.now();
-    const { page } = await openReport(SIZES[0]);
-    times.push(performance.now() - startedAt);
-    await page.close();
-  }
-  // Use the fastest load, because other processes may be competing for the CPU.
-  expect(Math.min(...times)).toBeLessThan(LOAD_TIME_LIMIT_MS);
+test("loads within two seconds of CPU time", async () => {
+  const { page } = await openReport(SIZES[0]);
+  const devTools = await page.context().newCDPSession(page);
+  await devTools.send("Performance.enable");
+  await page.reload();
+  await page.waitForSelector("body[data-ready]");
+  const { metrics } = await devTools.send("Performance.getMetrics");
+  const seconds = metrics.find(({ name }) => name === "ThreadTime")?.value;
+  expect(seconds).toBeGreaterThan(0.01);
+  expect(seconds).toBeLessThan(LOAD_CPU_SECONDS_MAX);
+  await page.close();
 });
 
 test("shows the failing event, the oracle, the cause and the active mutant", async () => {
