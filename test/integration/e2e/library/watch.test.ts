@@ -48,9 +48,10 @@ describe.concurrent("watch", () => {
       for (const { value } of await Promise.all(results.slice(200)))
         expect(value).toMatchObject({ image, record: { message: "first", meta: { by: "ci" } } });
       // The deployment may have left a connection in the pool.
-      await expect
-        .poll(async () => ((await rig.page(server)) as { connections: number }).connections)
-        .toBeLessThanOrEqual(2);
+      await until(
+        "the loops share one connection",
+        async () => ((await rig.page(server)) as { connections: number }).connections <= 2,
+      );
       await Promise.all(loops.slice(1).map((each) => each.return()));
       expect(await results[1]).toEqual({ done: true, value: undefined });
       await rig.stop(server);

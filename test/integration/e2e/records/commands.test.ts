@@ -15,6 +15,9 @@ import {
 } from "../../../support/rig/cluster-rig.ts";
 import { withGrowingPeriod } from "../../../support/time-limits.ts";
 
+// A test starts up to four clients. With more at once, a busy machine misses their fixed timeouts for a response.
+vi.setConfig({ maxConcurrency: 2 });
+
 const SERVERS = [1, 2, 3];
 let rig: ClusterRig;
 let bob: ReturnType<ClusterRig["newKey"]>;
