@@ -5,6 +5,7 @@ import { type ServerNames, serverNamesOf } from "../server-names.ts";
 import { shortId } from "../text-formatting.ts";
 import { holderCount, serverCount, type UploadStatus } from "../upload-state.ts";
 import { deriveOutcome, type Outcome } from "./derive-outcome.ts";
+import { rejectionsOf, REMOVED } from "./failure-causes.ts";
 
 /** @param path the destination as it is displayed */
 export function describeOutcome(upload: UploadStatus, path: string, outcome = deriveOutcome(upload)): string {
@@ -22,10 +23,11 @@ export function describeOutcome(upload: UploadStatus, path: string, outcome = de
   const { isSignedAgain = false, why } = upload.finished ?? {};
   const hasWorked =
     isSignedAgain && why === "deadline" && upload.survey.length > 0 && serving.length === live.length;
+  const isRemoved = rejectionsOf(upload).some(({ reason }) => REMOVED.includes(reason));
   const headline = {
     partial: `${id} was deployed to ${path} on ${where}, ${hasWorked ? "so the command took effect on every reachable server, but it is incomplete" : "but the deployment failed"}`,
     pending: `no server has confirmed ${id} for ${path}`,
-    cancelled: `the rollout of ${id} to ${path} was cancelled`,
+    cancelled: `the ${isRemoved ? "deployment" : "rollout"} of ${id} to ${path} was cancelled`,
     superseded: `${id} was superseded at ${path}`,
     not_deployed: `${id} was not deployed to ${path}`,
   }[state];

@@ -55,7 +55,7 @@ const CLAIMS: readonly Claim[] = [
   [`(?:,| and) ${ID} on ${WHERE}`, isServed],
   [`${PATH} has no live version(?: on ${WHERE})?`, isServed],
   [`${ID} was not deployed to ${PATH}`, isWithdrawn],
-  [`rollout of ${ID}(?: to ${PATH})? (?:was cancelled|was stopped|failed)`, isWithdrawn],
+  [`(?:rollout|deployment) of ${ID}(?: to ${PATH})? (?:was cancelled|was stopped|failed)`, isWithdrawn],
   [
     `the (?<hook>check|after) hook failed on ${WHERE}`,
     (facts, { hook = "", where }) => holdsOn(facts, where, ({ failedHooks }) => failedHooks.includes(hook)),

@@ -87,7 +87,7 @@ test.each([
     report: { missing: [server(1, "path_deleted")] },
     survey: [surveyed(1, [])],
     state: "cancelled",
-    line: "the rollout of abababab to /site/current was cancelled: the path was deleted after this version was signed (path_deleted from web1). /site/current has no live version.",
+    line: "the deployment of abababab to /site/current was cancelled: the path was deleted after this version was signed (path_deleted from web1). /site/current has no live version.",
   },
   {
     name: "a version that expired after the entry point had confirmed it",
@@ -95,7 +95,7 @@ test.each([
     report: { holders: [server(1)], missing: [server(2)] },
     survey: [surveyed(1, []), surveyed(2, [])],
     state: "cancelled",
-    line: "the rollout of abababab to /site/current was cancelled: this version has expired, or a later one has (path_expired from web1). /site/current has no live version.",
+    line: "the deployment of abababab to /site/current was cancelled: this version has expired, or a later one has (path_expired from web1). /site/current has no live version.",
   },
   {
     name: "a rollout that another one has overtaken",
