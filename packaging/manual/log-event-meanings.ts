@@ -6,7 +6,8 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   recovered: "The start-up scan found this many complete images and resumable downloads.",
   listening: "The server is ready.",
   start_failed: "The server cannot start, and exits.",
-  last_run_cut: "The previous run did not shut down cleanly, so the server verifies all images.",
+  last_run_cut:
+    "The previous run did not shut down cleanly or knew of damage, so the server verifies all images.",
   looks_again: "A directory was unreadable at start-up. The server retries after `ms` milliseconds.",
   stopping: "The server received SIGTERM or SIGINT.",
   stopped: "The server shut down cleanly.",

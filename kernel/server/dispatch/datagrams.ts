@@ -76,6 +76,7 @@ import {
   type PeerHookResults,
 } from "../replication/receipts/receipts.ts";
 import { isStalled } from "../monitoring/stalls/stalled-downloads.ts";
+import { retryRepairsAfterSilence } from "../maintenance/scrub/repairs.ts";
 import { notePeerRestart } from "../replication/votes/votes.ts";
 import { authenticateDatagram } from "../cluster/auth/incoming-datagrams.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
@@ -158,6 +159,7 @@ function handlePacket(node: NodeState, from: Address, bytes: Uint8Array): void {
   }
   if (entry !== null && belongsToOtherMachine(entry, packet.machine)) return requestIdentity(node, entry);
   if (entry !== null && entry.currentPeer === null) handleMachineMoved(node, entry, packet.machine);
+  if (entry !== null) retryRepairsAfterSilence(node, entry.lastSeenAt);
   const peer = entry === null ? null : recordPeerSeen(node.gossip.view, packet.machine, entry, node.now.mono);
   if (entry !== null) recordPresence(node, entry, packet.isStopping === true);
   if (entry !== null && packet.ask !== undefined)

@@ -20,7 +20,9 @@ export function saveOnShutdown(node: NodeState, started: boolean): void {
   if (!started) return;
   if (isClockTrusted(node.retention.clock, node.now)) saveTime(node);
   saveProtectedPaths(node);
-  if (isIdle) save(node, { kind: "mark_clean" });
+  // Known damage is not saved. Without the marker, the next run scrubs at once and finds it again.
+  const hasDamage = [...node.scrub.damaged.values()].some(({ isDamaged }) => isDamaged);
+  if (isIdle && !hasDamage) save(node, { kind: "mark_clean" });
 }
 
 function saveTime(node: NodeState): void {

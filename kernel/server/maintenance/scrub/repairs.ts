@@ -119,6 +119,12 @@ export function noteFailedDownload(node: NodeState, path: VPath, image: ImageId,
   if (!hasStarted) suspect.at = (node.now.mono + REPAIR_RETRY_MS) as MonoMs;
 }
 
+/** Retries the failed repairs if a peer is new, or has been silent for long enough to have missed one. */
+export function retryRepairsAfterSilence({ scrub, now, config }: NodeState, lastSeenAt: MonoMs | null): void {
+  if (lastSeenAt !== null && now.mono - lastSeenAt < config.limits.abandonMs) return;
+  for (const suspect of scrub.damaged.values()) suspect.needsRepair ||= suspect.isDamaged;
+}
+
 /** Downloading a different image does not count as a repair. */
 function hasRepairSlot(node: NodeState, counted: "active" | "all"): boolean {
   let repairs = 0;

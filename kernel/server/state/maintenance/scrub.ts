@@ -62,7 +62,7 @@ export type SuspectImage = {
   readonly isDamaged: boolean;
   /** The message for the operator, if there is a finding. */
   readonly problem: string | null;
-  /** Set whenever damage is found. A failed repair clears it, so that the next attempt waits for a scrub. */
+  /** Set whenever damage is found. A failed repair clears it, so that the next attempt waits for a scrub or a returning peer. */
   needsRepair: boolean;
 };
 
