@@ -5,18 +5,22 @@
  * that have the data, and slow those further. The timeout is therefore a multiple of this download's slowest step.
  */
 import { type Download, SOURCE_FALLBACK_MS, type FetchingDownload } from "../download-state.ts";
+import { hasOneSearcher } from "../deltas/delta-policy.ts";
 import { hasLongPieces } from "./request-sizing.ts";
 import type { MonoMs } from "../../core/model/ids.ts";
 
 /** A block may pass several servers before a neighbour announces it. */
 const STEPS_AWAITED = 4;
+/** The only searcher of a delta builds its basis and completes all rounds before it announces a block. */
+const SEARCH_STEPS_AWAITED = 8;
 /** Added for deltas and long pieces, which a neighbour announces only after much work. */
 const LARGE_STEP_MS = 500;
 const TIMEOUT_MS_MAX = 60_000;
 
 /** Returns how long a download may go without a new block before it also uses sources that announced none. */
 function neighbourTimeoutMsOf(download: Download): number {
-  const ms = (hasLongPieces(download) ? LARGE_STEP_MS : 0) + STEPS_AWAITED * download.progress.slowestStepMs;
+  const steps = hasOneSearcher(download) ? SEARCH_STEPS_AWAITED : STEPS_AWAITED;
+  const ms = (hasLongPieces(download) ? LARGE_STEP_MS : 0) + steps * download.progress.slowestStepMs;
   return Math.min(TIMEOUT_MS_MAX, Math.max(SOURCE_FALLBACK_MS, ms));
 }
 
