@@ -11,6 +11,9 @@ import { blocks, commandLink, paragraph, sentence, table } from "./markdown.ts";
 
 const BY_REASON = "Depends on `reason`";
 
+/** Internal errors and signals can end any command, so only the overview lists them. */
+const UNIVERSAL: readonly number[] = [SYSEXIT.bug, EXIT.bug, EXIT.hungUp];
+
 /** Must cover `DEFAULT_STATUSES` and `LEGACY_STATUSES`, whose descriptions the sections of the commands omit. */
 const OVERVIEW: Readonly<Record<number, readonly [meaning: string, retry: string]>> = {
   [EXIT.ok]: ["Success.", ""],
@@ -61,7 +64,7 @@ export function statusOverview(commands: readonly StatusDescriptions[]): string 
   );
 }
 
-/** Lists all statuses of a command, but refers to the overview or to an earlier command instead of repeating a description. */
+/** Lists the statuses of a command, but refers to the overview or to an earlier command instead of repeating a description. */
 export function statusList(
   statuses: StatusDescriptions,
   earlier: readonly (readonly [command: string, statuses: StatusDescriptions])[],
@@ -69,6 +72,7 @@ export function statusList(
   const byText = new Map<string, readonly string[]>();
   const shared: string[] = [];
   for (const [status, meaning] of statusRows(statuses)) {
+    if (UNIVERSAL.includes(parseInt(status))) continue;
     const hasMeaning = (other: StatusDescriptions): boolean => other[parseInt(status)] === meaning;
     const [first] = earlier.find(([, other]) => hasMeaning(other)) ?? [];
     const text = first === undefined ? sentence(meaning) : `As for ${commandLink(first)}.`;

@@ -13,22 +13,20 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   stopped: "The server shut down cleanly.",
   stop_cut: "Shutdown timed out waiting for a disk. The process exits anyway, and the next start recovers.",
   crashed: "An internal error ended the process. Please report it, and attach the `recording` file.",
-  recorded: "SIGUSR2 wrote a recording of the last few minutes to this file.",
+  recorded: "SIGUSR2 wrote this file.",
   not_recorded: "A recording could not be written. The server keeps running.",
   problem: "A [problem](#problems) has appeared, or its text has changed.",
   problem_over: "A problem has cleared, and has not returned for 10 seconds.",
   config_warning: "A configuration file has a suspicious line that does not prevent start-up.",
-  configuration_kept:
-    "A reload failed. The previous configuration stays active, and new keys and peers are not applied yet.",
-  keys_kept: "A key file is invalid. Its previous keys stay active.",
+  configuration_kept: "A [reload](configuration.md#reloading) failed.",
+  keys_kept: "See the problem `keys`.",
   peers_kept: "`peers.txt` is invalid. The previous peers stay active.",
-  cluster_key_kept: "`cluster.key` is invalid or missing. The previous keys stay active.",
-  page_token_skipped: "`page-tokens.txt` has an invalid line or is unreadable.",
-  certificate_kept:
-    "A `tls-certificate` file is invalid or missing. The server uses the previous certificate, or one generated from the cluster key.",
+  cluster_key_kept: "See the problem `cluster key`.",
+  page_token_skipped: "See the problem `page tokens`.",
+  certificate_kept: "A `tls-certificate` file is unusable, so the previous or generated certificate applies.",
   security_changed: "The security mode or the set of cluster keys has changed.",
   closed_server_followed: "This new server switched to `closed` because the peer at `address` is closed.",
-  keep_list_problem: "A keep list is unusable, so nothing is removed from its directory.",
+  keep_list_problem: "A [keep list](configuration.md#keep-lists) is unusable.",
   config_changed: "A reload applied a new configuration.",
   directory_added: "The server has started serving a new directory.",
   voters_changed: "The server adopted a new [voter list](voters.md).",
@@ -46,8 +44,7 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   download_superseded: "A newer version cancelled the download.",
   download_aborted: "The server aborted the download.",
   download_resting: "A write failed. The download resumes after a backoff.",
-  download_stalled:
-    "No connected server or client has the missing blocks, or nothing has arrived for five minutes.",
+  download_stalled: "The download is [`stalled`](#downloads).",
   block_refused: "`holder` sent a corrupt block, which the server discarded.",
   block_retried: "`holder` did not send a block, so the server requests it elsewhere.",
   delta_refused:
@@ -57,9 +54,8 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   index_refused: "`holder` sent an invalid index, which the server discarded.",
   canary_failed:
     "The version failed on the canary server `machine`. The previous version is restored, if there was one.",
-  hook_failed:
-    "The `check` hook rejected the version, or the `after` hook failed. `output` is the end of the hook's output.",
-  image_missing: "An image in the database is missing from the disk. The server downloads it again.",
+  hook_failed: "A hook failed or rejected the version. `output` is the end of its output.",
+  image_missing: "See the problem `images of KEY`.",
   image_damaged: "A stored image differs from its index.",
   image_removed:
     "The server removed the path. `cause` is `path_deleted` or `path_expired`, or absent for `auto-clean`.",

@@ -63,6 +63,17 @@ export function table(head: MarkdownRow, rows: readonly MarkdownRow[]): string {
   return blocks([[head, head.map(() => "---"), ...rows].map(line).join("\n"), ...notes]);
 }
 
+/** Joins the rows that differ only in their first cell. */
+export function mergeEqualRows(rows: readonly MarkdownRow[]): readonly MarkdownRow[] {
+  const merged = new Map<string, MarkdownRow>();
+  for (const [name = "", ...cells] of rows) {
+    const key = cells.join("\n");
+    const [earlier] = merged.get(key) ?? [];
+    merged.set(key, [earlier === undefined ? name : `${earlier}, ${name}`, ...cells]);
+  }
+  return [...merged.values()];
+}
+
 export function blocks(parts: readonly string[]): string {
   return parts.join("\n\n");
 }

@@ -13,7 +13,7 @@ import {
 } from "../../adapters/client/report/reason-codes.ts";
 import { WARNING_REASONS } from "../../adapters/client/report/warning-codes.ts";
 import type { DISK_ERROR_EXPLANATIONS } from "../../kernel/storage/io/error-messages.ts";
-import { blocks, code, type MarkdownRow, paragraph, sentence, table } from "./markdown.ts";
+import { blocks, code, type MarkdownRow, mergeEqualRows, paragraph, sentence, table } from "./markdown.ts";
 
 type Reasons = Readonly<Record<string, ReasonText>>;
 type Outcome = keyof typeof UPLOAD_OUTCOME_TEXTS | "unfinished";
@@ -62,6 +62,10 @@ const DISK_REJECTIONS: readonly (keyof typeof DISK_ERROR_EXPLANATIONS)[] = [
   "too_many_open",
 ];
 
+/** Remedies that only refer to the message, as the introduction of the page does. */
+const SEE_MESSAGE =
+  /^(?:(?:follow the advice|fix the problem described|fix the line given) in the message|see the message for the cause)$/;
+
 export function reasonSections(): Readonly<Record<string, string>> {
   return {
     "server rejections": errorTableExcept(
@@ -78,22 +82,22 @@ export function reasonSections(): Readonly<Record<string, string>> {
       ["Code", "Meaning", "What to do"],
       Object.entries<ReasonText>(WARNING_REASONS).map(explanationRow),
     ),
-    "upload outcomes": table(
-      ["Code", "Meaning", "Retry?"],
-      Object.entries(OUTCOMES).map(([name, meaning]) => [
-        code(name),
-        meaning,
-        name === "received" ? "" : retry(OUTCOME_RETRY_ADVICE[name as Outcome]),
-      ]),
-    ),
+    "upload outcomes": blocks([
+      table(
+        ["Code", "Meaning"],
+        Object.entries(OUTCOMES).map(([name, meaning]) => [code(name), meaning]),
+      ),
+      ...retryNote(Object.entries(OUTCOME_RETRY_ADVICE)),
+    ]),
   };
 }
 
 function errorTable(reasons: Reasons): string {
-  return table(
-    ["Code", "Meaning", "What to do", "Retry?"],
-    Object.entries(reasons).map((entry) => [...explanationRow(entry), retry(entry[1][2])]),
-  );
+  const entries = Object.entries(reasons);
+  return blocks([
+    table(["Code", "Meaning", "What to do"], mergeEqualRows(entries.map(explanationRow))),
+    ...retryNote(entries.map(([name, [, , advice]]) => [name, advice])),
+  ]);
 }
 
 /** Names the codes in `omitted` below the table, with the link `home` to their explanations. */
@@ -117,10 +121,14 @@ function errorTableExceptReads(reasons: Reasons): string {
 }
 
 function explanationRow([name, [meaning, remedy]]: readonly [string, ReasonText]): MarkdownRow {
-  return [code(name), sentence(meaning), sentence(remedy)];
+  return [code(name), sentence(meaning), SEE_MESSAGE.test(remedy) ? "" : sentence(remedy)];
 }
 
-function retry(advice: ReasonText[2]): string {
-  if (advice === undefined) return "No";
-  return advice === "yes" ? "Yes" : advice.replace(/^by /, "Depends on ");
+/** Returns a paragraph that names the codes after which a retry may succeed, if there are any. */
+function retryNote(codes: readonly (readonly [name: string, advice: ReasonText[2]])[]): readonly string[] {
+  const names = codes.flatMap(([name, advice]) => {
+    if (advice === undefined) return [];
+    return advice === "yes" ? code(name) : `${code(name)} (${advice.replace(/^by /, "depending on ")})`;
+  });
+  return names.length === 0 ? [] : [paragraph(`A later retry may succeed after ${names.join(", ")}.`)];
 }

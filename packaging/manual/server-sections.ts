@@ -3,7 +3,7 @@ import { PROBLEMS } from "../../kernel/boundary/status/problem-catalog.ts";
 import { logEventSpecOf } from "../../kernel/boundary/log-events.ts";
 import { DISK_ERROR_EXPLANATIONS } from "../../kernel/storage/io/error-messages.ts";
 import { LOG_EVENT_MEANINGS } from "./log-event-meanings.ts";
-import { code, type MarkdownRow, sentence, table } from "./markdown.ts";
+import { blocks, code, type MarkdownRow, mergeEqualRows, sentence, table } from "./markdown.ts";
 import { sampleMetrics } from "./sample-metrics.ts";
 
 /** The labels of the metrics for which an idle server has no sample. */
@@ -13,21 +13,34 @@ const UNSAMPLED_LABELS: Readonly<Record<string, readonly string[]>> = {
 
 export async function serverSections(): Promise<Readonly<Record<string, string>>> {
   return {
-    metrics: table(["Metric", "Type", "Labels", "Meaning"], await metricRows()),
+    metrics: table(["Metric", "Labels", "Meaning"], await metricRows()),
     problems: table(["Problem", "Cause", "What to do"], remedyRows(PROBLEMS)),
-    "disk codes": table(["Code", "Cause", "What to do"], remedyRows(DISK_ERROR_EXPLANATIONS)),
-    "log events": table(
-      ["Event", "Level", "Fields", "Meaning"],
-      Object.entries(LOG_EVENT_MEANINGS).map(logEventRow),
-    ),
+    "disk codes": table(["Code", "Cause", "What to do"], mergeEqualRows(remedyRows(DISK_ERROR_EXPLANATIONS))),
+    "log events": logEventTables(),
   };
+}
+
+function logEventTables(): string {
+  const events = Object.entries(LOG_EVENT_MEANINGS).map(describeLogEvent);
+  const levels = new Set(["error", "warn", ...events.map(({ level }) => level)]);
+  return blocks(
+    [...levels].flatMap((level) => [
+      `### Level ${code(level)}`,
+      table(
+        ["Event", "Fields", "Meaning"],
+        events.filter((event) => event.level === level).map(({ row }) => row),
+      ),
+    ]),
+  );
 }
 
 async function metricRows(): Promise<readonly MarkdownRow[]> {
   const metrics = await sampleMetrics();
   return metrics.map(({ name, type, help, samples }) => {
     const labels = new Set(UNSAMPLED_LABELS[name] ?? samples.flatMap((sample) => Object.keys(sample.labels)));
-    return [code(name), type, [...labels].map(code).join(", "), sentence(help)];
+    if (type !== (name.endsWith("_total") ? "counter" : "gauge"))
+      throw new Error(`the name of ${name} does not show its type`);
+    return [code(name), [...labels].map(code).join(", "), sentence(help)];
   });
 }
 
@@ -41,12 +54,16 @@ function remedyRows(
   ]);
 }
 
-function logEventRow([event, meaning]: readonly [string, string]): MarkdownRow {
+function describeLogEvent([event, meaning]: readonly [string, string]): {
+  readonly level: string;
+  readonly row: MarkdownRow;
+} {
   const row = logEventSpecOf(event);
   if (row === null) throw new Error(`${event} is not a log event`);
   // The logger renames an event's own `time`, because every line already has that field.
   const required = row.members.map((name) => (name === "time" ? "time_" : name));
   const fields = [...required.map(code), ...(row.optional ?? []).map((name) => `[${code(name)}]`)];
-  const peerLevel = row.levelOfPeers === undefined ? "" : ` (${row.levelOfPeers} if \`peer\` is set)`;
-  return [code(event), `${row.level}${peerLevel}`, fields.join(", "), meaning];
+  const peerLevel =
+    row.levelOfPeers === undefined ? "" : ` With \`peer\`, the level is ${code(row.levelOfPeers)}.`;
+  return { level: row.level, row: [code(event), fields.join(", "), `${meaning}${peerLevel}`] };
 }

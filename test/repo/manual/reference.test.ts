@@ -15,8 +15,8 @@ test.each([...pages.keys()])("%s is up to date (run `npm run manual` if it is no
 
 test("the reference has the labels of a metric without samples, and log fields under their printed names", () => {
   const page = pages.get("docs/reference/server.md");
-  expect(page).toContain("| `ciruela_available_voters` | gauge | `directory` |");
-  expect(page).toContain("| `record_accepted` | info | `kind`, `path`, `time_`,");
+  expect(page).toContain("| `ciruela_available_voters` | `directory` |");
+  expect(page).toContain("| `record_accepted` | `kind`, `path`, `time_`,");
 });
 
 const marked = (name: string, text: string): string =>
@@ -39,10 +39,10 @@ test("the manual generator throws when an exit status has no description in its 
   expect(() => statusOverview([{ 42: "new" }])).toThrow("exit status 42 is missing");
 });
 
-test("the manual generator names every exit status of a command, and describes only the new ones", () => {
+test("the manual generator names the exit statuses of a command, and describes only the new ones", () => {
   const statuses = { ...DEFAULT_STATUSES, 0: "done", 65: "invalid", 66: "absent", 74: "disk full" };
   expect(statusList(statuses, [["ls", { 0: "listed", 65: "invalid", 66: "absent" }]]).split("\n")).toEqual([
-    "Exit statuses, besides [64, 69, 70, 77, 78, 129, 130, 143](#exit-statuses):",
+    "Exit statuses, besides [64, 69, 77, 78](#exit-statuses):",
     "",
     "- 0: Done.",
     "- 65, 66: As for [`ls`](#ciruela-ls).",
