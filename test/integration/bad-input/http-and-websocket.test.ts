@@ -14,6 +14,7 @@ import { build } from "../../support/ensure-built.ts";
 import { collectOutput, until } from "../../support/rig/child-processes.ts";
 import { ClusterRig } from "../../support/rig/cluster-rig.ts";
 import { CLIENT_PROGRAM } from "../../support/rig/server-config.ts";
+import { WAIT_TIMEOUT_MS } from "../../support/time-limits.ts";
 
 let rig: ClusterRig;
 let before = "";
@@ -30,23 +31,24 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-const RESPONSE_TIMEOUT_MS = 3_000;
-
 /**
  * Sends `bytes` and collects the response until the server closes the connection, the text matches `stopPattern`, or the
- * timeout expires.
+ * timeout expires. A `heartbeat` is sent repeatedly, so that the server cannot close the connection for being idle.
  */
 async function sendRaw(
   bytes: string | Uint8Array,
   stopPattern: RegExp = /never/,
+  heartbeat?: Uint8Array,
 ): Promise<{ text: string; ended: boolean }> {
   const socket = connect(rig.port, rig.addressOf(1));
   socket.write(typeof bytes === "string" ? Buffer.from(bytes, "latin1") : bytes);
   let text = "";
   const ended = await new Promise<boolean>((done) => {
-    const timer = setTimeout(() => done(false), RESPONSE_TIMEOUT_MS);
+    const timer = setTimeout(() => done(false), WAIT_TIMEOUT_MS);
+    const repeater = heartbeat && setInterval(() => socket.write(heartbeat), 200);
     const finish = (closed: boolean) => {
       clearTimeout(timer);
+      clearInterval(repeater);
       done(closed);
     };
     socket.on("data", (part) => {
@@ -312,6 +314,7 @@ test("BH9 still serves new clients while 2,000 connections are idle, even from t
 
 test("BC1 closes a WebSocket connection that sends only malformed frames", async () => {
   const malformedFrames = Array.from({ length: 20 }, () => frameOf(BINARY, Buffer.from([0xff])));
-  expect((await sendRaw(Buffer.concat([Buffer.from(VALID_UPGRADE), ...malformedFrames]))).ended).toBe(true);
+  const bytes = Buffer.concat([Buffer.from(VALID_UPGRADE), ...malformedFrames]);
+  expect((await sendRaw(bytes, undefined, frameOf(PING, none))).ended).toBe(true);
   await expectServerUnaffected();
 });

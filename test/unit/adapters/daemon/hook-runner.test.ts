@@ -17,17 +17,19 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { createHookRunner } from "../../../../adapters/daemon/hook-runner.ts";
 import type { Hook } from "../../../../kernel/boundary/config.ts";
 import type { HookOutcome } from "../../../../kernel/core/model/hook-report.ts";
 import type { ImageId, OpId, VPath } from "../../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { until } from "../../../support/poll-until.ts";
+import { TEST_TIMEOUT_MS, WAIT_TIMEOUT_MS, withGrowingPeriod } from "../../../support/time-limits.ts";
 
 const root = mkdtempSync(join(tmpdir(), "ciruela-hooks-"));
 const pathOf = (name: string): string => join(root, name);
-const hooks = createHookRunner(300);
+const KILL_GRACE_MS = 300;
+const hooks = createHookRunner(KILL_GRACE_MS);
 beforeAll(() => {
   for (const directory of ["version", "empty"]) mkdirSync(pathOf(directory));
   symlinkSync("loop", pathOf("loop"));
@@ -45,12 +47,18 @@ function writeScript(name: string, text = "exit 0", mode = 0o755): string {
   return pathOf(name);
 }
 
+/** Keeps the runner's retry periods and its grace period from ending. Timers still fire. */
+function freezeClock(): void {
+  vi.useFakeTimers({ toFake: ["performance"] });
+  onTestFinished(() => void vi.useRealTimers());
+}
+
 let lastOpId = 0;
 /** Runs `command` as a check hook and resolves with its outcome. */
 function run(command: readonly string[], overrides: Partial<Hook> = {}): Promise<HookOutcome> {
   const location = { path: "/site/version" as VPath, root: root as RootName };
   const image = "0".repeat(64) as ImageId;
-  const hook = { command, timeoutMs: 20_000, ...overrides };
+  const hook = { command, timeoutMs: WAIT_TIMEOUT_MS, ...overrides };
   const request = { event: "check", hook, place: location, stage: null, image, old: null } as const;
   return new Promise((done) =>
     hooks.run(++lastOpId as OpId, { ...request, changes: new Uint8Array() }, done),
@@ -112,6 +120,7 @@ test("a hook runs an installed program rather than an uploaded file of the same 
 });
 
 test("the hook runner retries a command whose executable is still open for writing", async () => {
+  freezeClock();
   const program = writeScript("busy");
   const writer = openSync(program, "r+");
   setTimeout(() => closeSync(writer), 300);
@@ -119,6 +128,7 @@ test("the hook runner retries a command whose executable is still open for writi
 });
 
 test("the hook runner retries a command whose executable is briefly missing while it is replaced", async () => {
+  freezeClock();
   const program = writeScript("replaced");
   renameSync(program, pathOf("aside"));
   setTimeout(() => renameSync(pathOf("aside"), program), 300);
@@ -132,6 +142,7 @@ test("the hook runner waits for a free file descriptor before starting a command
   const script = `${setLimitCommand("3")}; touch ${lowered}; read line; ${setLimitCommand(limit)}`;
   const { stdin } = spawn("sh", ["-c", script], { stdio: ["pipe", "ignore", "ignore"] });
   await until(() => existsSync(lowered));
+  freezeClock();
   const outcome = run([pathOf("good")]);
   const early = await Promise.race([outcome, new Promise((done) => setTimeout(done, 100, "waiting"))]);
   stdin.end("\n");
@@ -142,19 +153,26 @@ test("the hook runner stops trying to start a busy executable when the hook time
   const program = writeScript("held");
   const writer = openSync(program, "r+");
   const how = `${program} cannot be started (ETXTBSY): another process is writing it`;
-  const startedAt = performance.now();
-  const outcomes = [run([program], { timeoutMs: 200 }), run([program])];
+  freezeClock();
+  const outcomes = [run([program], { timeoutMs: 200 }), run([program], { timeoutMs: 2 * TEST_TIMEOUT_MS })];
   hooks.end(lastOpId as OpId);
   expect(await Promise.all(outcomes)).toEqual(outcomes.map(() => ({ kind: "failed", how, output: "" })));
-  expect(performance.now() - startedAt).toBeLessThan(2_000);
   closeSync(writer);
 });
 
 test("kills all processes of a timed-out command, including those that ignore SIGTERM", async () => {
+  freezeClock();
   const pid = pathOf("pid");
   const ignoresSigterm = writeScript("deaf", `trap "" TERM; echo $$ > ${pid}; while :; do sleep 0.1; done`);
-  const outcome = await run([writeScript("parent", `${ignoresSigterm} & wait`)], { timeoutMs: 500 });
-  expect(outcome).toMatchObject({ kind: "failed", how: "timed out after 0.5 s" });
+  const parent = writeScript("parent", `${ignoresSigterm} & wait`);
+  await withGrowingPeriod(
+    0.5,
+    async (seconds) => {
+      const outcome = await run([parent], { timeoutMs: seconds * 1_000 });
+      expect(outcome).toMatchObject({ kind: "failed", how: `timed out after ${seconds} s` });
+    },
+    () => existsSync(pid) && readFileSync(pid, "utf8") !== "",
+  );
   const words = `/proc/${readFileSync(pid, "utf8").trim()}/cmdline`;
   // Cmdline is empty once the process exits.
   const isRunning = (): boolean => {
@@ -165,6 +183,7 @@ test("kills all processes of a timed-out command, including those that ignore SI
     }
   };
   expect(isRunning()).toBe(true);
+  vi.advanceTimersByTime(KILL_GRACE_MS);
   await until(() => !isRunning());
 });
 

@@ -1,4 +1,5 @@
 /** Tests the HTTP server on real sockets: responses, cross-site protection, connection limits and back-pressure. */
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
@@ -169,10 +170,14 @@ test.each([
 
 test("closes a connection whose headers are incomplete after five seconds", async () => {
   await startServer();
-  const start = performance.now();
+  const timeouts: number[] = [];
+  const onRequest = (event) => timeouts.push(event.server.headersTimeout);
+  subscribe("http.server.request.start", onRequest);
+  await sendRaw("GET /status/ HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+  unsubscribe("http.server.request.start", onRequest);
+  expect(timeouts).toEqual([5_000]);
+  // This call returns only when the server closes the connection.
   await sendRaw("GET /status/ HTTP/1.1\r\nHost: x\r\n");
-  expect(performance.now() - start).toBeGreaterThan(4_000);
-  expect(performance.now() - start).toBeLessThan(8_000);
 });
 
 test("the HTTP server closes a new connection that exceeds the connection limit, and keeps serving existing ones", async () => {

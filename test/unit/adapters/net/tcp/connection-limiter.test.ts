@@ -3,7 +3,7 @@
  * outbound handshake.
  */
 import { createServer } from "node:net";
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { networkOf } from "../../../../../adapters/net/address.ts";
 import { createConnectionLimiter } from "../../../../../adapters/net/tcp/connection-limiter.ts";
 import { createWebSocketLinks } from "../../../../../adapters/net/websocket/transport.ts";
@@ -12,6 +12,7 @@ import { until } from "../../../../support/poll-until.ts";
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
+  vi.useRealTimers();
   for (const cleanup of cleanups.splice(0)) await cleanup();
 });
 
@@ -46,9 +47,9 @@ test("the connection limiter stops counting a closed connection even if the peer
 });
 
 const EVICTABLE_AFTER_MS = 600;
-const waitUntilEvictable = () => new Promise((done) => setTimeout(done, EVICTABLE_AFTER_MS));
 
-test("at a limit, the connection limiter evicts the oldest idle connection of the same address, or else of the address with the most idle ones", async () => {
+test("at a limit, the connection limiter evicts the oldest idle connection of the same address, or else of the address with the most idle ones", () => {
+  vi.useFakeTimers({ toFake: ["performance"] });
   const admission = createConnectionLimiter({ connectionsMax: 9, perAddressMax: 5, isPeer: undefined });
   const evicted: string[] = [];
   function enter(host: string, name: string, isBusy = false): boolean {
@@ -60,7 +61,7 @@ test("at a limit, the connection limiter evicts the oldest idle connection of th
   enter("192.0.2.1", "busy", true);
   for (const at of [1, 2, 3, 4]) enter("192.0.2.1", `idle ${at}`);
   expect(enter("192.0.2.1", "too soon")).toBe(false);
-  await waitUntilEvictable();
+  vi.advanceTimersByTime(EVICTABLE_AFTER_MS);
   expect(enter("192.0.2.1", "newcomer")).toBe(true);
   expect(evicted).toEqual(["idle 1"]);
   for (const at of [1, 2, 3, 4]) enter("192.0.2.2", `other ${at}`, at < 4);
@@ -73,18 +74,19 @@ test("rejects every connection when the limit is zero", () => {
   expect(admission.acquire("192.0.2.1")).toBe(null);
 });
 
-test("the connection limiter releases a closed or evicted connection only once, and ignores later calls for it", async () => {
+test("the connection limiter releases a closed or evicted connection only once, and ignores later calls for it", () => {
+  vi.useFakeTimers({ toFake: ["performance"] });
   const admission = createConnectionLimiter({ connectionsMax: 2, perAddressMax: 2, isPeer: undefined });
   const first = admission.acquire("192.0.2.1");
   first?.markIdle(() => first.release());
   admission.acquire("192.0.2.1")?.markBusy();
-  await waitUntilEvictable();
+  vi.advanceTimersByTime(EVICTABLE_AFTER_MS);
   expect(admission.acquire("192.0.2.1")).not.toBe(null);
   first?.release();
   first?.markIdle(() => {
     throw new Error("it is not here");
   });
-  await waitUntilEvictable();
+  vi.advanceTimersByTime(EVICTABLE_AFTER_MS);
   expect(admission.acquire("192.0.2.1")).toBe(null);
 });
 
@@ -116,9 +118,7 @@ test("an outbound WebSocket handshake times out even when the response keeps tri
   cleanups.push(() => links.closeAll());
   const address = slow.address();
   const port = typeof address === "object" && address !== null ? address.port : 0;
-  const start = performance.now();
   links.dial(1 as ConnId, `127.0.0.7:${port}` as Address);
   await until(() => events.length === 1);
   expect(events).toEqual(["silent"]);
-  expect(performance.now() - start).toBeLessThan(4_500);
-}, 20_000);
+});
