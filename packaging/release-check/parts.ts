@@ -23,6 +23,7 @@ export function listParts(): readonly Part[] {
     .map((file) => join(SYSTEM_TESTS, file));
   return [
     { name: "ci", command: [".ci/run"] },
+    npmScript("extended", "test:extended"),
     npmScript("interop", "interop"),
     ...systemTests.map((file) => npmScript(partNameOf(file), "test:system", relative(CHECKOUT, file))),
     npmScript("chaos-run", "chaos", "--minutes", "15"),

@@ -94,7 +94,7 @@ test("reports nothing on a healthy cluster, using only the project file and its 
   });
 });
 
-test("reports nothing for a key that may deploy but may not read", async () => {
+test("reports nothing for a key that may deploy but may not read", { tags: "extended" }, async () => {
   const run = () => doctor("-i", uploadOnly.file, "-d", "/drop/a", rig.addressOf(1));
   await expect.poll(run, WAIT).toEqual({ status: 0, findings: [] });
 });
@@ -147,7 +147,7 @@ test.each([
     .toMatchObject({ status: 2, findings: [finding] });
 });
 
-test("warns about a misspelt voter", async () => {
+test("warns about a misspelt voter", { tags: "extended" }, async () => {
   const voters = `[${rig.addressOf(1)}, n2, wbe3]`;
   for (const server of [1, 2]) {
     appendFileSync(`${rig.configOf(server)}/server.yaml`, `directories: {site: {voters: ${voters}}}\n`);

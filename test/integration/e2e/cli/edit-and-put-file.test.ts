@@ -131,7 +131,7 @@ test("keeps the executable bit of an edited file", async () => {
   for (const server of SERVERS) expect(statSync(current(server, "/run")).mode & 0o777).toBe(0o755);
 });
 
-test("does not upload backup files that the editor creates", async () => {
+test("does not upload backup files that the editor creates", { tags: "extended" }, async () => {
   const ended = await edit("/sub/large", editor(`cp "$1" "$1~"; sed -i.bak '1s/^/x/' "$1"`));
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   await until(
@@ -141,7 +141,9 @@ test("does not upload backup files that the editor creates", async () => {
   expect(readdirSync(current(1, "/sub")).toSorted()).toEqual(["empty", "large", "link"]);
 });
 
-test("accepts an editor command with shell arguments, and an editor path that contains spaces", async () => {
+test("accepts an editor command with shell arguments, and an editor path that contains spaces", {
+  tags: "extended",
+}, async () => {
   const script = rig.script(`echo "$1" > "$2"`);
   expect(await put(script, "/words")).toMatchObject({ status: 0 });
   expect(await edit("/words", { CIRUELA_EDITOR: `${script} 'one word'` })).toMatchObject({ status: 0 });
@@ -159,7 +161,7 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     ["the editor fails without writing", "exit 7", 1, /exited with status 7/],
     ["the editor removes the file", `rm "$1"`, 1, /removed the file/],
     ["the editor does not exist", null, 1, /cannot be started \(ENOENT\)/],
-  ])("`edit` uploads nothing when %s", async (_, script, status, expectedError) => {
+  ])("`edit` uploads nothing when %s", { tags: "extended" }, async (_, script, status, expectedError) => {
     const trees = before();
     const environment = script === null ? { CIRUELA_EDITOR: rig.path("absent") } : editor(script);
     const ended = await edit("/data.json", environment);
@@ -190,12 +192,18 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     ["/data.json/x", 3, /not_a_directory/],
     ["data.json", 1, /--file/],
     ["/sub/../data.json", 1, /--file/],
-  ])("`edit` rejects the invalid file argument %s", async (file, status, expectedError) => {
-    const ended = await edit(file, editor("exit 9"));
-    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
-  });
+  ])(
+    "`edit` rejects the invalid file argument %s",
+    { tags: "extended" },
+    async (file, status, expectedError) => {
+      const ended = await edit(file, editor("exit 9"));
+      expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
+    },
+  );
 
-  test("`edit` fails when the virtual path does not exist or the server is unreachable", async () => {
+  test("`edit` fails when the virtual path does not exist or the server is unreachable", {
+    tags: "extended",
+  }, async () => {
     const at = (path: string, server: number) =>
       rig.client(rig.signed("edit", "-d", path, "-f", "/a", rig.addressOf(server)));
     expect(await at("/site/absent", 1)).toMatchObject({
@@ -208,7 +216,9 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
     });
   });
 
-  test("`edit` saves the edits locally when another client deploys a new version while the editor is open", async () => {
+  test("`edit` saves the edits locally when another client deploys a new version while the editor is open", {
+    tags: "extended",
+  }, async () => {
     const ended = await edit(
       "/data.json",
       editor(`${competingUploadCommand("/data.json", "{}")}\necho mine > "$1"`),
@@ -239,7 +249,9 @@ describe("an unsuccessful edit leaves the servers unchanged", () => {
   });
 });
 
-test("a failed `edit` prints a put-file command that uploads the saved edits when pasted into a shell", async () => {
+test("a failed `edit` prints a put-file command that uploads the saved edits when pasted into a shell", {
+  tags: "extended",
+}, async () => {
   const key = rig.path("key with 'quotes'");
   copyFileSync(rig.keyFile, key);
   const args = ["edit", "-i", key, "-k", "KEY", "-d", "/site/current", "-f", "/data.json", rig.addressOf(2)];
@@ -270,7 +282,9 @@ test.each([0, 1, 32_768, 65_536, 10_000_000])(
   },
 );
 
-test("put-file keeps the executable bit of an existing file, and copies the local bit to a new file", async () => {
+test("put-file keeps the executable bit of an existing file, and copies the local bit to a new file", {
+  tags: "extended",
+}, async () => {
   const local = rig.path("tool");
   writeFileSync(local, "#!/bin/sh\nexit 1\n", { mode: 0o755 });
   expect(await put(local, "/tool", "--json")).toMatchObject({ status: 0 });
@@ -290,13 +304,15 @@ test("put-file keeps the executable bit of an existing file, and copies the loca
   });
 });
 
-test("put-file warns when --file repeats the deployed path", async () => {
+test("put-file warns when --file repeats the deployed path", { tags: "extended" }, async () => {
   writeFileSync(rig.path("flags"), "{}");
   const { stderr } = await put(rig.path("flags"), "/site/current/flags.json");
   expect(stderr).toContain('so this creates "/site/current/site/current/flags.json"');
 });
 
-test("put-file reads from a pipe and from a /proc file that reports no size", async () => {
+test("put-file reads from a pipe and from a /proc file that reports no size", {
+  tags: "extended",
+}, async () => {
   const args = rig.signed("put-file", "-d", "/site/current", "-f", "/piped", "-s");
   const line = (source: string) => `${rig.commandLine(args)} ${source} ${rig.addressOf(1)}`;
   for (const [shell, content] of [
@@ -311,7 +327,9 @@ test("put-file reads from a pipe and from a /proc file that reports no size", as
   }
 });
 
-test("`put-file` suggests a fix when the file name is too long, or when --source is a directory or unreadable", async () => {
+test("`put-file` suggests a fix when the file name is too long, or when --source is a directory or unreadable", {
+  tags: "extended",
+}, async () => {
   const local = rig.path("short");
   writeFileSync(local, "short");
   expect(await put(local, `/${"n".repeat(300)}`)).toMatchObject({
@@ -348,7 +366,7 @@ test.each([
   },
 );
 
-test("all concurrent put-file commands succeed with --redo", async () => {
+test("all concurrent put-file commands succeed with --redo", { tags: "extended" }, async () => {
   const files = [1, 2, 3].map((each) => `/turn-${each}`);
   const ended = await Promise.all(
     files.map((file) => {
@@ -374,13 +392,17 @@ describe("edit in a terminal", () => {
     await waitForContentOnAllServers("/data.json", content);
   });
 
-  test("prints where the edits are saved when the user presses Ctrl-C at the prompt", async () => {
+  test("prints where the edits are saved when the user presses Ctrl-C at the prompt", {
+    tags: "extended",
+  }, async () => {
     const { status, output } = await editAtTerminal(`echo other > "$1"`, [[upload, INTERRUPT]]);
     expect(status).toBe(130);
     expect(takeSavedEdits({ status, stdout: "", stderr: output })).toBe("other\n");
   });
 
-  test("merges the edit with a concurrent change to another line of the same file", async () => {
+  test("merges the edit with a concurrent change to another line of the same file", {
+    tags: "extended",
+  }, async () => {
     writeFileSync(rig.path("lines"), "a\nb\nc\nd\n");
     expect(await put(rig.path("lines"), "/data.json")).toMatchObject({ status: 0 });
     const script = `${competingUploadCommand("/data.json", "a\nb\nc\ntheirs\n")}\nsed -i s/^a/mine/ "$1"`;
@@ -393,7 +415,7 @@ describe("edit in a terminal", () => {
     await waitForContentOnAllServers("/data.json", Buffer.from("mine\nb\nc\ntheirs\n"));
   });
 
-  test("offers to reapply the edit on top of a concurrent upload", async () => {
+  test("offers to reapply the edit on top of a concurrent upload", { tags: "extended" }, async () => {
     const script = `${competingUploadCommand("/theirs", "again")}\necho "$PPID" > "$1"`;
     const answers = [
       [upload, "y"],

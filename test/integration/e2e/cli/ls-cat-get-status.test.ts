@@ -107,7 +107,9 @@ test("status discovers all servers and lists their images with the signing times
   });
 });
 
-test("`ls` reads a path from a peer when the server on the command line does not have it, and fails when no server does", async () => {
+test("`ls` reads a path from a peer when the server on the command line does not have it, and fails when no server does", {
+  tags: "extended",
+}, async () => {
   const sent = await rig.sync("--replace", `${source}:/alone/x`, rig.addressOf(1));
   expect(sent, sent.stderr).toMatchObject({ status: 0 });
   const ended = await client("ls", "-d", "/alone/x", "--json", rig.addressOf(2));
@@ -127,7 +129,9 @@ test("`ls` reads a path from a peer when the server on the command line does not
   expect(images, "audit reports an image only for the server that has it").toEqual([true, false, false]);
 });
 
-test("`get` and `sync` print an error instead of crashing when the working directory has been deleted", async () => {
+test("`get` and `sync` print an error instead of crashing when the working directory has been deleted", {
+  tags: "extended",
+}, async () => {
   const runInDeletedDirectory = (argv: readonly string[]) => {
     const directory = rig.path("away");
     const enter = `mkdir ${directory} && cd ${directory} && rmdir ${directory}`;
@@ -152,17 +156,21 @@ describe("error messages and exit statuses of read commands", () => {
     [["ls", "HOST"], 64, /--dir/],
     [["ls", "-d", "/site/current"], 64, /no server/],
     [["ls", "-d", "/site/current", "--trusted-keys", "/no/such", "HOST"], 78, /cannot be read/],
-  ])("the read command %j prints an error and exits with status %i", async (args, status, expectedError) => {
-    const argv = args.map((word) => (word === "HOST" ? rig.addressOf(1) : word));
-    const ended = await client(...argv);
-    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
-    const objects = parseJsonRows(await client(...argv, "--json"));
-    expect(objects.at(-1)).toMatchObject({
-      type: "result",
-      status,
-      message: expect.stringMatching(expectedError),
-    });
-  });
+  ])(
+    "the read command %j prints an error and exits with status %i",
+    { tags: "extended" },
+    async (args, status, expectedError) => {
+      const argv = args.map((word) => (word === "HOST" ? rig.addressOf(1) : word));
+      const ended = await client(...argv);
+      expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
+      const objects = parseJsonRows(await client(...argv, "--json"));
+      expect(objects.at(-1)).toMatchObject({
+        type: "result",
+        status,
+        message: expect.stringMatching(expectedError),
+      });
+    },
+  );
 
   test("get --trusted-keys fails when none of the trusted keys signed the image", async () => {
     const own = rig.path("own.pub");
@@ -180,7 +188,9 @@ describe("error messages and exit statuses of read commands", () => {
   });
 });
 
-test("get shows a progress bar in a terminal and erases it when it finishes", async () => {
+test("get shows a progress bar in a terminal and erases it when it finishes", {
+  tags: "extended",
+}, async () => {
   const argv = ["get", ...dir, "-o", rig.path("shown"), rig.addressOf(1)];
   const { status, stdout } = await collectOutput(rig.spawnAtTerminal(argv, { TERM: "xterm", NO_COLOR: "1" }));
   expect(status).toBe(0);

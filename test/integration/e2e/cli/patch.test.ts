@@ -96,7 +96,9 @@ test("`patch` applies several kinds of file change as one version, and uploads o
   }
 });
 
-test("`patch` can copy a file and make the copy executable using only content that is already on the servers", async () => {
+test("`patch` can copy a file and make the copy executable using only content that is already on the servers", {
+  tags: "extended",
+}, async () => {
   const before = readFileSync(current(1, "/copy"));
   const ended = await patch(1, "--copy", "/copy:/program", "--set-exec", "/program", "-t", "50s");
   expect(ended.status, ended.stderr).toBe(0);
@@ -128,6 +130,7 @@ describe("an invalid patch leaves the servers unchanged", () => {
     [[], 64, /nothing to change/],
   ])(
     "`patch` rejects the arguments %j and leaves the servers unchanged",
+    { tags: "extended" },
     async (args, status, expectedError) => {
       const before = digests();
       const ended = await patch(1, ...args);
@@ -141,13 +144,16 @@ describe("an invalid patch leaves the servers unchanged", () => {
     ["remove /no # old\n", 66, /no_such_entry.*the path in line 1 appears to contain a comment/],
   ])(
     "`patch --changes` rejects the line %j and reports that it appears to contain a comment",
+    { tags: "extended" },
     async (line, status, expectedError) => {
       const ended = await patch(1, "--changes", file("noted", line.replace("LOCAL", file("app", "app"))));
       expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(expectedError) });
     },
   );
 
-  test("`patch` fails for an unreachable server, a missing virtual path or an unauthorised key", async () => {
+  test("`patch` fails for an unreachable server, a missing virtual path or an unauthorised key", {
+    tags: "extended",
+  }, async () => {
     const run = (key: string, ...more: readonly string[]) =>
       rig.client(["patch", "-i", key, "--remove", "/index", "-t", "50s", "-d", ...more]);
     expect((await run(rig.keyFile, "/site/absent", rig.addressOf(1))).status).toBe(66);
@@ -179,7 +185,9 @@ const ROUNDS_MAX = 12;
 /** Time for a client to start and block on stdin. If it takes longer, the two clients do not race in that round. */
 const CLIENT_STARTUP_MS = 1_500;
 
-test("when two `patch` commands conflict, the same one wins on all servers and the other reports the winning image", async () => {
+test("when two `patch` commands conflict, the same one wins on all servers and the other reports the winning image", {
+  tags: "extended",
+}, async () => {
   const content = file("content", randomBytes(40_000));
   let conflicts = 0;
   for (let round = 0; conflicts < 2; round++) {
@@ -205,7 +213,7 @@ test("when two `patch` commands conflict, the same one wins on all servers and t
   }
 });
 
-test("all concurrent patches succeed with --redo", async () => {
+test("all concurrent patches succeed with --redo", { tags: "extended" }, async () => {
   const names = ["r1", "r2", "r3"];
   const all = await Promise.all(
     names.map((name, at) => patch(at + 1, "--put", `${file(name, name)}:/${name}`, "--redo", "9")),
@@ -219,7 +227,9 @@ test("all concurrent patches succeed with --redo", async () => {
   expect(digests().size).toBe(1);
 });
 
-test("`patch --changes` can tell apart file names that are not valid UTF-8", async () => {
+test("`patch --changes` can tell apart file names that are not valid UTF-8", {
+  tags: "extended",
+}, async () => {
   const content = file("byte-name", "e");
   const changes = (line: (name: string) => string) =>
     file("byte-changes", Buffer.from(["caf\xe9", "caf\xe8"].map(line).join(""), "latin1"));
@@ -241,7 +251,9 @@ test("`patch --changes` can tell apart file names that are not valid UTF-8", asy
   expect(names()).toEqual([]);
 });
 
-test("`patch` reports success in both text and JSON output when one server is down", async () => {
+test("`patch` reports success in both text and JSON output when one server is down", {
+  tags: "extended",
+}, async () => {
   await rig.stop(3);
   const ended = await patch(1, "--put", `${file("down", "json")}:/down`, "--json");
   expect(parseJsonResult(ended)).toMatchObject({

@@ -166,6 +166,7 @@ test(
 
 test(
   "the client fetches the host name of a server that it knows only by its address",
+  { tags: "extended" },
   async () => {
     const server = {
       machine: machineOf(2),
@@ -211,7 +212,9 @@ test(
       expect(plain.text).toMatch(
         /^Upload error: network error: some hosts rejected the download\. .*, aborted by \S+: check_refused/m,
       );
-      expect(plain.text.split("index.html is missing or empty")).toHaveLength(2);
+      // A slow run also lists each server's problems, which quote the output of the previous rejection.
+      const ownLines = plain.text.replace(/; hooks of \S+: .*/g, "");
+      expect(ownLines.split("index.html is missing or empty"), plain.text).toHaveLength(2);
       expect(plain.text).toMatch(
         /\nerror: \w{8} was not deployed to \/site\/current: the check hook failed on n1, n2 and n3 \(exit code 1\)\. \/site\/current is still serving \w{8}\.\n$/,
       );
@@ -222,6 +225,7 @@ test(
 
 test(
   "prints the hook's output and the live version when a canary rollout fails",
+  { tags: "extended" },
   async () => {
     const { status, text, raw } = await run("terminal", syncArgs({ unhealthy: "" }, "--canary", "1,all"), {
       NO_COLOR: "1",
@@ -265,6 +269,7 @@ test(
 
 test(
   "rollback accepts the short ID that sync printed, and warns before it undoes a rollback",
+  { tags: "extended" },
   async () => {
     const deploy = async (page: string): Promise<CommandOutput> => run("terminal", syncArgs({ page }));
     const older = /^Deployed (\w+)/m.exec((await deploy("older")).text)?.[1] ?? "";
@@ -353,6 +358,7 @@ test(
 
 test(
   "rollback names only the actual cause when the target version does not exist",
+  { tags: "extended" },
   async () => {
     const [path, host] = ["/site/single", rig.addressOf(1)];
     const source = writeFileTree(rig.path("single"), { page: "only" });

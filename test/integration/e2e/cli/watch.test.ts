@@ -59,7 +59,9 @@ while [ -e ${gate} ]; do sleep 0.05; done`);
   expect(linesIn(runs)).toEqual(["1", "2", "4"].map(expectedLine));
 });
 
-test("`watch` through a server passes the new and old image IDs and the local directory to its command", async () => {
+test("`watch` through a server passes the new and old image IDs and the local directory to its command", {
+  tags: "extended",
+}, async () => {
   await put("asked", "1");
   const runs = rig.path("runs-asked");
   const program = rig.script(
@@ -97,7 +99,7 @@ test("`watch --json` prints an object for each version, including the first vers
   ]);
 });
 
-test("--only-new skips the version that exists at startup", async () => {
+test("--only-new skips the version that exists at startup", { tags: "extended" }, async () => {
   await put("later", "first");
   for (const args of [[directoryOf("later")], ["/site/later", host]]) {
     const program = ["--", "cat", `${directoryOf("later")}/a`];
@@ -112,7 +114,9 @@ test("--only-new skips the version that exists at startup", async () => {
   }
 });
 
-test("`watch` retries while the server is down, and reports new versions after the server restarts", async () => {
+test("`watch` retries while the server is down, and reports new versions after the server restarts", {
+  tags: "extended",
+}, async () => {
   await put("away", "1");
   const client = rig.spawnClient([
     "watch",
@@ -140,7 +144,9 @@ test("`watch` retries while the server is down, and reports new versions after t
   );
 });
 
-test("`watch` warns when its command cannot be started, and tries again for the next version", async () => {
+test("`watch` warns when its command cannot be started, and tries again for the next version", {
+  tags: "extended",
+}, async () => {
   await put("replaced", "1");
   const runs = rig.path("runs-replaced");
   const program = rig.script(`cat "$CIRUELA_DIR/a" >> ${runs}; echo >> ${runs}`);
@@ -165,6 +171,7 @@ test.each([
   ["in a terminal", "script", ["-qe", "/dev/null", "-c"]],
 ])(
   "sending SIGTERM to `watch` also terminates the child processes of its command (%s)",
+  { tags: "extended" },
   async (name, wrapper, args) => {
     const slug = name.replaceAll(" ", "-");
     await put(slug, "1");
@@ -186,7 +193,7 @@ test.each([
   },
 );
 
-test("`watch` exits with status 0 when its stdout pipe is closed", async () => {
+test("`watch` exits with status 0 when its stdout pipe is closed", { tags: "extended" }, async () => {
   await put("piped", "1");
   const client = rig.spawnClient(["watch", "-d", directoryOf("piped")]);
   const ended = new Promise((done) => client.once("exit", done));
@@ -196,7 +203,9 @@ test("`watch` exits with status 0 when its stdout pipe is closed", async () => {
   expect(await ended).toBe(0);
 });
 
-test("`watch` exits at startup with an error that suggests a fix when the path, command or host is invalid", async () => {
+test("`watch` exits at startup with an error that suggests a fix when the path, command or host is invalid", {
+  tags: "extended",
+}, async () => {
   mkdirSync(rig.path("directory"));
   const watch = (...args: readonly string[]) => rig.client(["watch", "-d", ...args]);
   const cases = [
@@ -213,7 +222,9 @@ test("`watch` exits at startup with an error that suggests a fix when the path, 
   }
 });
 
-test("`watch` fails over to another server of the cluster when the server on its command line is down", async () => {
+test("`watch` fails over to another server of the cluster when the server on its command line is down", {
+  tags: "extended",
+}, async () => {
   await rig.stop(1);
   for (const each of [1, 2]) rig.configure(each, [1, 2]);
   await rig.startAll(2);

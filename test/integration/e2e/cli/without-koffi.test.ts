@@ -12,13 +12,11 @@ import { collectOutput, type ProcessResult, until } from "../../../support/rig/c
 import { ClusterRig, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 import { CLIENT_WITHOUT_KOFFI, SERVER_PROGRAM } from "../../../support/rig/server-config.ts";
 
-/** The commands that the other files of `npm run test:portable` cover. */
-const COVERED_ELSEWHERE = ["edit", "put-file", "patch", "ls", "cat", "status"];
 const DEST = "/site/current";
 
 let rig: ClusterRig;
 let tree = "";
-const commandsRun = new Set<string | undefined>(COVERED_ELSEWHERE);
+const commandsRun = new Set<string | undefined>();
 
 beforeAll(async () => {
   await build();
@@ -34,7 +32,7 @@ afterAll(() => rig.close());
 
 function start(words: readonly string[]) {
   commandsRun.add(findCommandName(words));
-  const env = rig.environment({ CIRUELA_KEY: rig.key.privateText });
+  const env = rig.environment({ CIRUELA_KEY: rig.key.privateText, CIRUELA_EDITOR: "sed -i s/put/edited/" });
   const args = [CLIENT_WITHOUT_KOFFI, "--port", String(rig.port), ...words];
   return spawn(process.execPath, args, { cwd: rig.directory, env });
 }
@@ -97,6 +95,16 @@ test("approve, promote and delete work", async () => {
     run("promote", "--from", DEST, "--to", "/site/promoted", host()),
   ]);
   expect((await run("delete", "-d", "/site/promoted", host())).stdout).toContain("Deleted /site/promoted");
+});
+
+test("put-file, edit and patch change files, which ls, cat and status then show", async () => {
+  const local = writeFileTree(rig.path("local"), { file: "put" });
+  await run("put-file", "-d", DEST, "-s", `${local}/file`, "-f", "/new", host());
+  await run("edit", "-d", DEST, "-f", "/new", host());
+  await run("patch", "-d", DEST, "--put", `${local}:/more`, host());
+  expect((await run("ls", "-d", DEST, host())).stdout).toContain("/more/file");
+  expect((await run("cat", "-d", DEST, "-f", "/new", host())).stdout).toBe("edited");
+  expect((await run("status", "-d", DEST, host())).stdout).toContain("complete");
 });
 
 test("voters signs a command", async () => {

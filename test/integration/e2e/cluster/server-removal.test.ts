@@ -1,5 +1,7 @@
 /**
  * Tests uploads that are waiting for a stopped server of a closed cluster when that server is removed from `peers.txt`.
+ *
+ * @module-tag extended
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";

@@ -1,4 +1,8 @@
-/** Checks that the client names the line of `peers.txt` that prevents a directory's first voter list. */
+/**
+ * Checks that the client names the line of `peers.txt` that prevents a directory's first voter list.
+ *
+ * @module-tag extended
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";

@@ -101,7 +101,9 @@ test("without a majority, a change names the missing voters and changes nothing"
   expect(await rig.page(1, "/downloading/")).toEqual({});
 });
 
-test("--without-majority succeeds on one server, where a rollback goes live but fails at the deadline", async () => {
+test("--without-majority succeeds on one server, where a rollback goes live but fails at the deadline", {
+  tags: "extended",
+}, async () => {
   const forced = await putFile("forced", 1, "--without-majority");
   expect(warningsOf(forced)).toMatchObject([
     { reason: "unguarded", cause: "no_majority", hosts: [expect.any(String), expect.any(String)] },
@@ -120,7 +122,7 @@ test("--without-majority succeeds on one server, where a rollback goes live but 
   expect(await rollBack("--confirm", "1")).toMatchObject({ status: 0 });
 });
 
-test("`force-voters` gives up a lost majority, and warns of the risk", async () => {
+test("`force-voters` gives up a lost majority, and warns of the risk", { tags: "extended" }, async () => {
   const [, epoch] =
     [...rig.logOf(1).matchAll(/"voters_changed".*?"epoch":(\d+)|"epoch":(\d+).*"voters_changed"/g)]
       .at(-1)
@@ -132,7 +134,10 @@ test("`force-voters` gives up a lost majority, and warns of the risk", async () 
   expect(rig.logOf(1)).toContain("recent conditional changes may be lost");
 });
 
-describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
+describe("`ciruela voters` in open mode", () => testVotersCommand("open"));
+describe("`ciruela voters` in closed mode", { tags: "extended" }, () => testVotersCommand("closed"));
+
+function testVotersCommand(mode: "open" | "closed"): void {
   const ALL = [1, 2, 3, 4];
   let own: ClusterRig;
   beforeAll(async () => {
@@ -203,7 +208,9 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
     expect(await change("/before")).toMatchObject({ status: 0, warnings: [] });
   });
 
-  test("adds a voter, replaces a stopped one through the second host, and removes one", async () => {
+  test("adds a voter, replaces a stopped one through the second host, and removes one", {
+    tags: "extended",
+  }, async () => {
     expect(await run("voters", "add", "n3", 1)).toMatchObject({ status: 0, names: ["n1", "n2", "n3"] });
     expect(await run("doctor", 1)).toMatchObject({
       check: { status: "ok", message: "/site: n1, n2 and n3 (manual)" },
@@ -218,7 +225,7 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
     expect(await run("voters", "remove", 3, 3)).toMatchObject({ status: 0, names: ["n1", "n4"] });
   });
 
-  test("resets a list that has lost its majority", async () => {
+  test("resets a list that has lost its majority", { tags: "extended" }, async () => {
     await own.stop(4);
     expect(await run("status", 1)).toMatchObject({ status: 0, warnings: ["voters_blocked"] });
     const reset = await run("voters", "reset", 1, 3);
@@ -234,4 +241,4 @@ describe.each(["open", "closed"])("`ciruela voters` in %s mode", (mode) => {
     expect(await change("/after")).toMatchObject({ status: 0, warnings: [] });
     expect(existsSync(join(own.rootOf(3), "current", "before"))).toBe(true);
   });
-});
+}

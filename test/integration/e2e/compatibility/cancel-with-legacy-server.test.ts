@@ -1,4 +1,8 @@
-/** Stops or supersedes a version while a 0.6.12 server, which cannot cancel a download, is still downloading it. */
+/**
+ * Stops or supersedes a version while a 0.6.12 server, which cannot cancel a download, is still downloading it.
+ *
+ * @module-tag extended
+ */
 import { appendFileSync, existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";

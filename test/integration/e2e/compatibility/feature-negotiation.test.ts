@@ -17,7 +17,9 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("lists a server's features on its status page, along with the peers whose features differ", async () => {
+test("lists a server's features on its status page, along with the peers whose features differ", {
+  tags: "extended",
+}, async () => {
   const pageOf = async (server: number) =>
     (await rig.page(server)) as { peers: { other_features: unknown[] } };
   await until(
@@ -32,7 +34,9 @@ test("lists a server's features on its status page, along with the peers whose f
   expect(await pageOf(2)).toMatchObject({ features: [], peers: other(1, FEATURES) });
 });
 
-test("`status` prints one line that lists the protocol features that each server is missing", async () => {
+test("`status` prints one line that lists the protocol features that each server is missing", {
+  tags: "extended",
+}, async () => {
   const ended = await rig.client(["status", rig.addressOf(1)]);
   const lines = ended.stderr.split("\n").filter((line) => line.includes("servers differ in features"));
   expect(lines).toEqual([
@@ -63,7 +67,7 @@ test.each([
   }
 });
 
-test("--disable-feature rejects an unknown name and lists the valid ones", async () => {
+test("--disable-feature rejects an unknown name and lists the valid ones", { tags: "extended" }, async () => {
   const ended = await rig.client(["--disable-feature", "wings", "status", rig.addressOf(1)]);
   expect(ended).toMatchObject({ status: 64, stderr: expect.stringContaining(FEATURES.join(", ")) });
 });
@@ -85,7 +89,9 @@ test("`delete` names a server without records, and proceeds only if the user all
   expect(holders()).toEqual([2]);
 });
 
-test("`status` and `doctor` name the server that kept the deleted path, not the one that deleted it", async () => {
+test("`status` and `doctor` name the server that kept the deleted path, not the one that deleted it", {
+  tags: "extended",
+}, async () => {
   const results = await Promise.all([
     rig.client(["status", "-d", "/site/deleted", rig.addressOf(1)]),
     collectOutput(rig.spawnAtTerminal(["status", rig.addressOf(1)])),
@@ -100,7 +106,9 @@ test("`status` and `doctor` name the server that kept the deleted path, not the 
   }
 });
 
-test("`delete` does not guarantee that a stopped server will apply the deletion", async () => {
+test("`delete` does not guarantee that a stopped server will apply the deletion", {
+  tags: "extended",
+}, async () => {
   await rig.stop(2);
   expect(await rig.client(rig.signed("delete", "-d", "/site/deleted", rig.addressOf(1)))).toMatchObject({
     status: 0,

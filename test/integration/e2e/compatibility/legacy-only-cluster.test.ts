@@ -46,6 +46,7 @@ test("`patch` can rename, copy and chmod files on a 0.6.12 server by supplying t
 
 test.skipIf(!canMount)(
   "mount commit supplies the blocks that a 0.6.12 server requests, including unchanged ones",
+  { tags: "extended" },
   async () => {
     await setUpLegacyCluster("127.0.163");
     const mounts = new FuseMounts(rig, "/site/current", [1]);
@@ -68,7 +69,7 @@ test.skipIf(!canMount)(
   },
 );
 
-test("does not upload a file with a non-UTF-8 name to a 0.6.12 server", async () => {
+test("does not upload a file with a non-UTF-8 name to a 0.6.12 server", { tags: "extended" }, async () => {
   const address = await setUpLegacyCluster("127.0.162");
   const directory = rig.path("latin");
   mkdirSync(directory);

@@ -123,7 +123,9 @@ test("update creates a file, skips an unchanged one, and repeats after a conflic
   ]);
 });
 
-test("concurrent updates through one object take turns, also after one has thrown", async () => {
+test("concurrent updates through one object take turns, also after one has thrown", {
+  tags: "extended",
+}, async () => {
   await cluster.deploy("/site/turns", { files: { count: "0" } });
   const own = new RangeError("ours");
   const calls = Array.from({ length: 6 }, (_, at) =>
@@ -269,7 +271,7 @@ test("a deployment with oldImage fails if a rival has deployed the same content"
   ).toMatchObject({ code: "superseded", outcome: "not_applied" });
 });
 
-test("an update that loses a race and may not repeat has a known outcome", async () => {
+test("an update that loses a race and may not repeat has a known outcome", { tags: "extended" }, async () => {
   const rival = await connect({ hosts: [rig.addressOf(2)] });
   async function race(limit: string, timeoutMs: number) {
     const { image } = await cluster.deploy("/site/race", { files: { a: limit } });

@@ -51,11 +51,11 @@ async function countConnections(work) {
 test.each([
   ["update", () => increment()],
   ["history", () => cluster.history(PATH)],
-])("a repeated %s opens no connection", async (_, call) => {
+])("a repeated %s opens no connection", { tags: "extended" }, async (_, call) => {
   await expect.poll(() => countConnections(call), { timeout: 50_000 }).toBe(0);
 });
 
-test("parallel calls stay below a server's limit of 125 connections", async () => {
+test("parallel calls stay below a server's limit of 125 connections", { tags: "extended" }, async () => {
   const peak = await countConnections(() =>
     Promise.all(Array.from({ length: 200 }, () => cluster.read(PATH, "other"))),
   );
@@ -75,7 +75,7 @@ test("does not use its own last version after another program has changed or del
   await other.close();
 });
 
-test("waits again for a server that has returned", async () => {
+test("waits again for a server that has returned", { tags: "extended" }, async () => {
   await increment();
   await rig.stop(3, "SIGKILL");
   for (let at = 0; at < 2; at++) expect((await increment()).servers).toHaveLength(2);

@@ -254,7 +254,9 @@ function sentBytes(reports: readonly UploaderReport[]): number {
   return reports.reduce((sum, report) => (report.type === "finished" ? sum + report.bytes : sum), 0);
 }
 
-test("committing a one-byte append to a large mounted file downloads one block and uploads little data", async () => {
+test("committing a one-byte append to a large mounted file downloads one block and uploads little data", {
+  tags: "extended",
+}, async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", LARGE_BYTES, Buffer.from("x"));
@@ -296,7 +298,9 @@ test("after a mount commits written, truncated, extended and renamed files, the 
   await waitForTreeOnAllServers(expectedTree);
 });
 
-test("a mount commit keeps its local changes when another client has deployed a newer version, and --redo reapplies them", async () => {
+test("a mount commit keeps its local changes when another client has deployed a newer version, and --redo reapplies them", {
+  tags: "extended",
+}, async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
@@ -322,7 +326,9 @@ test("a mount commit keeps its local changes when another client has deployed a 
   await waitForTreeOnAllServers(mounted.expectedTree);
 });
 
-test("merges concurrent commits from two mounts that changed different files", async () => {
+test("merges concurrent commits from two mounts that changed different files", {
+  tags: "extended",
+}, async () => {
   await upload();
   const [one, other] = [await mount(), await mount()];
   write(one, "/large", 5, Buffer.from("changed"));
@@ -347,7 +353,9 @@ test("a mount commit reports a conflict and uploads nothing when another upload 
   await waitForTreeOnAllServers(theirs);
 });
 
-test("a mount commit uploads nothing when a file was rewritten with identical content", async () => {
+test("a mount commit uploads nothing when a file was rewritten with identical content", {
+  tags: "extended",
+}, async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/guides/small", 0, Buffer.from("small"));
@@ -392,7 +400,9 @@ async function copyOut(from: MountFileSystem, ino: number, to: string): Promise<
   }
 }
 
-test("`get` returns exactly the mounted tree after its changes are committed", async () => {
+test("`get` returns exactly the mounted tree after its changes are committed", {
+  tags: "extended",
+}, async () => {
   await upload();
   const open = async (): Promise<VersionReader> => {
     const opened = await openVersion(PATH, firstServer(), NO_TRUST);

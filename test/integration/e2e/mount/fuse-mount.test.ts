@@ -153,7 +153,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     await until("the mount is no longer listed", async () => (await mounts.listed()).length === 0);
   });
 
-  test("`mount commit` uploads the changes left by a killed mount process without mounting again", async () => {
+  test("`mount commit` uploads the changes left by a killed mount process without mounting again", {
+    tags: "extended",
+  }, async () => {
     await upload();
     await mounts.mount("left", "--write");
     writeFileSync(at("left", "/two"), "late\n");
@@ -164,7 +166,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("commit", "left")).status).toBe(SYSEXIT.noInput);
   });
 
-  test("rejects a second commit and blocks writers while a commit is in progress", async () => {
+  test("rejects a second commit and blocks writers while a commit is in progress", {
+    tags: "extended",
+  }, async () => {
     await upload();
     await mounts.mount("held", "--write");
     writeFileSync(at("held", "/one"), "first\n");
@@ -181,7 +185,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     await until("the server has both changes", () => readFileSync(served(1, "/two"), "utf8") === "second\n");
   });
 
-  test("--follow shows a new version to files opened after its upload", async () => {
+  test("--follow shows a new version to files opened after its upload", { tags: "extended" }, async () => {
     await upload();
     await mounts.mount("follow", "--follow");
     expect(readFileSync(at("follow", "/one"), "utf8")).toBe("1\n");
@@ -214,7 +218,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("end", "follow")).status).toBe(0);
   });
 
-  test("--follow logs a warning when its path is deleted, and follows the next deployment", async () => {
+  test("--follow logs a warning when its path is deleted, and follows the next deployment", {
+    tags: "extended",
+  }, async () => {
     await upload();
     await mounts.mount("deleted", "--follow");
     const log = `/proc/${await mounts.pidOf("deleted")}/fd/2`;
@@ -228,7 +234,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("end", "deleted")).status).toBe(0);
   });
 
-  test("a mount keeps its changes and accepts writes again when all servers die in the middle of a commit", async () => {
+  test("a mount keeps its changes and accepts writes again when all servers die in the middle of a commit", {
+    tags: "extended",
+  }, async () => {
     await upload();
     await mounts.mount("unsettled", "--write");
     writeFileSync(at("unsettled", "/one"), "first\n");
@@ -246,7 +254,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(readFileSync(served(1, "/one"), "utf8")).toBe("first\n");
   });
 
-  test("refuses to commit changes that exceed the maximum image size, and explains why", async () => {
+  test("refuses to commit changes that exceed the maximum image size, and explains why", {
+    tags: "extended",
+  }, async () => {
     await upload();
     await mounts.mount("huge", "--write");
     expect(() => truncateSync(at("huge", "/one"), 2 ** 45)).toThrow("EFBIG");
@@ -258,7 +268,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect((await mounts.control("end", "huge")).status).toBe(0);
   });
 
-  test("treats a symlink and its target as the same mount point", async () => {
+  test("treats a symlink and its target as the same mount point", { tags: "extended" }, async () => {
     await upload();
     symlinkSync("behind-link", at("link"));
     await mounts.mount("link");
@@ -269,7 +279,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(readdirSync(at("link"))).toEqual([]);
   });
 
-  test("rejects a mount point that cannot be created", async () => {
+  test("rejects a mount point that cannot be created", { tags: "extended" }, async () => {
     await upload();
     const refused = await rig.client([
       "mount",
@@ -282,7 +292,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(refused.stderr).toContain('"/proc/ciruela/inner" cannot be used (ENOENT)');
   });
 
-  test("mount end succeeds while a process still has a file open", async () => {
+  test("mount end succeeds while a process still has a file open", { tags: "extended" }, async () => {
     await upload();
     await mounts.mount("open", "--write");
     const file = openSync(at("open", "/two"), "r");
@@ -293,7 +303,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     closeSync(file);
   });
 
-  test("mount commit and mount end wait for the upload that an earlier unmount started", async () => {
+  test("mount commit and mount end wait for the upload that an earlier unmount started", {
+    tags: "extended",
+  }, async () => {
     await upload();
     for (const verb of ["commit", "end"]) {
       await mounts.mount("late", "--write");
@@ -323,7 +335,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     }
   });
 
-  test("mount commit waits for the upload when it races with an unmount", async () => {
+  test("mount commit waits for the upload when it races with an unmount", { tags: "extended" }, async () => {
     await upload();
     for (let round = 0; round < 5; round++) {
       await mounts.mount("raced", "--write");
@@ -362,7 +374,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     }
   });
 
-  test("mount end cleans up a mount whose processes were all killed", async () => {
+  test("mount end cleans up a mount whose processes were all killed", { tags: "extended" }, async () => {
     await upload();
     await mounts.mount("dead");
     const pid = await mounts.pidOf("dead");
@@ -381,7 +393,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(readdirSync(at("dead"))).toEqual([]);
   });
 
-  test("`mount end` rejects a relative path when the working directory has been deleted", async () => {
+  test("`mount end` rejects a relative path when the working directory has been deleted", {
+    tags: "extended",
+  }, async () => {
     const directory = at("removed");
     mkdirSync(directory);
     const line = rig.commandLine(["mount", "end", "site"]);
@@ -394,7 +408,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(stderr).toContain("absolute path");
   });
 
-  test("`mount` mentions XDG_STATE_HOME in its error when it cannot create the directory for local changes", async () => {
+  test("`mount` mentions XDG_STATE_HOME in its error when it cannot create the directory for local changes", {
+    tags: "extended",
+  }, async () => {
     const args = ["mount", "-d", "/site/current", at("stateless"), rig.addressOf(1)];
     const refused = await rig.client(args, { XDG_STATE_HOME: rig.keyFile });
     expect(refused.status, refused.stderr).toBe(SYSEXIT.local);

@@ -95,7 +95,9 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => !existsSync(served("/b/c", 2)));
   });
 
-  test("a mount can commit further changes after an interrupted commit whose upload had already reached the servers", async () => {
+  test("a mount can commit further changes after an interrupted commit whose upload had already reached the servers", {
+    tags: "extended",
+  }, async () => {
     await upload({ "rates.json": "1\n", other: "1\n" });
     await mounts.mount(mountName, "--write");
     writeFileSync(at("/rates.json"), "2\n");
@@ -119,7 +121,9 @@ describe.runIf(canMount)("writable mount", () => {
     await runMountCommand("end");
   });
 
-  test("returns ENOSPC to writers when the local disk is full, but can still commit", async () => {
+  test("returns ENOSPC to writers when the local disk is full, but can still commit", {
+    tags: "extended",
+  }, async () => {
     await upload({ "rates.json": "1\n" });
     const disk = rig.path("small-disk");
     mkdirSync(disk);
@@ -148,7 +152,9 @@ describe.runIf(canMount)("writable mount", () => {
     }
   });
 
-  test("after `mount commit --redo`, a file that was rewritten locally with identical content shows another client's newer content", async () => {
+  test("after `mount commit --redo`, a file that was rewritten locally with identical content shows another client's newer content", {
+    tags: "extended",
+  }, async () => {
     await upload({ "rates.json": '{"EUR": 1.08}\n', log: "1\n" });
     await mounts.mount(mountName, "--write");
     writeFileSync(at("/rates.json"), textOf(at("/rates.json")));
@@ -178,7 +184,9 @@ describe.runIf(canMount)("writable mount", () => {
     await runMountCommand("end");
   });
 
-  test("a mount shows the servers' modification times, and keeps those of locally changed files after a remount", async () => {
+  test("a mount shows the servers' modification times, and keeps those of locally changed files after a remount", {
+    tags: "extended",
+  }, async () => {
     await upload({ old: "1\n", new: "1\n" });
     const file = rig.path("newer");
     writeFileSync(file, "2\n");
@@ -199,7 +207,9 @@ describe.runIf(canMount)("writable mount", () => {
     await runMountCommand("end");
   });
 
-  test("a file with mode 0600 keeps that mode in the mount, and `mount commit` warns that it becomes readable on the servers", async () => {
+  test("a file with mode 0600 keeps that mode in the mount, and `mount commit` warns that it becomes readable on the servers", {
+    tags: "extended",
+  }, async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write", "--allow-other");
     writeFileSync(at("/id"), "secret\n", { mode: 0o600 });
@@ -212,7 +222,9 @@ describe.runIf(canMount)("writable mount", () => {
     await runMountCommand("end");
   });
 
-  test("shares content between hard links until the commit, which stores them as separate files", async () => {
+  test("shares content between hard links until the commit, which stores them as separate files", {
+    tags: "extended",
+  }, async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write");
     linkSync(at("/a"), at("/b"));
@@ -256,7 +268,9 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => textOf(served("/a")) === "half a text");
   });
 
-  test("a directory can be mounted again while the servers are down, with its uncommitted changes and previously committed files", async () => {
+  test("a directory can be mounted again while the servers are down, with its uncommitted changes and previously committed files", {
+    tags: "extended",
+  }, async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write");
     const large = Buffer.alloc(1_000_000, "large");
@@ -274,7 +288,9 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => textOf(served("/a")) === "draft\n");
   });
 
-  test("a mount fails over to another server when the server on its command line dies after a commit", async () => {
+  test("a mount fails over to another server when the server on its command line dies after a commit", {
+    tags: "extended",
+  }, async () => {
     await upload({ a: "1\n", b: "2\n" });
     const args = rig.signed(
       "mount",
@@ -300,7 +316,9 @@ describe.runIf(canMount)("writable mount", () => {
     await runMountCommand("end");
   });
 
-  test("mount end reapplies the changes on top of another upload when the mount was started with --redo", async () => {
+  test("mount end reapplies the changes on top of another upload when the mount was started with --redo", {
+    tags: "extended",
+  }, async () => {
     await upload({ a: "1\n", b: "2\n" });
     await mounts.mount(mountName, "--write", "--redo");
     writeFileSync(at("/a"), "mine\n");
@@ -310,7 +328,9 @@ describe.runIf(canMount)("writable mount", () => {
     expect(textOf(served("/b"))).toBe("theirs\n");
   });
 
-  test("two concurrent mount end commands both wait until the changes are uploaded", async () => {
+  test("two concurrent mount end commands both wait until the changes are uploaded", {
+    tags: "extended",
+  }, async () => {
     await upload({ a: "1\n" });
     await mounts.mount(mountName, "--write");
     writeFileSync(at("/a"), "2\n");

@@ -1,5 +1,7 @@
 /**
  * Tests `openVersion`, through which a mount reads blocks, while the real servers receive uploads, stop and restart.
+ *
+ * @module-tag extended
  */
 import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";

@@ -79,7 +79,9 @@ test.concurrent("a message reaches history, status and hooks as text", async () 
     expect(readFileSync(rig.path(`hook${server}.noted`), "utf8")).toBe(`${message}|OPS-12`);
 });
 
-test.concurrent("a project records its Git commit, and -d overrides its destination", async () => {
+test.concurrent("a project records its Git commit, and -d overrides its destination", {
+  tags: "extended",
+}, async () => {
   const project = writeFileTree(rig.path("project"), {
     "build/page": "git",
     "ciruela.yaml": `targets:\n  web:\n    hosts: [${rig.addressOf(1)}]\n    source: build\n    destination: /site/unused\n`,
@@ -103,7 +105,7 @@ test.concurrent("a project records its Git commit, and -d overrides its destinat
   expect(pageOn(1, "/site/unused")).toBeNull();
 });
 
-test.concurrent("a preview expires on every server", async () => {
+test.concurrent("a preview expires on every server", { tags: "extended" }, async () => {
   let attempts = 0;
   const deploy = (seconds: number) =>
     sync("/site/preview", `preview${++attempts}`, "--expires", `${seconds}s`);
@@ -161,7 +163,9 @@ test.concurrent("dry runs show what would happen, and change nothing", async () 
   expect((await run("history", "-d", "/prod/dry", "--all")).stderr).toContain("the log has no entry");
 });
 
-test.concurrent("`doctor` fails a target that does not name the directory's environment", async () => {
+test.concurrent("`doctor` fails a target that does not name the directory's environment", {
+  tags: "extended",
+}, async () => {
   const project = writeFileTree(rig.path("unnamed"), {
     "ciruela.yaml": `targets:\n  web:\n    hosts: [${rig.addressOf(1)}]\n    destination: /prod/unnamed\n`,
   });
@@ -170,12 +174,16 @@ test.concurrent("`doctor` fails a target that does not name the directory's envi
   expect(ended.stdout).toMatch(/FAIL +target +\/prod requires the environment production on .* names none/);
 });
 
-test.concurrent("a rejection prints the approver's command on a line of its own", async () => {
+test.concurrent("a rejection prints the approver's command on a line of its own", {
+  tags: "extended",
+}, async () => {
   const { stderr } = await sync("/prod/plain", "plain", "--environment", "production");
   expect(stderr).toMatch(/^ +ciruela --port \d+ approve -d \/prod\/plain --version [0-9a-f]{64} /m);
 });
 
-test.concurrent("metadata keys that would share a variable of a hook are refused", async () => {
+test.concurrent("metadata keys that would share a variable of a hook are refused", {
+  tags: "extended",
+}, async () => {
   const { status, stderr } = await sync("/site/keys", "keys", "--meta", "a.b=1", "--meta", "A-b=2");
   expect([status, stderr]).toEqual([2, expect.stringContaining("CIRUELA_META_A_B")]);
 });
@@ -198,7 +206,9 @@ test.concurrent("a key that cannot replace a path cannot delete it or let it exp
   expect(pagesOf("/packages/v1")).toEqual(["package", "package", "package"]);
 });
 
-test.concurrent("a promotion needs the environment and a second key, and a rollback needs no new approval", async () => {
+test.concurrent("a promotion needs the environment and a second key, and a rollback needs no new approval", {
+  tags: "extended",
+}, async () => {
   const promote = (...more: string[]) =>
     run("promote", "--from", "/site/staging", "--to", "/prod/current", "--confirm", "all", "--json", ...more);
   const reasonOf = async (...more: string[]) =>
@@ -295,7 +305,9 @@ test.concurrent("approvers and users see one ID for a build with retained files"
   expect(await concise("rollback", "--dry-run")).toContain(`from ${id} to ${later}`);
 });
 
-test.concurrent("a version whose message and metadata are at their limits can be promoted", async () => {
+test.concurrent("a version whose message and metadata are at their limits can be promoted", {
+  tags: "extended",
+}, async () => {
   const meta = Array.from({ length: 32 }, (_, at) => `--meta=k${at + 10}=v`);
   const message = "x".repeat(4_096 - 32 * 4);
   await succeed(sync("/site/full", "full", "--message", message, ...meta));
@@ -309,6 +321,7 @@ test.concurrent("a version whose message and metadata are at their limits can be
 
 test.concurrent.each(["/site/whole", "/deep/a/b"])(
   "`delete --if-exists` fails for a file inside %s",
+  { tags: "extended" },
   async (path) => {
     await succeed(sync(path, `inside-${path.length}`));
     expect(await run("delete", "-d", `${path}/page`, "--if-exists")).toMatchObject({
@@ -319,7 +332,9 @@ test.concurrent.each(["/site/whole", "/deep/a/b"])(
   },
 );
 
-test.concurrent("`rollback --dry-run` mentions approvals only for a version that may need one", async () => {
+test.concurrent("`rollback --dry-run` mentions approvals only for a version that may need one", {
+  tags: "extended",
+}, async () => {
   const deploy = (text: string) =>
     sync("/prod/back", text, "-i", bob.file, "--environment", "production", "--json");
   for (const text of ["earlier", "later"]) await succeed(deploy(text));
@@ -360,7 +375,9 @@ test("the library has every command", async () => {
   vi.unstubAllEnvs();
 });
 
-test("a deletion reaches a server that was down, and a rollback restores the path", async () => {
+test("a deletion reaches a server that was down, and a rollback restores the path", {
+  tags: "extended",
+}, async () => {
   await succeed(sync("/site/old", "old"));
   await rig.stop(3);
   const deleted = await succeed(run("delete", "-d", "/site/old", "--message", "Moved"));
@@ -376,7 +393,9 @@ test("a deletion reaches a server that was down, and a rollback restores the pat
   expect((await logOf("/site/old")).map(({ action }) => action)).toEqual(["rollback", "delete", "deploy"]);
 });
 
-test("a conditional deployment on a deleted version is rejected without retries", async () => {
+test("a conditional deployment on a deleted version is rejected without retries", {
+  tags: "extended",
+}, async () => {
   const { image } = parseJsonResult(await succeed(sync("/site/gone", "gone", "--json")));
   await succeed(run("delete", "-d", "/site/gone"));
   const { status, stderr } = await sync(`/site/gone:${String(image)}`, "late", "-t", "50s");
@@ -387,7 +406,9 @@ test("a conditional deployment on a deleted version is rejected without retries"
   expect(refusals.length).toBeLessThanOrEqual(1);
 });
 
-test("`status` and `doctor` name the server that has refused a deletion, and blame no other", async () => {
+test("`status` and `doctor` name the server that has refused a deletion, and blame no other", {
+  tags: "extended",
+}, async () => {
   await succeed(sync("/site/revoked", "revoked"));
   await rig.stop(3);
   await succeed(rig.client(["delete", "-i", bob.file, "-d", "/site/revoked", rig.addressOf(1)]));
@@ -403,7 +424,7 @@ test("`status` and `doctor` name the server that has refused a deletion, and bla
   expect(pagesOf("/site/revoked")).toEqual([null, null, null]);
 });
 
-test("`rollback` restores a deleted path that one server still serves", async () => {
+test("`rollback` restores a deleted path that one server still serves", { tags: "extended" }, async () => {
   for (const text of ["older", "newer"]) await succeed(sync("/site/split", text));
   await rig.stop(3);
   await succeed(rig.client(["delete", "-i", bob.file, "-d", "/site/split", rig.addressOf(1)]));

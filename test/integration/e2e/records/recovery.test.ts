@@ -1,4 +1,8 @@
-/** Tests what the commands print about expiries, retries and cancellations, on two real servers. Each test has its own path. */
+/**
+ * Tests what the commands print about expiries, retries and cancellations, on two real servers. Each test has its own path.
+ *
+ * @module-tag extended
+ */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";

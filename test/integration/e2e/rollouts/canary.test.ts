@@ -62,7 +62,9 @@ beforeEach(async () => {
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
 });
 
-test("other servers wait until the canary's hook succeeds, and then install the version even if the client was killed", async () => {
+test("other servers wait until the canary's hook succeeds, and then install the version even if the client was killed", {
+  tags: "extended",
+}, async () => {
   writeFileSync(rig.path("hold"), "");
   const client = rig.spawnClient(rig.signed("sync", ...syncArgs({ page: "new" }, "--canary", "1,all")));
   const ended = collectOutput(client);
@@ -75,7 +77,9 @@ test("other servers wait until the canary's hook succeeds, and then install the 
   await until("all servers have the version", () => SERVERS.every((server) => pageOn(server) === "new"));
 });
 
-test("put-file waits for a running rollout, instead of deploying the canary version everywhere", async () => {
+test("put-file waits for a running rollout, instead of deploying the canary version everywhere", {
+  tags: "extended",
+}, async () => {
   writeFileSync(rig.path("hold"), "");
   const rollout = rig.sync(...syncArgs({ page: "unverified" }, "--canary", "1,all"));
   await until("the first server has the version", () => pageOn(1) === "unverified");
@@ -125,7 +129,9 @@ test("rejects the pre-signed rollback once the rollout has completed", async () 
   expect(history.stdout.split("\n")[0]).toMatch(/ present .* on 4 of 4 servers$/);
 });
 
-test("installs a version on no server when the canary's check hook rejects it", async () => {
+test("installs a version on no server when the canary's check hook rejects it", {
+  tags: "extended",
+}, async () => {
   const ended = await rig.sync(...syncArgs({ page: "new", broken: "x" }, "--canary", "1,all"));
   expect(ended.status, ended.stderr).toBe(3);
   expect(ended.stderr).toContain("line 3: unexpected }");
@@ -140,7 +146,9 @@ test("installs a version on no server when the canary's check hook rejects it", 
   );
 });
 
-test("exits with status 3 when the canary rejects the first version of a new path", async () => {
+test("exits with status 3 when the canary rejects the first version of a new path", {
+  tags: "extended",
+}, async () => {
   const source = writeFileTree(rig.path("first"), { page: "new", broken: "x" });
   const ended = await rig.sync("--replace", `${source}:/site/first`, "--canary", "1,all", rig.addressOf(1));
   expect(ended.status, ended.stderr).toBe(3);
@@ -208,7 +216,9 @@ test("`release stop` rolls back a rollout that has reached the canary, and `rele
   expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => "new"));
 });
 
-test("`sync --canary` uploads nothing when a server does not support canary rollouts, and names that server", async () => {
+test("`sync --canary` uploads nothing when a server does not support canary rollouts, and names that server", {
+  tags: "extended",
+}, async () => {
   await rig.stop(3);
   await rig.start(3, "--disable-feature", "canary");
   const ended = await rig.sync(...syncArgs({ page: "new" }, "--canary", "1,all"));

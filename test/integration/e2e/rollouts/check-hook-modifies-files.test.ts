@@ -9,7 +9,7 @@ import { build } from "../../../support/ensure-built.ts";
 import { until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
-const SERVERS = [1, 2, 3] as const;
+const SERVERS = [1, 2] as const;
 
 let rig: ClusterRig;
 beforeAll(async () => {

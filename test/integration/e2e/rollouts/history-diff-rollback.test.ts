@@ -85,7 +85,9 @@ test("rollback restores the previous version on every server, with newer modific
   expect(statSync(page(1)).mtimeMs).toBeGreaterThan(before);
 });
 
-test("`rollback --to` restores an older version after the servers restart, and does nothing when given the current version", async () => {
+test("`rollback --to` restores an older version after the servers restart, and does nothing when given the current version", {
+  tags: "extended",
+}, async () => {
   for (const server of SERVERS) await rig.stop(server);
   await Promise.all(SERVERS.map((server) => rig.start(server)));
   const [first = "", second = ""] = images;

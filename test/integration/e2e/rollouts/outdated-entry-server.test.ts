@@ -1,4 +1,8 @@
-/** Runs commands through a server that is out of date because its check hook rejected the latest version. */
+/**
+ * Runs commands through a server that is out of date because its check hook rejected the latest version.
+ *
+ * @module-tag extended
+ */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";

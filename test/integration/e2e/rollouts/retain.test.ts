@@ -103,7 +103,9 @@ test("a release is one entry in the history, one kept version and one run of the
   expect(await history()).toEqual(images.slice(1).toReversed());
 });
 
-test("a rollback keeps the assets in both directions, also to an older release and after a restart", async () => {
+test("a rollback keeps the assets in both directions, also to an older release and after a restart", {
+  tags: "extended",
+}, async () => {
   const { deploy, state, history, run } = site("rollback");
   const [a, b, c] = [await deploy("a"), await deploy("b"), await deploy("c")];
   expect(await run("rollback")).toMatchObject({ status: 0 });
@@ -120,7 +122,9 @@ test("a rollback keeps the assets in both directions, also to an older release a
   expect((await history()).slice(1)).toEqual([c, b]);
 });
 
-test("the next deployment after the period removes the old files, and a rollback brings back only its own", async () => {
+test("the next deployment after the period removes the old files, and a rollback brings back only its own", {
+  tags: "extended",
+}, async () => {
   const { deploy, state, words, run } = site("expiry");
   await deploy("a");
   const b = await deploy("b");
@@ -137,7 +141,9 @@ test("the next deployment after the period removes the old files, and a rollback
   expect(state()).toBe("b: b d");
 });
 
-test("a failed canary and a rejected version leave the old pages live, with the assets of both", async () => {
+test("a failed canary and a rejected version leave the old pages live, with the assets of both", {
+  tags: "extended",
+}, async () => {
   const { deploy, state, words, run, history } = site("failures");
   await deploy("first");
   await deploy("good");
@@ -175,7 +181,9 @@ test("a failed canary and a rejected version leave the old pages live, with the 
   expect(state()).toBe("first: first good page unhealthy");
 });
 
-test("no server switches while one is missing the assets, and a second run completes the work of a killed client", async () => {
+test("no server switches while one is missing the assets, and a second run completes the work of a killed client", {
+  tags: "extended",
+}, async () => {
   const { deploy, state, stateOn, words, history } = site("killed");
   const a = await deploy("a");
   writeFileSync(rig.path("hook3.hold.killed"), "");
@@ -195,7 +203,7 @@ test("no server switches while one is missing the assets, and a second run compl
   expect(await history()).toEqual([b, a]);
 });
 
-test("`release stop` during the first step keeps the current release", async () => {
+test("`release stop` during the first step keeps the current release", { tags: "extended" }, async () => {
   const { deploy, state, stateOn, words, run } = site("stopped");
   await deploy("a");
   await deploy("b");
@@ -213,7 +221,9 @@ test("`release stop` during the first step keeps the current release", async () 
   expect(state()).toBe("a: a b");
 });
 
-test("a rollback succeeds even if the `check` hook now rejects the current files", async () => {
+test("a rollback succeeds even if the `check` hook now rejects the current files", {
+  tags: "extended",
+}, async () => {
   const { deploy, state, run } = site("emergency");
   await deploy("a");
   await deploy("strict", "--drop-retained");
@@ -224,7 +234,9 @@ test("a rollback succeeds even if the `check` hook now rejects the current files
   expect(state()).toBe("a: a");
 });
 
-test("concurrent deployments keep each other's assets, unless a later one supersedes them", async () => {
+test("concurrent deployments keep each other's assets, unless a later one supersedes them", {
+  tags: "extended",
+}, async () => {
   const { deploy, state, words } = site("concurrent");
   await deploy("a");
   const builds = ["b", "c", "d"];
@@ -239,6 +251,7 @@ test("concurrent deployments keep each other's assets, unless a later one supers
 
 test.each([1, 3])(
   "server %d does not block the next build after its `check` hook has rejected the current one",
+  { tags: "extended" },
   async (server) => {
     const { deploy, stateOn, state, words } = site(`outdated${server}`);
     await deploy("a");
@@ -255,7 +268,9 @@ test.each([1, 3])(
   },
 );
 
-test("a name with new content is reported, and a sync without the option suggests it", async () => {
+test("a name with new content is reported, and a sync without the option suggests it", {
+  tags: "extended",
+}, async () => {
   const { words, path } = site("names");
   const hashed = (hash: string, text: string) => sourceOf("a", { [`assets/index-${hash}.js`]: text });
   await rig.client(words(hashed("Bx3k_a9Q", "one")));
@@ -276,7 +291,9 @@ test("a name with new content is reported, and a sync without the option suggest
   expect(existsSync(join(rig.rootOf(3), "names/.ciruela-retain"))).toBe(false);
 });
 
-test("the library retains files, and a change to one file is a release of its own", async () => {
+test("the library retains files, and a change to one file is a release of its own", {
+  tags: "extended",
+}, async () => {
   const { state, path, history } = site("library");
   for (const [name, value] of Object.entries(rig.environment())) vi.stubEnv(name, value);
   const library = createRequire(import.meta.url)("ciruela") as typeof api;
@@ -302,14 +319,20 @@ test("the library retains files, and a change to one file is a release of its ow
   vi.unstubAllEnvs();
 });
 
-test("a server that was down catches up with the retained files, and no file of a revoked key is retained", async () => {
-  const { deploy, state, words, path } = site("returning");
+test("a server that was down catches up with the retained files", {
+  tags: "extended",
+}, async () => {
+  const { deploy, state } = site("returning");
   await deploy("a");
   await rig.stop(3);
   await deploy("b");
   await deploy("c");
   await rig.start(3);
   await until("the server has caught up", () => state() === "c: a b c");
+});
+
+test("no file of a revoked key is retained", async () => {
+  const { state, words, path } = site("revoked");
   const forged = [
     "sync",
     "-i",

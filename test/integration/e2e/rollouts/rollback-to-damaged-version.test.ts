@@ -1,4 +1,8 @@
-/** A single real server rolls back to a retained version that another process has modified. */
+/**
+ * A single real server rolls back to a retained version that another process has modified.
+ *
+ * @module-tag extended
+ */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,5 +1,7 @@
 /**
  * Tests `history`, `diff`, `rollback` and `release` on a real server where the `after` hook fails for some versions.
+ *
+ * @module-tag extended
  */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -81,7 +81,9 @@ test("the first upload to a closed cluster prints the cluster's key fingerprint 
   for (const each of SERVERS) expect(readFileSync(join(rig.rootOf(each), "a/a.txt"), "utf8")).toBe("first");
 });
 
-test("every read and edit command succeeds with a key that has access to only one base directory", async () => {
+test("every read and edit command succeeds with a key that has access to only one base directory", {
+  tags: "extended",
+}, async () => {
   const text = async (...args: readonly [string, ...string[]]): Promise<string> => {
     const ended = await runAs(team, ...args);
     expect(ended, `${args.join(" ")}: ${ended.stderr}`).toMatchObject({ status: 0 });
@@ -112,17 +114,23 @@ test("every read and edit command succeeds with a key that has access to only on
   expect(await text("cat", "-d", "/site/a", "-f", "/d.txt")).toBe("fourth");
 });
 
-test.each(["all", "2"])("--confirm %s fails immediately when the key has no read access", async (count) => {
-  const upload = ["--json", "-t", "25s", "--replace", `${rig.path("source")}:/secret/${count}`] as const;
-  const ended = await runAs(team, "sync", "--confirm", count, ...upload);
-  expect([ended.status, parseJsonResult(ended)]).toMatchObject([3, { reason: "may_not_read" }]);
-  expect(JSON.stringify(parseJsonResult(ended))).toContain("--confirm needs read access");
-  expect(await runAs(team, "sync", "-i", reader.file, "--confirm", count, ...upload)).toMatchObject({
-    status: 0,
-  });
-});
+test.each(["all", "2"])(
+  "--confirm %s fails immediately when the key has no read access",
+  { tags: "extended" },
+  async (count) => {
+    const upload = ["--json", "-t", "25s", "--replace", `${rig.path("source")}:/secret/${count}`] as const;
+    const ended = await runAs(team, "sync", "--confirm", count, ...upload);
+    expect([ended.status, parseJsonResult(ended)]).toMatchObject([3, { reason: "may_not_read" }]);
+    expect(JSON.stringify(parseJsonResult(ended))).toContain("--confirm needs read access");
+    expect(await runAs(team, "sync", "-i", reader.file, "--confirm", count, ...upload)).toMatchObject({
+      status: 0,
+    });
+  },
+);
 
-test("`approve` without read access does not claim that the path has no live version", async () => {
+test("`approve` without read access does not claim that the path has no live version", {
+  tags: "extended",
+}, async () => {
   await runAs(team, "sync", "--replace", `${rig.path("source")}:/secret/a`);
   const { status, stderr } = await runAs(team, "approve", "-d", "/secret/a", "--version", "0".repeat(64));
   expect([status, stderr]).toEqual([77, expect.stringContaining("`approve` needs read access")]);
@@ -156,7 +164,9 @@ test("with enforce-download-keys, an upload key cannot read and a download key c
   expect((await runAs(reader, "status")).stdout).not.toMatch(/site|other/);
 });
 
-test("the client reports a server that denies it access as refused, not as unresponsive or unconfigured", async () => {
+test("the client reports a server that denies it access as refused, not as unresponsive or unconfigured", {
+  tags: "extended",
+}, async () => {
   const source = rig.path("source");
   const upload = await rig.sync("--replace", `${source}:/pay/a`, entry);
   expect(upload).toMatchObject({ status: 0 });
@@ -219,7 +229,9 @@ test("a closed server returns key_not_allowed and no other details to a client w
   expect(existsSync(join(rig.rootOf(1), "b"))).toBe(false);
 });
 
-test("prints the cause once in a terminal when the key is rejected, and that nothing was deployed", async () => {
+test("prints the cause once in a terminal when the key is rejected, and that nothing was deployed", {
+  tags: "extended",
+}, async () => {
   const source = rig.path("source");
   const commands = [["sync", "--replace", `${source}:/site/b`], ["rollback", "-d", "/site/a"], ["status"]];
   const screens = commands.map(async (args) => {
@@ -236,14 +248,16 @@ test("prints the cause once in a terminal when the key is rejected, and that not
   ]);
 });
 
-test("put-file ends with the outcome when the key is rejected", async () => {
+test("put-file ends with the outcome when the key is rejected", { tags: "extended" }, async () => {
   const args = ["-d", "/site/a", "-f", "/a.txt", "--source", rig.path("source/a.txt")];
   expect((await runAs(unknownKey, "put-file", ...args)).stderr).toMatch(
     /\nerror: nothing was deployed: a server is running, but accepts none of your keys\n$/,
   );
 });
 
-test("reports a missing key once in a terminal, and that nothing was deployed", async () => {
+test("reports a missing key once in a terminal, and that nothing was deployed", {
+  tags: "extended",
+}, async () => {
   const args = ["sync", "--replace", `${rig.path("source")}:/site/b`, entry];
   const { status, stdout } = await collectOutput(rig.spawnAtTerminal(args, { TERM: "xterm" }));
   expect(finalScreen(stdout)).toMatch(
@@ -254,6 +268,7 @@ test("reports a missing key once in a terminal, and that nothing was deployed", 
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
   "a mount can read from and upload to a closed cluster, even after the mount process was killed",
+  { tags: "extended" },
   async () => {
     const source = writeFileTree(rig.path("mounted-source"), { "a.txt": "first", "b.txt": "second" });
     expect(await rig.sync("--replace", `${source}:/site/mounted`, entry)).toMatchObject({ status: 0 });
@@ -278,6 +293,7 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
   "mount and watch report a revoked key, and mount discard still drops local changes",
+  { tags: "extended" },
   async () => {
     const mountPoint = rig.path("left");
     const watch = rig.spawnClient(["watch", "-i", revokedKey.file, "-d", "/site/a", entry]);
@@ -361,7 +377,9 @@ test("the client rejects a server whose cluster key differs from the one in know
   }
 });
 
-test("uploads succeed during a cluster key rotation, even if the client has not learnt the new key yet", async () => {
+test("uploads succeed during a cluster key rotation, even if the client has not learnt the new key yet", {
+  tags: "extended",
+}, async () => {
   const steps = [
     [TEST_CLUSTER_KEY, OTHER_CLUSTER_KEY],
     [OTHER_CLUSTER_KEY, TEST_CLUSTER_KEY],

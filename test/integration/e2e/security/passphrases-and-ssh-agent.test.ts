@@ -1,6 +1,8 @@
 /**
  * Authentication with keys that are protected by a passphrase or held by ssh-agent. The client must prompt once per
  * key, and only if the server requires authentication.
+ *
+ * @module-tag extended
  */
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -68,7 +70,7 @@ function createHomeWithLockedKey(): {
   };
 }
 
-test.each([["cat", "-f", "/file"], ["status"], ["audit"]])(
+test.concurrent.each([["cat", "-f", "/file"], ["status"], ["audit"]])(
   "%s prompts for the passphrase once and does not time out on a slow user",
   async (...args) => {
     const { environment, promptCount } = createHomeWithLockedKey();

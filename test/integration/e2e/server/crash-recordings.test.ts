@@ -73,7 +73,19 @@ function contentOf(file: string): string {
     .join("\n");
 }
 
-test("a crashed server writes a recording that reproduces the same crash on another machine", async () => {
+function expectNoSecrets(content: string): void {
+  expect(content).not.toContain(CONTENT.slice(0, 20));
+  for (const line of readFileSync(rig.keyFile, "utf8")
+    .split("\n")
+    .filter((each) => each !== ""))
+    expect(content).not.toContain(line);
+  expect(content).not.toContain(publicKeyOf(rig).toString("latin1"));
+  expect(content).not.toContain(publicKeyOf(rig).toString("hex"));
+}
+
+test("a crashed server writes a recording that reproduces the same crash on another machine", {
+  tags: "extended",
+}, async () => {
   const mutantServer = await buildMutantServer(rig.path("planted"), MUTANT);
   for (const each of [1, 2, 3]) rig.configure(each, [1, 2, 3]);
   await Promise.all([rig.start(1), rig.start(2)]);
@@ -117,16 +129,10 @@ test("a crashed server writes a recording that reproduces the same crash on anot
 
   const content = contentOf(elsewhere);
   expect(content).toContain("/site/to-");
-  expect(content).not.toContain(CONTENT.slice(0, 20));
-  for (const line of readFileSync(rig.keyFile, "utf8")
-    .split("\n")
-    .filter((each) => each !== ""))
-    expect(content).not.toContain(line);
-  expect(content).not.toContain(publicKeyOf(rig).toString("latin1"));
-  expect(content).not.toContain(publicKeyOf(rig).toString("hex"));
+  expectNoSecrets(content);
 });
 
-test("writes a recording on SIGUSR2 and keeps only the newest three", async () => {
+test("writes a recording on SIGUSR2 and keeps only the newest three", { tags: "extended" }, async () => {
   const before = existsSync(rig.path("server-1/db/recordings")) ? recordingsOf(1) : [];
   expect(before).toEqual([]);
   const written = (): number => rig.logOf(1).split('"event":"recorded"').length - 1;
@@ -143,7 +149,7 @@ test("writes a recording on SIGUSR2 and keeps only the newest three", async () =
   expect(replayed.stdout).toContain("The server did not crash.");
 });
 
-test("keeps running when the recordings directory cannot be written", async () => {
+test("keeps running when the recordings directory cannot be written", { tags: "extended" }, async () => {
   const directory = rig.path("server-2/db/recordings");
   writeFileSync(directory, "not a directory");
   process.kill(rig.pidOf(2), "SIGUSR2");
@@ -151,20 +157,22 @@ test("keeps running when the recordings directory cannot be written", async () =
   expect(await rig.page(2)).toMatchObject({ hostname: "n2" });
 });
 
-test("--record captures the whole run, and refuses to overwrite a file that is not a recording", async () => {
-  await rig.stop(2);
-  rig.configure(2, [2]);
+test("--record captures a run without secrets, and refuses to overwrite a file that is not a recording", async () => {
+  rig.configure(4, [4]);
   const file = rig.path("run");
-  await rig.start(2, "--record", file);
-  await rig.sync("--replace", `${createSource("three")}:/site/three`, rig.addressOf(2));
-  expect(await rig.stop(2)).toBe(0);
-  const replayed = await runSimulator("replay", file);
-  expect(replayed).toMatchObject({ status: 0 });
+  await rig.start(4, "--record", file);
+  await rig.sync("--replace", `${createSource("three")}:/site/three`, rig.addressOf(4));
+  expect(await rig.stop(4)).toBe(0);
   expect(contentOf(file)).toContain("/site/three");
+  expectNoSecrets(contentOf(file));
 
   const notes = rig.path("notes");
   writeFileSync(notes, "mine");
-  await rig.start(2, "--record", notes);
-  expect(rig.logOf(2)).toContain(`${notes} exists and is not a recording`);
+  await rig.start(4, "--record", notes);
+  await expect.poll(() => rig.logOf(4)).toContain(`${notes} exists and is not a recording`);
   expect(readFileSync(notes, "utf8")).toBe("mine");
+});
+
+test("the simulator replays the run that --record captured", { tags: "extended" }, async () => {
+  expect(await runSimulator("replay", rig.path("run"))).toMatchObject({ status: 0 });
 });

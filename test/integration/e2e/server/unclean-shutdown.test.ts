@@ -49,7 +49,9 @@ test("a server scrubs its images immediately at startup when the previous run le
   await rig.stop(1);
 });
 
-test("reports a problem when the clock is earlier than it was during the previous run", async () => {
+test("reports a problem when the clock is earlier than it was during the previous run", {
+  tags: "extended",
+}, async () => {
   const file = rig.path("offset");
   writeFileSync(file, String(3_600_000));
   await rig.start(1, "--override-clock", file);

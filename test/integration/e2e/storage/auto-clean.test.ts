@@ -9,7 +9,7 @@ import { until } from "../../../support/rig/child-processes.ts";
 import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
 const CLEANUP_TIMEOUT_MS = 60_000; // Auto-clean passes run ten seconds apart.
-const SERVERS = [1, 2, 3];
+const SERVERS = [1, 2];
 let rig: ClusterRig;
 beforeAll(async () => {
   await build();

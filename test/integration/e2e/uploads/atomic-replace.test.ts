@@ -131,7 +131,9 @@ const UPLOAD_OPTIONS = {
   json: false,
 };
 
-test("during repeated replaces, a reader never sees two versions through one open directory and never finds a file missing", async () => {
+test("during repeated replaces, a reader never sees two versions through one open directory and never finds a file missing", {
+  tags: "extended",
+}, async () => {
   const source = rig.path("versions");
   const write = (version: number) => {
     for (let file = 0; file < 50; file++) writeFileSync(`${source}/f${file}`, `version ${version}`);

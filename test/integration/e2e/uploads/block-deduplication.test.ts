@@ -1,5 +1,7 @@
 /**
  * Checks that servers do not download content that they already have, even if it has moved to another offset or file.
+ *
+ * @module-tag extended
  */
 import { linkSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

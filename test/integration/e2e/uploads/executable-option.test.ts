@@ -1,4 +1,8 @@
-/** Tests `sync --executable` together with the scan cache, which must keep describing the local files. */
+/**
+ * Tests `sync --executable` together with the scan cache, which must keep describing the local files.
+ *
+ * @module-tag extended
+ */
 import { existsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";

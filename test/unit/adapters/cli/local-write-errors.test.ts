@@ -64,7 +64,9 @@ test("the client exits with status 74 when stdout is unwritable, but with 0 when
   });
 });
 
-test("`edit`, `put-file` and `patch` name the temporary directory and suggest a fix when they cannot write to it", async () => {
+test("`edit`, `put-file` and `patch` name the temporary directory and suggest a fix when they cannot write to it", {
+  tags: "extended",
+}, async () => {
   const large = rig.path("source/large");
   const commands = [
     { status: 1, words: rig.signed("edit", ...directoryArgs, "-f", "/large", host) },

@@ -1,6 +1,8 @@
 /**
  * Tests that the client waits indefinitely for input from a pipe, and that a signal or a closed terminal ends the wait
  * without leaving temporary files.
+ *
+ * @module-tag extended
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import {

@@ -103,7 +103,9 @@ test("reads a passphrase from SSH_ASKPASS when there is no terminal, and gives u
   expect(withoutAskpass.stderr).toContain(`${file}: protected by a passphrase`);
 });
 
-test("Ctrl-C at a passphrase prompt exits without prompting for the next key", async () => {
+test("Ctrl-C at a passphrase prompt exits without prompting for the next key", {
+  tags: "extended",
+}, async () => {
   const keys = ["one", "another"].flatMap((name) => ["-i", writeEncryptedKey(name)]);
   const to = `${rig.path("source")}:/site/keys`;
   // Without a display, the client prompts at the terminal even if `SSH_ASKPASS_REQUIRE` is "prefer".
@@ -128,7 +130,9 @@ test("Ctrl-C at a passphrase prompt exits without prompting for the next key", a
   expect(output.match(/Enter passphrase/g)).toHaveLength(1);
 });
 
-test("`sync` decrypts a passphrase-protected key in CIRUELA_KEY, and does not sign with an RSA key in ssh-agent", async () => {
+test("`sync` decrypts a passphrase-protected key in CIRUELA_KEY, and does not sign with an RSA key in ssh-agent", {
+  tags: "extended",
+}, async () => {
   const text = readFileSync(writeEncryptedKey("for-variable"), "utf8");
   const decrypted = await sync([], {
     CIRUELA_KEY: text,
@@ -144,7 +148,9 @@ test("`sync` decrypts a passphrase-protected key in CIRUELA_KEY, and does not si
   expect(refused.stderr).toContain(`${rsa}: no such file`);
 });
 
-test("reads a key from a pipe only once, even in commands that need the key twice", async () => {
+test("reads a key from a pipe only once, even in commands that need the key twice", {
+  tags: "extended",
+}, async () => {
   const bash = (line: string) => collectOutput(spawn("bash", ["-c", line], { env: rig.environment() }));
   const key = rig.keyFile;
   const file = rig.path("source", "file");
@@ -168,7 +174,9 @@ test("reads a key from a pipe only once, even in commands that need the key twic
   expect(endless).toMatchObject({ status: 2, stderr: expect.stringContaining("larger than 1048576 bytes") });
 });
 
-test("reports a signing refusal by ssh-agent as a key error, not as a bug", async () => {
+test("reports a signing refusal by ssh-agent as a key error, not as a bug", {
+  tags: "extended",
+}, async () => {
   sshAdd("-D");
   sshAdd("-c", rig.keyFile); // -c needs a confirmation that never comes
   const refused = await sync([], { SSH_AUTH_SOCK: socket });
@@ -176,7 +184,9 @@ test("reports a signing refusal by ssh-agent as a key error, not as a bug", asyn
   expect(refused.stderr).toContain("error: ssh-agent did not sign");
 });
 
-test("the client skips a key with which ssh-agent refuses to sign, unless the user selected that key explicitly", async () => {
+test("the client skips a key with which ssh-agent refuses to sign, unless the user selected that key explicitly", {
+  tags: "extended",
+}, async () => {
   const other = rig.path("refusing");
   execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-C", "for git", "-f", other]);
   const [, fingerprint] = execFileSync("ssh-keygen", ["-l", "-f", other], { encoding: "utf8" }).split(" ");
