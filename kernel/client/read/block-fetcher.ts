@@ -358,10 +358,21 @@ function canShareBuffer({ length, buffer }: Uint8Array): boolean {
 
 /** Requeues a block that does not match the index, and stops using the server that sent it. */
 function handleCorruptBlock(state: ReaderState, slot: ReadSlot, conn: ConnId): void {
+  reportCorruptBlock(state, slot.block, conn);
   if (state.fetching !== null) retrySlot(state.fetching, slot);
   if (state.blockSources !== null) recordBlockRefusal(state, conn, slot, { of: "forged", isFinal: false });
   else if (conn === state.conn)
     abandonCurrentServer(state, "index_invalid", "the server sent a corrupt block");
+}
+
+/** Servers do not hash the blocks that they send, so they need this report to find bit rot before the next scrub. */
+function reportCorruptBlock(state: ReaderState, block: number, conn: ConnId): void {
+  const { found, config, links } = state;
+  const isInUse = state.pendingResult === null && (state.blockSources !== null || conn === state.conn);
+  if (found === null || !isInUse || !connSupports(links, conn, "many-blocks")) return;
+  const blocks = [block];
+  const request = { type: "GetBlocks", image: found.index.image, path: config.path, blocks } as const;
+  sendReaderRequest(state, { conn, what: block, blocks }, { ...request, wasCorrupt: true });
 }
 
 /** Completes the verification of a block. A valid block of a tree has also been written. */

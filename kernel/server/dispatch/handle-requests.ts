@@ -56,6 +56,7 @@ import { MAY_NOT_READ, type AuthProof } from "../../boundary/security-mode.ts";
 import { mayRead, mayUploadTo, hasFullAccess } from "../cluster/auth/read-authorisation.ts";
 import { announceEpoch } from "../state/replication/epoch-announcements.ts";
 import { peerAddressOf } from "../state/network-effects.ts";
+import { verifyReportedBlock } from "../maintenance/scrub/repairs.ts";
 
 type ServedRequest = Exclude<Request, { type: "Reset" }>;
 
@@ -116,6 +117,8 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
     case "GetRecipes":
     case "GetRecords":
     case "GetBaseDir": {
+      // The reporter disconnects at once, so its report must not wait for credit.
+      if (message.type === "GetBlocks" && message.wasCorrupt) verifyReportedBlock(node, message);
       const requesterKind = classifyRequester(node, conn);
       // Only servers may request deltas, because a short request and response can require reading megabytes.
       const feature =

@@ -47,7 +47,12 @@ import { admitOffers } from "../replication/anti-entropy/download-queue.ts";
 import { createAntiEntropyState } from "../state/replication/anti-entropy.ts";
 import { handleKeepListChange, handleRemovalResult } from "../maintenance/retention/retention.ts";
 import { createRetentionState, recordFailedSave } from "../state/maintenance/retention.ts";
-import { handleRecheckResult, handleScrubResult, runRepairs } from "../maintenance/scrub/repairs.ts";
+import {
+  handleRecheckResult,
+  handleScrubResult,
+  runRepairs,
+  handleReportedBlock,
+} from "../maintenance/scrub/repairs.ts";
 import { handlePresenceResult } from "../maintenance/scrub/presence-check.ts";
 import { trackVolumes } from "../maintenance/scrub/unmounted-volumes.ts";
 import { createPresenceState } from "../state/maintenance/presence.ts";
@@ -426,6 +431,8 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
       return handleRevertResult(node, waiting.path, result);
     case "scrub":
       return handleScrubResult(node, waiting.path, result);
+    case "reported_block":
+      return handleReportedBlock(node, waiting.path, waiting.image, result);
     case "find_deleted":
       handlePresenceResult(node, waiting, result);
       return runRepairs(node);

@@ -20,6 +20,8 @@ const FORBIDDEN = {
   /** Inviting a peer to download it. */
   offer: ["missing", "changing", "switching"],
   scrub: ["missing", "admitting", "changing", "switching"],
+  /** Checking a reader's report of corruption. */
+  verify: ["missing", "damaged", "admitting", "changing", "switching"],
   /** Counting it as stored, for example when it displaces an older path. */
   count: ["missing", "damaged"],
   /** Sending a receipt or a confirmation. */

@@ -14,7 +14,7 @@ import type { HooksState, HooksOperation } from "./releases/hooks.ts";
 import type { WatchersState } from "./releases/watchers.ts";
 import type { GossipState } from "../../gossip/state.ts";
 import type { HistoryState, HistoryOperation } from "./releases/history.ts";
-import type { Address, MonoMs, Now, VPath } from "../../core/model/ids.ts";
+import type { Address, ImageId, MonoMs, Now, VPath } from "../../core/model/ids.ts";
 import { type LogFieldsOf, type LogEvent, logLine } from "../../boundary/log-events.ts";
 import { registerOperation, type PendingOperations } from "../../boundary/pending-operations.ts";
 import type { LegacyPushTag, MembershipState, MembershipOperation } from "./cluster/membership.ts";
@@ -124,6 +124,7 @@ export type PendingOperation =
       readonly promised: PendingUpload;
     }
   | { readonly kind: "scrub"; readonly path: VPath }
+  | { readonly kind: "reported_block"; readonly path: VPath; readonly image: ImageId }
   | { readonly kind: "plan_over" };
 
 export function createRuntimeState(prng: Prng, now: Now): RuntimeState {

@@ -195,8 +195,11 @@ export const REQUESTS = messages({
   GetIndexAt: { path, sums, idOnly: marker },
   GetBaseDir: { path, part: inline(advisory(listingPart)) },
   GetBlock: { hash: blockHash, hint: nullable(blockHint) },
-  /** Requests several blocks of an image by their numbers in its index. Requires the `many-blocks` feature. */
-  GetBlocks: { ...PART_OF_IMAGE, blocks: blockNumbers },
+  /**
+   * Requests several blocks of an image by their numbers in its index. Requires the `many-blocks` feature. `wasCorrupt`
+   * reports that the first of them has arrived from this server with the wrong hash. Older releases ignore it.
+   */
+  GetBlocks: { ...PART_OF_IMAGE, blocks: blockNumbers, wasCorrupt: keyed("corrupt", marker) },
   /**
    * Requests weak checksums for up to `CHECKSUMS_PER_RESPONSE` blocks of one file, starting at `block`. Requires the
    * `moved-blocks` feature. The checksums are only hints: a matching block must still have the right hash.

@@ -8,6 +8,7 @@ import { getEntry, type PendingUpload, putPendingUpload } from "../../../reconci
 import { directoryAt, directoryFor } from "../../../boundary/config.ts";
 import type { ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
 import { fileRangesOf } from "../../../core/index/blocks/file-ranges.ts";
+import type { Request } from "../../../core/wire/messages/message-types.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { imageFor, copyStatusAt } from "../../state/copy-status.ts";
 import { reportIfMissing } from "./missing-paths.ts";
@@ -33,6 +34,8 @@ import { notifyAborted } from "../../replication/receipts/receipts.ts";
 import { type NodeState, requestDisk, logDiskFailure } from "../../state/node-state.ts";
 import { isDownloadIdle } from "../../../block-scheduling/download-state.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { cachedIndex } from "../../../core/index/cache.ts";
+import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 
 /** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
 const REPAIRS_MAX = 5;
@@ -58,6 +61,25 @@ function diskRequestOf(node: NodeState, task: ScrubTask): DiskRequest {
 export function handleScrubResult(node: NodeState, path: VPath, result: DiskResult): void {
   if (!result.ok && result.code !== "index_missing") logDiskFailure(node, "scrub", result, path);
   applyScrubResult(node, scrubResultOf(result));
+  runRepairs(node);
+}
+
+/** Verifies a block that a reader reports as corrupt. A false report changes nothing, and costs one block read at a time. */
+export function verifyReportedBlock(node: NodeState, report: Extract<Request, { type: "GetBlocks" }>): void {
+  const { path, image, blocks } = report;
+  if (node.scrub.isVerifyingReport || imageFor(node, path, "verify") !== image) return;
+  const [index, from = Infinity] = [cachedIndex(node.serving.indexes, image), blocks[0]];
+  if (index === null || from >= index.blockCount) return;
+  node.scrub.isVerifyingReport = true;
+  const request = diskRequestOf(node, { kind: "blocks", path, index, from, end: from + 1 });
+  requestDisk(node, { kind: "reported_block", path, image }, request);
+}
+
+export function handleReportedBlock(node: NodeState, path: VPath, image: ImageId, result: DiskResult): void {
+  node.scrub.isVerifyingReport = false;
+  const wrong = result.ok && result.value.kind === "scrubbed" ? result.value.wrong : null;
+  if (wrong === null || imageFor(node, path, "verify") !== image || isOnUnmountedVolume(node, path)) return;
+  markDamaged(node, path, { wrong });
   runRepairs(node);
 }
 

@@ -19,6 +19,7 @@ export type ScrubState = {
   readonly postponed: Map<VPath, ScrubCursor | null>;
   /** True while a scrub read is in flight. */
   isReadInFlight: boolean;
+  isVerifyingReport: boolean;
   /** When the next scrub pass over all images starts. */
   nextAt: MonoMs;
   /** Suspect images: those that are damaged, could not be read, or await a priority scrub. */
@@ -74,6 +75,7 @@ export function createScrubState(now: MonoMs, afterMs: number): ScrubState {
     current: null,
     postponed: new Map(),
     isReadInFlight: false,
+    isVerifyingReport: false,
     nextAt: (now + afterMs) as MonoMs,
     damaged: new Map(),
     unidentified: new Set(),
