@@ -20,14 +20,25 @@ export function findStalledDownloads(servers: readonly SurveyedServer[]): readon
     if (first === undefined || copies.some(({ hasSource }) => hasSource !== false)) return [];
     const { path, image } = first;
     const isLive = holdings.some((each) => each.path === path && each.state === "complete");
+    // A repair is the only holding of its path, whereas an update is listed beside the version that it replaces.
+    const isRepair = servers.some(
+      (server) =>
+        hasDamagedCopy(server, path) && server.holdings.find((each) => each.path === path)?.image === image,
+    );
     return {
       path,
       image,
       message: `no reachable server has all of ${shortId(image)} for ${printable(path)}`,
-      remedy: remedyFor(path, isLive),
+      remedy: isRepair ? REPAIR_REMEDY : remedyFor(path, isLive),
     };
   });
 }
+
+export function hasDamagedCopy({ problems }: SurveyedServer, path: VPath): boolean {
+  return problems.some(({ about }) => about === `damage of ${path}`);
+}
+
+const REPAIR_REMEDY = "to repair the damaged copy, start a server that has this version, or deploy it again";
 
 /** `release stop` needs a version to return to. Without `-d`, it would stop a deployment to the target's destination. */
 function remedyFor(path: VPath, hasLiveVersion: boolean): string {

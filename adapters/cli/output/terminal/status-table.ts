@@ -9,7 +9,7 @@ import {
   describeMissedRemovals,
   type MissedRemoval,
 } from "../../../client/report/notices/missed-removals.ts";
-import { findStalledDownloads } from "../notices/stalled-downloads.ts";
+import { findStalledDownloads, hasDamagedCopy } from "../notices/stalled-downloads.ts";
 import { printable, shortId } from "../../../client/report/text-formatting.ts";
 import {
   compareNames,
@@ -170,10 +170,12 @@ function statusOfPath(
     .toSorted((a, b) => b.signedMs - a.signedMs || compareNames(b.image, a.image));
   const images = versions.map(({ image }) => image);
   const rows = versions.map(({ image, group, signedMs }) => {
-    const live = group.filter(({ state }) => state === "complete");
+    const isLive = ({ state, server }: ImageReplica): boolean =>
+      state === "complete" && !hasDamagedCopy(server, path);
+    const live = group.filter(isLive);
     const pending = groupBy(
-      group.filter(({ state }) => state !== "complete"),
-      (copy) => describeDownload(copy, names),
+      group.filter((copy) => !isLive(copy)),
+      (copy) => (copy.state === "complete" ? "damaged" : describeDownload(copy, names)),
     );
     const listOf = (some: readonly ImageReplica[]): string => names.list(some.map(({ server }) => server));
     const source = sources?.get(signerKey({ path, image }));
