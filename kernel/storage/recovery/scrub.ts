@@ -11,7 +11,7 @@ import { nameOf } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { usingBase } from "../io/base-directory.ts";
 import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
-import { openDirectory, openFile, unlessMounted, using, usingPath } from "../io/syscalls.ts";
+import { openDirectory, openFile, unlessMounted, using, usingPath, stat } from "../io/syscalls.ts";
 import { digestRange, sameHash } from "../io/hash-blocks.ts";
 import { loadIndex } from "../database/index-file.ts";
 import { compareOutsideMounts } from "../io/mount-points.ts";
@@ -81,9 +81,13 @@ function* differenceOfBlocks(
     if (name === undefined) return `${file} has no name`;
     const digests = yield* unlessMounted(
       usingPath(tree, parts.slice(0, -1), (dir) =>
-        using(openFile(dir, name), (opened) => digestRange(opened, offset, length, blockBytes, hashName)),
+        using(openFile(dir, name), function* (opened) {
+          if ((yield* stat(opened)).size < offset + length) return "truncated" as const;
+          return yield* digestRange(opened, offset, length, blockBytes, hashName);
+        }),
       ),
     );
+    if (digests === "truncated") return `${file} is truncated`;
     if (digests === null) {
       expected += Math.ceil(length / blockBytes);
       continue;
