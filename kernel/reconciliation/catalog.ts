@@ -113,11 +113,6 @@ export function headOf(entry: Pick<CatalogEntry, "committed" | "pending">): Vers
   return entry.pending ?? entry.committed;
 }
 
-/** Returns the version that this server holds at a path: the committed one, unless its files are missing. */
-export function heldVersionAt(catalog: Catalog, path: VPath): Version | null {
-  return isMissingAt(catalog, path) ? null : getEntry(catalog, path).committed;
-}
-
 export function isMissingAt(catalog: Catalog, path: VPath): boolean {
   return sparseMetadataAt(catalog.sparse, path).isMissing;
 }

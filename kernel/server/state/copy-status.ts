@@ -3,7 +3,8 @@
  * no memory and is never stale. Modules ask `imageFor` instead of combining the catalog and the scrub state themselves.
  */
 import type { ImageId, VPath } from "../../core/model/ids.ts";
-import { getEntry, heldVersionAt } from "../../reconciliation/catalog.ts";
+import { getEntry, isMissingAt } from "../../reconciliation/catalog.ts";
+import type { Version } from "../../reconciliation/version.ts";
 import type { NodeState } from "./node-state.ts";
 import { hasPendingHook } from "./releases/hooks.ts";
 
@@ -15,6 +16,7 @@ type CopyStatus = Readonly<{ image: ImageId | null; health: CopyHealth; activity
 
 /** For each use of a copy, the health and activity values that forbid it. */
 const FORBIDDEN = {
+  hold: ["missing"],
   /** Reading for a requester, who verifies the data. */
   serve: ["switching"],
   /** Inviting a peer to download it. */
@@ -31,26 +33,31 @@ const FORBIDDEN = {
   /** Linking its files without reading them. */
   reuse: ["missing", "damaged", "verifying", "suspect"],
 } satisfies Record<string, (CopyHealth | CopyActivity)[]>;
+type CopyUse = keyof typeof FORBIDDEN;
 
 export function copyStatusAt(node: NodeState, path: VPath): CopyStatus {
   const { committed, pending, work } = getEntry(node.catalog, path);
   let activity: CopyActivity = node.admission.queues.has(path) ? "admitting" : "idle";
   if (work === "committing" || work === "unsure") activity = "switching";
   else if (pending !== null || work !== "none") activity = "changing";
-  return { image: committed?.image ?? null, health: healthAt(node, path), activity };
+  return { image: committed?.image ?? null, health: healthAt(node, path, committed), activity };
 }
 
-function healthAt({ catalog, scrub }: NodeState, path: VPath): CopyHealth {
-  const [held, suspect] = [heldVersionAt(catalog, path), scrub.damaged.get(path)];
-  if (held === null) return "missing";
+function healthAt({ catalog, scrub }: NodeState, path: VPath, held: Version | null): CopyHealth {
+  if (held === null || isMissingAt(catalog, path)) return "missing";
+  const suspect = scrub.damaged.get(path);
   if (suspect?.isDamaged === true) return "damaged";
   if (scrub.rechecks.some((each) => each.path === path && each.image === held.image)) return "verifying";
   return suspect === undefined ? "intact" : "suspect";
 }
 
 /** Returns the committed image at a path if the status of its copy permits this use, and otherwise null. */
-export function imageFor(node: NodeState, path: VPath, use: keyof typeof FORBIDDEN): ImageId | null {
+export function imageFor(node: NodeState, path: VPath, use: CopyUse): ImageId | null {
   const { image, health, activity } = copyStatusAt(node, path);
   if (image === null || FORBIDDEN[use].some((each) => each === health || each === activity)) return null;
   return use === "confirm" && hasPendingHook(node, path, image) ? null : image;
+}
+
+export function heldVersionAt(node: NodeState, path: VPath, use: CopyUse = "hold"): Version | null {
+  return imageFor(node, path, use) === null ? null : getEntry(node.catalog, path).committed;
 }

@@ -9,16 +9,10 @@
  * 0.6.12 accepts a replace regardless of its timestamp. Every push must therefore follow a fresh listing, and name the listed image as
  * `old_image`, or it could overwrite a newer upload.
  */
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import {
-  compareVersions,
-  type VersionRank,
-  type Version,
-  versionOf,
-} from "../../../reconciliation/version.ts";
+import { compareVersions, type VersionRank, versionOf } from "../../../reconciliation/version.ts";
 import { type Peer, peerAt } from "../../../gossip/peer-table.ts";
-import { type ConnId, type MonoMs, nameOf, parentOf, type VPath } from "../../../core/model/ids.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { type ConnId, type MonoMs, nameOf, parentOf } from "../../../core/model/ids.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { awaitsResponse } from "../../../rpc/connections.ts";
 import type { Request, Response } from "../../../core/wire/messages/message-types.ts";
@@ -84,7 +78,7 @@ function handleListingResponse(
   response: Response,
 ): void {
   const { path } = tracked;
-  const ours = settledVersion(node, path);
+  const ours = heldVersionAt(node, path, "offer");
   if (response.type !== "GetBaseDir" || ours === null) return;
   const state = response.listing.find(([name]) => name === nameOf(path))?.[1];
   const theirs = state === undefined ? null : versionOf(state);
@@ -109,14 +103,9 @@ function handleListingResponse(
  * since.
  */
 function mayBeBehind(node: NodeState, peer: Peer, { path, image, pushed }: LegacyDownload): boolean {
-  const ours = settledVersion(node, path);
+  const ours = heldVersionAt(node, path, "offer");
   if (ours === null || (pushed !== null && compareVersions(pushed, ours) >= 0)) return false;
   return ours.image !== image || peer.deleted.some((each) => each[0] === path && each[1] === image);
-}
-
-/** Returns the committed version, or null while a download, a repair or a removal is in progress at the path. */
-function settledVersion(node: NodeState, path: VPath): Version | null {
-  return imageFor(node, path, "offer") === null ? null : getEntry(node.catalog, path).committed;
 }
 
 function sendPushRequest(

@@ -34,8 +34,8 @@ import {
   stageSpaceMax,
 } from "../../../storage/staging/stage-size.ts";
 import { usageOf } from "./free-space-monitor.ts";
-import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import type { DiskResult, DiskValue } from "../../../storage/disk-results.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 type PreparedStage = Extract<DiskValue, { kind: "stage" }>;
 
@@ -211,7 +211,7 @@ export function reserveSpace(
   const content = { bytes: remainingBytes(index, stage) - copies.bytes, inodes: stage.newInodes ?? 0 };
   const need = sumOf(written, content, copies);
   const { available, urgentLimit, capacity } = availableSpaceIn(node, root);
-  const isRepair = heldVersionAt(node.catalog, path)?.image === pending.image;
+  const isRepair = heldVersionAt(node, path)?.image === pending.image;
   const isUrgent = isRepair || index.totalBytes < (stage.replacedBytes ?? 0);
   // A version that needs space only for directories may use the reserve, so that a full disk does not block it.
   const mayUseReserve = isUrgent || need.bytes === (stage.directoryBytes ?? 0);

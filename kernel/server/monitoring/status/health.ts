@@ -8,9 +8,9 @@ import type { NodeState } from "../../state/node-state.ts";
 import { directoryAt, directoryFor } from "../../../boundary/config.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
-import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { pathsServedElsewhere } from "../../maintenance/scrub/missing-paths.ts";
 import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 export type Health = {
   readonly ok: boolean;
@@ -56,7 +56,7 @@ export function caughtUpWith(node: NodeState, query: string): Health {
   }
   const health = caughtUp(node, scope);
   const isAbsent = (path: VPath): boolean =>
-    typeof directoryFor(node.config, path) !== "string" && heldVersionAt(node.catalog, path) === null;
+    typeof directoryFor(node.config, path) !== "string" && heldVersionAt(node, path) === null;
   return health.ok && scope.some(isAbsent)
     ? { ok: false, reason: "missing files: this server has no version of a requested path" }
     : health;

@@ -7,7 +7,6 @@ import type { VersionRole } from "../../../reconciliation/version-role.ts";
 import { hasAfterHookFailed } from "../../state/releases/hooks.ts";
 import { newerRejectedVersionAt } from "../outdated-paths.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import { settingsOf } from "../../../boundary/config.ts";
 import { keyOf, levelOf, parseImageId, parseVPath, type VPath } from "../../../core/model/ids.ts";
@@ -24,6 +23,7 @@ import type { VersionRank } from "../../../reconciliation/version.ts";
 import { pathRulesFieldOf, type PathRulesJson } from "../../records/log-endpoint.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { retainedAt, type RetainedVersion, unchangedSince } from "../../state/releases/history.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 export type HistoryPage = {
   readonly path: VPath;
@@ -79,7 +79,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   if (path === undefined || directory?.numLevels !== levelOf(path)) return null;
   const { committed } = getEntry(node.catalog, path);
   const refused = newerRejectedVersionAt(node, path);
-  const isOnDisk = committed !== null && !sparseMetadataAt(node.catalog.sparse, path).isMissing;
+  const isOnDisk = committed !== null && heldVersionAt(node, path) !== null;
   const ageOf = (time = node.runtime.startedAt): number => Math.max(0, Math.floor(node.now.mono - time));
   const log = logAt(node.records, path);
   const recordOf = (version: VersionRank): Pick<HistoryRow, "record" | "role"> => {

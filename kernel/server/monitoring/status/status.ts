@@ -6,14 +6,7 @@
  * `docs/reference/compatibility.md` lists the differences.
  */
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
-import {
-  type Catalog,
-  entriesOf,
-  getEntry,
-  headOf,
-  heldVersionAt,
-  advertisedHeadAt,
-} from "../../../reconciliation/catalog.ts";
+import { entriesOf, getEntry, headOf, advertisedHeadAt } from "../../../reconciliation/catalog.ts";
 import { awaitedServers, canaryOf, canaryStepOf } from "../../releases/canary/commit-gate.ts";
 import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
 import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
@@ -48,6 +41,7 @@ import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { confirmationPage } from "../../replication/serving/confirmation.ts";
 import { compareText, toBase64 } from "../../../core/base/text.ts";
 import type { Version } from "../../../reconciliation/version.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 export { keysAcceptedFromPeers } from "./diagnostics.ts";
 export { type Health, formatHealth, formatHealthSummary } from "./health.ts";
@@ -245,7 +239,7 @@ function downloadingPage(node: NodeState): Json {
 }
 
 function downloadToJson(node: NodeState, download: Download): Json {
-  const committed = heldVersionToJson(node.catalog, download.path);
+  const committed = heldVersionToJson(node, download.path);
   const fields = { ...progressOf(node, download), committed, has_source: download.sourceLostSince === null };
   return { ...fields, ...commitDelayFieldsOf(node, download) };
 }
@@ -257,7 +251,7 @@ function pathPage(node: NodeState, text: string): Json {
   const head = advertisedHeadAt(node.catalog, page.path);
   const running = [...node.downloads.running.values()].findLast(({ path }) => path === page.path);
   const download = running === undefined ? null : downloadToJson(node, running);
-  return { ...page, head: head && headToJson(node.catalog, page.path, head), download };
+  return { ...page, head: head && headToJson(node, page.path, head), download };
 }
 
 /**
@@ -286,15 +280,15 @@ function versionToJson({ image, timestamp, signatures }: Version): { readonly [n
   };
 }
 
-function heldVersionToJson(catalog: Catalog, path: VPath): Json {
-  const held = heldVersionAt(catalog, path);
+function heldVersionToJson(node: NodeState, path: VPath): Json {
+  const held = heldVersionAt(node, path);
   return held === null ? null : versionToJson(held);
 }
 
 /** A pending version may never be served, so its listing entry also has the version that is. */
-function headToJson(catalog: Catalog, path: VPath, head: Version): { readonly [name: string]: Json } {
-  const isPending = getEntry(catalog, path).pending !== null;
-  return { ...versionToJson(head), ...(isPending ? { committed: heldVersionToJson(catalog, path) } : {}) };
+function headToJson(node: NodeState, path: VPath, head: Version): { readonly [name: string]: Json } {
+  const isPending = getEntry(node.catalog, path).pending !== null;
+  return { ...versionToJson(head), ...(isPending ? { committed: heldVersionToJson(node, path) } : {}) };
 }
 
 function baseDirsPage(node: NodeState): Json {
@@ -367,7 +361,7 @@ function listDirPage(node: NodeState, text: string): Json | null {
   for (const [name] of entriesOf(node.catalog, path)) {
     const child = `${path}/${name}` as VPath;
     const head = advertisedHeadAt(node.catalog, child);
-    if (head !== null) page.push([name, headToJson(node.catalog, child, head)]);
+    if (head !== null) page.push([name, headToJson(node, child, head)]);
   }
   return Object.fromEntries(page);
 }
@@ -389,22 +383,22 @@ function newestPage(node: NodeState, paths: readonly VPath[]): Json {
       );
       const reservation = reserved > head.timestamp ? { reserved: rfc3339(reserved) } : {};
       const retention = getEntry(catalog, path).committed?.release && { retains: true };
-      return [[path, { ...headToJson(catalog, path, head), ...reservation, ...retention }]];
+      return [[path, { ...headToJson(node, path, head), ...reservation, ...retention }]];
     }),
   );
 }
 
 /** Counts the paths of each directory, and lists a few for each live image whose ID starts or ends like one of `ids`. */
-function inventoryPage({ catalog }: NodeState, ids: readonly string[]): Json {
+function inventoryPage(node: NodeState, ids: readonly string[]): Json {
   const ends = new Set(ids.flatMap((id) => [id.slice(0, 8), id.slice(-8)]));
   const page = new Map<string, { paths: number; live: { path: VPath; image: string }[] }>();
-  for (const [base, { entries }] of catalog.bases) {
+  for (const [base, { entries }] of node.catalog.bases) {
     const row = page.get(keyOf(base)) ?? { paths: 0, live: [] };
     page.set(keyOf(base), row);
     for (const name of entries.keys()) {
       const path = `${base}/${name}` as VPath;
-      if (advertisedHeadAt(catalog, path) !== null) row.paths += 1;
-      const image = heldVersionAt(catalog, path)?.image ?? "";
+      if (advertisedHeadAt(node.catalog, path) !== null) row.paths += 1;
+      const image = heldVersionAt(node, path)?.image ?? "";
       if (!ends.has(image.slice(0, 8)) && !ends.has(image.slice(-8))) continue;
       if (row.live.filter((each) => each.image === image).length < MATCHES_MAX)
         row.live.push({ path, image });

@@ -14,7 +14,7 @@
  * The version that an unfinished canary release would roll back to is exempt from all of these limits, even with
  * `keep-versions: 0`, because no other server may have it or be reachable.
  */
-import { getEntry, heldVersionAt, headOf } from "../../../reconciliation/catalog.ts";
+import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { roleAt } from "../../../reconciliation/logged-version.ts";
 import { isRollbackOf, type VersionRole } from "../../../reconciliation/version-role.ts";
 import { wasPermanent } from "../../records/removal-rules.ts";
@@ -47,6 +47,7 @@ import {
 } from "../../state/releases/history.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
 export function retainReplaced(node: NodeState, download: Download): void {
@@ -58,7 +59,7 @@ export function retainReplaced(node: NodeState, download: Download): void {
     scrubFirst(node.scrub, [path]); // its files may have been linked without being read
     dropRetainedVersions(node, path, isSameImage);
   }
-  const committed = heldVersionAt(node.catalog, path);
+  const committed = heldVersionAt(node, path);
   if (pending.release === undefined) node.history.switchedAt.delete(path);
   else if (committed?.image !== pending.image) node.history.switchedAt.set(path, node.now.mono);
   // The replaced tree may not hold the image that the catalog names, if an earlier commit failed after its atomic
@@ -131,7 +132,7 @@ export function retainDeleted(
   if (!outlivesRemoval(node, removal, { version, isTakenBack: false })) return false;
   const isForeign = result.ok && result.value.kind === "done" && result.value.foreign !== undefined;
   const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
-  if (isForeign || !isTreeKnown || heldVersionAt(node.catalog, path) === null) return false;
+  if (isForeign || !isTreeKnown || heldVersionAt(node, path) === null) return false;
   retain(node, path, { version, directory, stage, isTakenBack: false });
   return isRetainedStage(node.history, path, stage);
 }

@@ -4,7 +4,7 @@
  *   pending (persisted before the version becomes visible) -> hook runs -> result reported
  */
 import { assert } from "../../../core/base/assert.ts";
-import { getEntry, heldVersionAt } from "../../../reconciliation/catalog.ts";
+import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
@@ -14,11 +14,12 @@ import { isSameOrResigned, storeHookReport, persistHookState, cacheHookState } f
 import { type HookJob, hookReportOf } from "../../state/releases/hooks.ts";
 import { announceHookResults } from "./report-results.ts";
 import { updateHookProblem, describeHookOutcome } from "./report-failures.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 export const AFTER_HOOK_HANDLER: HookHandler<"after"> = {
   // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.
-  targetOf: ({ catalog }, job) =>
-    isSameOrResigned(heldVersionAt(catalog, job.path), job)
+  targetOf: (node, job) =>
+    isSameOrResigned(heldVersionAt(node, job.path), job)
       ? { image: job.image, old: job.old, stage: null }
       : null,
   onFinish: finishAfterHook,

@@ -18,7 +18,7 @@ import { directoryAt } from "../../../boundary/config.ts";
 import { utf8Length } from "../../../core/base/text.ts";
 import { type Address, compareVPath, type Digest, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
-import { advertisedHeadAt, heldVersionAt } from "../../../reconciliation/catalog.ts";
+import { advertisedHeadAt } from "../../../reconciliation/catalog.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
 import { addressesOfServers, isOwnPeerEntry } from "../../cluster/membership/roster.ts";
 import { awaitedServers, canaryOf } from "../../releases/canary/commit-gate.ts";
@@ -36,6 +36,7 @@ import { ownDigest } from "./digests.ts";
 import { isBaseOf } from "./download-queue.ts";
 import { isRevoked, requestPeerKeys } from "./revoked-versions.ts";
 import { requestPage } from "../../state/network-effects.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 /** Number of peers to compare with. In a larger cluster, the first to report stand for those with the same directories. */
 const COMPARED_PEERS_MAX = 8;
@@ -159,7 +160,7 @@ export function updateCatchUp(node: NodeState): void {
       const missing = missingVersionsIn(node, base, digest);
       if (missing?.some((each) => isUnsigned(catchUp, each))) requestPeerKeys(node, address, report);
       const blocking = missing?.filter(
-        (each) => heldVersionAt(node.catalog, each.path) === null || !isRevoked(node, report, each),
+        (each) => heldVersionAt(node, each.path) === null || !isRevoked(node, report, each),
       );
       for (const { path } of blocking ?? [{ path: base }]) awaited.add(path);
       if (blocking?.length !== 0 || incomplete.has(base)) continue;
@@ -198,7 +199,7 @@ function downloadingPaths(node: NodeState): readonly VPath[] {
   return [...node.downloads.running.values()].flatMap(({ path, pending }) => {
     const canary = canaryOf(node, path, pending);
     const isHeldBack = canary !== null && awaitedServers(node, canary).length > 0;
-    const isServed = isHeldBack && heldVersionAt(node.catalog, path) !== null;
+    const isServed = isHeldBack && heldVersionAt(node, path) !== null;
     return isServed || advertisedHeadAt(node.catalog, path) === null ? [] : [path];
   });
 }
@@ -245,7 +246,7 @@ function causeOf(node: NodeState, report: PeerReport, missing: MissingVersion): 
 
 function hasCommitted(node: NodeState, { path, version }: MissingVersion): boolean {
   if (removalCauseOf(node, path, version) !== null) return true; // There is nothing to wait for.
-  const committed = heldVersionAt(node.catalog, path);
+  const committed = heldVersionAt(node, path);
   return committed !== null && (committed.image === version.image || compareVersions(committed, version) > 0);
 }
 
@@ -257,7 +258,7 @@ export function catchUpObstacleOf(node: NodeState, needsAllPaths = true): string
   if (needsAllPaths && [...reports.values()].some(({ unmatched }) => unmatched.size > 0))
     return "other servers have versions that this server does not have yet";
   const isDeleted = (path: VPath): boolean => {
-    const held = heldVersionAt(node.catalog, path);
+    const held = heldVersionAt(node, path);
     return held !== null && removalCauseOf(node, path, held) === "path_deleted";
   };
   if (needsAllPaths && (node.records.reconciliation !== null || [...node.records.removable].some(isDeleted)))

@@ -24,8 +24,8 @@ import { findDownloadByStage } from "../../state/replication/downloads.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { recordsFieldOf } from "../../records/version-records.ts";
 import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
-import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { peerAddressOf, sendNotification } from "../../state/network-effects.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 /** Maximum number of images that one connection may subscribe to. */
 const SUBSCRIPTIONS_MAX = 64;
@@ -130,7 +130,7 @@ export function handleFollow(
   const { incoming } = node.downloads.subscriptions;
   const count = [...incoming.values()].filter((each) => each.has(conn)).length;
   if (count >= SUBSCRIPTIONS_MAX) return;
-  const isComplete = heldVersionAt(node.catalog, path)?.image === image;
+  const isComplete = heldVersionAt(node, path)?.image === image;
   if (isComplete) return sendHave(node, conn, number, image, { kind: "whole" });
   const subscribers = incoming.get(image) ?? new Map<ConnId, number>();
   subscribers.set(conn, number);

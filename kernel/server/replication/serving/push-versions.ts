@@ -17,7 +17,6 @@ import {
   WATCH_PEERS_MAX,
 } from "../../../core/wire/messages/watch-types.ts";
 import { lastSeenAtAddress, peersServing } from "../../../gossip/peer-table.ts";
-import { heldVersionAt } from "../../../reconciliation/catalog.ts";
 import { connSupports, proofOf } from "../../../rpc/connections.ts";
 import { mayRead } from "../../cluster/auth/read-authorisation.ts";
 import { addressesOfServers } from "../../cluster/membership/roster.ts";
@@ -27,6 +26,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import type { WatchSession } from "../../state/releases/watchers.ts";
 import type { Requester } from "../../state/replication/serving.ts";
 import { sendErrorResponse, sendResponse } from "./send-response.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 /** The first gossip round after this time sends a heartbeat. */
 const HEARTBEAT_MS = 1_500;
@@ -127,7 +127,7 @@ function flush(node: NodeState, conn: ConnId, session: WatchSession, added: read
     const directory = directories.get(key) ?? directoryReportOf(node, conn, path);
     directories.set(key, directory);
     const { report } = directory;
-    const held = report.kind === "served" ? heldVersionAt(node.catalog, path) : null;
+    const held = report.kind === "served" ? heldVersionAt(node, path) : null;
     // Each retry clears the problem for a moment, but not its log entry.
     const isStuck =
       report.kind === "served" &&

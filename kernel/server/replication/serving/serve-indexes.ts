@@ -2,7 +2,7 @@
  * Serves an image's index in one of three forms: the full text, a delta against an index that the requester has, or
  * only its ID.
  */
-import { getEntry, heldVersionAt, isMissingAt } from "../../../reconciliation/catalog.ts";
+import { getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
 import type { ConnId, ImageId } from "../../../core/model/ids.ts";
 import { noteFailedRead } from "../../maintenance/scrub/scrub-scheduler.ts";
 import { requestDisk, type NodeState } from "../../state/node-state.ts";
@@ -20,6 +20,7 @@ import type {
 } from "../../state/replication/serving.ts";
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 const FOOTER_BYTES = 65;
 
@@ -64,7 +65,7 @@ export function serveIndex(node: NodeState, requester: Requester, query: IndexQu
   // the image, and returning null would claim that the path is empty.
   if (isMissingAt(node.catalog, path) && getEntry(node.catalog, path).pending !== null)
     return sendErrorResponse(node, requester, "image not on the disk");
-  const committed = heldVersionAt(node.catalog, path);
+  const committed = heldVersionAt(node, path);
   if (committed !== null)
     return readIndex(node, { kind: "serve_index", requester, image: committed.image, query }, false);
   const hosts = hostListFor(node, requester.conn, path, { withAddresses: false });

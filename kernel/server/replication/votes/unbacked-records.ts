@@ -8,7 +8,7 @@ import { sample } from "../../../core/base/prng.ts";
 import { keyOf, type VPath } from "../../../core/model/ids.ts";
 import type { VersionId, VoteRecord } from "../../../core/model/votes.ts";
 import { type PathVersion, STATUS_VERSIONS_MAX } from "../../../core/wire/messages/vote-types.ts";
-import { getEntry, headOf, heldVersionAt } from "../../../reconciliation/catalog.ts";
+import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -17,6 +17,7 @@ import { deleteRecord, type LoadedVotes, updateVoterState } from "./persistence.
 import { isMajority, type PollSummary } from "./poll-summary.ts";
 import { isAmong } from "./lineage.ts";
 import { isActiveVoter } from "./register.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
 
 /** A record is kept for this long after its last reservation, whose client may still request the outcome. */
 const RECORD_AGE_MS_MIN = 60_000;
@@ -25,14 +26,15 @@ function covers(version: VersionId | null, base: VersionId | null): boolean {
   return base === null || (version !== null && compareVersions(version, base) >= 0);
 }
 
-export function holdsVersion({ catalog }: NodeState, { path, version }: PathVersion): boolean {
-  const held = heldVersionAt(catalog, path);
+export function holdsVersion(node: NodeState, { path, version }: PathVersion): boolean {
+  const held = heldVersionAt(node, path);
   return held !== null && covers(held, version);
 }
 
-function isImageMissing({ catalog }: NodeState, { path, base }: VoteRecord): boolean {
+function isImageMissing(node: NodeState, { path, base }: VoteRecord): boolean {
   return (
-    !covers(heldVersionAt(catalog, path), base) && !covers(sparseMetadataAt(catalog.sparse, path).floor, base)
+    !covers(heldVersionAt(node, path), base) &&
+    !covers(sparseMetadataAt(node.catalog.sparse, path).floor, base)
   );
 }
 
