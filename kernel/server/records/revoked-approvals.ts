@@ -11,7 +11,7 @@ import { type VPath, keyOf } from "../../core/model/ids.ts";
 import { type Statement, RECORD_KINDS } from "../../core/model/record.ts";
 import { getEntry } from "../../reconciliation/catalog.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
-import { setProblem } from "../state/monitoring/problems.ts";
+import { replaceProblems } from "../state/monitoring/problems.ts";
 import type { NodeState } from "../state/node-state.ts";
 import { findPermission, approvalsOf } from "./permissions.ts";
 import { policyOf, type PolicyScope, wasRevokedAfter } from "./policy-history.ts";
@@ -26,9 +26,7 @@ export function reportRevokedApprovals(node: NodeState): void {
   const inputs = affected.length === 0 ? "" : `${state.digest} ${catalog.revision}`;
   if (state.approvalsCheckedFor === inputs) return;
   state.approvalsCheckedFor = inputs;
-  const messages = new Map<ProblemSubject, string | null>();
-  for (const subject of node.problems.list.keys())
-    if (subject.startsWith(SUBJECT)) messages.set(subject, null);
+  const messages = new Map<ProblemSubject, string>();
   for (const directory of affected)
     for (const path of state.directories.get(directory.key)?.log.paths.keys() ?? []) {
       const { committed } = getEntry(catalog, path);
@@ -38,7 +36,7 @@ export function reportRevokedApprovals(node: NodeState): void {
           `the live version was approved with a key that has been revoked, so a server that has missed it would refuse it: ${describeRemedy(node, path, committed)}`,
         );
     }
-  for (const [subject, message] of messages) setProblem(node, subject, message);
+  replaceProblems(node, SUBJECT, messages);
 }
 
 function dependsOnRevokedKey(node: NodeState, scope: PolicyScope, version: VersionRank): boolean {

@@ -5,7 +5,6 @@
  * one check runs at a time. A finding without a check concerns a single image, and is cleared when that image is stored
  * or removed.
  */
-import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { nextRetryAt } from "../gc/delete-queue.ts";
 import { keyOf, type MonoMs } from "../../../core/model/ids.ts";
 import { requestDisk, type NodeState } from "../../state/node-state.ts";
@@ -20,13 +19,9 @@ import type { DiskResult } from "../../../storage/disk-results.ts";
  * round, and after each check.
  */
 export function recheckStartupProblems(node: NodeState): void {
-  const { startFindings, list } = node.problems;
+  const { startFindings } = node.problems;
   if (startFindings.size === 0 || node.directories.isChecking || node.runtime.phase !== "running") return;
-  for (const [subject, findings] of startFindings) {
-    if (!list.has(subject)) {
-      startFindings.delete(subject); // already cleared by a commit or a reload
-      continue;
-    }
+  for (const findings of startFindings.values()) {
     const check = findings.find((each) => each.check !== null && each.dueAt <= node.now.mono)?.check;
     if (check == null) continue;
     node.directories.isChecking = true;
@@ -54,10 +49,8 @@ export function handleStartupCheck(node: NodeState, check: StartCheck, result: D
       { text, check, failures: finding.failures + 1, dueAt: nextRetryAt(finding.failures + 1, node.now) },
     ];
   };
-  const affected: [ProblemSubject, readonly StartFinding[]][] = [...node.problems.startFindings].filter(
-    ([subject, findings]) => node.problems.list.has(subject) && findings.some(isChecked),
-  );
-  for (const [subject, findings] of affected) setStartFindings(node, subject, findings.flatMap(update));
+  for (const [subject, findings] of node.problems.startFindings)
+    if (findings.some(isChecked)) setStartFindings(node, subject, findings.flatMap(update));
   recheckStartupProblems(node);
 }
 

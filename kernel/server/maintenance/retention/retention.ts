@@ -37,7 +37,7 @@ import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-state.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { clearObsoleteRemovalProblems, reportForeignTree } from "../../monitoring/problems/image-problems.ts";
+import { reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 import { evaluateNextUpload } from "../../replication/admission/admission.ts";
 import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
@@ -85,7 +85,17 @@ const TOMBSTONES_MAX = 1_000_000;
 /** Runs a retention pass if one is due. Called once per gossip round. */
 export function runRetention(node: NodeState): void {
   if (node.now.mono >= node.retention.nextAt) runPass(node);
-  clearObsoleteRemovalProblems(node);
+  updateRemovalProblems(node);
+}
+
+/** Derives the problems `removal of PATH` from the errors of the removals that are still wanted. */
+function updateRemovalProblems(node: NodeState, paths: Iterable<VPath> = node.retention.errors.keys()): void {
+  const { catalog, retention } = node;
+  for (const path of paths) {
+    if (!sparseMetadataAt(catalog.sparse, path).isHidden && getEntry(catalog, path).work !== "removing")
+      retention.errors.delete(path);
+    setProblem(node, `removal of ${path}`, retention.errors.get(path) ?? null);
+  }
 }
 
 /** Evaluates the retention policy for the next base directories in the queue, and starts the resulting removals. */
@@ -292,8 +302,9 @@ export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, 
   const isKept = result.ok && tries === 0 && retainDeleted(node, waiting, stage, result);
   if (tries === 0 && !isKept) deferTreeDeletion(node, { path, directory, stage });
   if (!result.ok && tries === 0) logDiskFailure(node, "remove", result, path);
-  const message = result.ok || result.code === "state_changed" ? null : describeDiskError(result);
-  setProblem(node, `removal of ${path}`, message);
+  if (result.ok || result.code === "state_changed") node.retention.errors.delete(path);
+  else node.retention.errors.set(path, describeDiskError(result));
+  updateRemovalProblems(node, [path]);
   if (hasBegun) {
     scheduleRemovalRetry(node.gc, { ...waiting, tries: tries + 1 }, nextRetryAt(tries, node.now));
     if (node.retention.stuck.size < REMOVALS_STUCK_MAX) node.retention.stuck.add(path);

@@ -6,7 +6,7 @@ import { type Resource, RESOURCES } from "../../../storage/staging/stage-size.ts
 import { keyOf } from "../../../core/model/ids.ts";
 import { freeDiskSpace, freeUnretained } from "../../releases/history/retained-versions.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { setProblem } from "../../state/monitoring/problems.ts";
+import { replaceProblems } from "../../state/monitoring/problems.ts";
 import { scrubBases } from "../../state/maintenance/scrub.ts";
 
 /** Fraction of a file system that is kept free, up to `RESERVE_BYTES_MAX`. */
@@ -40,21 +40,21 @@ export function usageOf(volume: DiskSpace | undefined, resource: Resource): Usag
  * none are left.
  */
 export function handleSpaceMeasurement(node: NodeState, volumes: readonly DiskSpace[]): void {
-  const before = node.space.fullRoots;
   const lowRoots = volumes.filter(isBelowReserve).map(({ root }) => root);
   // The shortage may be caused by a stage that is about to be refused, which must not cost any retained version.
   const free = node.space.unreserved.size > 0 ? freeUnretained : freeDiskSpace;
   const freed = new Set(lowRoots.filter((root) => free(node, root)));
   node.space.fullRoots = new Set(lowRoots.filter((root) => !freed.has(root)));
-  for (const root of before) if (!node.space.fullRoots.has(root)) setProblem(node, spaceSubject(root), null);
+  const found = new Map<ProblemSubject, string>();
   for (const volume of volumes) {
     if (!node.space.fullRoots.has(volume.root)) continue;
     const { isLow, reserve } = usageOf(volume, "bytes");
     const message = isLow
       ? `less than ${Math.ceil(reserve / 2 ** 20)} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`
       : `fewer than ${usageOf(volume, "inodes").reserve} inodes are free, so deployments are rejected unless they free space: free up inodes`;
-    setProblem(node, spaceSubject(volume.root), message);
+    found.set(`space in ${volumeNameOf(volume.root)}`, message);
   }
+  replaceProblems(node, "space in ", found);
 }
 
 /** Detects root directories that were replaced or remounted. Their content is unknown, so their images are scrubbed. */
@@ -70,10 +70,6 @@ export function detectReplacedRoots(node: NodeState, volumes: readonly DiskSpace
       basesOf(node.catalog).filter((base) => keys.includes(keyOf(base))),
     );
   }
-}
-
-function spaceSubject(root: DiskSpace["root"]): ProblemSubject {
-  return `space in ${volumeNameOf(root)}`;
 }
 
 export function volumeNameOf(root: DiskSpace["root"]): string {

@@ -2,7 +2,7 @@
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { setProblem } from "../../state/monitoring/problems.ts";
+import { replaceProblems } from "../../state/monitoring/problems.ts";
 import { clearRootProblem } from "../../monitoring/problems/image-problems.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { volumeNameOf } from "./free-space-monitor.ts";
@@ -12,16 +12,12 @@ export function reportWriteFailures(node: NodeState, volumes: readonly DiskSpace
   const failures = new Map<ProblemSubject, string>();
   for (const { root, refusal } of volumes) {
     if (refusal === undefined || (root !== null && !served.has(root))) continue; // reported as a separate problem
-    failures.set(diskSubject(root), `cannot write new files there: ${describeDiskError(refusal)}`);
+    failures.set(
+      `disk of ${volumeNameOf(root)}`,
+      `cannot write new files there: ${describeDiskError(refusal)}`,
+    );
     // Replace the equivalent startup problem, which would not be cleared when the directory becomes writable.
     if (root !== null) clearRootProblem(node, root);
   }
-  for (const subject of node.problems.list.keys())
-    if (subject.startsWith(DISK_SUBJECT_PREFIX) && !failures.has(subject)) setProblem(node, subject, null);
-  for (const [subject, message] of failures) setProblem(node, subject, message);
-}
-const DISK_SUBJECT_PREFIX = "disk of ";
-
-function diskSubject(root: DiskSpace["root"]): ProblemSubject {
-  return `${DISK_SUBJECT_PREFIX}${volumeNameOf(root)}`;
+  replaceProblems(node, "disk of ", failures);
 }

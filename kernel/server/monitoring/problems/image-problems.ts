@@ -4,7 +4,6 @@
  */
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import {
   type Address,
@@ -25,7 +24,7 @@ import { setRetryBackoff } from "../../state/replication/retry-backoff.ts";
 import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
 import { clearExpiringProblem, reportExpiringProblem } from "./expiring-problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { setProblem, type StartFinding } from "../../state/monitoring/problems.ts";
+import { setProblem, type StartFinding, replaceProblems } from "../../state/monitoring/problems.ts";
 import { FOREIGN_PREFIX } from "../../../storage/io/on-disk-names.ts";
 import type { ImageLocation } from "../../../storage/disk-requests.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
@@ -56,7 +55,7 @@ export function reportStartupFinding(
   const isForeignTree = check?.kind === "removed" && check.name.startsWith(FOREIGN_PREFIX);
   const subject: ProblemSubject = isForeignTree ? `cleanup of ${label}` : startupSubject(label);
   const text = finding.startsWith(`${label}: `) ? finding.slice(label.length + 2) : finding;
-  const before = node.problems.list.has(subject) ? (node.problems.startFindings.get(subject) ?? []) : [];
+  const before = node.problems.startFindings.get(subject) ?? [];
   if (before.length >= START_FINDINGS_MAX) return;
   const dueAt = (node.now.mono + FIRST_CHECK_MS) as MonoMs;
   setStartFindings(node, subject, [...before, { text, check, failures: 0, dueAt }]);
@@ -80,7 +79,6 @@ export function setStartFindings(
   }
   setProblem(node, subject, message);
   if (node.problems.list.has(subject)) node.problems.startFindings.set(subject, findings);
-  else node.problems.startFindings.delete(subject);
 }
 
 function startupSubject(label: string): ProblemSubject {
@@ -101,19 +99,6 @@ export function clearStartupProblem(node: NodeState, path: VPath): void {
 export function clearRootProblem(node: NodeState, root: RootName): void {
   setProblem(node, startupSubject(rootLabelOf(root)), null);
 }
-
-/** Clears the problems of failed removals that are no longer needed. Called once per gossip round. */
-export function clearObsoleteRemovalProblems(node: NodeState): void {
-  const { catalog } = node;
-  for (const subject of node.problems.list.keys()) {
-    if (!subject.startsWith(REMOVAL_PREFIX)) continue;
-    const path = subject.slice(REMOVAL_PREFIX.length) as VPath;
-    const isWanted =
-      sparseMetadataAt(catalog.sparse, path).isHidden || getEntry(catalog, path).work === "removing";
-    if (!isWanted) setProblem(node, subject, null);
-  }
-}
-const REMOVAL_PREFIX = "removal of ";
 
 /** Reports that a peer sent a listing that cannot be parsed. */
 export function reportInvalidListing(
@@ -180,9 +165,6 @@ export function forgetDamage(
  * it separately.
  */
 export function clearDirectoryProblems(node: NodeState, key: string): void {
-  const prefixes = ["download", "removal of", "start:", "listing of", "hooks of"].map(
-    (kind) => `${kind} /${key}/`,
-  );
   const subjects: readonly ProblemSubject[] = [
     startupSubject(`/${key}`),
     missingImagesSubject(key),
@@ -193,8 +175,8 @@ export function clearDirectoryProblems(node: NodeState, key: string): void {
     `policy of ${key}`,
   ];
   for (const subject of subjects) setProblem(node, subject, null);
-  for (const subject of node.problems.list.keys())
-    if (prefixes.some((each) => subject.startsWith(each))) setProblem(node, subject, null);
+  for (const kind of ["download", "removal of", "start:", "listing of", "hooks of"])
+    replaceProblems(node, `${kind} /${key}/`);
 }
 
 /** Disk errors that persist until an operator intervenes. A full disk is reported separately. */

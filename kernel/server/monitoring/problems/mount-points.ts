@@ -14,7 +14,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { describePath } from "../../../storage/io/syscall-types.ts";
 import { FOREIGN_PREFIX, stageName, TRASH_PREFIX } from "../../../storage/io/on-disk-names.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../../../core/base/text.ts";
-import { setProblem } from "../../state/monitoring/problems.ts";
+import { replaceProblems } from "../../state/monitoring/problems.ts";
 
 const SUBJECT_PREFIX = "mount in ";
 const NAMED_MOUNTS_MAX = 3;
@@ -29,9 +29,8 @@ export function reportMounts(node: NodeState, volumes: readonly DiskSpace[]): vo
       found.set(subject, [...(found.get(subject) ?? []), `${directory.root}${describePath(mount)}`]);
     }
   }
-  for (const subject of node.problems.list.keys())
-    if (subject.startsWith(SUBJECT_PREFIX) && !found.has(subject)) setProblem(node, subject, null);
-  for (const [subject, mounts] of found) setProblem(node, subject, describeMounts(mounts));
+  const messages = new Map([...found].map(([subject, mounts]) => [subject, describeMounts(mounts)]));
+  replaceProblems(node, SUBJECT_PREFIX, messages);
 }
 
 /**

@@ -15,7 +15,6 @@ import {
 } from "../../../core/model/hook-report.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
-import { setProblem } from "../../state/monitoring/problems.ts";
 import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
 import type { HookHandler } from "./handler-interface.ts";
 import {
@@ -27,7 +26,7 @@ import {
 } from "./persistent-state.ts";
 import { type HookJob, isRejectedByCheck } from "../../state/releases/hooks.ts";
 import { gossipRejections } from "./report-results.ts";
-import { checkRejectedMessage, describeHookOutcome } from "./report-failures.ts";
+import { describeHookOutcome, updateHookProblem } from "./report-failures.ts";
 import { commitHeldDownload } from "../../../block-scheduling/stage-lifecycle.ts";
 import { runScheduler } from "../../replication/downloads/downloads.ts";
 
@@ -81,7 +80,7 @@ export function finishCheckHook(node: NodeState, download: Download, outcome: Ho
   storeHookReport(node, path, pending, { ...EMPTY_HOOK_REPORT, check: "refused", how, output }, reason);
   logEvent(node, "hook_failed", { hook: "check", path, image, how, output });
   const refused = { timestamp, image, why: describeHookOutcome(outcome) };
-  setProblem(node, `hooks of ${path}`, checkRejectedMessage(refused));
+  updateHookProblem(node, path, refused);
   // The hook did not run to completion. That may be transient, so the version is retried when a peer offers it again.
   if (kind === "failed") return abortCheckedDownload(node, download, reason);
   const hookState = { ...(node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE), refused };

@@ -18,15 +18,16 @@ import { logAt } from "../../state/replication/records.ts";
 const OUTPUT_LINES_MAX = 2;
 const OUTPUT_CHARACTERS_MAX = 300;
 
-/** Updates the hook problem of a path. It is derived from the persisted hook state, so it survives a restart. */
-export function updateHookProblem(node: NodeState, path: VPath): void {
+/** Derives the hook problem of a path from the persisted hook state, and a rejection that has not been persisted. */
+export function updateHookProblem(node: NodeState, path: VPath, unsaved?: HookFailureRecord): void {
   const { refused, failed } = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
   const { committed } = getEntry(node.catalog, path);
   const isNewer = refused !== null && (committed === null || compareVersions(refused, committed) > 0);
   const isObsolete = isNewer && isRejectionObsolete(node, path, refused);
   const isLive = failed !== null && failed.image === committed?.image;
+  const rejection = unsaved ?? (isNewer && !isObsolete ? refused : null);
   const messages = [
-    ...(isNewer && !isObsolete ? [checkRejectedMessage(refused)] : []),
+    ...(rejection === null ? [] : [checkRejectedMessage(rejection)]),
     ...(isLive ? [describeFailure("the `after` hook failed for", failed)] : []),
   ];
   setProblem(node, `hooks of ${path}`, messages.length === 0 ? null : messages.join("; "));
@@ -54,7 +55,7 @@ export function reportRejectedOffer(node: NodeState, path: VPath): void {
     reportExpiringProblem(node, `hooks of ${path}`, checkRejectedMessage(refused));
 }
 
-export function checkRejectedMessage(refused: HookFailureRecord): string {
+function checkRejectedMessage(refused: HookFailureRecord): string {
   return describeFailure("the `check` hook rejected", refused);
 }
 

@@ -42,6 +42,8 @@ export type RetentionState = {
   readonly running: Map<VPath, ImageRemoval>;
   /** Running removals that a disk error interrupted partway. They are retried indefinitely. */
   readonly stuck: Set<VPath>;
+  /** The error of the last attempt to remove each path. */
+  readonly errors: Map<VPath, string>;
   waiting: ImageRemoval[];
   /** Base directories that the current retention cycle has not evaluated yet. */
   queue: VPath[];
@@ -62,6 +64,7 @@ export function createRetentionState(now: Now): RetentionState {
     markedForRemoval: new Map(),
     running: new Map(),
     stuck: new Set(),
+    errors: new Map(),
     waiting: [],
     queue: [],
     nextAt: (now.mono + RETENTION_INTERVAL_MS) as MonoMs,

@@ -9,7 +9,7 @@ export type ProblemsState = {
   readonly log: ProblemLogState;
   /** Expiry times of the problems that last only while they keep being observed. */
   readonly expiring: ProblemMap<ProblemExpiry>;
-  /** The individual findings that make up each startup problem. An entry is stale if its problem has been cleared. */
+  /** The individual findings that make up each startup problem. */
   readonly startFindings: Map<ProblemSubject, readonly StartFinding[]>;
   /** For each path with a problem, the newest version that the server has failed to take. See `problems/failed-versions.ts`. */
   readonly failedVersions: Map<VPath, VersionRank>;
@@ -68,8 +68,20 @@ export function setProblem(
 ): void {
   problems.expiring.delete(subject);
   if (message === null) {
+    problems.startFindings.delete(subject);
     if (!problems.list.delete(subject)) return;
   } else if (problems.list.hasCapacityFor(subject, PROBLEMS_MAX)) problems.list.set(subject, message);
   else return;
   problems.log.changed.add(subject);
+}
+
+/** Replaces all problems whose subject starts with `prefix` by those that the caller has derived from state. */
+export function replaceProblems(
+  node: { readonly problems: ProblemsState },
+  prefix: string,
+  found: ReadonlyMap<ProblemSubject, string> = new Map(),
+): void {
+  for (const subject of node.problems.list.keys())
+    if (subject.startsWith(prefix) && !found.has(subject)) setProblem(node, subject, null);
+  for (const [subject, message] of found) setProblem(node, subject, message);
 }

@@ -222,6 +222,12 @@ config site check=fixed; page /history/site/a refused
   problem over: hooks of /site/a
   /history/site/a refused=null
 
+# keeps reporting a failed after hook when the check hook rejects the next version
+has a A@0; restarted check=lint after=reload; done read_marks failed=A@0
+arrive B@5; done ready_stage list_changes; fail run_hook; watch problems=what; done find_written
+----
+  problem: hooks of /site/a: the `check` hook rejected 00000000: exit code 1; deploy a corrected version, or fix the server and run `ciruela release retry`; the `after` hook failed for 00000000; deploy a corrected version, or fix the server and run `ciruela release retry`
+
 # keeps reporting a failed after hook when a changed check hook clears a rejection
 has a A@0; restarted check=lint after=reload; done read_marks refused=B@5 failed=A@0
 config site check=fixed after=reload; page /status/ problems.about
