@@ -191,3 +191,9 @@ export function percentDecode(text: string): string {
     return text;
   }
 }
+
+/** Returns the paths that the end of a URL may name. Clients percent-encode, but a name may also contain a literal `%`. */
+export function pathsNamedBy(text: string): readonly VPath[] {
+  const trimmed = text.replace(/\/$/, "");
+  return [trimmed, percentDecode(trimmed)].flatMap((each) => parseVPath(each) ?? []);
+}

@@ -107,6 +107,7 @@ export type DomainEvent =
   | { readonly kind: "directory_gone"; readonly directory: DirectoryConfig };
 
 type EventOfKind<Kind extends DomainEvent["kind"]> = Extract<DomainEvent, { kind: Kind }>;
+type EventExcept<Kind extends DomainEvent["kind"]> = Exclude<DomainEvent, { kind: Kind }>;
 type DomainEventHandler<Kind extends DomainEvent["kind"]> = (
   node: NodeState,
   event: EventOfKind<Kind>,
@@ -198,10 +199,7 @@ function notifyReplacedClients(
     notifyAborted(node, path, committed.image, replacementReason(node, path, committed, pending));
 }
 
-function updateHooks(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
-): void {
+function updateHooks(node: NodeState, event: EventExcept<"resigned">): void {
   if (event.kind === "directory_gone") return cancelDirectoryHooks(node, event.directory.key);
   if (event.kind === "removed") return discardHookReport(node, event.removal);
   if (event.kind === "committed") return queueAfterHook(node, event.download);
@@ -213,10 +211,7 @@ function retryHooks(node: NodeState, { path, version, at }: EventOfKind<"resigne
   if (at === "committed") retryAfterHook(node, path, version);
 }
 
-function updateDownloads(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "superseded" | "directory_gone">,
-): void {
+function updateDownloads(node: NodeState, event: EventExcept<"removed" | "resigned">): void {
   if (event.kind === "directory_gone") {
     const isInDirectory = (path: VPath): boolean => keyOf(path) === event.directory.key;
     for (const download of node.downloads.running.values())
@@ -254,10 +249,7 @@ function dropDownload(node: NodeState, download: Download): void {
  * Updates the retained versions. Must run before the hook and catalog handlers, which discard the replaced version's
  * details.
  */
-function updateHistory(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "resigned" | "directory_gone">,
-): void {
+function updateHistory(node: NodeState, event: DomainEvent): void {
   switch (event.kind) {
     case "committed":
       recordPathChange(node.history, event.download.path, node.now);
@@ -289,10 +281,7 @@ function updateHistory(
   }
 }
 
-function updateCatalog(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "removed" | "resigned" | "directory_gone">,
-): void {
+function updateCatalog(node: NodeState, event: EventExcept<"superseded">): void {
   switch (event.kind) {
     case "committed": {
       const { path, pending, release } = event.download;
@@ -325,10 +314,7 @@ function updateCatalog(
   }
 }
 
-function updateCopyHealth(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "removed" | "directory_gone">,
-): void {
+function updateCopyHealth(node: NodeState, event: EventExcept<"superseded" | "resigned">): void {
   if (event.kind === "directory_gone") {
     for (const path of node.presence.restores.keys())
       if (keyOf(path) === event.directory.key) resolveMissing(node, path);
@@ -345,10 +331,7 @@ function updateCopyHealth(
   resolveMissing(node, path);
 }
 
-function updateProblems(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "resigned" | "directory_gone">,
-): void {
+function updateProblems(node: NodeState, event: DomainEvent): void {
   switch (event.kind) {
     case "given_up":
       return noteFailedVersion(node, event.download.path, event.download.pending);
@@ -401,10 +384,7 @@ function updateIndexCache(node: NodeState, event: EventOfKind<"committed" | "rem
     cacheIndex(node.serving.indexes, event.download.index);
 }
 
-function updateGc(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
-): void {
+function updateGc(node: NodeState, event: EventExcept<"resigned">): void {
   if (event.kind === "removed") {
     discardLineage(node, event.removal.path);
     return countRemovedImage(node.gc);
@@ -438,10 +418,7 @@ function updateGc(
   else requestCleanup(node, "superseded", { kind: "delete_old", place: location, stage });
 }
 
-function logDomainEvent(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed">,
-): void {
+function logDomainEvent(node: NodeState, event: EventExcept<"resigned" | "directory_gone">): void {
   if (event.kind === "removed") {
     const { path, version, cause } = event.removal;
     return logEvent(node, "image_removed", {
@@ -466,10 +443,7 @@ function updateWatchers(node: NodeState, event: EventOfKind<"committed" | "remov
   pushVersion(node, path);
 }
 
-function updateReceipts(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "superseded" | "removed">,
-): void {
+function updateReceipts(node: NodeState, event: EventExcept<"resigned" | "directory_gone">): void {
   if (event.kind === "removed") return notifyRemoved(node, event.removal);
   const { path, pending } = event.download;
   if (event.kind === "committed") return sendReceipts(node, path, pending.image, receiptCountOf(node, path));
@@ -486,10 +460,7 @@ function replacementReason(node: NodeState, path: VPath, version: VersionRank, b
   return isRollbackOf(by, version) ? "taken_back" : "superseded_by_newer";
 }
 
-function updateGossip(
-  node: NodeState,
-  event: EventOfKind<"committed" | "given_up" | "removed" | "directory_gone">,
-): void {
+function updateGossip(node: NodeState, event: EventExcept<"superseded" | "resigned">): void {
   if (event.kind === "directory_gone")
     return forgetDeleted(node.gossip, (path) => keyOf(path) === event.directory.key);
   const [path, image] =

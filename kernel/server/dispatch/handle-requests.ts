@@ -12,7 +12,6 @@ import { lengthsOfRanges } from "../../core/delta/ranges.ts";
 import { rangeBytesMaxOf, responseBytesOf } from "../../core/delta/requests.ts";
 import { MTIME_BYTES } from "../../core/index/packed.ts";
 import { cachedIndex } from "../../core/index/cache.ts";
-import { retainedAt } from "../state/releases/history.ts";
 import { cachedListing, partOfListing } from "../../reconciliation/listing-cache.ts";
 import { receiveUpload } from "../replication/admission/admission.ts";
 import type { Upload } from "../state/replication/admission.ts";
@@ -57,6 +56,7 @@ import { mayRead, mayUploadTo, hasFullAccess } from "../cluster/auth/read-author
 import { announceEpoch } from "../state/replication/epoch-announcements.ts";
 import { peerAddressOf } from "../state/network-effects.ts";
 import { verifyReportedBlock } from "../maintenance/scrub/repairs.ts";
+import { localVersionOf } from "../releases/history/restore.ts";
 
 type ServedRequest = Exclude<Request, { type: "Reset" }>;
 
@@ -233,8 +233,7 @@ function isReadable(
   { image, hint }: Extract<Request, { type: "GetIndex" }>,
 ): boolean {
   if (hint === null || levelOf(hint) < 1 || !mayRead(node, proof, hint)) return false;
-  const isLive = getEntry(node.catalog, hint).committed?.image === image;
-  return isLive || retainedAt(node.history, hint).some(({ version }) => version.image === image);
+  return localVersionOf(node, hint, image) !== null;
 }
 
 /** Rejects an unauthorised request without revealing anything about the directory or its servers. */

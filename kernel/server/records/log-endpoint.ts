@@ -1,10 +1,10 @@
 /** The parts of the status pages that report records: the `/log/PATH/` page, and the rules on `/history/PATH/`. */
 import { directoryAt, type DirectoryConfig, settingsOf } from "../../boundary/config.ts";
 import { type LogRow, logRowOf, DELETIONS_LISTED_MAX } from "../../boundary/status/record-pages.ts";
-import { percentDecode } from "../../boundary/status/status-page-parser.ts";
+import { pathsNamedBy } from "../../boundary/status/status-page-parser.ts";
 import { rfc3339 } from "../../core/base/rfc3339.ts";
 import { supportsFeature } from "../../core/features/feature.ts";
-import { keyOf, parseVPath, type VPath } from "../../core/model/ids.ts";
+import { keyOf, type VPath } from "../../core/model/ids.ts";
 import { RECORD_KINDS } from "../../core/model/record.ts";
 import { peersOf, servesPath } from "../../gossip/peer-table.ts";
 import { sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
@@ -17,8 +17,7 @@ export type LogPage = { readonly path: VPath; readonly records: readonly LogRow[
 
 /** Returns the records at or below a path, oldest first, or null if the path is not in a served directory. */
 export function logPage(node: NodeState, text: string): LogPage | null {
-  const trimmed = text.replace(/\/$/, "");
-  const paths = [trimmed, percentDecode(trimmed)].flatMap((each) => parseVPath(each) ?? []);
+  const paths = pathsNamedBy(text);
   const path = paths.find((each) => logAt(node.records, each).paths.has(each)) ?? paths.at(-1);
   if (path === undefined || directoryAt(node.config, path) === undefined) return null;
   const entries = logAt(node.records, path).entries.filter(

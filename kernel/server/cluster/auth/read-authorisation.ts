@@ -5,10 +5,10 @@
  * enforced, and otherwise with any key that may upload there. In open and mixed mode, everything is allowed.
  */
 import { directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
-import { type ConnId, parseVPath, type VPath } from "../../../core/model/ids.ts";
+import type { ConnId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { restrictTarget } from "./page-filter.ts";
-import { HISTORY_ROUTE, LOG_ROUTE, percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { HISTORY_ROUTE, LOG_ROUTE, pathsNamedBy } from "../../../boundary/status/status-page-parser.ts";
 import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
 import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { proofOf } from "../../../rpc/connections.ts";
@@ -84,9 +84,7 @@ export function authorisePageRequest(
     const foreign = remoteReadable.filter((each) => !directories.some(({ key }) => key === each));
     return restrictTarget(target, [...readable, ...foreign]);
   }
-  const named = target.slice(prefix.length - 1).replace(/\/$/, "");
-  // Check the path both raw and percent-decoded, because the page accepts either form.
-  const paths = [named, percentDecode(named)].flatMap((text) => parseVPath(text) ?? []);
+  const paths = pathsNamedBy(target.slice(prefix.length - 1));
   return paths.length > 0 && paths.every((path) => mayRead(node, proof, path)) ? target : null;
 }
 const PER_PATH_PAGES = ["/list-dir/", HISTORY_ROUTE, LOG_ROUTE, CONFIRMATION_ROUTE];

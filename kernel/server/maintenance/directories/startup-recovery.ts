@@ -11,8 +11,8 @@ import {
   checkCatalogCapacity,
 } from "../../../reconciliation/catalog.ts";
 import { beginCanary } from "../../releases/canary/commit-gate.ts";
-import type { DirectoryConfig } from "../../../boundary/config.ts";
-import { type VPath, keyOf, levelOf, nameOf } from "../../../core/model/ids.ts";
+import { directoryFor } from "../../../boundary/config.ts";
+import { type VPath, keyOf, nameOf } from "../../../core/model/ids.ts";
 import { resumeRemoval } from "../retention/retention.ts";
 import { inheritProtectedPaths, isInKeepList, markKeepListUsed } from "../../state/maintenance/retention.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
@@ -76,15 +76,10 @@ export function loadFoundImages(node: NodeState, all: readonly FoundImage[]): vo
   const isMissing = (path: VPath): boolean => node.presence.restores.get(path)?.isFromStartup === true;
   runRepairs(node, found.map(({ path }) => path).filter(isMissing));
   scrubUnidentified(node.scrub, unidentifiedPaths(node, found));
-  const counts = new Map<string, { images: number; gone: number }>();
-  for (const { path, committed } of found) {
-    if (committed === null) continue;
-    const key = keyOf(path);
-    const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
-    counts.set(key, { images: images + 1, gone: gone + (isMissing(path) ? 1 : 0) });
-  }
+  if (node.presence.restores.size === 0) return;
   for (const { key, root } of node.config.directories) {
-    const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
+    const stored = found.filter(({ path, committed }) => committed !== null && keyOf(path) === key);
+    const [images, gone] = [stored.length, stored.filter(({ path }) => isMissing(path)).length];
     if (gone === 0) continue;
     const remedy =
       gone === images
@@ -101,20 +96,15 @@ export function loadFoundImages(node: NodeState, all: readonly FoundImage[]): vo
  */
 function unidentifiedPaths(node: NodeState, found: readonly FoundImage[]): readonly VPath[] {
   const timeOf = (path: VPath): number => getEntry(node.catalog, path).committed?.timestamp ?? 0;
-  const others = found.filter(({ path, isOther }) => isOther && directoryOf(node, path) !== undefined);
+  const others = found.filter(
+    ({ path, isOther }) => isOther && typeof directoryFor(node.config, path) !== "string",
+  );
   return others.map(({ path }) => path).toSorted((a, b) => timeOf(b) - timeOf(a));
 }
 
-/** Returns the configured directory whose key and depth match the path. */
-function directoryOf(node: NodeState, path: VPath): DirectoryConfig | undefined {
-  return node.config.directories.find(
-    ({ key, numLevels }) => key === keyOf(path) && numLevels === levelOf(path),
-  );
-}
-
 function loadFoundImage(node: NodeState, found: FoundImage): void {
-  const directory = directoryOf(node, found.path);
-  if (directory === undefined) return;
+  const directory = directoryFor(node.config, found.path);
+  if (typeof directory === "string") return;
   if (found.floor !== null)
     updateSparseMetadata(node.catalog.sparse, found.path, { floor: rankOf(found.floor) });
   loadHighWaterMark(node, found);

@@ -20,6 +20,7 @@ import {
   type ScrubTask,
   applyScrubResult,
   nextScrubTask,
+  scrubTaskOf,
 } from "./scrub-scheduler.ts";
 import {
   addRecheck,
@@ -29,6 +30,7 @@ import {
 } from "../../state/maintenance/scrub-rechecks.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
+import type { RootName } from "../../../storage/io/syscall-types.ts";
 import { stateOf } from "../../../reconciliation/version.ts";
 import { notifyAborted } from "../../replication/receipts/receipts.ts";
 import { type NodeState, requestDisk, logDiskFailure } from "../../state/node-state.ts";
@@ -49,11 +51,10 @@ export function runScrub(node: NodeState): void {
   if (task !== null) requestDisk(node, { kind: "scrub", path: task.path }, diskRequestOf(node, task));
 }
 
-function diskRequestOf(node: NodeState, task: ScrubTask): DiskRequest {
-  const { path } = task;
-  const directory = directoryAt(node.config, path);
-  assert(directory !== undefined, "a scrubbed image belongs to a configured directory");
-  const location = { path, root: directory.root };
+function diskRequestOf(node: NodeState, task: ScrubTask, knownRoot?: RootName): DiskRequest {
+  const root = knownRoot ?? directoryAt(node.config, task.path)?.root;
+  assert(root !== undefined, "a scrubbed image belongs to a configured directory");
+  const location = { path: task.path, root };
   if (task.kind === "shape") return { kind: "scrub_shape", place: location, image: task.image };
   return { kind: "scrub_blocks", place: location, ...fileRangesOf(task.index, task.from, task.end) };
 }
@@ -190,25 +191,13 @@ export function recheckUploaded(node: NodeState, path: VPath, image: ImageId): v
   const directory = directoryAt(node.config, path);
   if (directory === undefined) return;
   const recheck = { path, root: directory.root, image };
-  if (addRecheck(node.scrub, recheck)) compareNames(node, recheck);
+  if (addRecheck(node.scrub, recheck)) runRecheck(node, recheck);
 }
 
-function compareNames(node: NodeState, recheck: Recheck): void {
-  const { path, root, image } = recheck;
-  const request: DiskRequest = { kind: "scrub_shape", place: { path, root }, image };
-  requestDisk(node, { kind: "recheck", recheck, reading: null }, request);
-}
-
-function readBlocks(node: NodeState, recheck: Recheck, reading: RecheckBlockRange): void {
-  const { path, root } = recheck;
-  const { index, from } = reading;
-  const end = Math.min(from + node.config.limits.scrubBlocks, index.blockCount);
-  const request: DiskRequest = {
-    kind: "scrub_blocks",
-    place: { path, root },
-    ...fileRangesOf(index, from, end),
-  };
-  requestDisk(node, { kind: "recheck", recheck, reading }, request);
+/** Verifies a range of blocks or, without one, compares the file names. */
+function runRecheck(node: NodeState, recheck: Recheck, reading: RecheckBlockRange | null = null): void {
+  const task = scrubTaskOf(node, { ...recheck, index: null, from: 0, ...reading });
+  requestDisk(node, { kind: "recheck", recheck, reading }, diskRequestOf(node, task, recheck.root));
 }
 
 /**
@@ -245,9 +234,9 @@ export function handleRecheckResult(
   const isCommitted = committed?.image === image;
   const outcome = scrubResultOf(result);
   const blocks = isCommitted ? nextBlocks(node, path, reading, outcome) : null;
-  if (blocks !== null) return readBlocks(node, recheck, blocks);
+  if (blocks !== null) return runRecheck(node, recheck, blocks);
   const nextRecheck = finishRecheck(node.scrub, recheck);
-  if (nextRecheck !== undefined) compareNames(node, nextRecheck);
+  if (nextRecheck !== undefined) runRecheck(node, nextRecheck);
   if (!isCommitted) {
     if (pending?.image === image) return; // a new download of it will send the receipt
     const directory = directoryFor(node.config, path);

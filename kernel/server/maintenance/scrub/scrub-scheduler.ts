@@ -73,7 +73,10 @@ export function nextScrubTask(node: NodeState): ScrubTask | null {
   state.current ??= pickNextImage(node);
   if (state.current === null) return null;
   state.isReadInFlight = true;
-  const { path, image, index, from } = state.current;
+  return scrubTaskOf(node, state.current);
+}
+
+export function scrubTaskOf(node: NodeState, { path, image, index, from }: ScrubProgress): ScrubTask {
   if (index === null) return { kind: "shape", path, image };
   const end = Math.min(from + node.config.limits.scrubBlocks, index.blockCount);
   return { kind: "blocks", path, index, from, end };

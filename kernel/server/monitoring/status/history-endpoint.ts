@@ -9,11 +9,11 @@ import { newerRejectedVersionAt } from "../outdated-paths.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import { settingsOf } from "../../../boundary/config.ts";
-import { keyOf, levelOf, parseImageId, parseVPath, type VPath } from "../../../core/model/ids.ts";
+import { keyOf, levelOf, parseImageId, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { logAt } from "../../state/replication/records.ts";
 import { isUnverified } from "../../releases/canary/commit-gate.ts";
-import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
+import { pathsNamedBy } from "../../../boundary/status/status-page-parser.ts";
 import { parseRfc3339, rfc3339 } from "../../../core/base/rfc3339.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
 import { toBase64 } from "../../../core/base/text.ts";
@@ -70,10 +70,7 @@ type SignatureRow = { readonly timestamp: string; readonly signature: string };
 
 /** Returns the version history of a path, or null if the path is not in a served directory. */
 export function historyPage(node: NodeState, text: string): HistoryPage | null {
-  const trimmed = text.replace(/\/$/, "");
-  // Try the path both as given and decoded: clients percent-encode special characters, but a name may also contain a
-  // literal `%`.
-  const paths = [trimmed, percentDecode(trimmed)].flatMap((each) => parseVPath(each) ?? []);
+  const paths = pathsNamedBy(text);
   const path = paths.find((each) => isKnown(node, each)) ?? paths.at(-1);
   const directory = node.config.directories.find(({ key }) => path !== undefined && key === keyOf(path));
   if (path === undefined || directory?.numLevels !== levelOf(path)) return null;
@@ -156,7 +153,7 @@ function rowOf(
   };
 }
 
-function signaturesOf({ timestamp, signatures }: Signing): readonly SignatureRow[] {
+export function signaturesOf({ timestamp, signatures }: Signing): readonly SignatureRow[] {
   const at = rfc3339(timestamp);
   return signatures.map((bytes) => ({ timestamp: at, signature: `ssh-ed25519 ${toBase64(bytes)}` }));
 }

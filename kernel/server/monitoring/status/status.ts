@@ -16,7 +16,7 @@ import { metricsOf } from "./metrics.ts";
 import { type Download, progressMask } from "../../../block-scheduling/download-state.ts";
 import { recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import { countServers, lastSeenAtAddress, peersOf } from "../../../gossip/peer-table.ts";
-import { historyPage } from "./history-endpoint.ts";
+import { historyPage, signaturesOf } from "./history-endpoint.ts";
 import { type VPath, compareVPath, keyOf, parseVPath } from "../../../core/model/ids.ts";
 import { deletedImages } from "../../cluster/membership/legacy-downloads.ts";
 import { formatWallTime } from "../../cluster/membership/failure-detector.ts";
@@ -39,7 +39,7 @@ import {
 import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { confirmationPage } from "../../replication/serving/confirmation.ts";
-import { compareText, toBase64 } from "../../../core/base/text.ts";
+import { compareText } from "../../../core/base/text.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 
@@ -272,12 +272,8 @@ export function commitDelayFieldsOf(
   };
 }
 
-function versionToJson({ image, timestamp, signatures }: Version): { readonly [name: string]: Json } {
-  const at = rfc3339(timestamp);
-  return {
-    image,
-    signatures: signatures.map((bytes) => ({ timestamp: at, signature: `ssh-ed25519 ${toBase64(bytes)}` })),
-  };
+function versionToJson(version: Version): { readonly [name: string]: Json } {
+  return { image: version.image, signatures: signaturesOf(version) };
 }
 
 function heldVersionToJson(node: NodeState, path: VPath): Json {

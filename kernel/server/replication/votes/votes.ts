@@ -22,7 +22,7 @@ import {
   type VotesOperation,
   type VoteTag,
 } from "../../state/replication/votes.ts";
-import { evaluateNextUpload } from "../admission/admission.ts";
+import { evaluateQueuedUploads } from "../admission/admission.ts";
 import { advanceInquiries, failInquiries } from "./commands.ts";
 import { advanceEpoch } from "./epochs.ts";
 import { foundWhenDue, reviewFoundings } from "./founding.ts";
@@ -185,8 +185,7 @@ export function handleVotesDiskResult(
   const directory = openDirectoryVotes(node.votes, key);
   const mayBlockUploads = !directory.hasDurableEpoch;
   (kind === "load_votes" ? handleVotesLoaded : handleVotesSaved)(node, directory, result);
-  if (mayBlockUploads && node.runtime.phase === "running")
-    for (const path of Array.from(node.admission.queues.keys())) evaluateNextUpload(node, path);
+  if (mayBlockUploads && node.runtime.phase === "running") evaluateQueuedUploads(node);
 }
 
 export function handleCommandVerified(
