@@ -134,6 +134,11 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(scrubBlocks(3, 4)).toContain("open_file");
   });
 
+  test("a scrub reports a file that is truncated after its size was compared", () => {
+    replaceTreeWith({ ...TREE_SPEC, large: "1" });
+    expect(scrubBlocks(0, 3)).toBe("/large is truncated");
+  });
+
   test.each(["io", "not_permitted"] as const)(
     "a scrub whose read fails with %s reports damage only if that is an I/O error",
     (code) => {

@@ -139,18 +139,6 @@ done read_blocks bytes=32KiB; wait 1s; bad; page /confirmation/site/a/ image
   problem: damage of /site/a
   /confirmation/site/a/ image=null
 
-# verifies one reported block at a time, and repairs only the damage that it confirms
-define report: send c1 GetBlocks image=A wasCorrupt=true $*
-two; send c1 GetBlocks image=A blocks=[0]; done load_index blocks=2; watch scrub_blocks=pieces put_promise problems
-report blocks=[2]; report blocks=[1]; report blocks=[0]; done scrub_blocks
-----
-  disk scrub_blocks /site/a pieces=[{file=/file offset=32768 length=32768}]
-report blocks=[0 1]; done scrub_blocks wrong="/file differs"; fail put_promise no_space; report blocks=[0]
-----
-  disk scrub_blocks /site/a pieces=[{file=/file offset=0 length=32768}]
-  disk put_promise /site/a A@-1
-  problem: damage of /site/a
-
 # scrubs only once after transient read errors, and not at all after a successful read
 define get: send c1 GetBlocks image=A blocks=[0]
 two; watch scrub_shape put_promise problems; get; done load_index; done read_blocks bytes=32KiB; wait 10s

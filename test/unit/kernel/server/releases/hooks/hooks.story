@@ -226,7 +226,8 @@ config site check=fixed; page /history/site/a refused
 has a A@0; restarted check=lint after=reload; done read_marks failed=A@0
 arrive B@5; done ready_stage list_changes; fail run_hook; watch problems=what; done find_written
 ----
-  problem: hooks of /site/a: the `check` hook rejected 00000000: exit code 1; deploy a corrected version, or fix the server and run `ciruela release retry`; the `after` hook failed for 00000000; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `check` hook rejected 00000000: exit code 1: line 3; deploy a corrected version, or fix the server and run `ciruela release retry`; the `after` hook failed for 00000000; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # keeps reporting a failed after hook when a changed check hook clears a rejection
 has a A@0; restarted check=lint after=reload; done read_marks refused=B@5 failed=A@0
