@@ -1,4 +1,5 @@
 import { defineConfig } from "vitest/config";
+import { TEST_TIMEOUT_MS, WAIT_TIMEOUT_MS } from "../support/time-limits.ts";
 
 // Unset NODE_EXTRA_CA_CERTS, because loading the certificates dominates each child process's start-up. Only npm needs
 // them.
@@ -10,8 +11,9 @@ export default defineConfig({
   test: {
     include: ["test/system/**/*.system.ts"],
     setupFiles: ["test/system/requirements.setup.ts"],
-    testTimeout: 120_000,
-    hookTimeout: 180_000,
+    testTimeout: TEST_TIMEOUT_MS,
+    hookTimeout: TEST_TIMEOUT_MS,
+    expect: { poll: { timeout: WAIT_TIMEOUT_MS } },
     pool: "forks",
     fileParallelism: false,
   },

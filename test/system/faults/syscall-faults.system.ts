@@ -13,12 +13,11 @@ import { findFaultPoints } from "../rig/strace/fault-points.ts";
 import { runScenario, type PlannedFault } from "../rig/scenarios/runner.ts";
 import type { CrashFixture } from "../rig/scenarios/fixture.ts";
 import { createCrashFixture } from "../rig/scenarios/initial-disks.ts";
-import { type CrashScenario, CRASH_SCENARIOS } from "../rig/scenarios/definitions.ts";
+import { type CrashScenario, concurrencyOf, selectScenarios } from "../rig/scenarios/definitions.ts";
 import { forEachConcurrently } from "../rig/worker-pool.ts";
 import { recoverAndVerify, type RecoveryOutcome } from "./recovery.ts";
 import { RecoveryTable } from "./recovery-table.ts";
 
-const WORKERS = 8; // Scenarios spend most of their time waiting, so many can run in parallel.
 /** Attempts per fault. The order of system calls varies slightly between runs, so a run can miss the targeted call. */
 const MAX_ATTEMPTS = 4;
 
@@ -29,7 +28,7 @@ beforeAll(async () => {
 }, 300_000);
 afterAll(() => fixture.close());
 
-test.each(CRASH_SCENARIOS)(
+test.each(selectScenarios())(
   "the $name scenario recovers from a fault injected at each system call",
   { timeout: 7_200_000 },
   async (scenario) => {
@@ -44,7 +43,7 @@ test.each(CRASH_SCENARIOS)(
       ["ENOSPC", mutatingCalls],
       ["EMFILE", openCalls],
     ] as const) {
-      await forEachConcurrently(at, WORKERS, async (point, worker) => {
+      await forEachConcurrently(at, concurrencyOf(scenario), async (point, worker) => {
         const name = `${scenario.name}, ${what} at ${point.text}`;
         const outcome = await runWithFault(scenario, worker + 1, { place: point, what }).catch(
           (error: unknown) => harnessFailure(error),

@@ -13,12 +13,13 @@ import { findOutsideChanges, type CrashObservations, findViolations } from "../r
 import type { CrashFixture } from "../rig/scenarios/fixture.ts";
 import { inspectDisk } from "../rig/disk-inspection.ts";
 import { createCrashFixture } from "../rig/scenarios/initial-disks.ts";
-import { type CrashScenario, CRASH_SCENARIOS } from "../rig/scenarios/definitions.ts";
+import { type CrashScenario, concurrencyOf, selectScenarios } from "../rig/scenarios/definitions.ts";
 import { forEachConcurrently } from "../rig/worker-pool.ts";
 import { buildNoSyncLibrary } from "./no-sync.ts";
 
-const WORKERS = 6; // Scenarios spend most of their time waiting, so many can run in parallel.
-const CUTS_MIN = 300;
+const SCENARIOS = selectScenarios();
+/** Guards against a trace that misses calls. Each call gets two power cuts. */
+const CALLS_MIN: Partial<Record<CrashScenario["name"], number>> = { upload: 60, replace: 60, removal: 25 };
 
 type PowerCut = {
   /** The call to cut before, or null to cut after the last call. */ readonly place: FaultPoint | null;
@@ -27,57 +28,49 @@ type PowerCut = {
 type PowerCutOutcome = { readonly reached: boolean; readonly wrong: readonly string[] };
 
 let fixture: CrashFixture;
-let cuts = 0;
-const rows: string[] = [];
 
 beforeAll(async () => {
   fixture = await createCrashFixture("127.0.41");
 }, 300_000);
 afterAll(() => fixture.close());
 
-test.each(CRASH_SCENARIOS)(
+test.each(SCENARIOS)(
   "the $name scenario survives a power cut before each system call",
   { timeout: 3_600_000 },
   async (scenario) => {
     const points = (await findFaultPoints(fixture, scenario)).filter(
       ({ call, creates }) => call !== "openat" || creates,
     );
+    expect(points.length).toBeGreaterThanOrEqual(CALLS_MIN[scenario.name] ?? 1);
     const todo: PowerCut[] = [];
     for (const point of [...points, null])
       todo.push({ place: point, journal: "lost" }, { place: point, journal: "written" });
     const failures: string[] = [];
     const unreached: string[] = [];
-    await forEachConcurrently(todo, WORKERS, async ({ place: point, journal }, worker) => {
+    await forEachConcurrently(todo, concurrencyOf(scenario), async ({ place: point, journal }, worker) => {
       const name = `${scenario.name}, ${point === null ? "at its end" : `before ${point.text}`}, journal ${journal}`;
       const { reached, wrong } = await cutAt(scenario, worker + 1, { place: point, journal });
-      if (reached) cuts += 1;
-      else unreached.push(name);
+      if (!reached) unreached.push(name);
       failures.push(...wrong.map((what) => `${name}: ${what}`));
       for (const what of wrong) process.stdout.write(`${name}: ${what}\n`);
     });
-    rows.push(
-      `| ${scenario.name} | ${points.length} | ${todo.length - unreached.length} | ${failures.length} |`,
+    process.stdout.write(
+      `${scenario.name}: ${points.length} calls, ${todo.length - unreached.length} cuts\n`,
     );
-    process.stdout.write(`${rows.at(-1)}\n`);
     expect(failures).toEqual([]);
     expect(unreached).toEqual([]);
   },
 );
 
-test("the scenarios together cover the minimum number of power cuts", () => {
-  const head = ["| Story | Calls | Cuts | Violations |", "| --- | --- | --- | --- |"];
-  process.stdout.write(`${[...head, ...rows].join("\n")}\n`);
-  expect(cuts).toBeGreaterThanOrEqual(CUTS_MIN);
-});
-
-test("detects a lost upload when sync calls are disabled", { timeout: 300_000 }, async () => {
-  const library = buildNoSyncLibrary(fixture.directory);
-  for (const scenario of CRASH_SCENARIOS.filter(({ name }) => name === "upload" || name === "replace")) {
+test.each(SCENARIOS.filter(({ name }) => name === "upload" || name === "replace"))(
+  "detects a lost $name when sync calls are disabled",
+  async (scenario) => {
+    const library = buildNoSyncLibrary(fixture.directory);
     const { told: observations, wrong } = await runWithPowerCut(scenario, 1, "lost", null, library);
     expect(observations.reports).toContain("received");
     expect(wrong).toContain("receipt lost");
-  }
-});
+  },
+);
 
 /** Attempts per cut. The order of system calls varies slightly between runs, so a run can miss the targeted call. */
 const MAX_ATTEMPTS = 4;

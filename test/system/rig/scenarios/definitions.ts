@@ -8,17 +8,10 @@ import { until } from "../../../support/rig/child-processes.ts";
 import type { CrashFixture, InitialDisk } from "./fixture.ts";
 import { databaseFileInode, waitForIdleDisk, waitForRewrite } from "../disk-inspection.ts";
 import type { TracedServer } from "../strace/traced-server.ts";
+import { SCENARIO_NAMES } from "./names.ts";
 
 export type CrashScenario = {
-  readonly name:
-    | "upload"
-    | "replace"
-    | "removal"
-    | "start"
-    | "start_old"
-    | "start_replace"
-    | "start_upload"
-    | "start_removal";
+  readonly name: (typeof SCENARIO_NAMES)[number];
   readonly start: InitialDisk;
   /** The virtual path that the scenario affects. */
   readonly path: "/site/new" | "/site/current";
@@ -113,6 +106,19 @@ export const CRASH_SCENARIOS: readonly CrashScenario[] = [
   startupScenario("start_replace", "half_replaced", UPLOAD_RECORD_FILE, replace),
   startupScenario("start_removal", "half_removed", STATE_FILE, null),
 ];
+
+/** Returns the scenario that the variable `SCENARIO` names, or all of them. */
+export function selectScenarios(): readonly CrashScenario[] {
+  const wanted = process.env["SCENARIO"];
+  const found = CRASH_SCENARIOS.filter(({ name }) => wanted === undefined || name === wanted);
+  if (found.length === 0) throw new Error(`SCENARIO must be one of ${SCENARIO_NAMES.join(", ")}`);
+  return found;
+}
+
+/** Returns how many runs of a scenario overlap. Runs mostly wait, and a removal waits for two passes of auto-clean. */
+export function concurrencyOf({ name }: CrashScenario): number {
+  return name === "removal" ? 20 : 8;
+}
 
 async function waitForDeletion(server: TracedServer, root: string, file: string): Promise<void> {
   const end = performance.now() + DELETION_TIMEOUT_MS;
