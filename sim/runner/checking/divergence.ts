@@ -26,12 +26,12 @@ export function describeFirstDivergence(
   cast: ProtocolUnderTest,
   crypto: Crypto,
 ): string | null {
-  /** Runs the script, and records its steps. It copies the machine's state only at the step with the index `copyAt`. */
+  /** Runs the script, and records its steps. With `copyAt`, it copies the state at that step, and hashes none. */
   function record(order: Pick<RunOptions, "shuffle">, copyAt = -1): { steps: RecordedStep[]; copy: unknown } {
     const run = { steps: [] as RecordedStep[], copy: null as unknown };
     let [state, current] = [0, null as InspectableState | null];
     const reader: TraceListener = {
-      state: (digest, now) => void ([state, current] = [digest(), now]),
+      state: (digest, now) => void ([state, current] = [copyAt < 0 ? digest() : 0, now]),
       moment(moment, hash) {
         if (run.steps.length === copyAt && current !== null) run.copy = copyState(current);
         run.steps.push({ moment, hash, state });

@@ -20,6 +20,7 @@ export function createHostHistory(script: Script, now: () => number): HostHistor
     subject,
     names: compilePattern(name),
   }));
+  const subjects = new Set(wanted.map(({ subject }) => subject));
   const surveyors = actionsOf(script).flatMap((verb) =>
     verb.kind === "read" && verb.wanted === "servers" ? [verb.client] : [],
   );
@@ -28,6 +29,7 @@ export function createHostHistory(script: Script, now: () => number): HostHistor
   const scanners = new Map<string, string>();
 
   function record(host: Host, subject: keyof typeof HISTORY_SUBJECTS, name: string, value: object): void {
+    if (!subjects.has(subject)) return;
     // The name of a surveyed server is still an address here, so it cannot be matched yet.
     if (wanted.some((each) => each.subject === subject && (subject === "surveyed" || each.names.test(name))))
       getOrCreate(records, `${host.name} ${subject}`, () => []).push({
@@ -45,7 +47,7 @@ export function createHostHistory(script: Script, now: () => number): HostHistor
       record(host, "report", report.type, report);
     } else if (effect.kind === "send_datagram")
       record(host, "sent", "datagram", { size: effect.bytes.length, peer: effect.to });
-    else if (effect.kind === "send_frame") {
+    else if (effect.kind === "send_frame" && subjects.has("sent")) {
       const { type = "invalid", kind, body } = readFrame(effect.bytes) ?? {};
       const fields = body instanceof Map ? Object.fromEntries(body as Map<string, unknown>) : {};
       const peer = peers.get(`${host.name} ${effect.conn}`);
@@ -62,6 +64,7 @@ export function createHostHistory(script: Script, now: () => number): HostHistor
       for (const effect of effects) recordEffect(host, effect);
     },
     performed(host, call, request) {
+      if (!subjects.has("call")) return;
       const batch = call.call === "digest_names" && { length: sumBy(call.sizes, Number) };
       record(host, "call", call.call, { ...call, ...batch, request });
     },
