@@ -11,18 +11,23 @@ export function hasScript(bug: Mutant): bug is MutantWithScript {
   return bug.script !== null;
 }
 
-/** Runs the variants of the script until one detects the mutant. Call it inside `withWarmWorkers`. */
-export async function detectByScript(bug: MutantWithScript): Promise<ScriptVerdict> {
+/**
+ * Runs the variants of the script until one detects the mutant. Call it inside `withWarmWorkers`.
+ * @param isKnownToPass skips the run without the mutant, because another check makes it
+ */
+export async function detectByScript(bug: MutantWithScript, isKnownToPass = false): Promise<ScriptVerdict> {
   const { oracles } = bug.script;
   let description = "SURVIVED its script";
-  const variants = scriptVariantsOf(bug.script);
-  // A run that fails without trace hashing is repeated with it, so hash from the start when a failure is expected.
-  const hashed = variants.length === 1;
-  for (const script of variants) {
-    const task = { of: { script }, hashed: false, twice: oracles.includes("nondeterminism") };
-    const code = failureCodeOf(await runTask({ mutant: [bug] }, { ...task, hashed }));
+  for (const script of scriptVariantsOf(bug.script)) {
+    const task = {
+      of: { script },
+      hashed: false,
+      detailed: false,
+      twice: oracles.includes("nondeterminism"),
+    };
+    const code = failureCodeOf(await runTask({ mutant: [bug] }, task));
     if (code === null) continue;
-    const baseline = failureCodeOf(await runTask({}, task));
+    const baseline = isKnownToPass ? null : failureCodeOf(await runTask({}, task));
     if (baseline !== null)
       return { isDetected: false, description: `its script FAILS WITHOUT IT, with ${baseline}:\n${script}` };
     // An invariant may notice the bug before the script reaches its `expect` line.

@@ -30,6 +30,7 @@ export type SimTask = {
     | { readonly runs: number; readonly drawnFrom: number };
   readonly twice?: boolean;
   readonly hashed?: boolean;
+  readonly detailed?: boolean;
   readonly shrinkRunsMax?: number;
   /** For each mutated function, the index of the copy to run (see `mutation/active-mutants.ts`). */
   readonly versions?: readonly number[];

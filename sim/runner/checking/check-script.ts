@@ -71,6 +71,8 @@ export type CheckOptions = {
   readonly twice: boolean;
   /** Set to false to skip hashing the trace, which saves a sixth of the time. Ignored if `twice` is set. */
   readonly hashed?: boolean;
+  /** Set to false to report the failure of an unhashed run without its digest and its last events, which saves a run. */
+  readonly detailed?: boolean;
   /** Maximum number of runs to spend on shrinking a failing script. */
   readonly shrinkRunsMax: number;
   /** Called after each run that is spent on shrinking. */
@@ -91,7 +93,7 @@ function customProtocolChecksOf({ own, speaks }: ProtocolUnderTest): Pick<RunRep
 const EVENTS_SHOWN = 12;
 
 export function checkScript(script: Script, cast: ProtocolUnderTest, options: CheckOptions): RunReport {
-  const { crypto, twice, shrinkRunsMax, hashed = true } = options;
+  const { crypto, twice, shrinkRunsMax, hashed = true, detailed = true } = options;
   const counted = !hashed && !twice;
   const marks: Record<string, number> = {};
   const states = createStateChecksum();
@@ -120,7 +122,8 @@ export function checkScript(script: Script, cast: ProtocolUnderTest, options: Ch
     },
   });
   // A failure report needs the last events and the digest, so repeat the run with hashing enabled.
-  if (counted && outcome.failure !== null) return checkScript(script, cast, { ...options, hashed: true });
+  if (counted && detailed && outcome.failure !== null)
+    return checkScript(script, cast, { ...options, hashed: true });
   const { excused, failure, servers, sights, world, ...measured } = outcome;
   const { digest, time } = measured;
   return {

@@ -30,7 +30,13 @@ async function findFailingSeed(): Promise<string> {
 }
 
 test.each(BUGS)("the recorded script detects the mutant $name", async (bug) => {
-  const { isDetected, description } = await detectByScript(bug);
+  const { file, text, oracles } = bug.script;
+  // `regression-scripts.test.ts` runs these files without a mutant, but does not compare two runs.
+  const isKnownToPass =
+    /^test\/simulation\/(regressions|behaviour)\/.*\.sim$/.test(file ?? "") &&
+    text === "" &&
+    !oracles.includes("nondeterminism");
+  const { isDetected, description } = await detectByScript(bug, isKnownToPass);
   expect(isDetected, description).toBe(true);
 });
 
@@ -99,7 +105,7 @@ test("the simulator's `why` command explains a failing seed, and the results of 
     for (const [at, file] of files.entries()) {
       const shard = await runSimulatorInProcess(
         "--seeds",
-        "4..6",
+        "1..3",
         "--shard",
         `${at + 1}/2`,
         "--jobs",

@@ -3,13 +3,18 @@ import { expect, test } from "vitest";
 import { kernelCast } from "../../../../sim/runner/protocols/kernel-protocol.ts";
 import { checkScript, type CheckOptions } from "../../../../sim/runner/checking/check-script.ts";
 import { describeRunFailure } from "../../../../sim/cli/output/run-summary.ts";
+import { createFastCrypto } from "../../../../sim/cli/workers/fast-crypto.ts";
 import { createCrypto } from "../../../../sim/world/determinism/cached-crypto.ts";
 import type { ProtocolUnderTest } from "../../../../sim/runner/protocols/protocol-interface.ts";
 import { parseScript } from "../../../../sim/scenarios/script/parse-script.ts";
 import type { Script } from "../../../../sim/scenarios/script/script.ts";
 import { toyCast } from "../../../../sim/examples/toy-cluster.ts";
 
-const OPTIONS: CheckOptions = { crypto: createCrypto(), twice: true, shrinkRunsMax: 50 };
+const OPTIONS: CheckOptions = {
+  crypto: createCrypto(await createFastCrypto()),
+  twice: true,
+  shrinkRunsMax: 50,
+};
 
 function scriptOf(text: string): Script {
   const parsed = parseScript(text);
@@ -55,6 +60,10 @@ test("a run without trace hashing reports the same failure as a hashed run", () 
   const buggy = toyCast("no_gossip");
   const once = { ...OPTIONS, twice: false, shrinkRunsMax: 0 };
   expect(checkScript(SCRIPT, buggy, { ...once, hashed: false })).toEqual(checkScript(SCRIPT, buggy, once));
+  expect(checkScript(SCRIPT, buggy, { ...once, hashed: false, detailed: false })).toMatchObject({
+    digest: "",
+    defect: { failure: { code: "not_converged" } },
+  });
   const { digest, ...passing } = checkScript(SCRIPT, kernelCast, once);
   expect(digest).not.toBe("");
   expect(checkScript(SCRIPT, kernelCast, { ...once, hashed: false })).toEqual({ ...passing, digest: "" });
