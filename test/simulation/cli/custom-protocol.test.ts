@@ -17,7 +17,7 @@ import { checkScript } from "../../../sim/runner/checking/check-script.ts";
 import { cast } from "../../../sim/examples/toy-cluster.ts";
 import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
 import { readScript } from "../../../sim/cli/workers/workload.ts";
-import { setUpSimulator } from "./run-simulator.ts";
+import { runSimulatorInProcess, setUpSimulator } from "./run-simulator.ts";
 
 const { sim } = setUpSimulator();
 const TOY = ["--cast", "sim/examples/toy-cluster.ts"];
@@ -43,7 +43,7 @@ test("the replay command for a failing custom protocol includes the --cast optio
     file,
     `import { toyCast } from ${JSON.stringify(example)};\nexport const cast = toyCast("no_gossip");\n`,
   );
-  const { code, out } = await sim("--seeds", "1..20", "--jobs", "1", "--cast", file);
+  const { code, out } = await runSimulatorInProcess("--seeds", "1..20", "--jobs", "1", "--cast", file);
   expect(code).toBe(1);
   expect(out).toContain(`npm run sim -- --script - --cast ${file} <<'END'`);
 });
@@ -51,11 +51,11 @@ test("the replay command for a failing custom protocol includes the --cast optio
 test("the simulator explains the error when a --cast file has no `cast` export, or a checkout to compare has no kernel", async () => {
   const file = join(directory, "empty.ts");
   await writeFile(file, "export const other = 1;\n");
-  const without = await sim("--seed", "1", "--cast", file);
+  const without = await runSimulatorInProcess("--seed", "1", "--cast", file);
   expect(without.code).toBe(64);
   expect(without.err).toContain("is not compatible with the simulator");
   expect(without.err).toContain('import "cast"');
-  const empty = await sim("compare", "--b", `kernel=${directory}`, "--seeds", "1..1");
+  const empty = await runSimulatorInProcess("compare", "--b", `kernel=${directory}`, "--seeds", "1..1");
   expect(empty.code).toBe(64);
   expect(empty.err).toContain("has no kernel/api.ts: give the path of a Ciruela checkout");
 });
@@ -76,7 +76,7 @@ test("reports the file and line of an exception thrown by a custom server", asyn
   const file = join(directory, "my (slip).ts");
   const node = "() => ({ machine: {\nstep: (event) => event.no.such, wakeAt: () => Infinity } })";
   await writeFile(file, `export const cast = { node: ${node} };\nexport const check = () => null;\n`);
-  const { code, out } = await sim("why", join(directory, "calm.sim"), "--cast", file);
+  const { code, out } = await runSimulatorInProcess("why", join(directory, "calm.sim"), "--cast", file);
   expect([code, out]).toEqual([1, expect.stringContaining("/my (slip).ts:2)")]);
 });
 

@@ -16,11 +16,11 @@ const fast = await createFastCrypto();
 const crypto = createCrypto(fast);
 const eventCounts = new Map<string, number>();
 
-/** Runs a script, fails if any invariant is violated, and returns the run's digest. */
-function runAndCheck(script: Script): string {
+/** Runs a script, fails if any invariant is violated, and returns the run's digest if it is `hashed`. */
+function runAndCheck(script: Script, { hashed = false } = {}): string {
   const marked = (_: string, mark: string): void =>
     void eventCounts.set(mark, (eventCounts.get(mark) ?? 0) + 1);
-  const { failure, digest } = runScript(script, kernelCast, { crypto, marked });
+  const { failure, digest } = runScript(script, kernelCast, { crypto, marked, counted: !hashed });
   expect(failure, printScript(script)).toBeNull();
   return digest;
 }
@@ -89,7 +89,7 @@ describe("kernel invariants", () => {
     // Twelve consecutive seeds cover every kind of generated scenario.
     for (let seed = 1; seed <= 12; seed++) {
       const script = generateScript(seed);
-      const digest = runAndCheck(script);
+      const digest = runAndCheck(script, { hashed: true });
       const other = { crypto: createCrypto(fast), shuffle: 1 + (seed % 3) };
       expect(runScript(script, kernelCast, other).digest, `seed ${seed}`).toBe(digest);
     }
