@@ -7,7 +7,7 @@
 import { DEFAULT_LIMITS, DEFAULT_SETTINGS } from "../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
-import type { Now } from "../../../kernel/core/model/ids.ts";
+import { type Now, parseVPath } from "../../../kernel/core/model/ids.ts";
 import { createNode, type NodeState, step } from "../../../kernel/server/dispatch/step.ts";
 import {
   type RecordedCrash,
@@ -132,12 +132,17 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   for (const conn of node.connections.conns.values())
     Object.assign(conn, { ...CONNECTION_DEFAULTS, ...(conn as object) });
   const restored = { ...node, config, gc, space, gossip: { ...node.gossip, view } };
-  return upgradeDamage(withDefaults(fresh, restored) as NodeState);
+  return upgradeProblems(withDefaults(fresh, restored) as NodeState);
 }
 
-/** Earlier releases kept the findings about a copy only in the list of problems. */
-function upgradeDamage(node: NodeState): NodeState {
-  const { list } = node.problems;
+/** Earlier releases kept the findings about a copy, and the error of a removal, only in the list of problems. */
+function upgradeProblems(node: NodeState): NodeState {
+  const { list, startFindings } = node.problems;
+  for (const subject of startFindings.keys()) if (!list.has(subject)) startFindings.delete(subject);
+  for (const subject of list.keys()) {
+    const path = parseVPath(/^removal of (.*)/s.exec(subject)?.[1] ?? "");
+    if (path !== null) node.retention.errors.set(path, list.get(subject) ?? "");
+  }
   for (const [path, suspect] of node.scrub.damaged) {
     const problem = list.get(`damage of ${path}`) ?? null;
     Object.assign(suspect, { problem, needsRepair: false, ...(suspect as object) });
