@@ -1,5 +1,5 @@
 /**
- * Retained: `auto-clean` removes exactly the paths that its rules select, and only after evaluating them twice. Any other
+ * Preserved: `auto-clean` removes exactly the paths that its rules select, and only after evaluating them twice. Any other
  * removal needs a permitted deletion, or an expiry that more than one clock confirms. A failed deployment removes nothing.
  */
 import { type Fact, isSame, type SignedStatement } from "../../model/facts.ts";
