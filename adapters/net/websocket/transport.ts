@@ -33,6 +33,14 @@ import { coalesceTlsRecords } from "./coalesce-tls-records.ts";
 import { enableDirectReads } from "./direct-reads.ts";
 import { freeSentFrame } from "../../process/frame-transfer.ts";
 import { createMessageQueue } from "./fair-message-queue.ts";
+import {
+  chargeMessage,
+  createBudget,
+  dropMessage,
+  isOverBudget,
+  PARTIAL_ALLOWANCE_BYTES,
+  type PartialMessage,
+} from "./partial-messages.ts";
 import { rawSocketOf } from "../tcp/raw-socket.ts";
 import { replyAndClose } from "../http/reply-and-close.ts";
 import { upgradeRejectionOf } from "./origin-check.ts";
@@ -54,8 +62,7 @@ const CONNECTIONS_MAX = 1_000; // The same connection limit as in 0.6.12.
 const ADDRESS_SHARES = 8; // It takes this many addresses to use up all connection slots.
 const PER_ADDRESS_MIN = 32; // The per-address limit never drops below this.
 const CONTROL_HEAD_BYTES = 6; // Header size of a masked ping or pong frame.
-const PARTIAL_ALLOWANCE_BYTES = 64 * 1024; // Partial-message allowance per connection: two blocks.
-const PARTIAL_BYTES_MAX = 16 * 1024 * 1024; // Shared limit for partial messages beyond that allowance.
+const PARTIAL_BYTES_MAX = 16 * 1024 * 1024; // Shared limit for partial messages beyond their allowance.
 const INDEX_BYTES_MAX = 160 * 1024 * 1024; // Shared limit when an index is expected: 1.5 times the largest message.
 const INDEX_WAIT_MS = 90_000; // After this time, no download still waits for a requested index.
 const IDLE_PING = Buffer.from("idle");
@@ -124,7 +131,7 @@ export type LinkOptions = {
   readonly events: LinkEvents;
 };
 
-type WebSocketConnection = {
+type WebSocketConnection = PartialMessage & {
   readonly socket: WebSocket;
   /** The stream under the WebSocket, once connected. We cork it so that each event loop iteration makes one write. */
   wire: Duplex | null;
@@ -143,18 +150,12 @@ type WebSocketConnection = {
   pingedAt: number;
   /** Total bytes sent on this connection when the ping timer last fired. */
   sentBytes: number;
-  /** Number of bytes received so far of the current, incomplete message, not counting pings and pongs. */
-  partialBytes: number;
-  /** The shared memory budget that this connection's partial message is charged to. */
-  budget: MemoryBudget;
   /**
    * A large message is expected until this time. Infinite for outgoing connections, on which messages are responses.
    */
   expectLargeUntil: number;
   why: CloseReason;
 };
-
-type MemoryBudget = { bytes: number; readonly bytesMax: number };
 
 export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   const { events, localHost } = options;
@@ -277,14 +278,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
 
   // Shared memory budgets for incomplete messages that exceed the per-connection allowance: a small one for unsolicited
   // messages, and a large one for indexes.
-  const unsolicitedBudget: MemoryBudget = { bytes: 0, bytesMax: PARTIAL_BYTES_MAX };
-  const indexBudget: MemoryBudget = { bytes: 0, bytesMax: INDEX_BYTES_MAX };
+  const unsolicitedBudget = createBudget(PARTIAL_BYTES_MAX);
+  const indexBudget = createBudget(INDEX_BYTES_MAX);
   function setPartialBytes(link: WebSocketConnection, bytes: number): void {
-    const beyond = (): number => Math.max(0, link.partialBytes - PARTIAL_ALLOWANCE_BYTES);
-    link.budget.bytes -= beyond();
-    link.partialBytes = Math.max(0, bytes);
-    link.budget = link.expectLargeUntil > link.lastSeenAt ? indexBudget : unsolicitedBudget;
-    link.budget.bytes += beyond();
+    chargeMessage(link, bytes, link.expectLargeUntil > link.lastSeenAt ? indexBudget : unsolicitedBudget);
   }
 
   /**
@@ -302,10 +299,11 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       if (link.why === "closed") link.why = "broken"; // `ws` reports a reset as an ordinary close.
     });
     const countReceived = (bytes: number): void => {
+      if (wire.destroyed) return;
       link.lastSeenAt = performance.now();
       setPartialBytes(link, link.partialBytes + bytes);
-      if (link.budget.bytes <= link.budget.bytesMax) return;
-      setPartialBytes(link, 0); // Release the budget now: `close` comes later, and others must not be dropped meanwhile.
+      if (!isOverBudget(link)) return;
+      link.socket.once("close", dropMessage(link));
       terminate(link, "broken");
     };
     if (wire instanceof TLSSocket) coalesceTlsRecords(wire);
