@@ -6,7 +6,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { connect as connectTls, type TLSSocket } from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -191,13 +191,19 @@ test("a packet capture of an upload contains no paths or file content", async ()
   const file = targets.rig.path("recorded.pcap");
   const tcpdump = await startCapture(file);
   const words = "words-that-only-this-file-has ";
-  await targets.upload("marked-path", { "marked-name": words.repeat(5_000) });
+  // Compression would also hide the words, so they are embedded in random bytes.
+  const content = Buffer.concat([randomBytes(75_000), Buffer.from(words), randomBytes(75_000)]);
+  const source = targets.tree("marked-path", { "marked-name": "" });
+  writeFileSync(`${source}/marked-name`, content);
+  const upload = await targets.rig.sync("--replace", `${source}:/site/marked-path`, targets.rig.addressOf(1));
+  expect(upload.status, upload.stderr).toBe(0);
+  await targets.expectUploaded("marked-path");
   await pause(GOSSIP_WAIT_MS);
   tcpdump.kill("SIGINT");
   await once(tcpdump, "close");
   const bytes = readFileSync(file);
   // The content travels twice: from the client to one server, and from there to the other.
-  expect(bytes.length).toBeGreaterThan(2 * 5_000 * words.length);
+  expect(bytes.length).toBeGreaterThan(2 * content.length);
   for (const each of ["marked-path", "marked-name", words.trim(), "/site", "ssh-ed25519"])
     expect(bytes.includes(each), each).toBe(false);
   await targets.expectUnharmed(

@@ -165,7 +165,7 @@ test("BF10 rejects and reports a name that is too long for the file system, whil
       about: "download /site/app",
       since: ANY_TIME,
       what: expect.stringMatching(
-        /^index_name_too_long: cannot create a name of 176 bytes, such as \/d\/n+; shorten it in the source/,
+        /\(index_name_too_long: cannot create a name of 176 bytes, such as \/d\/n+\); shorten it in the source/,
       ),
     },
   ]);
@@ -191,7 +191,7 @@ test("BF10 refuses to start on NTFS, which has no atomic rename exchange, and le
   expect(readFileSync(`${images}/own/readme`, "utf8")).toBe("own"); // Confirm that the mount is case-insensitive.
   const names = () => readdirSync(images, { recursive: true });
   const before = names();
-  await expect(rig.start(3)).rejects.toThrow(/exited with 78: [^]*exchange_unsupported/);
+  await expect(rig.start(3)).rejects.toThrow(/exited with 78 [^]*exchange_unsupported/);
   expect(names()).toEqual(before);
   rmSync(`${images}/Own`, { recursive: true });
 });
