@@ -159,14 +159,14 @@ export async function runVitest(
   selection: readonly string[],
   timeoutMs: number,
   abortSignal?: AbortSignal,
-  env: NodeJS.ProcessEnv = {},
+  { env = {}, workers = 1 }: { readonly env?: NodeJS.ProcessEnv; readonly workers?: number } = {},
 ): Promise<
   | { readonly tests: readonly TestCaseResult[]; readonly passedFiles: readonly string[] }
   | "TIMED OUT"
   | "DIED"
 > {
   const out = join(directory, `${randomUUID()}.json`);
-  const args = ["run", ...selection, "--maxWorkers=1", "--reporter=json", `--outputFile=${out}`];
+  const args = ["run", ...selection, `--maxWorkers=${workers}`, "--reporter=json", `--outputFile=${out}`];
   const vitest = join(directory, "node_modules/vitest/vitest.mjs");
   // Start a new process group, so that we can also kill subprocesses that a mutant has left hanging.
   const child = spawn(process.execPath, [vitest, ...args], {

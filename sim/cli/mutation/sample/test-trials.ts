@@ -6,6 +6,7 @@
  * A shared failure is bisected, and only a run with one active mutant kills it.
  */
 import { appendFile, readFile, writeFile } from "node:fs/promises";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { startProgress } from "../../output/progress.ts";
 import { forEachInParallel } from "../../workers/parallel.ts";
@@ -69,7 +70,9 @@ export function judgeByTests(
       const timeoutMs = batch.reduce((sum, { ms }) => sum + HANG_FACTOR * ms, HANG_ALLOWANCE_MS);
       const args = [...batch.map(({ file }) => file), "--bail=1"];
       const run = await runVitest(directory, args, timeoutMs, abortSignal, {
-        [ACTIVE_VARIABLE]: JSON.stringify(ids),
+        env: { [ACTIVE_VARIABLE]: JSON.stringify(ids) },
+        // Large batches run one after another, so each may use all CPUs.
+        workers: batch.length > FIRST_BATCH_FILES ? (jobs ?? availableParallelism()) : 1,
       });
       if (run === "DIED") throw new Error("another process killed the unit tests");
       if (run === "TIMED OUT") return "hang";
@@ -103,7 +106,8 @@ export function judgeByTests(
       );
     }
 
-    const batches = batchesOf(baselines.toSorted((a, b) => (a.file < b.file ? -1 : 1)));
+    // Quick files come first, so that fewer failures have to be bisected with slow ones.
+    const batches = batchesOf(baselines.toSorted((a, b) => a.ms - b.ms || (a.file < b.file ? -1 : 1)));
     const judging = startProgress(
       survivors.length + batches.length,
       process.stderr,
