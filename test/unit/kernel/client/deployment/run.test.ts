@@ -1,0 +1,260 @@
+/** Tests the steps, notices and refusals of the deployment routine against scripted servers. */
+import { expect, test } from "vitest";
+import { findPrecedingTimestamp, observePath } from "../../../../../kernel/client/deployment/observe.ts";
+import { deployWithRetention } from "../../../../../kernel/client/deployment/retain/two-steps.ts";
+import { runDeployment } from "../../../../../kernel/client/deployment/run.ts";
+import {
+  constant,
+  EARLIER,
+  failedRead,
+  indexOf,
+  readOf,
+  runScripted,
+  serverOf,
+  serving,
+  uploadOf,
+  versionOf,
+} from "../update/scripted-routine.ts";
+import { BASE, IMAGE, PATH, RIVAL, START, WALL } from "../upload/transfer-fixture.ts";
+
+const PLACE = { path: PATH, cluster: { name: "c", entryPoints: ["n1"] } };
+const RETENTION = { policy: { patterns: ["*.js"], periodMs: 1_000 }, dropsRetained: false };
+const [EMPTY, SITE, BUILD] = [indexOf(BASE), indexOf(BASE, "old"), indexOf(IMAGE, "a.js", "new")];
+
+/** Returns a command whose host records the notices, and excludes `/secret`. */
+function commandOf({ signer, agrees = false, record = { ok: true, value: {} }, ...options } = {}) {
+  const [notices, identity] = [[], { key: "k", trust: "trusted", ...signer }];
+  const request = {
+    path: PATH,
+    from: PLACE,
+    clusters: [PLACE.cluster],
+    mode: "replace",
+    to: null,
+    version: null,
+    confirm: null,
+    startedAt: WALL,
+    now: WALL,
+    deadlineMs: 10_000,
+    earlyMs: 300,
+    earlyHosts: 3,
+    earlyShare: 750,
+    ...options,
+  };
+  const host = {
+    notify: (_, { kind, finding }) => kind === "observed" || notices.push(finding?.guard ?? kind),
+    identify: (_, signings) => constant(signings.map(() => identity)),
+    identifyBase: () => constant(identity),
+    inheritRecord: () => constant(record),
+    open: () => constant("a"),
+    warnAboutSecrets: () => constant(),
+    exclusionsOf: () => (file) => file === "/secret",
+    confirm: () => constant(agrees),
+  };
+  return { request, host, notices, start: START, deadline: START + request.deadlineMs };
+}
+
+const UNTRUSTED = { signer: { trust: "none" } };
+test.each([
+  ["promote", "promoting uploaded", {}],
+  ["promote", "excluded promoting uploaded", { kept: readOf(indexOf(BASE, "a", "secret")) }],
+  ["promote", "excluded refused empty", { kept: readOf(indexOf(BASE, "secret")) }],
+  ["promote", "refused empty", { kept: readOf(EMPTY), live: failedRead("deadline") }],
+  ...[
+    { agrees: true },
+    { allowEmpty: true },
+    { live: readOf(EMPTY) },
+    { live: failedRead("nothing_there") },
+    { mode: "append", retention: RETENTION },
+  ].map((each) => ["promote", "promoting uploaded", { kept: readOf(EMPTY), ...each }]),
+  ["promote", "untrusted promoting uploaded", UNTRUSTED],
+  ["promote", "refused none_trusted", { ...UNTRUSTED, mustBeSigned: true }],
+  ["promote", "refused unsigned", { signer: { key: null } }],
+  ["promote", "refused record", { record: { ok: false } }],
+  ["promote", "refused unreadable", { kept: failedRead("deadline") }],
+  ["promote", "refused not_listed", { version: "00" }],
+  ["promote", "refused canary_clusters", { canary: [], clusters: [PLACE.cluster, PLACE.cluster] }],
+  ["promote", "build_planned", { dryRun: true }],
+  ["rollback", "releasing uploaded", { kept: failedRead("deadline") }],
+  ["rollback", "empty releasing uploaded", { kept: readOf(EMPTY) }],
+  ["rollback", "excluded releasing uploaded", { kept: readOf(indexOf(BASE, "secret")) }],
+  ["rollback", "releasing refused canary_unsupported", { canary: [] }],
+  ["rollback", "release_planned", { canary: [], dryRun: true }],
+  ["rollback", "refused ambiguous", { to: "" }],
+  ["rollback", "unchanged", { to: BASE }],
+  ["retry", "refused nothing_to_retry", {}],
+  ["retry", "steps_skipped releasing uploaded", { to: BASE, kept: readOf(EMPTY) }],
+  ["stop", "refused nothing_to_stop", {}],
+])("%s ends with '%s' (%#)", (intent, expected, { kept = readOf(SITE), live = readOf(SITE), ...options }) => {
+  const { request, host, notices } = commandOf({ intent, ...options });
+  const versions = [versionOf(BASE), versionOf(RIVAL, { isPresent: false, timestamp: 2 })];
+  const { result, requests } = runScripted(runDeployment(request, host), {
+    survey: [[serverOf(1, BASE, { versions })]],
+    index: [kept],
+    read: [live],
+    uploads: [{ transfers: [] }],
+  });
+  expect(
+    [...notices, result.kind, result.refusal?.finding?.guard ?? result.refusal?.kind].join(" ").trim(),
+  ).toBe(expected);
+  expect(requests("uploads")).toHaveLength(Number(result.kind === "uploaded"));
+});
+
+test.each([
+  [2_000, true, [2_000]],
+  [4_000, true, [3_000, 1_000]],
+  [8_000, false, [4_000]],
+])(
+  "a survey leaves part of a deadline of %i ms, unless it has tried no server (%s)",
+  (deadlineMs, isUntried, expected) => {
+    const { requests } = runScripted(observePath(commandOf({ deadlineMs }), PLACE), {
+      survey: [[{ isUntried }]],
+    });
+    expect(requests("survey").map((each) => each.deadlineMs)).toEqual(expected);
+  },
+);
+
+test.each([
+  [200, {}, false],
+  [201, {}, true],
+  [1_500, {}, true],
+  [1_501, {}, false],
+  [1_600, { aheadMs: 100 }, true],
+  [200, { aheadMs: -100 }, false],
+  [500, { unchangedSince: START - 1_000 }, false],
+  [500, { unchangedSince: undefined }, false],
+  [500, { versions: [], rules: { deletedAt: WALL + 500 } }, true],
+  [
+    500,
+    {
+      versions: [],
+      holdings: [{ image: RIVAL, state: "downloading", since: new Date(WALL + 500).toISOString() }],
+    },
+    true,
+  ],
+])("a signature from %i ms into a command of 1.5 s, with %j, overtakes it: %s", (ms, facts, isOvertaken) => {
+  const server = serverOf(1, BASE, {
+    versions: [versionOf(BASE, { timestamp: WALL + ms })],
+    unchangedSince: START - 999,
+    ...facts,
+  });
+  const view = { responding: [server], observedAt: START + 500 };
+  expect(findPrecedingTimestamp(commandOf({ now: WALL + 1_000 }), view)).toBe(isOvertaken ? null : WALL + ms);
+});
+
+const madeOn = (machines, more) =>
+  uploadOf({ ok: true, holders: machines.map((machine) => ({ machine })), ...more });
+const MADE = madeOn(["n1", "n2"]);
+const lost = (reason) =>
+  uploadOf({ outcome: { kind: "superseded", by: RIVAL } }, { type: "rejected", reason });
+const REFUSAL = { missing: [{ machine: "n2", refusal: "no_space" }] };
+/** The base has the assets already, but the second server is behind. */
+const LAGGING = {
+  read: [readOf(indexOf(IMAGE, "a.js"))],
+  servers: serving(IMAGE, BASE),
+  upload: [madeOn(["n1"])],
+};
+const FIRST = { read: [failedRead("nothing_there")] };
+
+function retain({
+  servers = serving(BASE, BASE),
+  silent = [],
+  read = [readOf(SITE)],
+  upload = [MADE],
+  oldImage = null,
+  ...options
+}) {
+  const command = commandOf(options);
+  const view = {
+    servers: [...servers, ...silent],
+    responding: servers,
+    silent,
+    observedAt: START,
+    isComplete: true,
+  };
+  const settings = {
+    ...RETENTION,
+    place: PLACE,
+    job: { oldImage },
+    build: BUILD,
+    view,
+    isDerived: false,
+    ...options,
+  };
+  return {
+    ...runScripted(deployWithRetention(command, settings), { survey: [view.servers], read, upload }),
+    notices: command.notices,
+  };
+}
+
+test.each([
+  ["assets deploy: retained next", 0, {}],
+  ["deploy: no_assets retained next", 0, { build: SITE }],
+  ["deploy: no_assets next", 0, { build: SITE, dropsRetained: true }],
+  ["deploy: base_unusable next", 0, { ...UNTRUSTED, read: [readOf({ ...SITE, blockBytes: 1 })] }],
+  [": unreadable", 0, { read: [failedRead("deadline")] }],
+  [": mismatch", 0, { oldImage: RIVAL, isDerived: true }],
+  [": untrusted", 0, { ...UNTRUSTED, mustBeSigned: true }],
+  ["assets deploy: retained next", 0, { read: [readOf(SITE, { timestamp: WALL })] }],
+  [": overtaken", 700, { read: [readOf(SITE, { timestamp: WALL + 1 })] }],
+  ["assets: interim", 0, { upload: [uploadOf({})] }],
+  ["assets: resign_instead", 0, { upload: [uploadOf({})], isDerived: true }],
+  ["assets: interim", 0, { upload: [lost("superseded_by_newer")], isDerived: true, oldImage: BASE }],
+  [
+    "assets deploy assets deploy: untrusted retained next",
+    2_800,
+    { ...UNTRUSTED, upload: [MADE, lost("superseded_by_newer"), MADE] },
+  ],
+  ["assets deploy: next", 0, { upload: [MADE, lost("taken_back")] }],
+  ["assets: awaiting_servers deadline", 11_100, LAGGING],
+  ["assets: deadline", 700, { ...LAGGING, confirm: "all", deadlineMs: 700 }],
+  ["assets deploy: servers_skipped retained next", 300, { ...LAGGING, confirm: 1 }],
+  ["assets restore: servers_skipped retained next", 0, { ...LAGGING, isDerived: true }],
+  ["assets deploy: servers_skipped retained next", 0, { ...LAGGING, upload: [madeOn(["n1"], REFUSAL)] }],
+  ["assets: interim", 0, { ...LAGGING, upload: [madeOn(["n1"], { ...REFUSAL, ok: false })] }],
+  ["deploy: retained next", 0, { ...LAGGING, servers: serving(IMAGE, null) }],
+  [
+    "deploy: servers_skipped retained next",
+    0,
+    {
+      ...LAGGING,
+      servers: [serverOf(1, IMAGE), serverOf(2, BASE, { refused: { image: IMAGE, timestamp: EARLIER } })],
+    },
+  ],
+  ["deploy: next", 0, { ...FIRST, servers: serving(null) }],
+  [": awaiting_servers deadline", 11_100, { ...FIRST, servers: serving(null, BASE) }],
+  [
+    "deploy: awaiting_servers servers_skipped next",
+    5_100,
+    {
+      ...FIRST,
+      servers: [serverOf(1, null, { holdings: [{ image: RIVAL, state: "downloading", since: "" }] })],
+    },
+  ],
+])("the uploads, notices and result of `retain` are '%s' after %i ms (%#)", (expected, ms, options) => {
+  const { result, requests, notices, elapsedMs } = retain(options);
+  const roles = requests("upload").map(({ job }) => job.role);
+  expect([`${roles.join(" ")}: ${[...notices, result.step ?? result.kind].join(" ")}`, elapsedMs]).toEqual([
+    expected,
+    ms,
+  ]);
+});
+
+test.each([
+  [0, {}, undefined],
+  [1, { earlyShare: 0 }, 2],
+  [2, { earlyHosts: 1 }, 2],
+  [2, { earlyHosts: 1, earlyShare: 500 }, undefined],
+  [1, { confirm: "all" }, 2],
+  [1, { confirm: "majority" }, undefined],
+  [2, { confirm: "majority" }, 2],
+  [1, { confirm: 2 }, undefined],
+  [1, { isDerived: true }, null],
+])(
+  "with two servers up, %i down and %j, only the interim upload overrides `confirm`: %s",
+  (down, options, confirm) => {
+    const silent = Array.from({ length: down }, (_, at) => serverOf(3 + at, null, { answered: false }));
+    const { requests } = retain({ ...options, silent });
+    expect(requests("upload").map(({ rules }) => rules.confirm)).toEqual([confirm, undefined]);
+    expect([requests("survey").length, requests("upload")[0].job.down.length]).toEqual([0, down]);
+  },
+);
