@@ -179,7 +179,7 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       after = origin.timestamp ?? 0;
       if (!index.image.startsWith(oldImage ?? "")) return { kind: "mismatch", current: index.image };
       const isRival = !ownImages.has(index.image);
-      if (isRival && redosLeft <= 0) return { kind: "superseded", by: index.image };
+      if (isRival && redo <= 0) return { kind: "superseded", by: index.image };
       const revoked = yield* cluster.findRefused(current, oldImage);
       if (revoked !== null) return { kind: "revoked", base: revoked };
       if (isRival && redosLeft === redo) yield* notify({ kind: "merging", winner: index.image });

@@ -162,7 +162,7 @@ test.each([
   ["add ba failed", { outcomes: [{ kind: "failed" }] }],
   ["add ba drop failed", { outcomes: [{ kind: "failed", isAbsent: true }] }],
   ["add cd failed merging", { ...sent(), outcomes: [{ kind: "failed", isAbsent: true }] }],
-  ["add ba drop add cd made merging", { outcomes: [REDO], redo: 2 }],
+  ["add ba drop add cd made merging", { outcomes: [REDO], redo: 1 }],
   ["add ba drop superseded", { outcomes: [REDO], deadlineMs: 0 }],
   ["add ba add present merging", { outcomes: [{ ...REDO, isIn: true }], deadlineMs: 0, redo: 2 }],
   ["superseded", { ...AHEAD, redo: 0 }],
