@@ -167,8 +167,9 @@ function* finaliseFiles(
     const { name } = inner;
     if (isRecycled(state.settled, inner.first - 1)) continue;
     const old = yield* openPreviousDirectory(before, name);
-    const retainedInner = yield* openPreviousDirectory(retained, name);
+    let retainedInner: Handle | null = null;
     try {
+      retainedInner = yield* openPreviousDirectory(retained, name);
       const previous = { before: old, retained: retainedInner };
       yield* using(openOrCreateDirectory(dir, name), (handle) =>
         apart(finaliseFiles(handle, index, inner, state, previous)),
