@@ -5,7 +5,6 @@ import type { ImageId } from "../../../../../kernel/core/model/ids.ts";
 import { computeFileTimes, timeBoundsOf } from "../../../../../kernel/storage/commit/file-times.ts";
 import { readFloor } from "../../../../../kernel/storage/database/replay-protection.ts";
 import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts";
-import { isRecorded } from "../../../../../kernel/storage/io/verified-file-table.ts";
 import {
   atPath,
   BASE,

@@ -149,7 +149,7 @@ test("rejects an index that cannot be rebuilt, verified or sent as text", () => 
       { detail: "the delta does not apply to the older index" },
     ],
     [{ kind: "check_index", text: difference }, { detail: "no footer" }],
-    [{ kind: "check_index", text: text.with(-70, 0) }, { code: "index_invalid" }],
+    [{ kind: "check_index", text: text.with(text.length - 70, 0) }, { code: "index_invalid" }],
     [{ kind: "store_index", image: OTHER, text, like: image }, { code: "index_invalid" }],
     [{ kind: "read_index", image }, { ok: true }],
     [{ kind: "read_index", image, textOnly: true }, { code: "index_not_text" }],

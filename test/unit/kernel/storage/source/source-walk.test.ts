@@ -191,14 +191,14 @@ test.each<[Partial<FileStat>, boolean]>([
   [{ size: 8 }, false],
 ])("a scan cache with %j is trusted: %s", (fields, isTrusted) => {
   const { world, index: tree, text } = deployTree();
-  const shelf = { directory: root, file: fileName("a.digests") };
+  const location = { directory: root, file: fileName("a.digests") };
   const write = (view: StorageWorld) =>
-    runRoutine(view.fs, writeScanCache(shelf, { tree, text, stamps: new Uint32Array() }));
+    runRoutine(view.fs, writeScanCache(location, { tree, text, stamps: new Uint32Array() }));
   putPath(world, "/source/a.digests.new", "left by a killed client");
   write(world);
   write(failAt(world, "write .*"));
   expect(listPath(world, root)).toEqual(["a.digests", "file"]);
-  expect(runRoutine(withStatus(world, "/source/a.digests", fields).fs, readScanCache(shelf))?.text).toEqual(
-    isTrusted ? text : undefined,
-  );
+  expect(
+    runRoutine(withStatus(world, "/source/a.digests", fields).fs, readScanCache(location))?.text,
+  ).toEqual(isTrusted ? text : undefined);
 });
