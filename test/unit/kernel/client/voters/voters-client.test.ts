@@ -160,3 +160,151 @@ test.each<[Partial<VotersResponse>, string, boolean | null]>([
 test("fails at a server without the feature", () => {
   expect(run({ action: "list" }, [], "votes").code).toBe("older_server");
 });
+
+/** Starts to add web4 through two entry points. Each action returns its effects as text. */
+function drive(config = {}) {
+  const now = { mono: 0, wall: 0 };
+  const defaults = { path: "/site", entryPoints: ["entry"], action: "change", features: ["membership"] };
+  const state = createVotersClient(
+    { ...defaults, add: [machineOf(4)], remove: [], deadlineMs: 60_000, ...config },
+    now,
+  );
+  const last = {};
+  const print = (effect) => {
+    Object.assign(last, effect, effect.bytes && decodeFrame(effect.bytes).message);
+    if (effect.kind !== "send_frame") return effect.address ?? effect.kind;
+    return (last.request.command ? "command" : "poll") + (last.request.withPeers ? "+peers" : "");
+  };
+  const feed = (kind, fields) =>
+    step(state, { ...last, kind, ...fields }, now)
+      .map(print)
+      .join(" ");
+  const wake = (mono) => ((now.mono = mono), feed("wake"));
+  const open = () => feed("conn_open", { side: "dialled", offer: "membership" });
+  const respond = (fields, id = last.id) =>
+    feed("frame", {
+      bytes: encodeFrame({ kind: "response", id, response: { type: "Voters", ...RESPONSE, ...fields } }),
+    });
+  const sign = () => feed("signed", { signatures: [[new Uint8Array(64)]] });
+  expect([wake(0), feed("resolved", { addresses: ["a:1", "b:1"] }), open()]).toEqual([
+    "resolve",
+    "a:1",
+    "poll+peers",
+  ]);
+  return { state, feed, wake, open, respond, sign };
+}
+
+test("polls every 200 ms, signs every two seconds, and signs an outdated command again at the next poll", () => {
+  const { wake, respond, sign } = drive();
+  expect([respond({}, 99), respond(), sign(), respond()]).toEqual(["", "sign", "command+peers", ""]);
+  expect([wake(199), wake(200), wake(1_800), respond(), wake(2_000), respond()]).toEqual([
+    "",
+    "poll",
+    "",
+    "",
+    "poll",
+    "sign",
+  ]);
+  sign();
+  expect([respond({ refusal: { code: "outdated", machine: null } }), wake(2_200), respond()]).toEqual([
+    "",
+    "poll",
+    "sign",
+  ]);
+});
+
+test.each([
+  ["may_not_read", "may_not_read"],
+  ["no_config", "not_served"],
+  ["unknown_message", "older_server"],
+  ["other", "server_error"],
+])("prefers the error %s to an unreachable entry point, in either order", (text, code) => {
+  const [a, b, error] = [drive(), drive(), { type: "Error", text }];
+  expect([a.respond(error), a.wake(200), a.feed("conn_closed")]).toEqual(["close", "b:1", "stopped"]);
+  expect([b.wake(24_999), b.wake(25_000), b.open(), b.respond(error), b.wake(25_200)]).toEqual([
+    "",
+    "close b:1",
+    "poll+peers",
+    "close",
+    "stopped",
+  ]);
+  expect([a, b].map(({ state }) => state.result.failure)).toEqual(
+    ["a:1", "b:1"].map((subject) => ({ code, subject })),
+  );
+});
+
+test("discards a signature for a lost connection, and forgets that failure after a response", () => {
+  const { state, feed, wake, open, respond, sign } = drive();
+  expect([respond(), feed("conn_closed"), sign(), wake(200), open(), respond()]).toEqual([
+    "sign",
+    "",
+    "",
+    "b:1",
+    "poll",
+    "sign",
+  ]);
+  expect([wake(59_999), wake(60_000), feed("stop")]).toEqual(["", "close stopped", ""]);
+  expect(state.result).toMatchObject({ failure: { code: "deadline" }, isChanged: false });
+});
+
+test.each([
+  ["server_not_ready", "fetching", ""],
+  ["server_not_ready", "joining", ""],
+  ["server_not_ready", "unreachable", "close"],
+  ["no_majority", "joining", "close"],
+  ["no_new_majority", "ready", "close"],
+  ["server_not_ready", "not_served", "close stopped"],
+  ["server_not_ready", "other_cluster", "close stopped"],
+  ["server_not_ready", "older_server", "close stopped"],
+  ["not_master_key", "ready", "close stopped"],
+])(
+  "waits, fails over or stops after the refusal %s about a server that is %s",
+  (code, condition, effects) => {
+    const { state, wake, respond, sign } = drive();
+    const peers = [server(4, condition)];
+    expect([respond(), sign(), respond({ peers, refusal: { code, machine: machineOf(4) } })].at(-1)).toBe(
+      effects,
+    );
+    wake(60_000);
+    expect(state.result.failure).toEqual({ code, servers: peers });
+  },
+);
+
+test.each([
+  [9_999, ""],
+  [10_000, "close stopped"],
+])("waits ten seconds for a new server that is absent (%i ms)", (mono, effects) => {
+  const { wake, respond } = drive();
+  const absent = { peers: [server(4, "unreachable")] };
+  expect([respond(absent), wake(mono), respond(absent)]).toEqual(["", "poll+peers", effects]);
+});
+
+const ALL = ["web1", "web2", "web3"];
+const NINE = [1, 2, 3, 4, 5, 6, 7, 8, 9].map((n) => server(n));
+test.each([
+  [{ add: ["web4"] }, { isGuarded: false }, "not_initialised"],
+  [{ remove: ALL }, {}, "invalid_list"],
+  [{ add: ["web0"] }, { voters: NINE, peers: [server(0)] }, "invalid_list"],
+  [{ add: ["web9"] }, { voters: NINE }, "ok"],
+  [{ add: ["444"] }, {}, "unknown_server"],
+  [{ add: ["cluster.test"] }, { peers: [server(4), server(5)] }, "ambiguous_server"],
+  [{ add: ["web4"] }, { peers: [{ ...server(4), machine: null }] }, "server_not_ready"],
+  [{ add: ["web3"] }, { peers: [server(4, "unreachable", 3), { ...server(3), machine: null }] }, "ok"],
+  [{ add: ["web1"] }, { voters: THREE.with(2, server(3, "unreachable")) }, "ok"],
+  [{ action: "init", add: ALL }, {}, "ok"],
+  [{ entryPoints: ["unknown"] }, {}, "unreachable"],
+])("sends no command for %j if the list is invalid or already in use", (config, response, code) => {
+  expect(run(config, [response])).toEqual({ code, isChanged: false, sent: [] });
+});
+
+test.each([
+  { isGuarded: false },
+  { isProvisional: true },
+  { voters: THREE.with(2, server(4)), peers: [server(3)] },
+])("initialises a list that is unguarded, provisional or different (%#)", (before) => {
+  expect(run({ action: "init", add: ALL }, [before, {}])).toEqual({
+    code: "ok",
+    isChanged: true,
+    sent: ["123"],
+  });
+});
