@@ -3,12 +3,17 @@ import { expect, test } from "vitest";
 import {
   type AuditFinding,
   adjustFinding,
+  auditServerIndex,
+  chooseExpectedImage,
+  findImageOfBuild,
+  resultForRelayedServer,
   mayBeChanging,
   reasonNothingToAudit,
   stalledImageOf,
 } from "../../../../../kernel/client/survey/audit.ts";
 import type { Address, ImageId, VPath } from "../../../../../kernel/core/model/ids.ts";
 import type { ServerHolding, SurveyedServer } from "../../../../../kernel/client/survey/survey.ts";
+import { addDirectory, addFile, build, createBuilder } from "../../../../../kernel/core/index/builder.ts";
 
 const [OLD, NEW, OTHER] = ["a", "b", "c"].map((digit) => digit.repeat(64) as ImageId) as [
   ImageId,
@@ -167,3 +172,51 @@ test.each([
     expect(reasonNothingToAudit(findings.map((finding) => ({ server: each, finding })))).toBe(expected);
   },
 );
+
+function readOf(image: ImageId, timestamp = 0, signers: readonly string[] = [], file = "a") {
+  const builder = createBuilder("blake2b/256", 32_768);
+  addDirectory(builder, "/");
+  addFile(builder, file, false, 0);
+  return { ok: true, index: { ...build(builder), image }, origin: { timestamp, signers } };
+}
+
+test.each([
+  ["a trusted signature", readOf(NEW, 1, ["a"]), readOf(OLD, 2)],
+  ["a later signature, however many keys made the other", readOf(NEW, 2, ["a"]), readOf(OLD, 1, ["a", "b"])],
+  ["the smaller ID", readOf(NEW, 1), readOf(OTHER, 1)],
+  ["a valid index", readOf(NEW), { ok: false }],
+])("expects the image with %s", (_, winner, loser) => {
+  for (const results of [
+    [winner, loser],
+    [loser, winner],
+  ])
+    expect(chooseExpectedImage(results)?.image).toBe(NEW);
+});
+
+test("accepts another image with the same files only in place of a build", () => {
+  const expected = { image: OLD, index: readOf(OLD).index, isBuild: true };
+  const results = [{ ok: false }, readOf(NEW), readOf(OTHER, 9, [], "b")];
+  expect(findImageOfBuild(expected, results)).toMatchObject({ image: NEW, isBuild: false });
+  for (const fields of [{ isBuild: false }, { index: null }])
+    expect(findImageOfBuild({ ...expected, ...fields }, results)).toBeNull();
+});
+
+test.each([
+  ["nothing_there", "d", { kind: "absent" }],
+  ["not_signed", "d", { kind: "not_signed" }],
+  ["not_as_listed", "", unlisted],
+  ["index_invalid", "", corrupt],
+  ["deadline", "", { kind: "silent", detail: "deadline" }],
+  ["deadline", "d", { kind: "silent", detail: "d" }],
+])("turns the read error %s into a finding", (code, detail, finding) => {
+  expect(auditServerIndex({ image: OLD, index: null }, { ok: false, code, detail })).toEqual(finding);
+});
+
+test("never audits a server that is relayed or misrouted", () => {
+  const routes = [{}, { relayedBy: "10.0.0.2:1" }, { isMisrouted: true }];
+  expect(routes.map((route) => resultForRelayedServer(server([], route))?.ok)).toEqual([
+    undefined,
+    false,
+    false,
+  ]);
+});

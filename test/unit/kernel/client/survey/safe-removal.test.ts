@@ -103,3 +103,44 @@ test("terminates when most servers stay one deployment behind, unless the only c
   expect(assessRemoval(cluster({ 1: version(6), 2: version(6) }), first).obstacles).toEqual([]);
   expect(assessRemoval(cluster({ 1: version(6) }), first).obstacles).toHaveLength(1);
 });
+
+const SAME_IMAGE = { holdings: [{ ...version(4).holdings[0], image: "5" }] };
+test.each<[string, Differences, readonly object[]]>([
+  ["an earlier signature of the same image", all(SAME_IMAGE), []],
+  ["a lost path with a similar name", all({ site: { unavailable: ["/site/cur"] } }), []],
+  ["a new machine at its address", { 2: { page: { peers: [{ ...peer(1), machine_id: "new" }] } } }, []],
+  [
+    "an unidentified peer at its address",
+    { 2: { page: { peers: [{ ...peer(1), machine_id: null }] } } },
+    [{ kind: "listed", name: "web1", servers: ["web2"] }],
+  ],
+  [
+    "voters of another cluster",
+    most({ voters: { cluster_id: "b" } }),
+    [{ kind: "no_majority", key: "site", servers: ["line3", "line4"] }],
+  ],
+  [
+    "half of the servers down",
+    { 2: { page: { peers: [peer(5)] } }, 4: DOWN },
+    [{ kind: "unreachable", servers: [peer(5).addr, peer(4).addr] }],
+  ],
+])("names the servers that block a removal with %s", (_, differences, obstacles) => {
+  expect(assessRemoval(cluster(differences), start()).obstacles).toEqual(obstacles);
+});
+
+test("looks up only missing paths, and sets no baseline while the server is listed", () => {
+  const servers = cluster({ 2: { unresolved: ["10.0.0.1"] }, 3: version(4), 4: { holdings: [] } });
+  expect(assessRemoval(servers, start("10.0.0.1"))).toMatchObject({
+    baseline: null,
+    lookups: [{ server: "web4", path: PATH }],
+    obstacles: [{ servers: ["web3", "web4"] }, { kind: "listed" }],
+  });
+});
+
+test.each([
+  [1, []],
+  [9, [{ kind: "unreachable", servers: ["alias"] }]],
+])("selects server %i by the address of its name", (n, obstacles) => {
+  const named = [{ name: "alias", addresses: [peer(n).addr] }];
+  expect(assessRemoval(cluster({}), { named, baseline: null }).obstacles).toEqual(obstacles);
+});

@@ -1,0 +1,188 @@
+/** Tests each condition by which a client chooses the target of a rollback or a retry, and decides how to sign it. */
+import { expect, test } from "vitest";
+import {
+  isHistoryIncomplete,
+  mergeReleaseHistories,
+} from "../../../../../kernel/client/survey/release-history.ts";
+import * as plan from "../../../../../kernel/client/survey/release-plan.ts";
+
+const FLAGS = { isPresent: false, isTakenBack: false, isRevoked: false, afterFailed: false };
+const kept = (image, timestamp, fields) => ({
+  image,
+  timestamp,
+  first: null,
+  signers: [],
+  ...FLAGS,
+  ...fields,
+});
+const live = (image, timestamp, fields) => kept(image, timestamp, { isPresent: true, ...fields });
+const server = (versions, fields) => ({ versions, holdings: [], features: [], ...fields });
+const rules = (fields) => ({ rules: { deletions: [], ...fields } });
+const holding = (image, ms, fields) => ({
+  holdings: [{ image, since: new Date(ms).toISOString(), state: "downloading", ...fields }],
+});
+const view = (...servers) => ({ ...mergeReleaseHistories(servers), silent: [{}] });
+const [A, B, CANARY] = [kept("a", 10), live("b", 20), live("b", 20, { isUnverified: true })];
+const CANCELLED = { isTakenBack: true };
+const REJECTED = { ...CANCELLED, isRejected: true };
+
+const REPLACE = { role: "restore", oldImage: "b", newest: 20, withoutMajority: "unconditional" };
+const CANCEL = { role: "cancel", oldImage: null, signedAt: 21 };
+test.each([
+  ["a live version", [server([A, B]), server([])], "replace", REPLACE],
+  [
+    "a lost path",
+    [server([A], rules({ appendOnly: true }))],
+    "restore",
+    { role: "restore", mode: "append", oldImage: null },
+  ],
+  ["a rollout", [server([A, CANARY])], "cancel", CANCEL],
+  ["a download", [server([live("a", 10)], holding("b", 20))], "cancel", CANCEL],
+  [
+    "a rollout, to a revoked version",
+    [server([{ ...A, isRevoked: true }, CANARY])],
+    "replace",
+    { ...REPLACE, role: undefined },
+  ],
+  ["a rollout, past its fallback", [server([A, CANARY]), server([live("c", 14)])], "replace", REPLACE],
+  [
+    "a first rollout",
+    [server([{ ...A, ...CANCELLED }, CANARY]), server([])],
+    "replace",
+    { ...REPLACE, oldImage: null },
+  ],
+  [
+    "a rollout beside an empty server",
+    [server([A, CANARY]), server([live("c", 14)]), server([])],
+    "replace",
+    REPLACE,
+  ],
+  ["the target itself", [server([live("a", 20)])], "repeat", { ...REPLACE, oldImage: "a" }],
+  ["a running cancellation", [server([A, B], holding("a", 21))], "repeat", CANCEL],
+  ...[
+    [{}, 31, "restore"],
+    [CANCELLED, 31, "retry"],
+    [CANCELLED, 30, "deploy"],
+  ].map(([fields, signedAt, role]) => [
+    `a running ${role}`,
+    [server([{ ...A, ...fields }, B], holding("a", signedAt))],
+    "repeat",
+    { role, oldImage: null, signedAt },
+  ]),
+])("chooses the role, condition and timestamp of a rollback from %s", (_, servers, kind, job) => {
+  const releases = view(...servers);
+  const target = releases.versions.find(({ image }) => image === "a");
+  expect(plan.planRollback(releases, target, 0)).toEqual({ kind, job, from: expect.anything() });
+});
+
+test.each([
+  [{}, {}, "untrusted"],
+  [{}, rules({ deletedAt: 14 }), "deleted"],
+  [REJECTED, {}, "rejected"],
+  [CANCELLED, { refused: { image: "c", timestamp: 14 } }, "rejected"],
+  [CANCELLED, { refused: { image: "c", timestamp: 12 } }, "cancelled"],
+  [CANCELLED, { refused: { image: "d", timestamp: 14 } }, "cancelled"],
+  [{ ...CANCELLED, timestamp: 30 }, {}, "cancelled"],
+  [{ timestamp: 30 }, {}, null],
+  [{ isRevoked: true }, {}, "revoked"],
+  [{ isUnverified: true }, {}, "unverified"],
+  [{ afterFailed: true }, {}, "after_failed"],
+])("explains why it skipped a version with %j at a server with %j", (version, fields, cause) => {
+  const releases = view(server([A, kept("c", 14, version), B], fields));
+  expect([A, B].map((target) => plan.findSkippedVersions(releases, target))).toEqual([
+    cause ? [{ image: "c", cause }] : [],
+    [],
+  ]);
+});
+
+test.each([
+  [{}, "replace", "a"],
+  [{}, "append", null],
+  [rules({ deletedAt: 9 }), "replace", "a"],
+  [rules({ deletedAt: 10 }), "replace", null],
+  [rules({ removedUntil: 10 }), "replace", null],
+])(
+  "a rollout never falls back to a removed version, with or without a history: %j, %s",
+  (fields, mode, image) => {
+    const listing = (...version) =>
+      server(null, { ...holding(...version, { state: "complete" }), ...fields });
+    const withoutHistory = [
+      listing("z", 4),
+      listing("a", 10),
+      listing("b", 20),
+      server(null, holding("b", 20)),
+    ];
+    for (const servers of [[server([live("a", 10)], fields)], withoutHistory])
+      expect(plan.chooseRolloutFallback(servers, mode)).toBe(image);
+  },
+);
+
+test.each([
+  ["is within its window", { now: 1_800_030 }, "a"],
+  ["is 30 minutes old", { now: 1_800_031 }, undefined],
+  ["is a retry", { target: { role: "retry" } }, undefined],
+  ["is a cancellation", { target: { role: "cancel" } }, undefined],
+  ["is a running cancellation", { target: { role: "cancel" }, other: holding("a", 31) }, "a"],
+  ["is unverified", { target: { isUnverified: true } }, undefined],
+  ["awaits a canary step", { other: holding("a", 31, { hold: { step: 1, waitsFor: [] } }) }, undefined],
+  ...[10, 11, 40].map((between) => [
+    `has replaced nothing, beside a version at ${between}`,
+    { between },
+    undefined,
+  ]),
+  ["undoes a removal", { between: 4, other: rules({ removedUntil: 10 }) }, "a"],
+])(
+  "decides whether to complete a rollback that %s",
+  (_, { now = 31, target, other, between = 20 }, image) => {
+    const releases = view(
+      server([live("a", 31, { first: A, ...target }), kept("b", between)]),
+      server([], other),
+    );
+    expect(plan.findUnfinishedRollback(releases, now)?.image).toBe(image);
+  },
+);
+
+test.each([
+  ["a later refusal", [server([kept("c", 30), B], { refused: { image: "c", timestamp: 30 } })], "c"],
+  ["an earlier refusal", [server([A, B], { refused: A })], undefined],
+  ["a lagging server", [server([B]), server([])], "b"],
+  ["an unconfigured server", [server([B]), server([], { isConfigured: false })], undefined],
+  ["a running download", [server([B]), server([], holding("b", 20))], undefined],
+  ["a deletion", [server([kept("c", 30, CANCELLED)], rules({ deletedAt: 30 }))], undefined],
+  [
+    "a later, unverified upload",
+    [server([B, kept("c", 30, CANCELLED), kept("d", 40, { isUnverified: true })])],
+    "c",
+  ],
+  ["a later upload", [server([B, kept("c", 30, CANCELLED), kept("d", 40)])], undefined],
+])("chooses the version to retry after %s", (_, servers, image) => {
+  expect(plan.findVersionToRerelease(view(...servers))?.image).toBe(image);
+});
+
+test.each([
+  [[REJECTED, {}], { isTakenBack: true, wasRejected: true }],
+  [[REJECTED, {}, {}], { isTakenBack: false, wasRejected: false }],
+  [[CANCELLED, {}, {}], { isTakenBack: true, wasRejected: false }],
+  [[{ isUnverified: true }, { isUnverified: false }], { isUnverified: false }],
+  [[{ isUnverified: true }, { isUnverified: false, ...CANCELLED }], { isUnverified: true }],
+  [[{ role: "restore" }, { role: "retry" }], { role: "retry" }],
+  [[{ isRevoked: true }, { isRevoked: true, signers: ["k"] }, {}], { isRevoked: true, signers: ["k"] }],
+  ...[{ annotations: { message: "m" } }, { release: { id: "r" } }, { canarySteps: [["m"]] }].map((fields) => [
+    [fields, {}],
+    fields,
+  ]),
+])("merges the reports %j in either order", (reports, merged) => {
+  const servers = reports.map((fields) => server([kept("a", 10, fields)]));
+  for (const order of [servers, servers.toReversed()])
+    expect(view(...order).versions).toMatchObject([merged]);
+});
+
+test("a history is incomplete unless more servers report one than are silent", () => {
+  expect(
+    [
+      [0, 0],
+      [1, 1],
+      [2, 1],
+    ].map((counts) => isHistoryIncomplete(...counts)),
+  ).toEqual([false, true, false]);
+});
