@@ -3,6 +3,7 @@ import type { TraceFields } from "../../kernel/boundary/log-events.ts";
 import type { Crypto } from "../world/determinism/cached-crypto.ts";
 import type { NetworkFault } from "../world/network/network.ts";
 import type { TraceListener } from "../world/determinism/trace.ts";
+import type { HostObserver } from "../world/hosts/host-types.ts";
 import type { World } from "../world/hosts/world.ts";
 
 export type RunOptions = {
@@ -11,6 +12,8 @@ export type RunOptions = {
   readonly built?: (world: World) => void;
   /** Called for each trace event, after the invariants have checked it. */
   readonly marked?: (host: string, mark: string, fields: TraceFields) => void;
+  /** Observes each step, with its datagrams in plaintext, and each file-system call. */
+  readonly observer?: Pick<HostObserver, "stepped" | "performed">;
   readonly reader?: TraceListener;
   /** Called for each message that a network fault affects. `cause` is the ID of the event that sent it. */
   readonly onNetworkFault?: (fault: NetworkFault, cause: number) => void;

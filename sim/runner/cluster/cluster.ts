@@ -70,6 +70,7 @@ export function createCluster(
         coverage.performed(host.name, call, request, op);
         triggers.performed(host.name, call.call, request);
         monitor.onFsCall(host, call, request);
+        options.observer?.performed?.(host, call, request, op);
       },
       started({ name }) {
         clusterAuth.started(name, nodes.get(name)?.security ?? OPEN_SECURITY, world.timeline.now());
@@ -80,6 +81,7 @@ export function createCluster(
         const { event, effects } = unwrapEncrypted(host, { event: rawEvent, effects: rawEffects });
         observeClientEffects(cluster, host, effects);
         monitor.onStep(host, event, effects);
+        options.observer?.stepped?.(host, event, effects);
         if (nodes.has(host.name)) customChecker?.stepped();
       },
       ending: ({ name }) => monitor.record({ kind: "exited", host: name }),
