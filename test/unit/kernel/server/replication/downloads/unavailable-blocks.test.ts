@@ -33,7 +33,7 @@ function startShortage(peers, commands = DECLINE_BLOCK) {
 test.each([
   ["the file", DECLINE_BLOCK, "cluster_abort_no_file_source"],
   ["the index", DECLINE_INDEX, "cant_fetch_index"],
-])("reports after 2 s that nobody has %s, and aborts after 3 s", (item, commands, reason) => {
+])("reports after 2 s that no host has %s, and aborts after 3 s", (item, commands, reason) => {
   const { check, download } = startShortage(0, commands);
   const report = expect.stringMatching(`^no source for ${item}.*no intact copy.*no other server has it`);
   expect([1_999, 2_000, 2_999, 3_000].map(check)).toEqual([null, report, report, reason]);

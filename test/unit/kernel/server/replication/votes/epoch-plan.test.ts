@@ -21,7 +21,7 @@ const PAIR = { peers: 1, epoch: epochOf([0, 1], { cluster: null }) };
 
 test.each([
   ["three servers respond", {}, "forced n1 n2 n0"],
-  ["nobody needs it", { hasDemand: false }, "none"],
+  ["no client needs it", { hasDemand: false }, "none"],
   ["some peers were not polled", { isOfAllPeers: false }, "poll_all"],
   ["a peer is down", { replies: { 2: "failed" } }, "none"],
   ["a peer does not list us", { replies: { 2: { isListed: false } } }, "none"],

@@ -37,7 +37,7 @@ test.each([
   ["prepare", [2], true, 1],
   ["accept", [2], true, 1],
 ])(
-  "an election needs a majority, or everybody if forced: %s fails on %j, forced: %s",
+  "an election needs a majority, or all votes if forced: %s fails on %j, forced: %s",
   (phase, failing, isForced, number) => {
     const { directory } = elect((to, { kind }) => kind === phase && failing.includes(to) && "io", isForced);
     expect(directory.stored.epoch.number).toBe(number);

@@ -49,7 +49,7 @@ test.each([
 });
 
 test.each([
-  ["nobody has them", {}, false],
+  ["no host has them", {}, false],
   ["a peer has one", { replies: { 1: HOLDER } }, true],
   ["a response is pending", { replies: { 1: "pending" } }, true],
   ["most previous voters responded", { epoch: successorOf([1, 2, 8], [0]) }, false],
