@@ -2,7 +2,10 @@
 import { expect, test } from "vitest";
 import { findPrecedingTimestamp, observePath } from "../../../../../kernel/client/deployment/observe.ts";
 import { deployWithRetention } from "../../../../../kernel/client/deployment/retain/two-steps.ts";
-import { runDeployment } from "../../../../../kernel/client/deployment/run.ts";
+import { filesOf } from "../../../../../kernel/client/deployment/retain/retain-plan.ts";
+import { previewBuild, runDeployment } from "../../../../../kernel/client/deployment/run.ts";
+import { isInManifest, manifestTreeOf } from "../../../../../kernel/core/index/retain-manifest.ts";
+import { overlay } from "../../../../../kernel/core/index/trees/overlay.ts";
 import {
   constant,
   EARLIER,
@@ -258,3 +261,82 @@ test.each([
     expect([requests("survey").length, requests("upload")[0].job.down.length]).toEqual([0, down]);
   },
 );
+
+function withManifest(index) {
+  const manifest = { ...RETENTION.policy, files: new Map(), outgoing: [], isDerived: false };
+  return { ...overlay(index, manifestTreeOf(manifest, index)), image: index.image };
+}
+const [LIVE, KEPT] = [indexOf(BASE, "b.js", "old"), indexOf(RIVAL, "a.js", "new")].map(withManifest);
+const listFiles = (tree) =>
+  tree &&
+  filesOf(tree)
+    .filter((path) => !isInManifest(path))
+    .join(" ");
+
+test.each([
+  [null, "/a.js /new", ["retained_files_removed"], {}],
+  [null, "/a.js /new", [], { build: KEPT }],
+  [null, "/a.js /new", [], { live: readOf(SITE) }],
+  [null, "/a.js /new", [], { live: failedRead("nothing_there") }],
+  [null, "/a.js /new", [], { retention: RETENTION, mode: "append" }],
+  ["/a.js /b.js /old", "/a.js /b.js /new", [], { retention: RETENTION }],
+  [null, "/old", ["no_assets"], { retention: { ...RETENTION, dropsRetained: true }, build: SITE }],
+  [null, "/a.js /new", [], { retention: RETENTION, live: failedRead("nothing_there") }],
+])(
+  "a preview has the interim files %s, the final files %s and the notices %j (%#)",
+  (interim, next, expected, { build = BUILD, live = readOf(LIVE), ...options }) => {
+    const { request, host, notices } = commandOf({ intent: "deploy", ...options });
+    const upload = { path: PATH, source: "a", mode: request.mode };
+    const { result } = runScripted(previewBuild(request, host, { ...PLACE, upload }, build), {
+      survey: [serving(BASE)],
+      read: [live],
+    });
+    expect([listFiles(result.interim), listFiles(result.next), notices]).toEqual([interim, next, expected]);
+    expect(result.job).toMatchObject(upload);
+  },
+);
+
+function rollBack({ live = readOf(LIVE), kept = readOf(KEPT), upload = MADE, server, ...options }) {
+  const { request, host } = commandOf({ intent: "rollback", ...options });
+  const notices = [];
+  host.notify = (_, { kind, cause }) =>
+    ["observed", "releasing"].includes(kind) || notices.push(cause ?? kind);
+  const versions = [
+    versionOf(BASE, { release: { id: BASE, isDerived: false } }),
+    versionOf(RIVAL, { isPresent: false, timestamp: 2 }),
+  ];
+  const script = {
+    survey: [[serverOf(1, BASE, { versions, ...server })]],
+    index: [live, kept],
+    read: [live],
+    upload: [upload],
+    uploads: [{ transfers: [] }],
+  };
+  return { ...runScripted(runDeployment(request, host), script), notices };
+}
+
+test.each([
+  ["assets restore", "retained steps_ended", {}],
+  ["re-sign", "", { live: readOf({ ...KEPT, image: BASE }) }],
+  ["re-sign", "unreadable", { live: failedRead("deadline") }],
+  ["re-sign", "unreadable", { kept: failedRead("deadline") }],
+  ["re-sign", "approval", { server: { rules: { requiredSignatures: 2, deletions: [] } } }],
+  ["assets re-sign", "assets_failed", { upload: uploadOf({}) }],
+  ["", "", { dryRun: true }],
+])(
+  "a rollback from a version with `retain` has the steps '%s' and the notice '%s' (%#)",
+  (steps, notice, options) => {
+    const { requests, notices } = rollBack(options);
+    const roles = [
+      ...requests("upload").map(({ job }) => job.role),
+      ...requests("uploads").map(() => "re-sign"),
+    ];
+    expect([roles.join(" "), notices.join(" ")]).toEqual([steps, notice]);
+  },
+);
+
+test("a dry run of a rollback shows the retained files, and reads each index within half of the deadline", () => {
+  const { result, requests } = rollBack({ dryRun: true, deadlineMs: 2_000 });
+  expect(result.trees.map(listFiles)).toEqual(["/b.js /old", "/a.js /b.js /new"]);
+  expect(requests("index").map(({ deadlineMs }) => deadlineMs)).toEqual([1_000, 1_000]);
+});

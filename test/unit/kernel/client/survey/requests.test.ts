@@ -259,3 +259,33 @@ test.each([
   const effects = [...times, 9_999].map((mono) => step(state, { kind }, { mono, wall: 0 }));
   expect(effects).toEqual([...times.slice(1).map(() => []), [{ kind: "stopped" }], []]);
 });
+
+test.each([
+  ["one process", ["b"], [1, 1], [[2, false]]],
+  ["a restarted server", ["a", "b"], [2, 1], [[2, false]]],
+  [
+    "two servers",
+    ["a", "a"],
+    [2, 2],
+    [
+      [1, true],
+      [1, true],
+    ],
+  ],
+])("recognises %s behind two addresses with the same machine ID", (_, runs, requests, expected) => {
+  const { rows, count } = survey({
+    size: 1,
+    entryPoints: [1, 2].map(addressOf),
+    direct: (n, path) => ({
+      machine: idOf(1),
+      page: path === "/status/" ? { machine_id: idOf(1), run: n === 1 ? runs.shift() : "b" } : {},
+    }),
+  });
+  expect(rows.map(({ addresses, isCopy }) => [addresses.length, isCopy])).toEqual(expected);
+  expect([count("1 /status/"), count("2 /status/")]).toEqual(requests);
+});
+
+test("does not count an entry point at which different machines respond", () => {
+  const { rows } = survey({ direct: (_, path) => (path === "/status/" ? {} : { machine: idOf(2) }) });
+  expect(rows.map(({ address }) => address)).toEqual([addressOf(2)]);
+});
