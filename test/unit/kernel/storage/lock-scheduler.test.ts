@@ -141,3 +141,17 @@ test("every disk request runs exactly once and a commit never overlaps another r
   );
   expect(exclusiveRuns).toBeGreaterThan(0);
 });
+
+test("counts running requests and both queues towards the limit", () => {
+  const state = queued(read("/a/x"), read("/a/x"));
+  startNextRequest(state);
+  let op = 2;
+  while (op <= STORAGE_QUEUE_MAX && enqueueRequest(state, op as OpId, commit("/a/x"))) op += 1;
+  expect(op).toBe(STORAGE_QUEUE_MAX);
+  finishRequest(state, 0 as OpId);
+  expect(enqueueRequest(state, op as OpId, read("/a/x"))).toBe(true);
+});
+
+test("a read overtakes the block writes of its own path", () => {
+  expect(startAll(queued(write("/a/x"), read("/a/x")))).toEqual([1, 0]);
+});

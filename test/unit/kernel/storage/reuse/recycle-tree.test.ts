@@ -28,6 +28,7 @@ import {
   runDiskRequest,
   type SealedSource,
   sealTree,
+  signedStateOf,
   runUpload,
   withCallObserver,
   STORAGE_WORLDS,
@@ -71,6 +72,17 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
   function spareOf(version: number): SpareTree {
     const stamps = versions[version]?.descent.stamps ?? new Float64Array(0);
     return { stage: `s${version + 1}`, behind: versions.length - 1 - version, stamps };
+  }
+
+  function retainFirstVersion(): void {
+    const state = signedStateOf(versions[0]!.sealed.index.image, 8);
+    mustRun(world, "done", {
+      kind: "keep_version",
+      place: locationAt(world),
+      stage: "s1",
+      state,
+      isTakenBack: false,
+    });
   }
 
   function trimSpare(version: number): SpareTree {
@@ -260,6 +272,43 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
     expect(namesPassedTo("link").filter((name) => name === "same")).toHaveLength(2);
     mustRun(world, "done", { kind: "delete_old", place: locationAt(world), stage: "s2" });
     uploadVersion(withChangedFile("D"), spareOf(1));
+  });
+
+  test.each([
+    ["its record cannot be deleted", "unlink"],
+    ["its mount points are unknown", "list_mounts"],
+  ])("takes nothing from a retained tree if %s", (_, failing) => {
+    uploadVersion(withChangedFile("A"));
+    uploadVersion(withChangedFile("B"));
+    retainFirstVersion();
+    let hasFailed = false;
+    isFailing = (call) =>
+      !hasFailed && (hasFailed = call.call === failing && (!("name" in call) || call.name.includes("s1")));
+    uploadVersion(withChangedFile("C"), spareOf(0));
+    expect(tree(".tmp.app.s1")).toEqual(expectedEntriesOf(BASE));
+  });
+
+  test("trimming deletes the record first, and opens only the directories that have changed", () => {
+    uploadVersion(withChangedFile("A"));
+    uploadVersion(withChangedFile("B"));
+    retainFirstVersion();
+    recordedCalls = [];
+    const request = { kind: "trim_spare", place: locationAt(world), spare: spareOf(0), present: present() };
+    mustRun(
+      withCallObserver(world, (call) => void recordedCalls.push(call)),
+      "trimmed",
+      request as DiskRequest,
+    );
+    expect(namesPassedTo("unlink")).toEqual([expect.stringContaining("s1"), "changed"]);
+    expect(namesPassedTo("open_directory").filter((name) => /^(one|two|inner)$/.test(name))).toEqual(["one"]);
+  });
+
+  test("recycles the directories that follow a new one", () => {
+    uploadVersion(withChangedFile("A"));
+    const two = inodeOf("app/two");
+    uploadVersion({ ...BASE, "new/file": "B" });
+    uploadVersion({ ...BASE, "new/file": "C" }, trimSpare(0));
+    expect(inodeOf("app/two")).toBe(two);
   });
 
   test("a stage built from a spare tree tests for file name collisions only in directories that have changed", () => {

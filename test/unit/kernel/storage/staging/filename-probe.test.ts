@@ -300,3 +300,34 @@ test.each(["weak", "ordered"] as const)(
     }
   },
 );
+
+test.each(["A", "Z"])(
+  "detects a collision of %s, at either end of the alphabet, and names its first directory",
+  (upper) => {
+    const world = createWorldWithNameRule(CASE_INSENSITIVE);
+    const lower = upper.toLowerCase();
+    const tree = { [`d/${upper}`]: "", [`d/${lower}`]: "", [`e/${upper}`]: "", [`e/${lower}`]: "" };
+    expect(prepareUpload(world, sealTree(world, tree))).toMatchObject({
+      detail: `/d/${upper} and /d/${lower} collide`,
+    });
+  },
+);
+
+test("names the first of the longest names that the file system rejects", () => {
+  const world = createWorldWithNameRule({ ...SHORT_NAMES_ONLY, bytesMax: 150 });
+  const names = ["a".repeat(150), "b".repeat(151), "c".repeat(151), "d".repeat(144)];
+  const sealed = sealTree(world, Object.fromEntries(names.map((name) => [name, null])));
+  expect(prepareUpload(world, sealed)).toMatchObject({
+    detail: `cannot create a name of 151 bytes, such as /${names[1]}`,
+  });
+});
+
+test("accepts groups of similar names that overlap, even if it cannot delete its probe directory at first", () => {
+  const world = createSimWorld("weak");
+  const sealed = sealTree(world, { ab: "", AB: "", "d/ab": "", "d/Ab": "" });
+  world.disk.setFaultHook(({ call }) => (call === "remove_directory" ? "io" : null));
+  expect(resultCodeOf(prepareUpload(world, sealed))).toBe("fine");
+  world.disk.setFaultHook(null);
+  runDiskRequest(world, { kind: "abort", place: locationAt(world), stage: "s1" });
+  expect(resultCodeOf(prepareUpload(world, sealed))).toBe("fine");
+});
