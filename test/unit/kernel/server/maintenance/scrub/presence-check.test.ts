@@ -200,3 +200,54 @@ test.each([
   advance(rig, 2, []);
   expect([problemsOf(rig), pendingOf(rig)]).toEqual([[], ["scrub_shape"]]);
 });
+
+test("looks at recent changes every 30 seconds, and at a whole suspected tree after seven", () => {
+  const rig = start();
+  const looks: unknown[] = [];
+  for (let second = 1; second <= 60; second++) {
+    rig.wait(1_000);
+    const request = rig.pending.find((each) => each.request.kind === "find_deleted")?.request;
+    if (request?.kind !== "find_deleted") continue;
+    looks.push([second, request.changedSince && rig.now().wall - request.changedSince, request.trees]);
+    rig.done("find_deleted", { kind: "deleted", paths: [A] });
+    if (pendingOf(rig).includes("put_promise"))
+      rig.disk("put_promise", { ok: false, code: "already_exists", detail: "" });
+  }
+  const tree = { path: A, image: imageOf(1) };
+  expect(looks).toEqual([
+    [30, 900_000, [tree]],
+    [37, null, [tree]],
+    [60, 900_000, [{ ...tree, isMissing: true }]],
+  ]);
+  expect(advance(rig, 29, [A])).toEqual([]);
+});
+
+test("sends a disk no second request before it responds, and continues after an error", () => {
+  const rig = start();
+  for (let pass = 0; pass < 3; pass++) rig.wait(30_000);
+  expect(pendingOf(rig)).toEqual(["find_deleted"]);
+  rig.disk("find_deleted", { ok: false, code: "io", detail: "" });
+  expect(advance(rig, 59, [])).toEqual([1]);
+});
+
+test("examines a path during a download, but not while its upload record or commit is written", () => {
+  const rig = start();
+  rig.open(2);
+  rig.upload(2, 1, "a", imageOf(2));
+  expect(advance(rig, 30, [])).toEqual([]);
+  rig.done("put_promise");
+  expect(advance(rig, 30, [A])).toEqual([1]);
+  rig.prepare(imageOf(2));
+  expect(advance(rig, 30, [])).toEqual([]);
+  rig.done("commit");
+  expect(advance(rig, 29, [])).toEqual([]);
+});
+
+test("ignores a second look that ends during shutdown", () => {
+  const rig = start();
+  advance(rig, 32, [A]);
+  rig.wait(7_000);
+  rig.feed({ kind: "stop" });
+  rig.done("find_deleted", { kind: "deleted", paths: [A] });
+  expect(problemsOf(rig)).toEqual([]);
+});
