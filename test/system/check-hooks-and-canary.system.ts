@@ -60,7 +60,10 @@ test("all ten servers reject a version that fails the check hook, and report the
     const result = await upload(files);
     expect(result.status).toBe(3);
     const refusals = parseJsonRows(result).filter(({ type }) => type === "aborted");
-    expect(new Set(refusals.map((row) => row["machine_id"])).size).toBe(SERVERS.length);
+    // The client exits once the servers that it has uploaded to have rejected the version, so others may report later.
+    expect(refusals.length).toBeGreaterThan(0);
+    const hasRejected = (server: number) => expectedOutput.test(rig.logOf(server).replaceAll('\\"', '"'));
+    await expect.poll(() => SERVERS.filter(hasRejected)).toEqual(SERVERS);
     for (const { hooks } of refusals) expect((hooks as { output: string }).output).toMatch(expectedOutput);
     expect(SERVERS.map((server) => statSync(join(rig.rootOf(server), "current")).ino)).toEqual(inodes);
     expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => page("one")));

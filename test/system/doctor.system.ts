@@ -138,6 +138,8 @@ type BrokenSetUp = {
   readonly third?: readonly string[] | null;
   readonly hosts?: readonly string[];
   readonly finding: RegExp;
+  /** True if the fault also keeps the new cluster from choosing its voters. */
+  readonly blocksVoters?: boolean;
 };
 
 test.each<BrokenSetUp>([
@@ -148,11 +150,13 @@ test.each<BrokenSetUp>([
   },
   {
     name: "a name in peers.txt that does not resolve",
+    blocksVoters: true,
     before: "for n in 1 2 3; do echo web4 >> $n/peers.txt; done",
     finding: /^failed dns web4 does not resolve on web1, web2 and web3 => check its spelling in peers.txt/,
   },
   {
     name: "a stopped server",
+    blocksVoters: true,
     third: null,
     finding: /^failed tcp web3: nothing is listening on TCP port 24783 => start ciruela-server/,
   },
@@ -163,6 +167,7 @@ test.each<BrokenSetUp>([
   },
   {
     name: "a firewall that blocks TCP",
+    blocksVoters: true,
     before: "block ip daddr 127.0.0.3 tcp dport 24783 drop",
     finding: /^failed tcp web3: the server is running, but TCP port 24783 is blocked => open TCP port 24783/,
   },
@@ -255,10 +260,15 @@ test.each<BrokenSetUp>([
     before: "echo 'ssh-ed25519 AAAA' >> 3/master.key",
     finding: /^failed config web3 reports keys: 3\/master.key:3:.* => fix the line/,
   },
-])("names $name", async ({ before = "", third = [], hosts = ["web1"], finding }) => {
+])("names $name", async ({ before = "", third = [], hosts = ["web1"], finding, blocksVoters }) => {
   shell(before);
   await startServers(third);
   const status = finding.source.startsWith("^warning") ? 0 : 2;
-  await expect.poll(() => doctor(...hosts), WAIT).toEqual([status, expect.stringMatching(finding)]);
+  const findings = blocksVoters
+    ? [finding, /^warning voters .* choosing the first voters needs every server/]
+    : [finding];
+  await expect
+    .poll(() => doctor(...hosts), WAIT)
+    .toEqual([status, ...findings.map((each) => expect.stringMatching(each))]);
   if (status === 0) expect(await doctor("--strict", ...hosts)).toEqual([2, expect.stringMatching(finding)]);
 });
