@@ -40,6 +40,7 @@ import {
 } from "../../state/node-state.ts";
 import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
+import { setSuspect } from "../scrub/scrub-scheduler.ts";
 import { markMissing, markDeleted } from "../scrub/missing-paths.ts";
 import type { DiskResult, FoundImage } from "../../../storage/disk-results.ts";
 import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
@@ -157,6 +158,9 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
     const { stage } = found.promised;
     return requestCleanup(node, "stale_promise", { kind: "abort", place, stage });
   }
+  // Only a repair downloads the committed image, and no scrub can find the damage again while it runs.
+  if (version.image === committed?.image && !found.missing)
+    setSuspect(node, found.path, { isDamaged: true, needsRepair: true, problem: null });
   const promised = { ...version, stage: found.promised.stage, mode: found.promised.mode };
   putPendingUpload(node.catalog, found.path, promised);
   if (found.promised.canary !== undefined) beginCanary(node, found.path, version, found.promised.canary);

@@ -140,10 +140,14 @@ export function damageMessage(what: string, remedy: string): string {
   return `the stored version is damaged, ${what}: the server downloads it again as soon as a peer has it; ${remedy}`;
 }
 
+const RESUMED_REPAIR_PROBLEM = damageMessage("as found before the restart", "see `image_damaged` in the log");
+
 /** Derives the problem `damage of PATH` from the state of the copy. No other code sets or clears it. */
 export function updateDamageProblem(node: NodeState, path: VPath): void {
   const isDeleted = node.presence.restores.get(path)?.hasOwnProblem === true;
-  const message = isDeleted ? TREE_DELETED_PROBLEM : node.scrub.damaged.get(path)?.problem;
+  const suspect = node.scrub.damaged.get(path);
+  const finding = suspect?.problem ?? (suspect?.isDamaged ? RESUMED_REPAIR_PROBLEM : null);
+  const message = isDeleted ? TREE_DELETED_PROBLEM : finding;
   setProblem(node, `damage of ${path}`, message ?? null);
 }
 
