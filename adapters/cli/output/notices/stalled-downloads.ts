@@ -20,11 +20,7 @@ export function findStalledDownloads(servers: readonly SurveyedServer[]): readon
     if (first === undefined || copies.some(({ hasSource }) => hasSource !== false)) return [];
     const { path, image } = first;
     const isLive = holdings.some((each) => each.path === path && each.state === "complete");
-    // A repair is the only holding of its path, whereas an update is listed beside the version that it replaces.
-    const isRepair = servers.some(
-      (server) =>
-        hasDamagedCopy(server, path) && server.holdings.find((each) => each.path === path)?.image === image,
-    );
+    const isRepair = servers.some((server) => isDamagedImage(server, path, image));
     return {
       path,
       image,
@@ -36,6 +32,11 @@ export function findStalledDownloads(servers: readonly SurveyedServer[]): readon
 
 export function hasDamagedCopy({ problems }: SurveyedServer, path: VPath): boolean {
   return problems.some(({ about }) => about === `damage of ${path}`);
+}
+
+/** A repair is the only holding of its path, whereas an update is listed after the version that it replaces. */
+export function isDamagedImage(server: SurveyedServer, path: VPath, image: ImageId): boolean {
+  return hasDamagedCopy(server, path) && server.holdings.find((each) => each.path === path)?.image === image;
 }
 
 const REPAIR_REMEDY = "to repair the damaged copy, start a server that has this version, or deploy it again";

@@ -9,7 +9,7 @@ import {
   describeMissedRemovals,
   type MissedRemoval,
 } from "../../../client/report/notices/missed-removals.ts";
-import { findStalledDownloads, hasDamagedCopy } from "../notices/stalled-downloads.ts";
+import { findStalledDownloads, hasDamagedCopy, isDamagedImage } from "../notices/stalled-downloads.ts";
 import { printable, shortId } from "../../../client/report/text-formatting.ts";
 import {
   compareNames,
@@ -175,7 +175,11 @@ function statusOfPath(
     const live = group.filter(isLive);
     const pending = groupBy(
       group.filter((copy) => !isLive(copy)),
-      (copy) => (copy.state === "complete" ? "damaged" : describeDownload(copy, names)),
+      (copy) => {
+        if (copy.state === "complete") return "damaged";
+        if (!isDamagedImage(copy.server, path, image)) return describeDownload(copy, names);
+        return copy.hasSource === false ? "damaged" : "damaged, repairing";
+      },
     );
     const listOf = (some: readonly ImageReplica[]): string => names.list(some.map(({ server }) => server));
     const source = sources?.get(signerKey({ path, image }));
@@ -200,7 +204,9 @@ function statusOfPath(
     ];
   });
   const current = new Set(
-    versions[0]?.group.flatMap(({ state, server }) => (state === "complete" ? server : [])),
+    versions[0]?.group.flatMap(({ state, server, image }) =>
+      state === "complete" || isDamagedImage(server, path, image) ? server : [],
+    ),
   );
   const isDeleted = [...current].some(({ problems }) =>
     problems.some((each) => isRefusedDeletion(each, path)),

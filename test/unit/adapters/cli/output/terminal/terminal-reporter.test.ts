@@ -346,12 +346,14 @@ test.each([
 
 test.each([
   ["is idle", {}, /0 of 1 .*web1: damaged/],
-  ["has no source", { state: "downloading", hasSource: false }, /repair the damaged copy/],
+  ["has no source", { state: "downloading", hasSource: false }, /web1: damaged.*repair the damaged copy/s],
+  ["is running", { state: "downloading", hasSource: true }, /web1: damaged, repairing/],
 ] as const)("status reports a damaged copy whose repair %s", (_, state, expected) => {
   const problems = [{ about: "damage of /site/current", what: "/file differs" }];
   const servers = [surveyedServer(1, [holding(IMAGE, 1, state)], { problems })];
   const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
   expect(renderStatus(view, 120).join("\n")).toMatch(expected);
+  expect(renderStatus(view, 120).join("\n")).not.toContain("not serving");
 });
 
 test("status reports a reverted rollout, and does not show the revert as a deployment", () => {
