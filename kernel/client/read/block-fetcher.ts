@@ -361,8 +361,12 @@ function handleCorruptBlock(state: ReaderState, slot: ReadSlot, conn: ConnId): v
   reportCorruptBlock(state, slot.block, conn);
   if (state.fetching !== null) retrySlot(state.fetching, slot);
   if (state.blockSources !== null) recordBlockRefusal(state, conn, slot, { of: "forged", isFinal: false });
-  else if (conn === state.conn)
-    abandonCurrentServer(state, "index_invalid", "the server sent a corrupt block");
+  else if (conn === state.conn && state.found !== null) {
+    const { index } = state.found;
+    const file = pathOf(index, locateBlock(index, slot.block).entry);
+    const name = textOfByteString(file) ?? escapeBytes(file);
+    abandonCurrentServer(state, "index_invalid", `the server sent a corrupt block of ${name}`);
+  }
 }
 
 /** Servers do not hash the blocks that they send, so they need this report to find bit rot before the next scrub. */

@@ -221,7 +221,7 @@ export function checkBlockTimeouts(
   const stalled: ReadSlot[] = [];
   for (const slot of fetching.slots.values()) {
     const { until, receivedOn, requestedOn } = slot;
-    if (until !== null && now.mono >= until) deliverBlockResult(state, slot, errorResult("deadline"));
+    if (until !== null && now.mono >= until) failBlock(state, slot, "deadline");
     else if (requestedOn.length === 0) failIfGone(state, slot);
     else if (receivedOn === null && requestedOn.every((conn) => isUnresponsive(state, conn)))
       stalled.push(slot);
@@ -239,10 +239,15 @@ export function failIfGone(state: ReaderState, slot: ReadSlot): boolean {
   const { receivedOn, requestedOn, goneAt, refusals } = slot;
   if (receivedOn !== null || requestedOn.length > 0 || goneAt === null || state.now.mono < goneAt)
     return false;
-  const isForged = refusals.some(({ of }) => of === "forged");
   const code = refusals.some(({ isForbidden }) => isForbidden === true) ? "may_not_read" : "gone";
-  deliverBlockResult(state, slot, errorResult(isForged ? "forged" : code));
+  failBlock(state, slot, code);
   return true;
+}
+
+/** Fails a block. A corrupt copy takes precedence over `code`, which only explains why no other server helped. */
+function failBlock(state: ReaderState, slot: ReadSlot, code: BlockErrorCode): void {
+  const isForged = slot.refusals.some(({ of }) => of === "forged");
+  deliverBlockResult(state, slot, errorResult(isForged ? "forged" : code));
 }
 
 /** Resolves the entry points again, because their names may now lead to different servers. */

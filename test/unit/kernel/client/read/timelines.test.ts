@@ -214,7 +214,7 @@ test.each([
     { wanted: FILE },
     { GetBlock1: [{ data: new Uint8Array(3) }] },
     "index_invalid",
-    "10.0.0.1:1: the server sent a corrupt block",
+    "10.0.0.1:1: the server sent a corrupt block of /a",
   ],
   [{ wanted: TREE }, { check_copy: [failure("index_name_too_long")] }, "unsupported_name", "detail"],
   [{ wanted: TREE }, { check_copy: [failure("io")] }, "local_disk", "detail"],
@@ -301,6 +301,12 @@ test.each([
     BATCHES,
     { GetBlocks1: [CORRUPT] },
     "GetBlocks1 report1 @3000 forged",
+  ],
+  [
+    "reports corruption instead of a timeout when the other server is silent",
+    TWO,
+    { GetBlock1: [CORRUPT], GetBlock2: [null] },
+    "GetBlock1 dial2 GetBlock2 @10000 dial2 GetBlock2 @12000 forged",
   ],
   [
     "treats a response of the wrong type as corrupt",
