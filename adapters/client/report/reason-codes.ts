@@ -186,8 +186,8 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
     "make the hook write elsewhere, then deploy again",
   ],
   cluster_abort_no_file_source: [
-    "some blocks are unavailable, because the client exited, a source file changed, or a rollback or patch relies on a damaged copy",
-    "deploy the whole directory again, and do not modify it until the upload finishes",
+    "some blocks are unavailable, because the client exited, a source file changed, or a rollback, a patch or `retain` relies on a damaged copy",
+    "deploy the whole directory again, and do not modify it until the upload finishes; if a retained file is damaged, restore it with `ciruela put-file` or add `--drop-retained`",
     "yes",
   ],
 };
@@ -282,7 +282,7 @@ export const READ_REASONS: Readonly<Record<ReadErrorCode, ReasonText>> = {
   gone: ["the version was replaced while it was being read", "try again", "yes"],
   incomplete: [
     "a server lists the version but did not send all of it",
-    "try again, and redeploy the version if the error persists",
+    "try again; if the error persists, check that server's disk and redeploy the version",
     "yes",
   ],
   local_disk: ["the local disk cannot be written", "free some disk space, or choose another directory"],

@@ -1,7 +1,7 @@
 /** Renders an upload's outcome as the last line of every output format. */
 import { pluralise } from "../../../plural.ts";
 import { compareNames, groupBy, joinWithAnd } from "../format.ts";
-import { type ServerNames, serverNamesOf } from "../server-names.ts";
+import { isSameServer, type ServerNames, serverNamesOf } from "../server-names.ts";
 import { shortId } from "../text-formatting.ts";
 import { holderCount, serverCount, type UploadStatus } from "../upload-state.ts";
 import { deriveOutcome, type Outcome } from "./derive-outcome.ts";
@@ -24,8 +24,15 @@ export function describeOutcome(upload: UploadStatus, path: string, outcome = de
   const hasWorked =
     isSignedAgain && why === "deadline" && upload.survey.length > 0 && serving.length === live.length;
   const isRemoved = rejectionsOf(upload).some(({ reason }) => REMOVED.includes(reason));
+  // A server that serves the image and still finds no source for it has failed to repair its copy.
+  const unrepaired = rejectionsOf(upload).filter(({ reason }) => reason === "cluster_abort_no_file_source");
+  const isDamaged =
+    holderCount(upload) === 0 &&
+    unrepaired.some(({ server }) => serving.some((each) => isSameServer(each, server)));
   const headline = {
-    partial: `${id} was deployed to ${path} on ${where}, ${hasWorked ? "so the command took effect on every reachable server, but it is incomplete" : "but the deployment failed"}`,
+    partial: isDamaged
+      ? `${id} was already live at ${path} on ${where}, but its damaged files could not be repaired`
+      : `${id} was deployed to ${path} on ${where}, ${hasWorked ? "so the command took effect on every reachable server, but it is incomplete" : "but the deployment failed"}`,
     pending: `no server has confirmed ${id} for ${path}`,
     cancelled: `the ${isRemoved ? "deployment" : "rollout"} of ${id} to ${path} was cancelled`,
     superseded: `${id} was superseded at ${path}`,

@@ -257,6 +257,7 @@ function describeShortage(
     undecided.length === 0
       ? "no other server has it"
       : `no other server has supplied it (waiting for ${names})`;
-  const remedy = "upload the complete directory with `ciruela sync`, or choose another version";
+  const hint = index === null ? "" : " (with `--drop-retained` if only `retain` keeps the file)";
+  const remedy = `upload the complete directory with \`ciruela sync\`${hint}, or choose another version`;
   return `no source for ${missingItem}: ${localStatus}, the client does not have it, and ${peers}; ${remedy}`;
 }

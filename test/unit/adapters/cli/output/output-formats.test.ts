@@ -316,6 +316,7 @@ test("names the mount point as the cause when a server refuses a read with other
     /^\/site\/x: incomplete: a mount .*move the mount point outside.*10\.0\.0\.3/,
   );
   expect(message("other_device")).not.toContain("redeploy the version");
+  expect(message("io")).toContain("check that server's disk");
   expect(message("missing")).toContain("redeploy the version");
 });
 
