@@ -46,6 +46,7 @@ const SLOWEST = [
   "websocket-and-udp",
   "kernel-properties",
   "mutant-detection",
+  "deployments",
   "fuse-mount",
   "client-authorisation",
   "no-data-loss",

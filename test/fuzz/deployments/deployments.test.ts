@@ -7,10 +7,7 @@ import { build } from "../../support/ensure-built.ts";
 import { DECK_ROUNDS, runDeployments } from "./rounds.ts";
 import { compareTree, type Entry, writeTree } from "./tree.ts";
 
-test("four real servers match the source after every kind of edit, overlap and restart, and contain broken rollouts", {
-  tags: "extended",
-  timeout: 600_000,
-}, async () => {
+test("four real servers match the source after every kind of edit, overlap and restart, and contain broken rollouts", async () => {
   await build();
   // With this seed, all four rounds that change every file are plain uploads, so the servers take turns in each.
   const options = {
@@ -33,7 +30,7 @@ test("four real servers match the source after every kind of edit, overlap and r
     "overlapping rollouts of broken versions": 1,
     "damage, then a rollback": 1,
   });
-});
+}, 600_000);
 
 test("the comparison reports every kind of difference from the source", () => {
   const root = mkdtempSync(join(tmpdir(), "ciruela-tree-"));
