@@ -60,17 +60,17 @@ test.each([
   ["the target itself", [server([live("a", 20)])], "repeat", { ...REPLACE, oldImage: "a" }],
   ["a running cancellation", [server([A, B], holding("a", 21))], "repeat", CANCEL],
   ...[
-    [{}, 31, "restore"],
-    [CANCELLED, 31, "retry"],
-    [CANCELLED, 30, "deploy"],
-  ].map(([fields, signedAt, role]) => [
+    { fields: {}, signedAt: 31, role: "restore" },
+    { fields: CANCELLED, signedAt: 31, role: "retry" },
+    { fields: CANCELLED, signedAt: 30, role: "deploy" },
+  ].map(({ fields, signedAt, role }) => [
     `a running ${role}`,
     [server([{ ...A, ...fields }, B], holding("a", signedAt))],
     "repeat",
     { role, oldImage: null, signedAt },
   ]),
 ])("chooses the role, condition and timestamp of a rollback from %s", (_, servers, kind, job) => {
-  const releases = view(...servers);
+  const releases = view(...[servers].flat());
   const target = releases.versions.find(({ image }) => image === "a");
   expect(plan.planRollback(releases, target, 0)).toEqual({ kind, job, from: expect.anything() });
 });

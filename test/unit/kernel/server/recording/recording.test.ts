@@ -41,7 +41,7 @@ function encode(value: unknown, bytesMax = Infinity): Uint8Array {
 
 test("round-trips every kind of value, and rejects each truncation", () => {
   const numbers = [0, -0, -1, 127, 128, 2 ** 53 - 1, 2 ** 53, 0.5, -Infinity];
-  const texts = ["", "\xff", "a\u0100", ...[..."/09:`afg"].map((digit) => digit.padStart(32, "1"))];
+  const texts = ["", "\xff", "a\u0100", ..."/09:`afg".split("").map((digit) => digit.padStart(32, "1"))];
   const shapes = [{}, { a: 1 }, { a: 1, b: 2 }, { a: 1, c: 2 }, { a: 3, b: 4 }, { hashes: 1, image: 2 }];
   const arrays = TYPED_ARRAYS.map((type) => new type([1, 2, 3]).subarray(1));
   const value = [

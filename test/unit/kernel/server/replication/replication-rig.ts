@@ -26,7 +26,7 @@ export function serverAfter(...commands) {
     run,
     download: node.downloads.running.get(PATH),
     /** Moves the clocks without running any timer, and returns the node. */
-    at(mono) {
+    at: (mono) => {
       node.now = { mono, wall: START_WALL_MS + mono };
       return node;
     },

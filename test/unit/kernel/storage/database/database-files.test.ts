@@ -168,7 +168,10 @@ test("the parsed-index cache holds 8 MiB of text, and at most two versions of on
       ...(since && { since: { image: since, runs: [] } }),
     };
     cacheParsedIndex(entry as CachedIndex);
-    return [..."abcdefg"].filter((each) => findParsedIndex(each as ImageId, "") !== null).join("");
+    return "abcdefg"
+      .split("")
+      .filter((each) => findParsedIndex(each as ImageId, "") !== null)
+      .join("");
   };
   expect([
     add("a", 8),

@@ -110,7 +110,7 @@ test.each([
   ["open_file", "a-d", 0],
 ])("tries at most four candidates when %s fails for the files %s", (call, names, found) => {
   const content = `${blocks("a")}1`;
-  const { world, prepare } = setUp(Object.fromEntries([..."abcde"].map((name) => [name, content])), {
+  const { world, prepare } = setUp(Object.fromEntries("abcde".split("").map((name) => [name, content])), {
     x: { run: content },
   });
   expect(prepare(failAt(world, `${call} ${LIVE}/[${names}]`)).reusedBlocks).toBe(2 * found);

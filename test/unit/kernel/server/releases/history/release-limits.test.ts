@@ -27,13 +27,11 @@ test.each<[string, number, number[], number[]]>([
       { keepVersions },
       ...expiring.map((at) => deployment(imageOf(at), 1_000 * at, { expires: 1e6 })),
     );
-    const versions = history
-      .split(" ")
-      .map((name, at) => ({
-        ...versionOf(imageOf(at), 1_000 * at),
-        signatures: [new Uint8Array(64)],
-        release: { id: imageOf(name.charCodeAt(0)), isDerived: name.endsWith("'") },
-      }));
+    const versions = history.split(" ").map((name, at) => ({
+      ...versionOf(imageOf(at), 1_000 * at),
+      signatures: [new Uint8Array(64)],
+      release: { id: imageOf(name.charCodeAt(0)), isDerived: name.endsWith("'") },
+    }));
     putCommitted(node.catalog, PATH, versions.pop()!);
     const directory = node.config.directories[0]!;
     setRetainedVersions(

@@ -137,10 +137,10 @@ export function loadVoter({
     node,
     directory: node.votes.directories.get("site"),
     /** Moves the clock for direct calls, without running any timer. */
-    setTime(mono) {
+    setTime: (mono) => {
       node.now = { ...node.now, mono };
     },
-    gossip(from, features = FEATURES) {
+    gossip: (from, features = FEATURES) => {
       for (const at of from) {
         const bytes = encodePacket({
           machine: machineOf(at),
@@ -205,7 +205,7 @@ export function startCluster({ reply = () => ({}), dials = {}, ...options } = {}
     sent: [],
     responses: [],
     isSigned: true,
-    settle() {
+    settle: () => {
       while (seen < rig.all.length) {
         const effect = rig.all[seen++];
         const { kind, conn, address, op } = effect;
@@ -228,14 +228,14 @@ export function startCluster({ reply = () => ({}), dials = {}, ...options } = {}
         for (const frame of sentFrames([effect])) handleFrame(conn, frame);
       }
     },
-    wait(ms, stepMs = ms) {
+    wait: (ms, stepMs = ms) => {
       for (let waited = 0; waited < ms; waited += stepMs) {
         rig.wait(stepMs);
         cluster.settle();
       }
     },
     /** Sends a request, and returns the response if it arrives within `waitMs`. */
-    request(message, { conn = CLIENT, waitMs = 0 } = {}) {
+    request: (message, { conn = CLIENT, waitMs = 0 } = {}) => {
       cluster.responses.length = 0;
       rig.request(conn, ++requests, message);
       cluster.settle();
