@@ -334,8 +334,11 @@ type DiskRequestFields = {
     countsLinks?: boolean;
     trees: readonly { readonly path: VPath; readonly stage: string }[];
   };
-  /** Deletes the tree that a commit replaced, and its retained-version record if it has one. */
-  delete_old: { place: ImageLocation; stage: string };
+  /**
+   * Deletes the tree that a commit replaced, and its retained-version record if it has one. `needsSync` first makes the
+   * exchange of a failed commit durable, because a power cut could otherwise put the half-deleted tree back at the path.
+   */
+  delete_old: { place: ImageLocation; stage: string; needsSync?: true };
   /**
    * Turns a large replaced tree into a spare tree, by deleting everything that it does not share with the current
    * version, and its retained-version record.
@@ -350,7 +353,7 @@ type DiskRequestFields = {
    * Aborts an upload by deleting its upload record and then its stage. If `isKept` is set, the stage stays on disk as a
    * retained version.
    */
-  abort: { place: ImageLocation; stage: string; isKept?: true };
+  abort: { place: ImageLocation; stage: string; isKept?: true; needsSync?: true };
   read_block: FileRange & {
     place: ImageLocation;
     /** The ID of the stage to read from, or null for the committed tree. */

@@ -407,7 +407,8 @@ function updateGc(node: NodeState, event: EventExcept<"resigned">): void {
   refreshMounts(node, path);
   const isRetained = isRetainedStage(node.history, path, stage);
   if (event.kind === "committed") advanceLineage(node, event.download);
-  else if (endRecycling(node, event.download, event.kind === "superseded" && !isRetained)) return;
+  else if (endRecycling(node, event.download, event.kind === "superseded" && !isRetained && !mayBeOnDisk))
+    return;
   const location = downloadLocationOf(event.download);
   const retainedFlag = isRetained ? ({ isKept: true } as const) : {};
   if (event.kind === "given_up")

@@ -214,6 +214,8 @@ function* commitIn(
   const { place, stage, mode, again, isReady } = request;
   const name = nameOf(place.path);
   const hasStateFile = (yield* statIfPresent(states, stateFile(name))) !== null;
+  // The stage's name may hold the replaced tree, which a power cut puts back at the path until the exchange is durable.
+  if (again) yield* sync(base);
   const isInPlace = again && (yield* isSwitchedIn(base, states, name, index));
   const floor = yield* readFloor(states, name);
   const timesAfter = chooseFileTimes.bind(null, floor, state, request);

@@ -213,10 +213,13 @@ export function* readUploadRecord(dir: Handle, name: string): StorageRoutine<Sto
  * Aborts an upload: deletes its upload record, if that still names this stage, and then the stage. After a crash in
  * between, startup deletes the orphaned stage.
  */
-export function* abortUpload(db: RootName, { place, stage, isKept }: AbortRequest): StorageRoutine<void> {
+export function* abortUpload(
+  db: RootName,
+  { place, stage, isKept, needsSync }: AbortRequest,
+): StorageRoutine<void> {
   const name = nameOf(place.path);
   yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) => deleteUploadRecord(dir, name, stage));
-  if (isKept !== true) yield* discardStage(place, stage);
+  if (isKept !== true) yield* discardStage(place, stage, needsSync);
 }
 type AbortRequest = Omit<DiskRequest<"abort">, "kind">;
 
@@ -234,12 +237,12 @@ function* deleteUploadRecord(dir: Handle, name: string, stage: string): StorageR
  */
 export function* deleteReplacedTree(
   db: RootName,
-  { place, stage }: DiskRequest<"delete_old">,
+  { place, stage, needsSync }: DiskRequest<"delete_old">,
 ): StorageRoutine<void> {
   const name = nameOf(place.path);
   yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) => rejectPendingStage(dir, name, stage));
   yield* deleteRetainedRecord(db, place.path, stage);
-  yield* discardStage(place, stage);
+  yield* discardStage(place, stage, needsSync);
 }
 
 function* rejectPendingStage(dir: Handle, name: string, stage: string): StorageRoutine<void> {
@@ -248,7 +251,8 @@ function* rejectPendingStage(dir: Handle, name: string, stage: string): StorageR
   if (record?.stage === stage) refuse("stage_incomplete", `${stage} is not committed`);
 }
 
-function* discardStage(place: ImageLocation, stage: string): StorageRoutine<void> {
+function* discardStage(place: ImageLocation, stage: string, needsSync = false): StorageRoutine<void> {
+  if (needsSync) yield* usingBaseIfPresent(place, sync);
   const name = nameOf(place.path);
   const discarded = usingBaseIfPresent(place, (dir) => discardTree(dir, stageName(name, stage), name, stage));
   yield* unless("name_too_long", discarded); // If the derived names are too long, the stage was never created.

@@ -32,6 +32,7 @@ import {
   watch,
   write,
   statIfPresent,
+  sync,
 } from "../io/syscalls.ts";
 import { preserveForeignTree, SYNCFS_BYTES_MIN } from "../commit/commit.ts";
 import { agesAfter, type RecyclingInput, type SpareTree } from "../reuse/file-generations.ts";
@@ -195,6 +196,7 @@ function* isAlreadyInPlace(
   const state = yield* usingDatabase(db, statePathOf(place.path), (states) =>
     statIfPresent(states, stateFile(imageBaseName)),
   );
+  yield* sync(base); // Until the exchange is durable, a power cut puts the replaced tree back at the path.
   if (state === null) yield* preserveForeignTree(base, imageBaseName, stage);
   // Ignore errors in deleting the replaced tree, because the cleanup after the commit retries the deletion and reports
   // them.

@@ -30,7 +30,9 @@ const FAILED_CLEANUPS_MAX = 10_000;
 
 /** Requests the deletion of a tree. `what` labels the operation in the log. */
 export function requestCleanup(node: NodeState, what: string, request: CleanupRequest, tries = 0): void {
-  requestDisk(node, { kind: "cleanup", what, path: request.place.path, request, tries }, request);
+  const { path } = request.place;
+  const guarded = node.gc.uncertainCommits.has(path) ? { ...request, needsSync: true as const } : request;
+  requestDisk(node, { kind: "cleanup", what, path, request, tries }, guarded);
 }
 
 export function handleCleanupResult(
