@@ -40,7 +40,7 @@ function setUp() {
     prepare: (inherited = INHERITED) => [extend("prepare_stage"), record({ kind: "stage", inherited })],
     expire: (stage: string, path = A) =>
       recycling.recycleExpiredTree(node, { path, stage, directory, at: node.now.mono }),
-    sparesAfter(ms: number): readonly string[] {
+    sparesAfter: (ms: number): readonly string[] => {
       node.now = { ...node.now, mono: (node.now.mono + ms) as MonoMs };
       recycling.expireSpares(node);
       return recycling.spareStagesAt(node, A);
