@@ -3,7 +3,7 @@
  * mkfs.ext4 and python3.
  */
 import { execFileSync, spawnSync } from "node:child_process";
-import { copyFileSync, mkdirSync, rmSync, statSync } from "node:fs";
+import { mkdirSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -31,7 +31,7 @@ export type LoopbackDisk = {
 
 export function runPython(script: string, ...args: readonly string[]): string {
   const file = fileURLToPath(new URL(script, import.meta.url));
-  return execFileSync(PYTHON, ["-B", file, ...args], { encoding: "utf8" });
+  return execFileSync(PYTHON, ["-B", "-S", file, ...args], { encoding: "utf8" });
 }
 
 export function makeDiskImage(file: string, megabytes = IMAGE_MEGABYTES): void {
@@ -43,7 +43,8 @@ export function makeDiskImage(file: string, megabytes = IMAGE_MEGABYTES): void {
 export function mountDiskImageCopy(image: string, directory: string): LoopbackDisk {
   const file = diskImageCopyIn(directory);
   mkdirSync(directory, { recursive: true });
-  copyFileSync(image, file);
+  // Without its holes, the first sync inside the copy would write the whole image to the host's disk.
+  execFileSync("cp", ["--sparse=always", image, file]);
   return mountDiskImage(file, join(directory, "disk"));
 }
 

@@ -117,7 +117,7 @@ export function selectScenarios(): readonly CrashScenario[] {
 
 /** Returns how many runs of a scenario overlap. Runs mostly wait, and a removal waits for two passes of auto-clean. */
 export function concurrencyOf({ name }: CrashScenario): number {
-  return name === "removal" ? 20 : 8;
+  return name === "removal" ? 24 : 12;
 }
 
 async function waitForDeletion(server: TracedServer, root: string, file: string): Promise<void> {

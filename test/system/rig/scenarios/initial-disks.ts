@@ -10,7 +10,7 @@ import { diskImageCopyIn, makeDiskImage, mountDiskImage, runPython } from "../lo
 import { type TraceScope, traceScenario } from "../strace/fault-points.ts";
 import { SENTINEL_CONTENT, CrashFixture, type InitialDisk } from "./fixture.ts";
 import { inspectDisk } from "../disk-inspection.ts";
-import { uploadAndWait, type CrashScenario, CRASH_SCENARIOS } from "./definitions.ts";
+import { uploadAndWait, type CrashScenario, CRASH_SCENARIOS, selectScenarios } from "./definitions.ts";
 
 /** The half-finished disks, each with the scenario to run and the system call before which the server is killed. */
 const INTERRUPTED_DISKS: readonly (readonly [InitialDisk, story: CrashScenario["name"], last: RegExp])[] = [
@@ -20,7 +20,7 @@ const INTERRUPTED_DISKS: readonly (readonly [InitialDisk, story: CrashScenario["
 ];
 
 /**
- * Creates the fixture and all its initial disk images.
+ * Creates the fixture and the initial disk images of the selected scenarios.
  *
  * @param net first three octets of the servers' addresses, unique to each test file
  */
@@ -29,8 +29,9 @@ export async function createCrashFixture(net: string): Promise<CrashFixture> {
   const fixture = await CrashFixture.create(net);
   await makeBaseDisk(fixture);
   makeOldLayout(fixture);
+  const needed = new Set(selectScenarios().map(({ start }) => start));
   for (const [start, name, killAt] of INTERRUPTED_DISKS)
-    await makeInterruptedDisk(fixture, start, name, killAt);
+    if (needed.has(start)) await makeInterruptedDisk(fixture, start, name, killAt);
   return fixture;
 }
 
