@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import type { Download } from "../../../../../../kernel/block-scheduling/download-state.ts";
 import type { MonoMs } from "../../../../../../kernel/core/model/ids.ts";
+import { emitDomainEvent } from "../../../../../../kernel/server/dispatch/domain-events.ts";
 import * as recycling from "../../../../../../kernel/server/maintenance/gc/tree-recycling.ts";
 import type { DiskRequest } from "../../../../../../kernel/storage/disk-requests.ts";
 import { createStory } from "../../../../../support/story/interpreter.ts";
@@ -151,3 +152,19 @@ test("tracks the 1,000 most recently committed paths", () => {
   commit("s", [], pathOf("last"));
   expect(sparesAfter(0)).toEqual([]);
 });
+
+test.each([false, true])(
+  "does not recycle a superseded stage that a failed commit may have exchanged: %s",
+  (mayBePublished) => {
+    const { node, download, prepare, sparesAfter } = setUp();
+    const { stage } = download.pending;
+    prepare();
+    // A real commit request also consumes the inherited files, which would hide this second safeguard.
+    download.phase = { kind: "resting", again: "commit" };
+    download.staging.mayBePublished = mayBePublished;
+    emitDomainEvent(node, { kind: "superseded", download, by: { ...download.pending, image: imageOf(3) } });
+    expect([sparesAfter(0), node.effects.flatMap(({ request }) => request ?? [])]).toMatchObject(
+      mayBePublished ? [[], [{ kind: "delete_old", stage, needsSync: true }]] : [[stage], []],
+    );
+  },
+);
