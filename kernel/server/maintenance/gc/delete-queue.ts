@@ -1,9 +1,6 @@
-/**
- * Deletes unwanted trees from the disk. A failed deletion is reported as a problem and retried with exponential
- * backoff.
- */
+/** Deletes unwanted trees. A failed deletion is reported as a problem and retried with exponential backoff. */
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
-import type { MonoMs, Now, VPath } from "../../../core/model/ids.ts";
+import { keyOf, type MonoMs, type Now, type VPath } from "../../../core/model/ids.ts";
 import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import type { CleanupRequest } from "../../state/maintenance/gc.ts";
 import {
@@ -31,7 +28,9 @@ const FAILED_CLEANUPS_MAX = 10_000;
 /** Requests the deletion of a tree. `what` labels the operation in the log. */
 export function requestCleanup(node: NodeState, what: string, request: CleanupRequest, tries = 0): void {
   const { path } = request.place;
-  const guarded = node.gc.uncertainCommits.has(path) ? { ...request, needsSync: true as const } : request;
+  // An incomplete scan may have failed to sync an exchange that the previous process made.
+  const needsSync = node.gc.uncertainCommits.has(path) || node.directories.partlyRead.has(keyOf(path));
+  const guarded = needsSync ? { ...request, needsSync } : request;
   requestDisk(node, { kind: "cleanup", what, path, request, tries }, guarded);
 }
 
