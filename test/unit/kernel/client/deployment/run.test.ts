@@ -1,6 +1,11 @@
 /** Tests the steps, notices and refusals of the deployment routine against scripted servers. */
 import { expect, test } from "vitest";
-import { findPrecedingTimestamp, observePath } from "../../../../../kernel/client/deployment/observe.ts";
+import { concludeSteps, uploadJobs } from "../../../../../kernel/client/deployment/upload-steps.ts";
+import {
+  findPrecedingTimestamp,
+  knownServersOf,
+  observePath,
+} from "../../../../../kernel/client/deployment/observe.ts";
 import { deployWithRetention } from "../../../../../kernel/client/deployment/retain/two-steps.ts";
 import { filesOf } from "../../../../../kernel/client/deployment/retain/retain-plan.ts";
 import { previewBuild, runDeployment } from "../../../../../kernel/client/deployment/run.ts";
@@ -25,7 +30,7 @@ const RETENTION = { policy: { patterns: ["*.js"], periodMs: 1_000 }, dropsRetain
 const [EMPTY, SITE, BUILD] = [indexOf(BASE), indexOf(BASE, "old"), indexOf(IMAGE, "a.js", "new")];
 
 /** Returns a command whose host records the notices, and excludes `/secret`. */
-function commandOf({ signer, agrees = false, record = { ok: true, value: {} }, ...options } = {}) {
+function commandOf({ signer, agrees = false, inherited = { ok: true, value: {} }, ...options } = {}) {
   const [notices, identity] = [[], { key: "k", trust: "trusted", ...signer }];
   const request = {
     path: PATH,
@@ -47,7 +52,7 @@ function commandOf({ signer, agrees = false, record = { ok: true, value: {} }, .
     notify: (_, { kind, finding }) => kind === "observed" || notices.push(finding?.guard ?? kind),
     identify: (_, signings) => constant(signings.map(() => identity)),
     identifyBase: () => constant(identity),
-    inheritRecord: () => constant(record),
+    inheritRecord: () => constant(inherited),
     open: () => constant("a"),
     warnAboutSecrets: () => constant(),
     exclusionsOf: () => (file) => file === "/secret",
@@ -72,7 +77,7 @@ test.each([
   ["promote", "untrusted promoting uploaded", UNTRUSTED],
   ["promote", "refused none_trusted", { ...UNTRUSTED, mustBeSigned: true }],
   ["promote", "refused unsigned", { signer: { key: null } }],
-  ["promote", "refused record", { record: { ok: false } }],
+  ["promote", "refused record", { inherited: { ok: false } }],
   ["promote", "refused unreadable", { kept: failedRead("deadline") }],
   ["promote", "refused not_listed", { version: "00" }],
   ["promote", "refused canary_clusters", { canary: [], clusters: [PLACE.cluster, PLACE.cluster] }],
@@ -339,4 +344,139 @@ test("a dry run of a rollback shows the retained files, and reads each index wit
   const { result, requests } = rollBack({ dryRun: true, deadlineMs: 2_000 });
   expect(result.trees.map(listFiles)).toEqual(["/b.js /old", "/a.js /b.js /new"]);
   expect(requests("index").map(({ deadlineMs }) => deadlineMs)).toEqual([1_000, 1_000]);
+});
+
+/** Deploys one source to each of the paths, in the given modes. */
+function deploy({ modes = ["replace"], index = BUILD, server, script, sourceFailed = false, ...options }) {
+  const uploads = modes.map((mode, at) => ({ source: "a", path: PATH + at, mode, oldImage: null }));
+  const { request, host, notices } = commandOf({ intent: "deploy", uploads, ...options });
+  const upload = ({ jobs }) => ({
+    succeeded: !sourceFailed,
+    sourceFailed,
+    transfers: jobs.map((job) => ({ job, source: { index }, signed: null })),
+  });
+  const survey = [[serverOf(1, BASE, { features: ["records", "canary"], ...server })]];
+  const results = { survey, read: [readOf(SITE)], upload: [MADE], uploads: [upload], ...script };
+  return { ...runScripted(runDeployment(request, host), results), notices };
+}
+
+const MIXED = { retention: RETENTION, modes: ["replace", "append"] };
+const REVOKED = { canary: [], server: { versions: [versionOf(BASE, { isRevoked: true })] } };
+test.each([
+  ["0 guarded true", {}],
+  ["0 guarded empty", { index: EMPTY }],
+  ["0 guarded plain true", { index: EMPTY, agrees: true }],
+  ["0 plain true", { index: EMPTY, allowEmpty: true }],
+  ["0 guarded false", { index: null, sourceFailed: true }],
+  ["1 plain true", { ...MIXED, index: EMPTY, modes: ["append"] }],
+  ["2 scan false", { ...MIXED, sourceFailed: true }],
+  ["2 scan plain retained steps_ended true", MIXED],
+  ["1 scan plain retained steps_ended true", { ...MIXED, script: { page: [{}] } }],
+  ["2 scan plain steps_ended false", { ...MIXED, script: { upload: [uploadOf({})] } }],
+  ["1 guarded permanent_replaced true", { expiresMs: 60_000 }],
+  ["1 expiry", { expiresMs: 60_000, server: { features: [] } }],
+  ["2 guarded rollout rollout true", { canary: [], modes: MIXED.modes, script: { page: [{}] } }],
+  ["1 canary_unreachable", { canary: [], server: { answered: false } }],
+  ["1 untrusted", { canary: [], ...UNTRUSTED, mustBeSigned: true }],
+  ["1 revoked", REVOKED],
+  ["1 revoked", { ...REVOKED, uploads: [{ path: PATH, mode: "replace", oldImage: RIVAL }] }],
+  ["1 guarded rollout true", { ...REVOKED, uploads: [{ path: PATH, mode: "replace", oldImage: BASE }] }],
+])("the surveys, uploads, notices and success of a deployment are '%s' (%#)", (expected, options) => {
+  const { result, requests, notices } = deploy(options);
+  const uploads = requests("uploads").map(({ jobs: [job] }) =>
+    job.isScanOnly ? "scan" : job.mustHaveFiles ? "guarded" : "plain",
+  );
+  const end = result.succeeded ?? result.refusal.finding?.guard ?? result.refusal.kind;
+  expect([requests("survey").length, ...uploads, ...notices, end].join(" ")).toBe(expected);
+});
+
+test("the interim image gets neither the message, the expiry nor the canary plan of the build", () => {
+  const record = { message: "m", environment: "e" };
+  const { requests } = deploy({
+    retention: RETENTION,
+    record,
+    canary: [],
+    expiresMs: 60_000,
+    withoutMajority: true,
+  });
+  const [interim, next] = requests("upload").map(({ job }) => job);
+  expect([interim.record, interim.canary, interim.nextImage]).toEqual([
+    { environment: record.environment, base: BASE },
+    undefined,
+    undefined,
+  ]);
+  expect(next).toMatchObject({
+    record: { ...record, expires: WALL + 60_000 },
+    canary: { before: IMAGE },
+    oldImage: IMAGE,
+    startedAt: WALL,
+    newest: EARLIER + 100,
+    withoutMajority: "conditional",
+    isExclusive: false,
+  });
+});
+
+const TRANSFER = {
+  job: { mode: "replace" },
+  cluster: { job: PLACE.cluster },
+  source: { index: BUILD },
+  receipts: new Set(["n1"]),
+  replacesRetained: true,
+  signed: null,
+};
+test.each([
+  [1, {}],
+  [0, { replacesRetained: false }],
+  [1, { replacesRetained: false, release: { id: BASE } }],
+  [0, { job: { mode: "append" } }],
+  [0, { job: { mode: "replace", known: IMAGE } }],
+  [0, { receipts: new Set() }],
+  [0, { source: { index: null } }],
+  [0, { source: { index: KEPT } }],
+])(
+  "warns only if a server has replaced retained files with a plain build (%#)",
+  (count, { release, ...facts }) => {
+    const [command, responding] = [
+      commandOf(),
+      [serverOf(1, BASE, { versions: [versionOf(BASE, { release })] })],
+    ];
+    runScripted(uploadJobs(command, [], [], { responding }), {
+      uploads: [{ transfers: [{ ...TRANSFER, ...facts }] }],
+    });
+    expect(command.notices).toEqual(Array(count).fill("retained_files_removed"));
+  },
+);
+
+test.each([
+  [{ type: "accepted" }, 1_000, 5_000, []],
+  [{ type: "rejected", reason: "older_than_present" }, 9_000, 9_000, []],
+  [{ type: "aborted", reason: "older_than_present" }, 9_000, 9_000, ["not_finalised"]],
+  [{ type: "rejected", reason: "no_space" }, 60_000, 30_000, ["not_finalised"]],
+])(
+  "finalising a rollout with %j and %i ms left may take %i ms, and warns of %j",
+  (report, deadlineMs, ms, warnings) => {
+    const command = commandOf({ deadlineMs });
+    const transfers = [
+      { ...TRANSFER, signed: { canary: { steps: [], retreat: {} } }, finished: { ok: true } },
+    ];
+    const ended = { kind: "uploaded", step: "next", result: { transfers, outcome: { kind: "made" } } };
+    const { result, requests } = runScripted(concludeSteps(command, PLACE, ended), {
+      upload: [uploadOf({}, report)],
+    });
+    expect([result.succeeded, requests("upload")[0].rules.deadlineMs, command.notices.slice(1)]).toEqual([
+      true,
+      ms,
+      warnings,
+    ]);
+  },
+);
+
+test("later steps skip only the servers that were tried and are unreachable, and none if all are", () => {
+  const silent = [{}, { isUntried: true }, { silence: { contact: "slow" } }].map((facts, at) =>
+    serverOf(5 + at, null, facts),
+  );
+  expect([serving(BASE), []].map((responding) => knownServersOf({ responding, silent }).down)).toEqual([
+    ["n5:1"],
+    [],
+  ]);
 });

@@ -456,3 +456,42 @@ test.each([
   const { origin } = read(QUORUM, { Outcome1: [outcome(newest)] }).result;
   expect([origin.newest, origin.verdict]).toEqual([{ address }, undefined]);
 });
+
+const [SAME, REPLACED] = [{}, { value: { kind: "index", index: { ...indexOf(1), image: OTHER } } }];
+const SWITCHED = {
+  GetBlock1: ["broken"],
+  check_index: [SAME, REPLACED, SAME],
+  GetBaseDir2: [listing(OTHER)],
+};
+test.each([
+  [
+    "prefers a server with the same version",
+    { entryPoints: ["1", "2", "3"] },
+    `${OPEN(3)} GetBlock3 copy_block finish_copy ok`,
+  ],
+  [
+    "starts again if no other server remains",
+    TWO,
+    "drop_copy check_copy GetBlock2 copy_block finish_copy ok",
+  ],
+  ["uses it at once for a single file", { entryPoints: ["1", "2", "3"], wanted: FILE }, "GetBlock2 ok"],
+])("a download that finds another version %s", (_, config, timeline) => {
+  expect(read({ wanted: TREE, ...config }, SWITCHED).after("GetBaseDir2")).toBe(timeline);
+});
+
+test.each([
+  [{}, "ok", 0],
+  [{ needsContent: true }, "GetBlock1 ok", 4],
+  [{ needsContent: true, file: "/b" }, "ok", undefined],
+])("reads an optional file with %j only if it exists and is needed", (options, ...expected) => {
+  const { after, result } = read({ wanted: { ...FILE, mustExist: false, ...options } });
+  expect([after("GetBaseDir1"), result.file?.bytes.length]).toEqual(expected);
+});
+
+test.each([
+  [{}, { check_index: [failure("io")] }, "10.0.0.1:1: detail"],
+  [{ wanted: { ...MOUNT, text } }, { check_index: [failure("io")] }, "detail"],
+  [{ wanted: { ...MOUNT, text }, version: OTHER }, {}, "the saved index belongs to a different version"],
+])("a failed read returns the invalid index (%#)", (config, script, detail) => {
+  expect(read(config, script).result).toEqual({ ok: false, code: "index_invalid", detail, text });
+});

@@ -186,3 +186,38 @@ test("a history is incomplete unless more servers report one than are silent", (
     ].map((counts) => isHistoryIncomplete(...counts)),
   ).toEqual([false, true, false]);
 });
+
+const restored = (role) => live("b", 41, { first: { timestamp: 20 }, role });
+test.each([
+  ["c", "rollout", [B, kept("c", 14, { afterFailed: true })], {}],
+  ["a", "stop", [B, kept("c", 14, { afterFailed: true })], {}],
+  [undefined, "stop", [B], { removedUntil: 10 }],
+  ["a", "rollback", [B], { removedUntil: 10 }],
+  [undefined, "rollback", [B], { deletions: [10, 4] }],
+  ["a", "rollback", [B], { deletions: [9, 20] }],
+  ["a", "rollback", [restored("assets")], { deletedAt: 30 }],
+  [undefined, "rollback", [restored("retry")], { deletedAt: 30 }],
+])(
+  "returns to %s after a %s, and never to an earlier use of the path (%#)",
+  (image, cause, versions, facts) => {
+    const releases = view(server([A, ...versions], rules(facts)));
+    expect(plan.chooseReturnTarget(releases, cause, versions[0])?.image).toBe(image);
+  },
+);
+
+test.each([
+  ["a", { deletedAt: 30 }],
+  [undefined, { deletedAt: 30, deletions: [15] }],
+  ["a", { deletedAt: 30, deletions: [15], removedUntil: 10 }],
+  [undefined, { deletedAt: 15, expiredAt: 30, removedUntil: 20 }],
+])("restores %s to a removed path with %j", (image, facts) => {
+  expect(plan.chooseRollbackTarget(view(server([A], rules(facts))), [], 40)?.image).toBe(image);
+});
+
+test.each([
+  [true, { removedUntil: 20 }],
+  [true, { removedUntil: 19, expiredAt: 30 }],
+  [false, { removedUntil: 20, expiredAt: 30 }],
+])("a lagging server's version is current (%s) if its peer reports %j", (isPresent, facts) => {
+  expect(view(server([B]), server([], rules(facts))).versions).toMatchObject([{ isPresent }]);
+});

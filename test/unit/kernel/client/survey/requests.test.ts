@@ -32,6 +32,8 @@ function survey({
   relay = () => ({}),
   status = {},
   seenMs = () => 0,
+  silentAt = () => undefined,
+  isReversed = false,
   ...config
 }) {
   const [now, requests] = [{ mono: 0, wall: WALL }, []];
@@ -50,7 +52,7 @@ function survey({
       "/status/": {
         machine_id: idOf(n),
         run: "r",
-        peers: { digest: digestOfPeers(peers) },
+        peers: { digest: digestOfPeers(peers), silent: silentAt(n) },
         ...(n === 1 && status),
       },
       "/peers/": Object.fromEntries(
@@ -76,7 +78,10 @@ function survey({
   while (!state.ended) {
     now.mono = wakeAt(state);
     const events = [{ kind: "wake" }];
-    for (const event of events) events.push(...step(state, event, now).flatMap(perform));
+    for (const event of events) {
+      const responses = step(state, event, now).flatMap(perform);
+      events.push(...(isReversed ? responses.toReversed() : responses));
+    }
   }
   return { state, requests, count, ms: now.mono, rows: surveyResults(state) };
 }
@@ -289,3 +294,65 @@ test("does not count an entry point at which different machines respond", () => 
   const { rows } = survey({ direct: (_, path) => (path === "/status/" ? {} : { machine: idOf(2) }) });
   expect(rows.map(({ address }) => address)).toEqual([addressOf(2)]);
 });
+
+/** Server 2 is an older release, which identifies itself only in the body of its status page. */
+const older = (n) => (at, path) =>
+  at === 2 ? { machine: undefined, ...(path === "/status/" && { page: { machine_id: idOf(n) } }) } : {};
+test.each([
+  [2, { answered: true, aheadMs: 7 }],
+  [9, { answered: false, aheadMs: null, isMisrouted: true }],
+])("withholds an older server's pages until its late status page names machine %i", (n, row) => {
+  const { rows, count } = survey({ direct: older(n), relayed: () => REFUSED, isReversed: true });
+  expect([rows[1], count("2 /peers/")]).toMatchObject([row, 1]);
+});
+
+test.each([
+  [404, true],
+  [500, false],
+])("the status %i of a history page means that the server keeps none: %s", (status, answered) => {
+  const { rows } = survey({
+    history: true,
+    direct: second(failed(status), "history"),
+    relayed: () => REFUSED,
+  });
+  expect(rows[1]).toMatchObject({ answered, versions: null });
+});
+
+test("reports nothing from the pages of a server that has failed to send the others", () => {
+  const status = { ...SILENT, features: ["votes"], problems: [{ about: "network", what: "" }] };
+  const rowOf = (response) =>
+    survey({
+      status,
+      direct: (_, path) => (path === "/peers/" ? response : {}),
+      relayed: () => REFUSED,
+      size: 1,
+      path: null,
+    }).rows.find(({ address }) => address === addressOf(1));
+  expect(rowOf({})).toMatchObject({
+    features: ["votes"],
+    problems: [{}],
+    reportsSilentPeers: true,
+    aheadMs: 7,
+  });
+  expect(rowOf(failed(403))).toMatchObject({
+    features: [],
+    problems: [],
+    reportsSilentPeers: false,
+    aheadMs: null,
+  });
+});
+
+test.each([
+  [0, true],
+  [4, true],
+  [5, false],
+])(
+  "a copied peer list is a sighting unless it reports silence: with %i of 9 such reports, %s",
+  (reports, isHeard) => {
+    const { rows, count } = survey({
+      size: 10,
+      silentAt: (n) => (n > 10 - reports ? SILENT.peers.silent : []),
+    });
+    expect([rows[1].isHeard, count("/peers/")]).toEqual([isHeard, 3]);
+  },
+);

@@ -6,6 +6,7 @@ import { reportClockSkew } from "../../../../../../kernel/client/upload/cluster/
 import {
   awaitsFailureDiagnosis,
   awaitsPeerDiscovery,
+  handleSurveyResponse,
   surveyWhenDue,
 } from "../../../../../../kernel/client/upload/cluster/periodic-surveys.ts";
 import { recordPeerListEntry } from "../../../../../../kernel/client/upload/cluster/track-peer-lists.ts";
@@ -191,3 +192,21 @@ test.each([
     expect(transfer.servers.get(address).isAccepted).toBe(isAccepted);
   },
 );
+
+test("surveys back off to 4 s, and turn to the accepting servers once the entry points are down", () => {
+  const { state, transfer, take, setTime } = uploadTo(["entry accepted", "accepted", "open"], {
+    confirm: "all",
+    surveys: { completedCount: 0 },
+  });
+  const lookups = [];
+  for (let at = 0; at <= 11_000; at += 250) {
+    setTime(at);
+    surveyWhenDue(state, transfer.cluster);
+    for (const { op, name } of take()) {
+      lookups.push([at, name]);
+      handleSurveyResponse(state, state.waiting.get(op), { kind: "resolved", addresses: [] });
+    }
+  }
+  const later = [1_000, 3_000, 7_000, 11_000].flatMap((at) => ["c", addressOf(2)].map((name) => [at, name]));
+  expect(lookups).toEqual([[0, "c"], ...later]);
+});
