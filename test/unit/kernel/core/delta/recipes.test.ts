@@ -63,3 +63,27 @@ test("decodes any input to ordered, aligned copies within the block, or rejects 
   );
   expect(accepted).toBeGreaterThan(50);
 });
+
+test.each([
+  ["a truncated header", [0x80]],
+  ["a missing file", [2, 0, 1, 0]],
+  ["a truncated path", [2, 0, 1, 0, 3, 0x2f, 0x62]],
+  ["a negative offset", [2, 0, 1, 1, 0]],
+  ["trailing bytes", [1, 1]],
+])("rejects a recipe with %s", (_, bytes) => {
+  expect(decodeRecipes(Uint8Array.from(bytes), [{ ...BLOCK, offset: 0 }])).toBeNull();
+});
+
+test("limits a path to 4 KiB, a response to 256 KiB and a table to 4 MiB", () => {
+  const [table, file] = [createRecipeTable(imageOf(1)), "/abc".repeat(1_024)];
+  const copy = { start: 0, end: 256, file, offset: 0 };
+  addRecipe(table, 0, BLOCK, [{ ...copy, file: `${file}d` }]);
+  for (let block = 1; block <= 1_024; block++) addRecipe(table, block, BLOCK, [copy]);
+  const decode = (blocks) =>
+    decodeRecipes(
+      encodeRecipes(table, blocks),
+      blocks.map(() => BLOCK),
+    );
+  expect(decode([0, 1_007, 1_008])).toEqual([null, [copy], null]);
+  expect(decode(Array(70).fill(1)).indexOf(null)).toBe(63);
+});
