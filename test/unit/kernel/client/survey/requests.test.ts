@@ -300,7 +300,7 @@ const older = (n) => (at, path) =>
   at === 2 ? { machine: undefined, ...(path === "/status/" && { page: { machine_id: idOf(n) } }) } : {};
 test.each([
   [2, { answered: true, aheadMs: 7 }],
-  [9, { answered: false, aheadMs: null, isMisrouted: true }],
+  [9, { answered: false, silence: { contact: "unreachable" }, isMisrouted: true }],
 ])("withholds an older server's pages until its late status page names machine %i", (n, row) => {
   const { rows, count } = survey({ direct: older(n), relayed: () => REFUSED, isReversed: true });
   expect([rows[1], count("2 /peers/")]).toMatchObject([row, 1]);
