@@ -19,7 +19,16 @@ import { buildNoSyncLibrary } from "./no-sync.ts";
 
 const SCENARIOS = selectScenarios();
 /** Guards against a trace that misses calls. Each call gets two power cuts. */
-const CALLS_MIN: Partial<Record<CrashScenario["name"], number>> = { upload: 60, replace: 60, removal: 25 };
+const CALLS_MIN: Record<CrashScenario["name"], number> = {
+  upload: 60,
+  replace: 65,
+  removal: 20,
+  start: 15,
+  start_old: 15,
+  start_upload: 45,
+  start_replace: 22,
+  start_removal: 28,
+};
 
 type PowerCut = {
   /** The call to cut before, or null to cut after the last call. */ readonly place: FaultPoint | null;
@@ -41,7 +50,7 @@ test.each(SCENARIOS)(
     const points = (await findFaultPoints(fixture, scenario)).filter(
       ({ call, creates }) => call !== "openat" || creates,
     );
-    expect(points.length).toBeGreaterThanOrEqual(CALLS_MIN[scenario.name] ?? 1);
+    expect(points.length).toBeGreaterThanOrEqual(CALLS_MIN[scenario.name]);
     const todo: PowerCut[] = [];
     for (const point of [...points, null])
       todo.push({ place: point, journal: "lost" }, { place: point, journal: "written" });

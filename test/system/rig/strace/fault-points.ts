@@ -16,6 +16,8 @@ import type { StraceOptions } from "./traced-server.ts";
 import type { CrashScenario } from "../scenarios/definitions.ts";
 
 const MAX_TRACE_ATTEMPTS = 5;
+/** The main thread replaces its own files by path. They are directly in the database directory, so no link is followed. */
+const DATABASE_FILE_RENAME = /^rename (db\/[^/ ]+)\.new \1$/;
 
 export type TraceScope = Omit<StraceOptions, "trace" | "fault">;
 export type FaultPoint = TracedCall & {
@@ -36,10 +38,12 @@ export async function findFaultPoints(
   const all: TraceScope = { from: scenario.from, calls: [...MUTATING_CALLS, ...PATH_BASED_CALLS, "openat"] };
   const { trace, root } = await traceTypicalRun(fixture, scenario, all);
   const traced = parseTracedCalls(trace, root);
-  const pathBasedCall = traced.find(({ call }) => PATH_BASED_CALLS.some((each) => each === call));
+  const pathBasedCall = traced.find(
+    ({ call, text }) => PATH_BASED_CALLS.some((each) => each === call) && !DATABASE_FILE_RENAME.test(text),
+  );
   if (pathBasedCall !== undefined) throw new Error(`a path-based call: ${pathBasedCall.text}`);
   if (scenario.from === "listening") return traced.map((each) => ({ ...each, look: all }));
-  const changes: TraceScope = { from: "start", calls: MUTATING_CALLS };
+  const changes: TraceScope = { from: "start", calls: [...MUTATING_CALLS, "rename"] };
   const opens: TraceScope = {
     from: "start",
     calls: ["openat"],

@@ -24,7 +24,7 @@ export const MUTATING_CALLS = [
   "renameat2",
   "unlinkat",
 ] as const;
-/** Path-based system calls, which the server must never use. We trace them so that any use is detected. */
+/** Path-based system calls, which the storage threads must never use. We trace them so that any use is detected. */
 export const PATH_BASED_CALLS = [
   "open",
   "creat",
@@ -96,7 +96,7 @@ export function openedDirectoriesOf(trace: string, root: string): ReadonlySet<st
   return out;
 }
 
-/** Formats a call's paths. Each is a descriptor's path, joined with the following name if the call takes one. */
+/** Formats a call's paths. Each is absolute, or a descriptor's path, joined with the following name if the call takes one. */
 function formatPaths(call: string, args: string, root: string): string {
   const parts: string[] = [];
   // Drop the return value, which may be a descriptor with its own path.
@@ -107,6 +107,8 @@ function formatPaths(call: string, args: string, root: string): string {
       normalizePath(name === undefined || !RELATIVE_NAME_CALLS.has(call) ? dir : `${dir}/${name}`, root),
     );
   }
+  for (const [, path = ""] of argumentText.matchAll(/"([^"]*)"/g))
+    if (path.startsWith(root)) parts.push(normalizePath(path, root));
   const flag = /RENAME_(\w+)/.exec(args)?.[1];
   return [...parts, ...(flag === undefined ? [] : [flag.toLowerCase()])].join(" ");
 }
