@@ -13,7 +13,7 @@ const LONG = [
   "test/integration/interop/*.test.ts",
   "test/integration/npm-package.test.ts",
   "test/integration/recording/!(crash-regressions).test.ts",
-  "test/simulation/!(regression-scripts|partitions-and-joins).test.ts",
+  "test/simulation/!(regression-scripts|behaviour-scripts|partitions-and-joins).test.ts",
   "test/simulation/!(mutants)/**/*.test.ts",
   "test/simulation/mutants/{mutant-detection,mutation-runner}.test.ts",
   "test/unit/adapters/cli/**/{client-process,empty-event-loop,local-write-errors,patch-put,pipes-and-signals,raw-argv,source-warnings}.test.ts",
@@ -39,13 +39,14 @@ const CLIENT = [
   "test/integration/portable/*.test.ts",
 ];
 
-/** The slowest test files. They start first, because a run that ended with one of them would leave a CPU idle. */
+/** The slowest test files. They start first and in this order, because a run that ended with one of them would leave a CPU idle. */
 const SLOWEST = [
   "regression-scripts",
   "command-sequences",
+  "mutant-detection",
+  "behaviour-scripts",
   "websocket-and-udp",
   "kernel-properties",
-  "mutant-detection",
   "deployments",
   "fuse-mount",
   "client-authorisation",
@@ -69,14 +70,14 @@ const SLOWEST = [
   "scenarios/block-deltas",
   "retention-clock-skew",
   "crash-during-rollback",
+  "cost-sheets",
 ];
 
 class SlowestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const isSlow = ({ moduleId }: TestSpecification): boolean =>
-      SLOWEST.some((name) => moduleId.endsWith(`/${name}.test.ts`));
     const sorted = await super.sort(files);
-    return [...sorted.filter(isSlow), ...sorted.filter((each) => !isSlow(each))];
+    const slow = SLOWEST.flatMap((name) => sorted.filter(({ moduleId }) => moduleId.endsWith(`/${name}.test.ts`)));
+    return [...new Set([...slow, ...sorted])];
   }
 }
 

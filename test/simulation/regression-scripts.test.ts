@@ -1,34 +1,5 @@
-/**
- * Runs every fixed script against the real kernel. A script in `regressions/` reproduces a fixed bug, and one in
- * `behaviour/` states a result that no invariant covers, such as a status page, a duration or a cost.
- */
-import { readdirSync, readFileSync } from "node:fs";
-import { describe, expect, test } from "vitest";
-import { kernelCast } from "../../sim/runner/protocols/kernel-protocol.ts";
-import { checkScript } from "../../sim/runner/checking/check-script.ts";
-import { createFastCrypto } from "../../sim/cli/workers/fast-crypto.ts";
-import { createCrypto } from "../../sim/world/determinism/cached-crypto.ts";
-import { parseScript } from "../../sim/scenarios/script/parse-script.ts";
+/** Each script in `regressions/` reproduces a fixed bug. */
+import { describe } from "vitest";
+import { testFixedScripts } from "./support/fixed-scripts.ts";
 
-const crypto = createCrypto(await createFastCrypto());
-
-describe.each(["regressions", "behaviour"])("%s", (group) => {
-  const directory = new URL(`./${group}/`, import.meta.url);
-  const files = readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((name) =>
-    name.endsWith(".sim"),
-  );
-
-  test.each(files)("%s violates no invariant and meets its expectations", (name) => {
-    const text = readFileSync(new URL(name, directory), "utf8");
-    const parsed = parseScript(text);
-    if (!parsed.ok) throw new Error(`line ${parsed.line}: ${parsed.what}`);
-    // Opt-in, because `scenarios/kernel-properties.test.ts` already compares two runs of generated scenarios.
-    const twice = /^\/\/ runs: twice$/m.test(text);
-    const report = checkScript(parsed.script, kernelCast, { crypto, twice, hashed: false, shrinkRunsMax: 0 });
-    expect(report.defect).toBeNull();
-    expect(report.convergedAfter).not.toBeNull();
-    // The directive counts the paths whose newest accepted version no healthy server has at the end.
-    expect(report.excused).toBe(Number(/^\/\/ excused: (\d+)$/m.exec(text)?.[1] ?? 0));
-    if (group === "behaviour") expect(report.idle).toEqual([]);
-  });
-});
+describe("regressions", () => testFixedScripts("regressions"));

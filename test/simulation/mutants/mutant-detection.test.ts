@@ -31,7 +31,7 @@ async function findFailingSeed(): Promise<string> {
 
 test.each(BUGS)("the recorded script detects the mutant $name", async (bug) => {
   const { file, text, oracles } = bug.script;
-  // `regression-scripts.test.ts` runs these files without a mutant, but does not compare two runs.
+  // `testFixedScripts` runs these files without a mutant, but does not compare two runs.
   const isKnownToPass =
     /^test\/simulation\/(regressions|behaviour)\/.*\.sim$/.test(file ?? "") &&
     text === "" &&

@@ -23,7 +23,10 @@ export type FixedScript = {
 
 const REGRESSIONS = "test/simulation/regressions";
 const BEHAVIOUR = "test/simulation/behaviour";
-const SCRIPTS_TEST = "test/simulation/regression-scripts.test.ts";
+const SCRIPT_TESTS = [
+  "test/simulation/regression-scripts.test.ts",
+  "test/simulation/behaviour-scripts.test.ts",
+];
 const SEQUENCES_TEST = "test/simulation/command-sequences.test.ts";
 const PLANTED_BUGS_TEST = "test/simulation/mutants/mutant-detection.test.ts";
 
@@ -62,7 +65,7 @@ export function listUnitTests(): readonly string[] {
 export function listCiTests(): readonly string[] {
   const others = listTests("test").filter(
     (file) =>
-      !["test/unit", SCRIPTS_TEST, ...SOURCE_TESTS].some((path) => isUnder(file, path)) &&
+      !["test/unit", ...SCRIPT_TESTS, ...SOURCE_TESTS].some((path) => isUnder(file, path)) &&
       !startsKernelProcess(file),
   );
   return [...listUnitTests(), ...others];
