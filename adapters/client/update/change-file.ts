@@ -249,7 +249,8 @@ async function stageChange(
   trust: TrustPolicy,
 ): Promise<PreparedChange<FileChangeResult>> {
   const { index, text, file } = base;
-  const inMemory = "" as RootName;
+  // Nothing is read from this root, but the commands print it. The library's `update` does not create one.
+  const inMemory = (context.needsContent === true ? "" : join(context.directory, "tree")) as RootName;
   const refusal = await checkSigner(context, base, trust);
   if (refusal === null && previous?.isIncluded === true)
     return { kind: "ready", source: { source: inMemory, prepared: { tree: index, runs: [] } } };

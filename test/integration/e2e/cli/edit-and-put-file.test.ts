@@ -27,7 +27,7 @@ import {
   type Environment,
   until,
 } from "../../../support/rig/child-processes.ts";
-import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
+import { ClusterRig, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
 import { CLIENT_PROGRAM } from "../../../support/rig/server-config.ts";
 
 const SERVERS = [1, 2, 3];
@@ -129,6 +129,13 @@ test("keeps the executable bit of an edited file", async () => {
   expect(await edit("/run", editor(`echo exit 0 >> "$1"`))).toMatchObject({ status: 0 });
   await waitForContentOnAllServers("/run", Buffer.from("#!/bin/sh\nexit 0\n"));
   for (const server of SERVERS) expect(statSync(current(server, "/run")).mode & 0o777).toBe(0o755);
+});
+
+test("names the temporary directory as the source of a small change, as earlier releases do", async () => {
+  const rows = parseJsonRows(await edit("/run", editor(`echo >> "$1"`), "--json", "--confirm", "all"));
+  expect(rows.find(({ type }) => type === "scan")).toMatchObject({
+    source: expect.stringMatching(/.\/tree$/),
+  });
 });
 
 test("does not upload backup files that the editor creates", { tags: "extended" }, async () => {
