@@ -1,6 +1,7 @@
 /** The layout of `--help`: usage, description and examples first, then options, remarks and exit statuses. */
 import { type Command, Help as Formatter } from "commander";
 import { EXIT, type StatusDescriptions, statusRows } from "../session/exit-status.ts";
+import { wrapText } from "./wrap-text.ts";
 
 const HELP_COLUMNS = 80;
 
@@ -59,16 +60,4 @@ function formatHelpFooter({ remarks = [], statuses }: CommandHelp): string {
       ),
     ),
   ].join("\n");
-}
-
-function wrapText(text: string, columns: number): readonly string[] {
-  const lines: string[] = [];
-  let line = "";
-  for (const word of text.split(" ")) {
-    if (line !== "" && line.length + 1 + word.length > columns) {
-      lines.push(line);
-      line = word;
-    } else line = line === "" ? word : `${line} ${word}`;
-  }
-  return [...lines, line];
 }

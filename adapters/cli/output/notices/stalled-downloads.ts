@@ -21,11 +21,16 @@ export function findStalledDownloads(servers: readonly SurveyedServer[]): readon
     const { path, image } = first;
     const isLive = holdings.some((each) => each.path === path && each.state === "complete");
     const isRepair = servers.some((server) => isDamagedImage(server, path, image));
+    // A server reports this only after the uploader has declined the data, so resuming cannot help.
+    const isDeclined = servers.some(({ problems }) =>
+      problems.some(({ about, what }) => about === `download ${path}` && what.startsWith("no source for ")),
+    );
+    const isBlocked = isDeclined || servers.some((server) => hasDamagedCopy(server, path));
     return {
       path,
       image,
       message: `no reachable server has all of ${shortId(image)} for ${printable(path)}`,
-      remedy: isRepair ? REPAIR_REMEDY : remedyFor(path, isLive),
+      remedy: isRepair ? REPAIR_REMEDY : isBlocked ? DAMAGED_BASE_REMEDY : remedyFor(path, isLive),
     };
   });
 }
@@ -40,6 +45,8 @@ export function isDamagedImage(server: SurveyedServer, path: VPath, image: Image
 }
 
 const REPAIR_REMEDY = "to repair the damaged copy, start a server that has this version, or deploy it again";
+const DAMAGED_BASE_REMEDY =
+  "the upload may need a damaged file: start a server that has it, restore all damaged files in one `ciruela patch`, or deploy again (with `--retain '!FILE'` if only `retain` keeps the file)";
 
 /** `release stop` needs a version to return to. Without `-d`, it would stop a deployment to the target's destination. */
 function remedyFor(path: VPath, hasLiveVersion: boolean): string {

@@ -8,6 +8,7 @@ import { describeMissingServer, withSubject } from "../../../client/report/serve
 import { serverNamesOf } from "../../../client/report/server-names.ts";
 import { adviseFewerServers } from "./upload-summary.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";
+import { wrapText } from "../../args/wrap-text.ts";
 
 const WAIT_REASONS_MAX = 4;
 
@@ -22,11 +23,15 @@ export function drawProgress(
   const reasons = uploads
     .filter(({ finished }) => finished === null)
     .flatMap((upload) => describeWait(upload, nowMs));
-  const freeRows = Math.max(0, Math.min(WAIT_REASONS_MAX, screen.rows - 1 - bars.length));
-  return [
-    ...bars,
-    ...[...new Set(reasons)].slice(0, freeRows).map((line) => truncateToWidth(`  ${line}`, screen.columns)),
-  ];
+  const freeRows = Math.max(0, screen.rows - 1 - bars.length);
+  const shown = [...new Set(reasons)].slice(0, WAIT_REASONS_MAX);
+  // Each reason gets an equal share of the rows, so that a long one hides no other.
+  const share = Math.max(1, Math.floor(freeRows / shown.length));
+  const lines = shown.flatMap((reason) => {
+    const wrapped = wrapText(reason, screen.columns - 3);
+    return [...wrapped.slice(0, share - 1), wrapped.slice(share - 1).join(" ")].filter(Boolean);
+  });
+  return [...bars, ...lines.slice(0, freeRows).map((line) => truncateToWidth(`  ${line}`, screen.columns))];
 }
 
 /**

@@ -356,6 +356,26 @@ test.each([
   expect(renderStatus(view, 120).join("\n")).not.toContain("not serving");
 });
 
+test.each([
+  { about: "damage of /site/current", what: "/file differs" },
+  { about: "download /site/current", what: "no source for the file a.js" },
+])("status does not advise resuming an upload if a server reports $about", (problem) => {
+  const servers = [
+    surveyedServer(1, [], { problems: [problem] }),
+    surveyedServer(2, [holding(IMAGE, 1, { state: "downloading", hasSource: false })]),
+  ];
+  const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
+  expect(renderStatus(view, 120).join("\n")).toContain("may need a damaged file");
+});
+
+test("the progress display wraps a long reason for a wait", async () => {
+  const problems = [{ about: "download /site/current", what: `${"no source ".repeat(20)}remedy` }];
+  await screenAfter(3, (reporter, current) => {
+    reporter.report(progress({ missing: [missing(1, { cause: "no_source", problems }), DOWN] }));
+    expect(current()).toContain("remedy)\n  Waiting for web3");
+  });
+});
+
 test("status reports a reverted rollout, and does not show the revert as a deployment", () => {
   const signing = (timestamp: number) => ({
     timestamp,
