@@ -25,6 +25,7 @@ import type { HistoryVersion } from "../../../kernel/client/deployment/history.t
 import type { DeploymentOutcome, Place } from "../../../kernel/client/deployment/outcome.ts";
 import type { SurveyedServerAccess } from "../connection/access-denials.ts";
 import type { UploadSettings } from "../settings.ts";
+import { isAbsent } from "../../../kernel/client/update/read-base.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -78,7 +79,7 @@ export async function previewDeployment(
     fileCount(old) > 0;
   // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
   const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
-  const isKnown = currentRead.ok || currentRead.code === "nothing_there";
+  const isKnown = currentRead.ok || isAbsent(currentRead);
   if (hasResponded && !isKnown)
     reporter.note(
       `warning: cannot list the files that would change: ${formatReadError(uploadName, currentRead, command.access.diagnostics)}`,

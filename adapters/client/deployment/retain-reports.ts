@@ -71,13 +71,14 @@ export function createStepReporter(
     begin(step) {
       for (const name of TRANSFER_COUNTERS) earlier[name] += latest[name] ?? 0;
       latest = {};
-      hasInterim ||= step === "interim";
       withheld = step === "interim" ? [] : null;
       if (step === "interim") reporter.interimPaths?.add(path);
       else reporter.interimPaths?.delete(path);
     },
     count(each) {
       if (each.type === "progress" || each.type === "finished") latest = each;
+      if (each.type === "finished" && withheld !== null)
+        hasInterim ||= each.ok || (each.holders?.length ?? 0) > 0;
     },
     reveal() {
       const note = `note: ${printable(path)}: the first step has added the new assets to the previous version, which therefore has a new ID`;

@@ -1,6 +1,6 @@
 /** Formats the errors of reading an image. */
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
-import type { FailedRead } from "../../../kernel/client/update/read-base.ts";
+import { type FailedRead, isBeingRestored } from "../../../kernel/client/update/read-base.ts";
 import { formatReasonText, READ_REASONS, type ReasonText } from "../report/reason-codes.ts";
 import { printable } from "../report/text-formatting.ts";
 import { ConnectionDiagnostics } from "../connection/diagnostics.ts";
@@ -34,12 +34,18 @@ const HIDDEN_BY_MOUNT_TEXT: ReasonText = [
   "move the mount point outside the deployed directory; `ciruela status` shows where it is",
 ];
 
+const DELETED_FILES_TEXT: ReasonText = [
+  "the files of this path are missing from the server's disk, and no other server has supplied them",
+  "start a server that has them, or run `ciruela rollback` or `ciruela sync`",
+];
+
 export function readErrorTextOf(
   code: ReadErrorCode,
   diagnostics: ConnectionDiagnostics,
   detail = "",
 ): ReasonText {
   if (code === "incomplete" && detail.endsWith(": other_device")) return HIDDEN_BY_MOUNT_TEXT;
+  if (isBeingRestored({ code, detail })) return DELETED_FILES_TEXT;
   const [meaning, remedy] = READ_REASONS[code];
   return [meaning, code === "unreachable" ? diagnostics.unreachableAdvice(remedy) : remedy];
 }

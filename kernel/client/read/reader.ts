@@ -76,7 +76,12 @@ import {
 import { handleDecompressed, receiveResponse, type ResponseOutcome } from "../../rpc/compression.ts";
 import { bytesOfGivenBlocks } from "../../core/index/blocks/block-batch.ts";
 import { decodeFrame } from "../../core/wire/messages/frame-codec.ts";
-import { isTransientError, type RequestId, type Response } from "../../core/wire/messages/message-types.ts";
+import {
+  NOT_ON_DISK,
+  isTransientError,
+  type RequestId,
+  type Response,
+} from "../../core/wire/messages/message-types.ts";
 import { takeOperation } from "../../boundary/pending-operations.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
 
@@ -423,7 +428,8 @@ function failureOf(state: ReaderState, late: "deadline" | null): ReadResult {
     bestCode === "gone" ||
     (bestCode === "nothing_there" && state.discovered.addresses.size > 0);
   const code = late !== null && !isConclusive ? late : bestCode;
-  const last = failures.findLast((each) => each.code === bestCode);
+  const best = failures.filter((each) => each.code === bestCode);
+  const last = best.find(({ detail }) => detail.endsWith(NOT_ON_DISK)) ?? best.at(-1);
   const text = code === "index_invalid" ? last?.text : undefined;
   return { ok: false, code, detail: last?.detail ?? "no response", ...(text === undefined ? {} : { text }) };
 }

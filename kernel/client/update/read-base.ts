@@ -6,6 +6,7 @@ import { chooseRolloutFallback } from "../survey/release-plan.ts";
 import type { SurveyedServer } from "../survey/survey.ts";
 import { currentTime, notify, runTask, sleep, type UpdateNotice, type UpdateRoutine } from "./routine.ts";
 import { findServerWithNewerVersion } from "./stale-base-probe.ts";
+import { NOT_ON_DISK } from "../../core/wire/messages/message-types.ts";
 
 const READ_TIMEOUT_MS = 60_000;
 /** How long to wait for a newer version before telling the user why the command is waiting. */
@@ -39,6 +40,16 @@ export type BaseReadOptions = {
 /** A version, and the hosts that have it. A change to that version should be uploaded to those hosts. */
 export type BaseVersion = Extract<ReadResult, { ok: true }> & { readonly entryPoints: readonly string[] };
 export type FailedRead = Extract<ReadResult, { ok: false }>;
+
+/** Returns true if a read failed because the path's files were deleted from a server, which is trying to restore them. */
+export function isBeingRestored({ code, detail }: Pick<FailedRead, "code" | "detail">): boolean {
+  return code === "unreachable" && detail.endsWith(NOT_ON_DISK);
+}
+
+/** Returns true if none of the servers that responded to a read has the path's files. */
+export function isAbsent(read: FailedRead): boolean {
+  return read.code === "nothing_there" || isBeingRestored(read);
+}
 
 /**
  * If the servers are downloading a newer version, this waits for it, because otherwise one version would overwrite the

@@ -113,8 +113,9 @@ export function seamless({ model }: CheckedRun): Invariant {
 
   function checkArrival(host: string, signature: Signature): void {
     const { path, client, content } = signature;
-    const { build, startedAt } = model.deployments.get(client) as Deployment;
+    const { build, startedAt, warnings } = model.deployments.get(client) as Deployment;
     if (!hasSamePage(build, content) || repeats.has(signature)) return;
+    if (warnings.includes("interim_skipped")) return; // The old assets must still be retained.
     for (const other of reachable.get(signature) ?? []) {
       const tree = treeOn(other, path);
       // A server that has moved on is subject to the period instead.

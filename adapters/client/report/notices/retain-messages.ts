@@ -19,6 +19,7 @@ const UNUSABLE_CAUSES: Readonly<Record<UnusableCause, string>> = {
   revoked: "the servers no longer accept its key",
   unverified: "it has not passed its canary rollout",
   rejected: "the `check` hook of most servers has rejected it",
+  deleted: "its files are missing from every reachable server",
   format: "it uses another hash algorithm or block size",
 };
 
@@ -51,6 +52,11 @@ export function printRetainNotice(
         "not_retained",
         `no file of ${displayId(reporter, notice.image)} is retained, because ${UNUSABLE_CAUSES[notice.cause]}`,
       );
+    case "interim_skipped":
+      return warn(
+        "not_retained",
+        "the new assets cannot be deployed first, because no server has an intact copy of the current version: deploying them together with the pages and the retained files",
+      );
     case "servers_skipped":
       return warn(
         "not_retained",
@@ -65,7 +71,7 @@ export function printRetainNotice(
         formatFileSample(files.toSorted((a, b) => isHashed(a) - isHashed(b)));
       const parts = [
         added.length > 0 &&
-          `keeps serving ${pluralise(added.length, "file")} that this build does not have (${sampleOf(added)})`,
+          `keeps serving ${pluralise(total, "file")} that this build does not have (${total > added.length ? "newly retained: " : ""}${sampleOf(added)})`,
         dropped.length > 0 && `has dropped ${pluralise(dropped.length, "file")} (${sampleOf(dropped)})`,
       ].filter(Boolean);
       const object = jsonObject("retained", {

@@ -74,6 +74,10 @@ function describeLiveVersions(
   const scope = live.length >= serverCount(upload) ? "" : ` on ${coverageOf(upload, live.length)}`;
   const [image] = images;
   if (image === undefined) return `${path} has no live version${scope}.`;
+  // The servers may not have noticed the damage yet. A rollback relies on a kept copy instead of the live one.
+  const hasNoSource = rejectionsOf(upload).some(({ reason }) => reason === "cluster_abort_no_file_source");
+  if (hasNoSource && upload.finished?.isSignedAgain !== true)
+    return `${path} is at ${shortId(image, [upload.image])}${scope}, whose files may be damaged or missing.`;
   const previous = upload.finished?.offer?.canary?.retreat?.image ?? image;
   const isUnchanged = state !== "superseded" && image === previous && image !== upload.image;
   return `${path} is ${isUnchanged ? "still " : ""}serving ${shortId(image, [upload.image])}${scope}.`;

@@ -18,7 +18,7 @@ import type { UploadJob } from "../../upload/uploader.ts";
 import { isInRollout } from "../../survey/release-plan.ts";
 import { canStandIn, planRetention, type RetainInput, type RetainPlan, filesOf } from "./retain-plan.ts";
 
-export type UnusableCause = "revoked" | "unverified" | "format" | "rejected";
+export type UnusableCause = "revoked" | "unverified" | "format" | "rejected" | "deleted";
 
 export type ImageSettings = Pick<RetainInput, "policy" | "isDerived" | "isExcluded">;
 

@@ -28,6 +28,8 @@ import type { UploadJob } from "../../upload/uploader.ts";
 import {
   type BaseVersion,
   type FailedRead,
+  isAbsent,
+  isBeingRestored,
   isRollingOut,
   readNextBase,
   newestTimestampOf,
@@ -113,6 +115,8 @@ type Deployment = {
   interim: { readonly result: ReplaceResult; readonly endedAt: MonoMs } | null;
   /** A version that is known to have been replaced, so that the next read must not settle for it. */
   superseded: BaseVersion | null;
+  /** A base with a file that no server could supply for the interim image. The next image may not need that file. */
+  damaged: ImageId | null;
 };
 
 /** The result of one round. `again` reads the base at once, and `wait` after a pause. */
@@ -144,6 +148,7 @@ export function* deployWithRetention(
     baseExpiry: undefined,
     interim: null,
     superseded: null,
+    damaged: null,
   };
   const ended = yield* runSteps(run);
   const isFinal =
@@ -175,13 +180,15 @@ function* runSteps(run: Deployment): UpdateRoutine<RetainResult> {
 function* advance(run: Deployment): UpdateRoutine<Progress> {
   const { settings, build, approved } = run;
   const { base, servers } = yield* observe(run);
-  if (!base.ok && base.code !== "nothing_there") return { kind: "unreadable", error: base };
+  // Only a survey can show that no other server has the files that one is restoring.
+  if (!base.ok && (!isAbsent(base) || (isBeingRestored(base) && servers.length === 0)))
+    return { kind: "unreadable", error: base };
   const current = base.ok ? base.index.image : null;
   const { oldImage } = settings.job;
   if (oldImage !== null && current !== oldImage && !approved.has(current))
     return { kind: "mismatch", current };
   run.precededBy ??= base.ok ? newestTimestampOf(base.origin) : null;
-  if (!base.ok) return yield* deployFirstVersion(run, servers);
+  if (!base.ok) return yield* deployFirstVersion(run, servers, isBeingRestored(base));
   const { image } = base.index;
   const now = yield* wallTime(run.command);
   run.baseExpiry = inheritedExpiryOf("assets", servers, image, now);
@@ -206,6 +213,10 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   if (cause !== null) return yield* replaceEverything(run);
   const replaced = replacedVersionOf(base);
   if (plan.isSameBuild) return yield* switchServers(run, plan, base, replaced);
+  if (run.damaged === image) {
+    notifyOnce(run, { kind: "interim_skipped" });
+    return yield* switchServers(run, plan, base, replaced);
+  }
 
   const outdated = servers.filter((server) => hasRejectedRelease(server, servers, image));
   if (outdated.length > 0) notifyOnce(run, { kind: "servers_skipped", servers: outdated });
@@ -255,7 +266,11 @@ function isInstalling({ holdings }: SurveyedServer): boolean {
 }
 
 /** Deploys the build in one step, unless the path turns out to have a version, or is about to get one. */
-function* deployFirstVersion(run: Deployment, servers: readonly SurveyedServer[]): UpdateRoutine<Progress> {
+function* deployFirstVersion(
+  run: Deployment,
+  servers: readonly SurveyedServer[],
+  isRestoring: boolean,
+): UpdateRoutine<Progress> {
   // An entry point that has just joined the cluster does not have the path yet.
   const empty = servers.filter((server) => servedImageOf(server) === null);
   if (empty.length < servers.length) return { kind: "wait", servers: empty };
@@ -263,7 +278,11 @@ function* deployFirstVersion(run: Deployment, servers: readonly SurveyedServer[]
   if (installing.length > 0) {
     if ((yield* currentTime()) - run.command.start < FIRST_VERSION_WAIT_MS)
       return { kind: "wait", servers: [] };
-    notifyOnce(run, { kind: "servers_skipped", servers: installing });
+    const restores = isRestoring ? installing.flatMap(({ holdings }) => holdings) : [];
+    if (restores.some(({ hasSource }) => hasSource !== false)) return { kind: "wait", servers: [] };
+    const image = restores[0]?.image;
+    if (image === undefined) notifyOnce(run, { kind: "servers_skipped", servers: installing });
+    else notifyOnce(run, { kind: "base_unusable", cause: "deleted", image });
   }
   return yield* replaceEverything(run);
 }
@@ -302,7 +321,7 @@ function* observe(
   // The read may have waited for a download or a rollout, and the survey then describes an earlier state.
   const isCurrent = (server: SurveyedServer): boolean =>
     base.ok && servedImageOf(server) === base.index.image && server.versions?.[0]?.isUnverified !== true;
-  const isFresh = base.ok ? servers.length > 0 && servers.every(isCurrent) : base.code !== "nothing_there";
+  const isFresh = base.ok ? servers.length > 0 && servers.every(isCurrent) : !isAbsent(base);
   return { base, servers: isFresh ? servers : relevant(yield* runTask("survey", request)) };
 }
 
@@ -354,6 +373,12 @@ function* publishAssets(
   const holders = new Set(finished?.holders?.map(({ machine }) => machine));
   // The upload also fails if only some servers refuse it. The next round decides whether they matter.
   const isLive = outcome.kind === "made" || (outcome.kind === "failed" && holders.size > 0);
+  const hasNoSource =
+    result.refusals.length > 0 && result.refusals.every((each) => each === "cluster_abort_no_file_source");
+  if (!isLive && hasNoSource && !run.settings.isDerived) {
+    run.damaged = base.index.image;
+    return { kind: "again", servers: [] };
+  }
   if (!isLive || image === null) return { kind: "uploaded", step: "interim", result };
   run.interim = { result, endedAt: yield* currentTime() };
   const unconfirmed = serving.filter(({ machine }) => !holders.has(machine));

@@ -234,6 +234,8 @@ export const isTransientError = (text: string): boolean => text === BUSY || text
  */
 export const BLOCK_NOT_FOUND = "block not found";
 export const NO_SUCH_BLOCK = "block not found in any version";
+/** Error text from a server that is restoring a path whose files another program has deleted. */
+export const NOT_ON_DISK = "image not on the disk";
 /**
  * Error text from a client that does not have the index. A client that never had a block responds with `NO_SUCH_BLOCK`.
  */

@@ -263,7 +263,7 @@ export function noteFailedRead(node: NodeState, path: VPath, image: ImageId): vo
 }
 
 /** Scrubs a path ahead of its turn. A cooldown keeps requests from making the server read it continuously. */
-function scrubSoon(node: NodeState, path: VPath): void {
+export function scrubSoon(node: NodeState, path: VPath): void {
   const state = node.scrub;
   for (const [each, until] of state.priorityCooldowns)
     if (until <= node.now.mono) state.priorityCooldowns.delete(each);

@@ -35,6 +35,8 @@ import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../../../core/wir
 import { MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { remainingSourceOf, sourceClientsOf } from "./orphaned-downloads.ts";
 import { probeSource } from "../../../block-scheduling/scheduler.ts";
+import { scrubSoon } from "../../maintenance/scrub/scrub-scheduler.ts";
+import { imageFor } from "../../state/copy-status.ts";
 
 /** How long a download may receive no data before the missing blocks are reported as a problem. */
 const REPORT_AFTER_MS = 2_000;
@@ -165,6 +167,8 @@ export function checkShortage(node: NodeState, download: Download, view: Downloa
     reportShortage(node, download, shortage, missing)
   ) {
     shortage.isAborting = true;
+    // The uploader probably relied on the live copy, so find out whether that is damaged.
+    if (index !== null && imageFor(node, download.path, "count") !== null) scrubSoon(node, download.path);
     const reason = missing === INDEX_BLOCK ? "cant_fetch_index" : "cluster_abort_no_file_source";
     return void view.out.push({ kind: "aborted", download, reason });
   }
@@ -257,7 +261,10 @@ function describeShortage(
     undecided.length === 0
       ? "no other server has it"
       : `no other server has supplied it (waiting for ${names})`;
-  const hint = index === null ? "" : " (with `--drop-retained` if only `retain` keeps the file)";
-  const remedy = `upload the complete directory with \`ciruela sync\`${hint}, or choose another version`;
+  const hint =
+    index === null ? "" : " (with `--retain '!FILE'` or `--drop-retained` if only `retain` keeps the file)";
+  const patch =
+    index === null ? "" : ", restore all damaged files in one `ciruela patch --put ... --put ...`";
+  const remedy = `upload the complete directory with \`ciruela sync\`${hint}${patch}, or choose another version with \`ciruela rollback --to ID\``;
   return `no source for ${missingItem}: ${localStatus}, the client does not have it, and ${peers}; ${remedy}`;
 }

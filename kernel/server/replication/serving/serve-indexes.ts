@@ -21,6 +21,7 @@ import type {
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
+import { NOT_ON_DISK } from "../../../core/wire/messages/message-types.ts";
 
 const FOOTER_BYTES = 65;
 
@@ -64,7 +65,7 @@ export function serveIndex(node: NodeState, requester: Requester, query: IndexQu
   // Respond with an error while the image's missing tree is being restored. Returning the index would claim that we have
   // the image, and returning null would claim that the path is empty.
   if (isMissingAt(node.catalog, path) && getEntry(node.catalog, path).pending !== null)
-    return sendErrorResponse(node, requester, "image not on the disk");
+    return sendErrorResponse(node, requester, NOT_ON_DISK);
   const committed = heldVersionAt(node, path);
   if (committed !== null)
     return readIndex(node, { kind: "serve_index", requester, image: committed.image, query }, false);

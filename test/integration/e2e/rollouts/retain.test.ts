@@ -352,3 +352,16 @@ test("no file of a revoked key is retained", async () => {
   expect(ended).toMatchObject({ status: 0, stderr: expect.stringContaining("no longer accept its key") });
   expect(state()).toBe("trusted: trusted");
 });
+
+test("a build replaces a page that is damaged on every server, and retains the assets", {
+  tags: "extended",
+}, async () => {
+  const { deploy, state, words } = site("damaged");
+  await deploy("a");
+  await deploy("b");
+  for (const server of SERVERS) writeFileSync(join(rig.rootOf(server), "damaged/index.html"), "X");
+  const { status, stdout, stderr } = await rig.client(words(sourceOf("c")));
+  expect([status, state()], stderr).toEqual([0, "c: a b c"]);
+  expect(stderr).toContain("the new assets cannot be deployed first");
+  expect(stdout + stderr).toContain('2 files that this build does not have (newly retained: "assets/b.js")');
+});

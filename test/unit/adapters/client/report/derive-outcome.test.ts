@@ -71,6 +71,13 @@ test.each([
     line: "abababab was deployed to /site/current on 2 of 2 servers (web1 and web2), but the deployment failed: the after hook failed on web2 (see the server's log).",
   },
   {
+    name: "a new build that needs a file of a damaged version",
+    report: { missing: [server(1, "cluster_abort_no_file_source")] },
+    survey: [surveyed(1, [OLD])],
+    state: "not_deployed",
+    line: "abababab was not deployed to /site/current: some blocks are unavailable, because the client exited, a source file changed, or a rollback, a patch or `retain` relies on a damaged copy (cluster_abort_no_file_source from web1). /site/current is at cdcdcdcd, whose files may be damaged or missing.",
+  },
+  {
     name: "an unchanged build whose retained file is damaged everywhere",
     report: { missing: [server(1, "cluster_abort_no_file_source")] },
     survey: [surveyed(1, [OURS])],

@@ -162,6 +162,11 @@ const LAGGING = {
   upload: [madeOn(["n1"])],
 };
 const FIRST = { read: [failedRead("nothing_there")] };
+const NO_SOURCE = uploadOf({}, { type: "aborted", reason: "cluster_abort_no_file_source" });
+const restoring = (hasSource) => ({
+  read: [{ ...failedRead("unreachable"), detail: "n1: image not on the disk" }],
+  servers: [serverOf(1, null, { holdings: [{ image: BASE, state: "downloading", since: "", hasSource }] })],
+});
 
 function retain({
   servers = serving(BASE, BASE),
@@ -228,6 +233,13 @@ test.each([
       servers: [serverOf(1, IMAGE), serverOf(2, BASE, { refused: { image: IMAGE, timestamp: EARLIER } })],
     },
   ],
+  ["assets deploy: interim_skipped retained next", 0, { upload: [NO_SOURCE, MADE] }],
+  ["assets deploy: interim_skipped next", 0, { upload: [NO_SOURCE] }],
+  ["assets: resign_instead", 0, { upload: [NO_SOURCE], isDerived: true }],
+  ["deploy: awaiting_servers base_unusable next", 5_100, restoring(false)],
+  [": awaiting_servers deadline", 11_100, restoring(undefined)],
+  [": awaiting_servers deadline", 11_100, { ...restoring(false), servers: serving(null, BASE) }],
+  [": unreadable", 0, { ...restoring(false), servers: [] }],
   ["deploy: next", 0, { ...FIRST, servers: serving(null) }],
   [": awaiting_servers deadline", 11_100, { ...FIRST, servers: serving(null, BASE) }],
   [
