@@ -19,6 +19,7 @@ import { type Content, isSameEntry } from "../../world/disk/content/generated-tr
 import { ASSET_DIRECTORY, PAGE } from "../../world/disk/content/web-builds.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
+import { hasIntactDisk } from "../protocol/preconditions.ts";
 import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
@@ -115,7 +116,12 @@ export function seamless({ model }: CheckedRun): Invariant {
     const { path, client, content } = signature;
     const { build, startedAt, warnings } = model.deployments.get(client) as Deployment;
     if (!hasSamePage(build, content) || repeats.has(signature)) return;
-    if (warnings.includes("interim_skipped")) return; // The old assets must still be retained.
+    // A damaged version cannot get the new assets first. Its own assets must still be retained.
+    if (
+      warnings.includes("interim_skipped") &&
+      [...model.servers.keys()].some((each) => !hasIntactDisk(model, each))
+    )
+      return;
     for (const other of reachable.get(signature) ?? []) {
       const tree = treeOn(other, path);
       // A server that has moved on is subject to the period instead.
