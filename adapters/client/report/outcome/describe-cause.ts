@@ -37,7 +37,8 @@ export function describeCause(upload: UploadStatus, ending: "cancelled" | "super
     unreachable: wasAccepted
       ? `the connection to the servers was lost${proxy}`
       : (upload.denial ?? `no server is reachable${proxy}`),
-    source: "the source changed during the upload",
+    // The source of a rollback or a promotion is a version on the servers, which cannot change.
+    source: "the source changed during the upload, or one of its files is damaged or unreadable",
     no_majority: UPLOAD_OUTCOME_TEXTS.no_majority + formatFirstListHint(upload.finished),
   };
   return texts[why];

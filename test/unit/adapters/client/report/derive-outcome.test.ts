@@ -71,6 +71,13 @@ test.each([
     line: "abababab was deployed to /site/current on 2 of 2 servers (web1 and web2), but the deployment failed: the after hook failed on web2 (see the server's log).",
   },
   {
+    name: "a source that cannot supply a block",
+    report: { why: "source" },
+    survey: [surveyed(1, [OLD])],
+    state: "not_deployed",
+    line: "abababab was not deployed to /site/current: the source changed during the upload, or one of its files is damaged or unreadable. /site/current is still serving cdcdcdcd.",
+  },
+  {
     name: "a new build that needs a file of a damaged version",
     report: { missing: [server(1, "cluster_abort_no_file_source")] },
     survey: [surveyed(1, [OLD])],
