@@ -10,7 +10,10 @@ const SERVERS = Array.from({ length: 10 }, (_, at) => at + 1);
 const DEST = "/site/current";
 const FILES = 16;
 const FILE_BYTES = 64 * 1024 * 1024;
-const MAX_TRAFFIC_BYTES = 1_000_000; // Limit in bytes for the combined traffic of all servers and the client.
+/** The client reads the target's index once, for its guards. The hash of each block cannot be compressed. */
+const INDEX_BYTES_MIN = ((FILES * FILE_BYTES) / 32_768) * 32;
+/** Limits the combined traffic of all servers and the client. A second copy of the index exceeds it. */
+const MAX_TRAFFIC_BYTES = INDEX_BYTES_MIN + 600_000;
 
 let rig: ClusterRig;
 beforeAll(async () => {
