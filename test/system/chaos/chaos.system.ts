@@ -71,7 +71,7 @@ test.each([
     );
     expect(daemons().length).toBeGreaterThan(3);
     process.kill(-checkedPid(child.pid), signal);
-    expect({ said: stderr, ...(await ended) }).toMatchObject({ status });
+    expect((await ended).status, stderr).toBe(status);
     expect([...namespaces(), ...chaosDirectories(), ...daemons()]).toEqual(before);
   },
 );

@@ -2,6 +2,7 @@
  * Entry point of `npm run chaos`, which injects faults into a cluster of real servers. See `--help` for the options.
  */
 import { randomInt } from "node:crypto";
+import { setTimeout } from "node:timers/promises";
 import { build } from "../../support/ensure-built.ts";
 import { SIGNAL_EXIT_STATUS, isInHub, runInHub } from "../../support/rig/test-network.ts";
 import { HELP, type ChaosOptions, parseOptions } from "./options.ts";
@@ -14,6 +15,8 @@ import { expectRequirements } from "../../../packaging/release-check/requirement
 const SEED_MAX = 1_000_000;
 
 process.exitCode = await main();
+
+const SIGNAL_DELIVERY_MS = 500;
 
 async function main(): Promise<number> {
   const options = parseScriptOptions("chaos", HELP, parseOptions);
@@ -34,7 +37,9 @@ async function run({ minutes, plant, json, ...options }: ChaosOptions): Promise<
   await build();
   process.stderr.write(`seed ${seed}\n`);
   const log = (text: string): void => void process.stderr.write(`${text}\n`);
-  const summary = await runChaos({ minutes, seed, plant }, log).catch((error: unknown) => {
+  const summary = await runChaos({ minutes, seed, plant }, log).catch(async (error: unknown) => {
+    // Ctrl-C also kills a synchronous child, whose error arrives before the event loop has delivered our own signal.
+    await setTimeout(SIGNAL_DELIVERY_MS);
     if (stopping === null) throw error;
     return stopping; // Errors during the teardown after a signal are expected.
   });
