@@ -13,10 +13,9 @@ import { runChaos } from "./run.ts";
 import { expectRequirements } from "../../../packaging/release-check/requirements.ts";
 
 const SEED_MAX = 1_000_000;
+const SIGNAL_DELIVERY_MS = 500;
 
 process.exitCode = await main();
-
-const SIGNAL_DELIVERY_MS = 500;
 
 async function main(): Promise<number> {
   const options = parseScriptOptions("chaos", HELP, parseOptions);
