@@ -13,6 +13,7 @@ import {
   holderOf,
   listEachOther,
 } from "../../model/membership.ts";
+import { serves } from "../../model/configuration.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { SITE_KEY } from "../../world/network/addresses.ts";
 import { cborFieldOf } from "../frame-decoder.ts";
@@ -167,8 +168,12 @@ export function quorate({ model, world }: CheckedRun): Invariant {
     );
     if (partners.length < FOUNDERS_MIN || !isWhole || !hasTrueVotes() || wasPinned()) return null;
     if (new Set(partners.map((name) => model.config(name).machine)).size < partners.length) return null;
+    // A tree from an earlier `num-levels` is not a version of the directory, and no change can name it.
     const hasVersion = [...model.signatures.keys()].some(
-      (path) => path.startsWith(`/${SITE_KEY}/`) && model.replica(host, path).version !== null,
+      (path) =>
+        path.startsWith(`/${SITE_KEY}/`) &&
+        serves(model.config(host), path) &&
+        model.replica(host, path).version !== null,
     );
     if (partners.every((name) => epochOf(name) === null))
       return hasVersion
