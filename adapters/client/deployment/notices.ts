@@ -18,7 +18,7 @@ import { formatUtcTime } from "../report/notices/record-messages.ts";
 import { noteRelayedResponses } from "../report/notices/relayed-responses.ts";
 import { printRetainNotice, formatFileSample } from "../report/notices/retain-messages.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
-import type { ReleaseOperation } from "../report/operation-messages.ts";
+import { describeCancellation, type ReleaseOperation } from "../report/operation-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { displayId, type Warning, printWarning } from "../report/reporter.ts";
 import { printable, shortId, shellQuote } from "../report/text-formatting.ts";
@@ -206,8 +206,8 @@ export function describeRelease(
   const redeploy = { kind: "redeploy", ...deployed } as const;
   const stop = { kind: "stop", ...deployed } as const;
   const rollback = [
-    `from ${from}, ${replaced ? formatSignedBy(replaced) : "which is still being deployed"}, ${back}`,
-    { kind: "rollback", ...deployed, isReversible },
+    `from ${from}, ${replaced ? formatSignedBy(replaced) : "which is still being deployed"}, ${back}${target.isPresent ? `; ${describeCancellation(from)}` : ""}`,
+    { kind: "rollback", ...deployed, isReversible, isTargetLive: target.isPresent },
   ] as const;
   const texts: Readonly<Record<ReleasePlan["action"], readonly [string, ReleaseOperation]>> = {
     replace: rollback,

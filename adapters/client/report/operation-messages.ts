@@ -22,6 +22,8 @@ export type ReleaseOperation = { readonly path: VPath; readonly target: SignedVe
       readonly from: ImageId;
       /** True if a second rollback without `--to` would undo this one. */
       readonly isReversible: boolean;
+      /** True if `from` has not gone live, so that the rollback only cancels it. */
+      readonly isTargetLive: boolean;
     }
   | { readonly kind: "stop"; readonly from: ImageId }
   | { readonly kind: "redeploy" }
@@ -49,10 +51,16 @@ export function describeDerivedImage(shown: string, live: string): string {
 
 /** Returns follow-up advice to print before the success message. */
 export function followUpAdvice(operation: ReleaseOperation): readonly string[] {
-  if (operation.kind !== "rollback" || !operation.isReversible) return [];
+  if (operation.kind !== "rollback") return [];
+  if (operation.isTargetLive) return [`Note: ${describeCancellation(shortId(operation.from))}.`];
+  if (!operation.isReversible) return [];
   return [
     `Note: a second rollback would restore ${shortId(operation.from)}. To go further back, use --to with an ID from \`ciruela history\`.`,
   ];
+}
+
+export function describeCancellation(pending: string): string {
+  return `${pending} has not gone live, so this rollback only cancels it; to go further back, use --to with an ID from \`ciruela history\``;
 }
 
 function phrasesOf(
