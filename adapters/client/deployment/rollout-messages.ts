@@ -1,4 +1,5 @@
 /** The messages about the steps of a canary rollout. */
+import { findMissingVersion } from "../../../kernel/client/survey/release-history.ts";
 import type { PathView, RolloutPlan } from "../../../kernel/client/deployment/outcome.ts";
 import {
   assignCanaryGroups,
@@ -31,6 +32,11 @@ export function announceRollout(
     );
   for (const warning of describeReducedSteps(responding, silent, command.canary ?? []))
     reporter.note(warning);
+  const missing = findMissingVersion(responding);
+  if (missing !== null && before === null)
+    reporter.note(
+      `warning: files of ${displayId(reporter, missing.image)} are missing from every reachable server, so a failed canary cannot roll back`,
+    );
   if (superseded !== undefined)
     reporter.note(
       `note: the canary rollout of ${displayId(reporter, superseded)} has not passed, and this one replaces it; if it fails, ${before === null ? "there is no verified version to return to" : `the servers return to ${displayId(reporter, before)}`}`,

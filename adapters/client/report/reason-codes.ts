@@ -379,7 +379,7 @@ export const COMMAND_REASONS = {
     "ask the operator to add your key, or choose another key with -i",
   ],
   no_history: [
-    "no server has a version of this path, or the servers are too old to report their history",
+    "no server has an intact version of this path, or the servers are too old to report their history",
     "check the path with `ciruela status -d PATH`, or list its past with `ciruela history --all`",
   ],
   servers_silent: [

@@ -84,11 +84,11 @@ export function withVersionSigners(
     const rendered = page(target);
     if (rendered !== null && target.startsWith(LOG_ROUTE)) return withKeyNames(rendered as LogPage);
     if (rendered === null || !target.startsWith(HISTORY_ROUTE)) return rendered;
-    const { path, versions, ...more } = rendered as HistoryPage;
+    const { path, versions, missing, ...more } = rendered as HistoryPage;
     const latestKeys = knownKeys();
     if (latestKeys !== keys) signerCache.clear();
     keys = latestKeys;
-    const rows = versions.map((row) => {
+    const describeRow = (row: HistoryRow): DescribedRow => {
       const signatures = describeSignatures(path, row.image, row.signatures);
       const first = row.first === null ? null : describeSignatures(path, row.image, row.first);
       const [signer, firstSigner] = [mainSignerOf(signatures), mainSignerOf(first ?? [])];
@@ -102,13 +102,15 @@ export function withVersionSigners(
         first_key: firstSigner?.key ?? null,
         first_key_comment: firstSigner?.key_comment ?? null,
       };
-    });
+    };
+    const rows = versions.map(describeRow);
     const current = rows.find(({ state }) => state === "present");
     return {
       path,
       ...more,
       is_authorised: current?.signatures.some(({ is_authorised }) => is_authorised) ?? null,
       versions: rows,
+      ...(missing && { missing: describeRow(missing) }),
     };
   };
 }
@@ -118,6 +120,11 @@ type DescribedSignature = HistoryRow["signatures"][number] & {
   readonly key_comment: string | null;
   readonly is_authorised: boolean;
 };
+
+type DescribedRow = Omit<HistoryRow, "signatures"> &
+  Readonly<Record<"key" | "key_comment" | "first_key" | "first_key_comment", string | null>> & {
+    readonly signatures: readonly DescribedSignature[];
+  };
 
 function mainSignerOf(signatures: readonly DescribedSignature[]): DescribedSignature | undefined {
   return signatures.find(({ is_authorised }) => is_authorised) ?? signatures.find(({ key }) => key !== null);

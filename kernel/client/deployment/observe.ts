@@ -6,7 +6,7 @@ import { keyOf, hostOf } from "../../core/model/ids.ts";
 import { ORDER_GAP_MS } from "../../reconciliation/version-role.ts";
 import { type ReportedPeerName, qualifyPeerName } from "../peer-names.ts";
 import { type PathServers, splitServers } from "../records/commands.ts";
-import { parseListedVersions, parseUnchangedSince } from "../survey/history-page.ts";
+import { parseListedVersions, parseMissingVersion, parseUnchangedSince } from "../survey/history-page.ts";
 import { mergeReleaseHistories } from "../survey/release-history.ts";
 import { ROLLOUT_SURVEY_TIMEOUT_MS } from "../survey/release-plan.ts";
 import type { SurveyedServer } from "../survey/state.ts";
@@ -87,15 +87,17 @@ function* extendView({ responding, silent }: PathView, { path }: Place): UpdateR
   if (!page) return null;
   const observedAt = yield* currentTime();
   const [rules, unchangedSince] = [parsePathRules(page), parseUnchangedSince(page, observedAt)];
+  const missing = parseMissingVersion(page, path);
   const facts = {
     holdings: [],
     refused: null,
     versions: parseListedVersions(page, path),
+    ...(missing && { missing }),
     ...(rules && { rules }),
     ...(unchangedSince !== null && { unchangedSince }),
   };
   const servers = responding.map((server) => {
-    const { rules: _, unchangedSince: __, ...shared } = server;
+    const { rules: _, unchangedSince: __, missing: ___, ...shared } = server;
     return { ...shared, ...facts };
   });
   return { servers: [...servers, ...silent], responding: servers, silent, observedAt, isComplete: false };

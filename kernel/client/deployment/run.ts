@@ -56,6 +56,7 @@ import {
   wallTime,
 } from "./request.ts";
 import { planRetainedImages } from "./retain/retain-base.ts";
+import { readMissingBase } from "./retain/missing-base.ts";
 import { preparedTreeOf, filesOf } from "./retain/retain-plan.ts";
 import { deployWithRetention } from "./retain/two-steps.ts";
 import { runRelease } from "./run-release.ts";
@@ -279,8 +280,9 @@ export function* previewBuild(
   const run = yield* startRun(request, host);
   const [{ retention, intent }, { upload }] = [request, target];
   const planned = yield* planTargets(run, [target]);
-  const current = yield* atPlace(target, readCurrent(run, target));
   const [job = upload, view] = "kind" in planned ? [planned] : [planned.jobs[0], planned.views.get(target)];
+  const missing = yield* atPlace(target, readMissingBase(run, view?.responding ?? []));
+  const current = missing?.read.ok ? missing.read : yield* atPlace(target, readCurrent(run, target));
   if (!retention || upload.mode !== "replace") {
     if (upload.mode === "replace" && current.ok && readManifest(current.index) && !readManifest(build))
       host.notify(target, { kind: "retained_files_removed" });
@@ -296,7 +298,7 @@ export function* previewBuild(
     settings,
     ownTreeOf(build),
     base,
-    view?.responding ?? [],
+    missing?.servers ?? view?.responding ?? [],
     yield* wallTime(run),
   );
   for (const notice of notices) host.notify(target, notice);

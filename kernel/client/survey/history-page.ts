@@ -121,6 +121,11 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
   });
 }
 
+/** Returns the server's current version if some or all of its files are missing there. Older servers do not report it. */
+export function parseMissingVersion({ missing, live_ms }: JsonPage, path: VPath): ListedVersion | null {
+  return parseListedVersions({ versions: [missing], live_ms }, path)[0] ?? null;
+}
+
 /** Returns true if the server first received the version with a signature that only restored it (see `withProvenance`). */
 export function isAuthorUnknown(version: ListedVersion): boolean {
   const { image, first } = version;

@@ -89,6 +89,21 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
   };
 }
 
+/** Returns the current version if no server has a live one because files were deleted, and otherwise null. */
+export function findMissingVersion(servers: readonly SurveyedServer[]): ClusterVersion | null {
+  if (servers.some((server) => servedImageOf(server) !== null)) return null;
+  return (
+    mergeReleaseHistories(listMissingAsLive(servers)).versions.find(({ isPresent }) => isPresent) ?? null
+  );
+}
+
+/** Returns the survey as it was before the servers noticed that files of their current version are missing. */
+export function listMissingAsLive(servers: readonly SurveyedServer[]): readonly SurveyedServer[] {
+  return servers.map((server) =>
+    server.missing ? { ...server, versions: [server.missing, ...(server.versions ?? [])] } : server,
+  );
+}
+
 /** Returns the time of the latest deletion that any server has applied to the path, or -1. */
 export function latestDeletionOf(servers: readonly Pick<SurveyedServer, "rules">[]): number {
   return Math.max(-1, ...servers.map(({ rules }) => rules?.deletedAt ?? -1));

@@ -131,8 +131,15 @@ export function chooseRolloutFallback(
       holdings.filter(({ state, image }) => state === "complete" && image !== arriving?.image),
     )
     .toSorted((a, b) => (a.since > b.since ? -1 : 1));
-  if (listed === undefined || versions.some(({ isPresent }) => isPresent))
-    return chooseReturnTarget(releases, "rollout", LOST_VERSION)?.image ?? null;
+  if (listed === undefined || versions.some(({ isPresent }) => isPresent)) {
+    const target = chooseReturnTarget(releases, "rollout", LOST_VERSION);
+    if (target === null) return null;
+    // Applications may still use a version with missing files, and a kept one would downgrade every server.
+    const isOutdated = servers.some(
+      ({ missing }) => missing && missing.isUnverified !== true && missing.timestamp >= target.timestamp,
+    );
+    return isOutdated && target.shownBy === 0 ? null : target.image;
+  }
   return (parseRfc3339(listed.since) ?? 0) > removalBoundaryOf(releases, "rollout", LOST_VERSION)
     ? listed.image
     : null;

@@ -66,6 +66,8 @@ export type SurveyedServer = {
   readonly refused: RefusedVersion | null;
   /** The path's deletion time, signature threshold and older peers. Absent if all have their defaults. */
   readonly rules?: PathRules;
+  /** See `parseMissingVersion`. */
+  readonly missing?: ListedVersion;
   /** See `parseUnchangedSince`. */
   readonly unchangedSince?: number;
   /** The problems on the server's status page that could explain why it is missing the image. */
@@ -184,6 +186,7 @@ export type SurveyTarget = {
   versions: readonly ListedVersion[] | null;
   refused: RefusedVersion | null;
   rules: PathRules | null;
+  missing: ListedVersion | null;
   unchangedSince: number | null;
   readonly listings: Map<VPath, JsonPage>;
 };

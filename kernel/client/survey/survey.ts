@@ -45,7 +45,12 @@ import { advanceSurveyRequests, createRoute, isPastFirstAttempts, refetchPage } 
 import { type HttpResponseEvent, receiveSurveyResponse } from "./record-responses.ts";
 import { isSmallCluster, PEERS_PAGE, planPeerLists, recordPeerList } from "./peer-lists.ts";
 import type { DigestedPeer } from "../../boundary/status/peer-digest.ts";
-import { parseRefusedVersion, parseListedVersions, parseUnchangedSince } from "./history-page.ts";
+import {
+  parseRefusedVersion,
+  parseListedVersions,
+  parseMissingVersion,
+  parseUnchangedSince,
+} from "./history-page.ts";
 import type {
   SurveyOperation,
   PeerSighting,
@@ -303,6 +308,7 @@ function applyPage(
       if (page.startsWith(HISTORY_ROUTE) && state.config.path !== null) {
         const { path } = state.config;
         server.versions = parseListedVersions(body, path);
+        server.missing = parseMissingVersion(body, path);
         server.refused = parseRefusedVersion(body);
         server.rules = parsePathRules(body);
         // A name that contains `%` can share its URL with another path.
@@ -449,6 +455,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     versions: null,
     refused: null,
     rules: null,
+    missing: null,
     unchangedSince: null,
     listings: new Map(),
   });

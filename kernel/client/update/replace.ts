@@ -181,11 +181,15 @@ export function* replaceAnyVersion(
   source: Omit<UploadJob, "path" | "mode" | "oldImage">,
 ): UpdateRoutine<ReplaceResult> {
   let finished = null as FinishedReport | null;
+  const refusals: string[] = [];
   const { succeeded, sourceFailed, index, transfers } = yield* runTask("upload", {
     job: { ...source, path, mode: "replace", oldImage: null },
     entryPoints,
     rules: { deadlineMs },
-    onReport: (report) => void (finished = report.type === "finished" ? report : finished),
+    onReport(report) {
+      if (report.type === "finished") finished = report;
+      if (report.type === "rejected" || report.type === "aborted") refusals.push(report.reason);
+    },
   });
   const outcome = { kind: succeeded ? "made" : "failed" } as const;
   return {
@@ -193,7 +197,7 @@ export function* replaceAnyVersion(
     image: index?.image ?? null,
     winner: null,
     finished,
-    refusals: [],
+    refusals,
     sourceFailed,
     transfers,
     blockedBy: null,

@@ -134,7 +134,7 @@ function describeEmpty(path: VPath | null, configured: readonly SurveyedServer[]
   const where = path === null ? "" : ` to ${printable(path)}`;
   const problems = configured.flatMap((server) => problemsRelevantTo(server.problems, path));
   if (problems.some(({ about }) => /^(?:damage|images) of /.test(about)))
-    return `No reachable server has the files that were deployed${where}. Use \`ciruela sync\` to deploy them again, or \`ciruela rollback\` to restore an earlier version.`;
+    return `No reachable server has all the files that were deployed${where}. Use \`ciruela sync\` to deploy them again, or \`ciruela rollback\` to restore an earlier version.`;
   const removal = describeRemoval(configured);
   if (path !== null && removal !== null)
     return `${printable(path)} ${removal}. Run \`ciruela history --all -d ${printable(path)}\` with the same hosts or target to see its past.`;

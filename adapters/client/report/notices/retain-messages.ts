@@ -19,7 +19,7 @@ const UNUSABLE_CAUSES: Readonly<Record<UnusableCause, string>> = {
   revoked: "the servers no longer accept its key",
   unverified: "it has not passed its canary rollout",
   rejected: "the `check` hook of most servers has rejected it",
-  deleted: "its files are missing from every reachable server",
+  deleted: "some or all of its files are missing from every reachable server",
   format: "it uses another hash algorithm or block size",
 };
 

@@ -43,6 +43,7 @@ import {
   replaceVersion,
 } from "../../update/replace.ts";
 import { checkSigner } from "../checks.ts";
+import { UNKNOWN_SIGNER } from "../history.ts";
 import { fallbacksOf, findPrecedingTimestamp, knownServersOf } from "../observe.ts";
 import type { PathView, Place, RetainNotice, RetainResult, RetainStep } from "../outcome.ts";
 import { type DeploymentRun, wallTime } from "../request.ts";
@@ -52,6 +53,7 @@ import {
   requiresApproval,
   type ImageSettings,
 } from "./retain-base.ts";
+import { type MissingBase, readMissingBase } from "./missing-base.ts";
 import { imageIdOf, type RetainPlan, preparedTreeOf } from "./retain-plan.ts";
 import {
   awaitTask,
@@ -275,15 +277,16 @@ function* deployFirstVersion(
   const empty = servers.filter((server) => servedImageOf(server) === null);
   if (empty.length < servers.length) return { kind: "wait", servers: empty };
   const installing = servers.filter(isInstalling);
-  if (installing.length > 0) {
-    if ((yield* currentTime()) - run.command.start < FIRST_VERSION_WAIT_MS)
-      return { kind: "wait", servers: [] };
-    const restores = isRestoring ? installing.flatMap(({ holdings }) => holdings) : [];
-    if (restores.some(({ hasSource }) => hasSource !== false)) return { kind: "wait", servers: [] };
-    const image = restores[0]?.image;
-    if (image === undefined) notifyOnce(run, { kind: "servers_skipped", servers: installing });
-    else notifyOnce(run, { kind: "base_unusable", cause: "deleted", image });
-  }
+  const restores = isRestoring ? installing.flatMap(({ holdings }) => holdings) : [];
+  const isEarly = (yield* currentTime()) - run.command.start < FIRST_VERSION_WAIT_MS;
+  if ((installing.length > 0 && isEarly) || restores.some(({ hasSource }) => hasSource !== false))
+    return { kind: "wait", servers: [] };
+  const missing = yield* readMissingBase(run.command, servers);
+  if (missing !== null) return yield* replaceMissingVersion(run, missing);
+  // An older server reveals a missing version only while it tries to restore it.
+  const image = restores[0]?.image;
+  if (image !== undefined) notifyOnce(run, { kind: "base_unusable", cause: "deleted", image });
+  else if (installing.length > 0) notifyOnce(run, { kind: "servers_skipped", servers: installing });
   return yield* replaceEverything(run);
 }
 
@@ -373,9 +376,7 @@ function* publishAssets(
   const holders = new Set(finished?.holders?.map(({ machine }) => machine));
   // The upload also fails if only some servers refuse it. The next round decides whether they matter.
   const isLive = outcome.kind === "made" || (outcome.kind === "failed" && holders.size > 0);
-  const hasNoSource =
-    result.refusals.length > 0 && result.refusals.every((each) => each === "cluster_abort_no_file_source");
-  if (!isLive && hasNoSource && !run.settings.isDerived) {
+  if (!isLive && hasNoSource(result) && !run.settings.isDerived) {
     run.damaged = base.index.image;
     return { kind: "again", servers: [] };
   }
@@ -435,22 +436,52 @@ function* switchServers(
   const result = yield* upload(run, "next", plan.next, replaced);
   // A version that was rolled back has not lost a race, and must not be deployed again.
   const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
-  if (result.outcome.kind === "made") {
-    const original = run.original ?? base.index;
-    const [before, after] = [
-      readManifest(original)?.files,
-      [...(readManifest(plan.next)?.files.keys() ?? [])],
-    ];
-    const added = after.filter((path) => before?.has(path) !== true);
-    const dropped = [...(before?.keys() ?? [])].filter((path) => findLeaf(plan.next, path) < 0);
-    notifyOnce(run, {
-      kind: "retained",
-      added,
-      dropped,
-      total: after.length,
-    });
-  }
+  if (result.outcome.kind === "made")
+    notifyOnce(run, retainedNoticeOf(run.original ?? base.index, plan.next));
   return hasLostRace ? redo(run, base) : { kind: "uploaded", step: "next", result };
+}
+
+function retainedNoticeOf(original: IndexBody, next: IndexBody): RetainNotice {
+  const [before, after] = [readManifest(original)?.files, [...(readManifest(next)?.files.keys() ?? [])]];
+  const added = after.filter((path) => before?.has(path) !== true);
+  const dropped = [...(before?.keys() ?? [])].filter((path) => findLeaf(next, path) < 0);
+  return { kind: "retained", added, dropped, total: after.length };
+}
+
+function hasNoSource({ refusals }: ReplaceResult): boolean {
+  return refusals.length > 0 && refusals.every((each) => each === "cluster_abort_no_file_source");
+}
+
+/**
+ * Deploys the build in one step over a version whose files are missing, and retains its assets unless they are lost too.
+ * The upload is not conditional on that version, because no voter counts it.
+ */
+function* replaceMissingVersion(run: Deployment, missing: MissingBase): UpdateRoutine<RetainResult> {
+  const [{ command, settings, build }, { version, read, servers }] = [run, missing];
+  const { image } = version;
+  if (read.ok) {
+    const { plan, notices, cause } = planRetainedImages(
+      settings,
+      build,
+      read,
+      servers,
+      yield* wallTime(command),
+    );
+    for (const notice of notices) notifyOnce(run, notice);
+    if (cause !== null) return yield* replaceEverything(run);
+    const [signer = UNKNOWN_SIGNER] = yield* command.host.identify(settings.place, [version]);
+    const signed = { ...signer, image };
+    if (checkSigner(command, settings.place, signed) !== null) return { kind: "untrusted", version: signed };
+    if (plan.addsAssets) notifyOnce(run, { kind: "interim_skipped" });
+    const { entryPoints } = yield* targetOf(run);
+    const replaced = { image: settings.job.oldImage, arriving: null, newest: version.timestamp, entryPoints };
+    const result = yield* upload(run, "next", plan.next, replaced, false);
+    const isMade = result.outcome.kind === "made";
+    if (isMade) notifyOnce(run, retainedNoticeOf(read.index, plan.next));
+    if (isMade || !hasNoSource(result)) return { kind: "uploaded", step: "next", result };
+  }
+  notifyOnce(run, { kind: "base_unusable", cause: "deleted", image });
+  return yield* replaceEverything(run);
 }
 
 /** Deploys the build in one step, and retains nothing. */

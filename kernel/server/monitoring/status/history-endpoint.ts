@@ -19,7 +19,7 @@ import { uploadPayload } from "../../../signatures/payload.ts";
 import { toBase64 } from "../../../core/base/text.ts";
 import type { Signing } from "../../../core/wire/signed-state.ts";
 import { type AnnotationsJson, recordFieldOf } from "../../../boundary/status/record-pages.ts";
-import type { VersionRank } from "../../../reconciliation/version.ts";
+import type { Version, VersionRank } from "../../../reconciliation/version.ts";
 import { pathRulesFieldOf, type PathRulesJson } from "../../records/log-endpoint.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { retainedAt, type RetainedVersion, unchangedSince } from "../../state/releases/history.ts";
@@ -30,6 +30,8 @@ export type HistoryPage = {
   /** Number of replaced versions that this server is configured to retain. */
   readonly keep_versions: number;
   readonly versions: readonly HistoryRow[];
+  /** The current version while some or all of its files are missing. It is then not among `versions`. */
+  readonly missing?: HistoryRow;
   /** A lower limit on how long the live image has been live here, in milliseconds. Absent unless it has a manifest. */
   readonly live_ms?: number;
   /** A lower limit on the time since this server committed, re-signed or removed the path, in milliseconds. */
@@ -86,29 +88,27 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
       ...(role !== "deploy" && { role }),
     };
   };
+  const currentRowOf = (version: Version): HistoryRow => ({
+    ...rowOf(
+      { version, isTakenBack: false },
+      "present",
+      hasAfterHookFailed(node, path, version),
+      isUnverified(node, path, version),
+    ),
+    ...recordOf(version),
+    ...((node.hooks.persisted.get(path)?.owed.length ?? 0) > 0 && { after_pending: true }),
+  });
   return {
     path,
     keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,
     versions: [
-      ...(isOnDisk
-        ? [
-            {
-              ...rowOf(
-                { version: committed, isTakenBack: false },
-                "present",
-                hasAfterHookFailed(node, path, committed),
-                isUnverified(node, path, committed),
-              ),
-              ...recordOf(committed),
-              ...((node.hooks.persisted.get(path)?.owed.length ?? 0) > 0 && { after_pending: true }),
-            },
-          ]
-        : []),
+      ...(isOnDisk ? [currentRowOf(committed)] : []),
       ...retainedAt(node.history, path).map((each) => ({
         ...rowOf(each, "kept", each.hasFailed === true),
         ...recordOf(each.version),
       })),
     ],
+    ...(committed !== null && !isOnDisk && { missing: currentRowOf(committed) }),
     ...pathRulesFieldOf(node, directory, path),
     ...(committed?.release && { live_ms: ageOf(node.history.switchedAt.get(path)) }),
     unchanged_ms: ageOf(unchangedSince(node.history, path)),

@@ -356,12 +356,36 @@ test("no file of a revoked key is retained", async () => {
 test("a build replaces a page that is damaged on every server, and retains the assets", {
   tags: "extended",
 }, async () => {
-  const { deploy, state, words } = site("damaged");
+  const { deploy, state, words, run } = site("damaged");
   await deploy("a");
-  await deploy("b");
+  // The servers would repair the page from another test's path if that had the same content.
+  expect((await rig.client(words(sourceOf("b", { "index.html": "§" })))).status).toBe(0);
   for (const server of SERVERS) writeFileSync(join(rig.rootOf(server), "damaged/index.html"), "X");
   const { status, stdout, stderr } = await rig.client(words(sourceOf("c")));
   expect([status, state()], stderr).toEqual([0, "c: a b c"]);
   expect(stderr).toContain("the new assets cannot be deployed first");
   expect(stdout + stderr).toContain('2 files that this build does not have (newly retained: "assets/b.js")');
+  expect(await run("rollback")).toMatchObject({
+    status: 3,
+    stderr: expect.stringContaining("no reachable server has an intact copy of /index.html"),
+  });
+  expect((await run("rollback")).stderr).toContain("this rollback only cancels it");
+});
+
+test("a file that is deleted on every server costs neither the assets nor the current build", {
+  tags: "extended",
+}, async () => {
+  const { deploy, state, words } = site("incomplete");
+  await deploy("a");
+  expect((await rig.client(words(sourceOf("b", { "robots.txt": "in no other file" })))).status).toBe(0);
+  // A restart finds the deletion sooner than the periodic check does.
+  for (const server of SERVERS) await rig.stop(server);
+  for (const server of SERVERS) rmSync(join(rig.rootOf(server), "incomplete/robots.txt"));
+  await rig.startAll(3);
+  expect((await rig.client(words(sourceOf("c"), "--dry-run"))).stdout).toContain("retained  /assets/b.js");
+  const rejected = await rig.client(words(sourceOf("invalid"), "--canary", "1"));
+  expect([rejected.status, state()], rejected.stderr).toEqual([3, "b: a b"]);
+  expect(rejected.stderr).toContain("a failed canary cannot roll back");
+  await deploy("c");
+  expect(state()).toBe("c: a b c");
 });

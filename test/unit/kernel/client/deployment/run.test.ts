@@ -168,10 +168,13 @@ const restoring = (hasSource) => ({
   servers: [serverOf(1, null, { holdings: [{ image: BASE, state: "downloading", since: "", hasSource }] })],
 });
 
+const missing = (facts) => ({ ...FIRST, servers: [serverOf(1, null, { missing: versionOf(BASE, facts) })] });
+
 function retain({
   servers = serving(BASE, BASE),
   silent = [],
   read = [readOf(SITE)],
+  index = [readOf(SITE)],
   upload = [MADE],
   oldImage = null,
   ...options
@@ -194,7 +197,7 @@ function retain({
     ...options,
   };
   return {
-    ...runScripted(deployWithRetention(command, settings), { survey: [view.servers], read, upload }),
+    ...runScripted(deployWithRetention(command, settings), { survey: [view.servers], read, index, upload }),
     notices: command.notices,
   };
 }
@@ -240,6 +243,14 @@ test.each([
   [": awaiting_servers deadline", 11_100, restoring(undefined)],
   [": awaiting_servers deadline", 11_100, { ...restoring(false), servers: serving(null, BASE) }],
   [": unreadable", 0, { ...restoring(false), servers: [] }],
+  ["deploy: interim_skipped retained next", 0, missing()],
+  ["deploy: retained next", 0, { ...missing(), index: [readOf(indexOf(BASE, "a.js"))] }],
+  ["deploy deploy: interim_skipped base_unusable next", 0, { ...missing(), upload: [NO_SOURCE, MADE] }],
+  ["deploy: interim_skipped next", 0, { ...missing(), upload: [lost("no_space")] }],
+  ["deploy: base_unusable next", 0, { ...missing(), index: [failedRead("deadline")] }],
+  ["deploy: base_unusable next", 0, missing({ isRevoked: true })],
+  ["deploy: base_unusable next", 0, missing({ isUnverified: true })],
+  [": untrusted", 0, { ...missing(), ...UNTRUSTED, mustBeSigned: true }],
   ["deploy: next", 0, { ...FIRST, servers: serving(null) }],
   [": awaiting_servers deadline", 11_100, { ...FIRST, servers: serving(null, BASE) }],
   [

@@ -118,6 +118,17 @@ test.each([
 );
 
 test.each([
+  [null, "no server has a live version", {}, []],
+  [null, "only a failed canary has one", {}, [live("c", 30, { isUnverified: true })]],
+  ["a", "another server serves it", {}, [live("a", 10)]],
+  ["a", "the missing version is older", { timestamp: 5 }, []],
+  ["a", "the missing version is unverified", { isUnverified: true }, []],
+])("with files missing, a rollout falls back to %s if %s", (image, _, facts, others) => {
+  const damaged = server([live("a", 10, { isPresent: false })], { missing: live("b", 20, facts) });
+  expect(plan.chooseRolloutFallback([damaged, server(others)])).toBe(image);
+});
+
+test.each([
   ["is within its window", { now: 1_800_030 }, "a"],
   ["is 30 minutes old", { now: 1_800_031 }, undefined],
   ["is a retry", { target: { role: "retry" } }, undefined],

@@ -317,7 +317,7 @@ test("`status` output shows a canary rollout in progress and prints a problem th
 });
 
 test.each([
-  ["damage of /site/current", /^No reachable server has the files .*ciruela sync.*ciruela rollback/],
+  ["damage of /site/current", /^No reachable server has all the files .*ciruela sync.*ciruela rollback/],
   ["damage of /site/other", /^Nothing is deployed/],
 ])("status distinguishes a lost path from a new one, given the problem %s", (about, line) => {
   const servers = [surveyedServer(1, [], { problems: [{ about, what: "deleted" }] })];
