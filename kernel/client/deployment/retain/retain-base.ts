@@ -4,6 +4,7 @@ import type { PackedIndex } from "../../../core/index/packed.ts";
 import { ownTreeOf, readManifest } from "../../../core/index/retain-manifest.ts";
 import type { ImageId } from "../../../core/model/ids.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
+import { rollbackTimestampOf } from "../../../reconciliation/version-role.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import {
   mergeReleaseHistories,
@@ -152,7 +153,17 @@ export function classifyRestore<Version extends VersionSummary & Pick<ListedVers
   if (current === undefined || current === target) return { kind: "resign" };
   // A job with its own timestamp cancels or completes a running deployment, and must not wait for anything. Its target is
   // normally the interim image. If no up-to-date server has kept that, it is a lagging server's image without the new assets.
-  if (job.signedAt !== undefined) {
+  const { signedAt } = job;
+  if (signedAt !== undefined) {
+    // The planner skips an interim image whose `after` hook has failed, and no earlier image has the new assets.
+    const skipsInterim = releases.versions.some(
+      (each) =>
+        each.role === "assets" &&
+        each.afterFailed &&
+        each.timestamp > target.timestamp &&
+        rollbackTimestampOf(each) < signedAt,
+    );
+    if (skipsInterim) return { kind: "busy" };
     const isKept = releases.responding.some(
       (each) =>
         servedImageOf(each) === current.image && each.versions?.some(({ image }) => image === target.image),
