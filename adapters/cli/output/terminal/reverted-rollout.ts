@@ -6,6 +6,7 @@
 import {
   type ClusterVersion,
   mergeReleaseHistories,
+  servedImageOf,
 } from "../../../../kernel/client/survey/release-history.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
@@ -18,6 +19,8 @@ export type RevertedRollout = {
   readonly path: VPath;
   readonly cancelled: Pick<ClusterVersion, "image" | "timestamp">;
   readonly restored: ClusterVersion;
+  /** The servers that still serve the cancelled version, for example because the restored one is damaged. */
+  readonly unreverted: readonly SurveyedServer[];
   /** The servers that report a failure of each hook for the cancelled version. */
   readonly failures: Readonly<Record<"check" | "after", readonly SurveyedServer[]>>;
 };
@@ -37,11 +40,12 @@ export function findRevertedRollout(path: VPath, servers: readonly SurveyedServe
     (server) =>
       server.versions?.some(({ image, afterFailed }) => afterFailed && image === cancelled.image) === true,
   );
-  return { path, cancelled, restored, failures: { check, after } };
+  const unreverted = servers.filter((server) => servedImageOf(server) === cancelled.image);
+  return { path, cancelled, restored, unreverted, failures: { check, after } };
 }
 
 export function describeRevertedRollout(
-  { path, cancelled, failures }: RevertedRollout,
+  { path, cancelled, unreverted, failures }: RevertedRollout,
   names: ServerNames,
   nowMs: number,
 ): string {
@@ -50,5 +54,7 @@ export function describeRevertedRollout(
     .filter(([, servers]) => servers.length > 0)
     .map(([event, servers]) => ` Its ${event} hook failed on ${names.list(servers)}.`);
   const cause = hooks.length === 0 ? " Either a canary failed or it was stopped." : hooks.join("");
-  return `The last rollout to ${rollout} was reverted.${cause}`;
+  const outcome =
+    unreverted.length === 0 ? "reverted" : `cancelled, but it is still live on ${names.list(unreverted)}`;
+  return `The last rollout to ${rollout} was ${outcome}.${cause}`;
 }

@@ -422,6 +422,11 @@ test("status reports a reverted rollout, and does not show the revert as a deplo
   expect(render(startedMs + 1, {}, [cancelled])).toBe(
     `${reverted} Either a canary failed or it was stopped.`,
   );
+  const stuck = render(startedMs + 1, {
+    holdings: [holding(IMAGE, 2)],
+    versions: [{ ...cancelled, isPresent: true, afterFailed: true }],
+  });
+  expect(stuck).toContain("was cancelled, but it is still live on web1. Its after hook failed on web1.");
   // The previous version was deployed again later, so the failed rollout is no longer the last one.
   expect(render(startedMs + 500, {}, [cancelled])).toBe(
     "/site/current  cdcdcdcd  2 minutes ago  2 of 2\n\nAll 2 servers are up to date.",
