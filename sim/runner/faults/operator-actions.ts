@@ -7,6 +7,8 @@ import type { ServerSettings } from "../../../kernel/boundary/config.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { WALL_ZERO_MS } from "../../world/hosts/clock.ts";
 import { IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
+import { baseOf } from "../../model/configuration.ts";
+import { readRecords, subtreeAt } from "../observation/inspect-server.ts";
 import { withKeyRule } from "../cluster/config-changes.ts";
 import { policySettingsOf, settingsOf } from "../cluster/create-server.ts";
 import { installDiskErrorHook } from "./disk-errors.ts";
@@ -197,6 +199,9 @@ function ruleOf(
 function putForeignDirectory(cluster: SimulatedCluster, host: Host, path: string): boolean {
   const inside = byteStringOfText(path.slice(SITE_KEY.length + 2));
   if (host.requests().has("commit") || host.disk.subtree(IMAGES_ROOT, inside) !== null) return false;
+  // A deployed version also occupies the paths below it, and the next version discards what was added there.
+  for (let above = baseOf(path); above !== ""; above = baseOf(above))
+    if (readRecords(host, above).committed !== null && subtreeAt(host, above) !== null) return false;
   host.disk.setFaultHook(null);
   createForeignDirectory(host.disk, IMAGES_ROOT, inside, host.name, path);
   installDiskErrorHook(cluster, host);
