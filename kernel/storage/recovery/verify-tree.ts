@@ -180,7 +180,10 @@ function* differenceIn(
       : listed.filter((name) => names.has(name) || !leadsToMount(mounts, directory, name));
   const extra = present.find((name) => !names.has(name));
   if (extra !== undefined) return `${directory.prefix}${extra} is not in the index`;
-  if (present.length !== names.size) return `${directory.prefix} is missing an entry`;
+  if (present.length !== names.size) {
+    for (const name of present) names.delete(name);
+    return `${directory.prefix} is missing an entry: ${[...names][0]}`;
+  }
   if (settle !== null) yield* settle(dir, directory);
   for (let at = directory.first; at < directory.end; at++) {
     if (isRecycled(settled, at) || (mounts.length > 0 && isMounted(mounts, directory, entryName(index, at))))

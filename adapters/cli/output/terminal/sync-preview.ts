@@ -52,6 +52,9 @@ function stateOf(server: SurveyedServer, image: ImageId): string {
   if (!server.answered) return server.denial === null ? "unreachable" : describeDenial(server.denial);
   if (server.isConfigured === false) return "not configured for this path";
   const live = servedImageOf(server);
-  if (live === null) return "no version yet";
+  if (live === null)
+    return server.missing
+      ? `serving ${shortId(server.missing.image, [image])} with missing files`
+      : "no version yet";
   return live === image ? "already serving this version" : `serving ${shortId(live, [image])}`;
 }

@@ -64,16 +64,22 @@ function describeLiveVersions(
   if (live.length === 0) return `Run \`ciruela status\` to see which version ${path} is serving.`;
   const groups = [...groupBy(live, ({ image }) => image)];
   const images = groups.flatMap(([image]) => image ?? []);
+  const isIncomplete = live.every(
+    ({ server, image }) =>
+      image !== null || upload.survey.some((each) => each.missing && isSameServer(each, server)),
+  );
+  const absent = isIncomplete ? "a version with missing files" : "nothing";
   if (groups.length > 1) {
     const parts = groups
       .map(([image, holders]) => ({ image, holders: names.list(holders.map(({ server }) => server)) }))
       .toSorted((a, b) => compareNames(a.holders, b.holders))
-      .map(({ image, holders }) => `${image === null ? "nothing" : shortId(image, images)} on ${holders}`);
+      .map(({ image, holders }) => `${image === null ? absent : shortId(image, images)} on ${holders}`);
     return `${path} is serving ${parts.length === 2 ? parts.join(", and ") : joinWithAnd(parts)}.`;
   }
   const scope = live.length >= serverCount(upload) ? "" : ` on ${coverageOf(upload, live.length)}`;
   const [image] = images;
-  if (image === undefined) return `${path} has no live version${scope}.`;
+  if (image === undefined)
+    return `${path} ${isIncomplete ? `is serving ${absent}` : "has no live version"}${scope}.`;
   // The servers may not have noticed the damage yet. A rollback relies on a kept copy instead of the live one.
   const hasNoSource = rejectionsOf(upload).some(({ reason }) => reason === "cluster_abort_no_file_source");
   if (hasNoSource && upload.finished?.isSignedAgain !== true)

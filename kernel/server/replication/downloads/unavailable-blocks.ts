@@ -265,6 +265,9 @@ function describeShortage(
     index === null ? "" : " (with `--retain '!FILE'` or `--drop-retained` if only `retain` keeps the file)";
   const patch =
     index === null ? "" : ", restore all damaged files in one `ciruela patch --put ... --put ...`";
-  const remedy = `upload the complete directory with \`ciruela sync\`${hint}${patch}, or choose another version with \`ciruela rollback --to ID\``;
+  // A patch changes the live version, so it does not help a rollback.
+  const remedy = isRetained
+    ? "choose another version with `ciruela rollback --to ID`, or deploy its build again"
+    : `upload the complete directory with \`ciruela sync\`${hint}${patch}, or choose another version with \`ciruela rollback --to ID\``;
   return `no source for ${missingItem}: ${localStatus}, the client does not have it, and ${peers}; ${remedy}`;
 }

@@ -6,7 +6,7 @@ define declines: always GetBlock: fail GetBlock "block not found in any version"
 start peers=0 keepVersions=2; put a A@10; put a B@20; needs; declines
 wait 10s
 ----
-  after 2s: problem: download /site/a: no source for the file file: it is damaged or missing in the version that this server has retained, the client does not have it, and no other server has it; upload the complete directory with `ciruela sync` (with `--retain '!FILE'` or `--drop-retained` if only `retain` keeps the file), restore all damaged files in one `ciruela patch --put ... --put ...`, or choose another version with `ciruela rollback --to ID`
+  after 2s: problem: download /site/a: no source for the file file: it is damaged or missing in the version that this server has retained, the client does not have it, and no other server has it; choose another version with `ciruela rollback --to ID`, or deploy its build again
   after 3s: to c1: AbortedImage /site/a A cluster_abort_no_file_source
 
 # does not treat the uploader's read error as missing data

@@ -111,6 +111,13 @@ test.each([
     line: "the deployment of abababab to /site/current was cancelled: the path was deleted after this version was signed (path_deleted from web1). /site/current has no live version.",
   },
   {
+    name: "a failure over a version with missing files",
+    report: { missing: [server(1, "path_expired")] },
+    survey: [surveyed(1, [], { missing: OLD })],
+    state: "cancelled",
+    line: "the deployment of abababab to /site/current was cancelled: this version has expired, or a later one has (path_expired from web1). /site/current is serving a version with missing files.",
+  },
+  {
     name: "a version that expired after the entry point had confirmed it",
     abort: { ...server(1), host: "web1", reason: "path_expired", hooks: null },
     report: { holders: [server(1)], missing: [server(2)] },

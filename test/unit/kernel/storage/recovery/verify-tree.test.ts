@@ -36,8 +36,8 @@ test.each<[string, WorldEdit, string | null, string[], string[], boolean]>([
   ["a link for a file", (w) => putPath(w, FILE, { to: "old" }), "/d/file differs", ["/d/file"], [], true],
   ["a file for a link", (w) => putPath(w, LINK, "file"), "/d/link differs", ["/d/link"], [], true],
   ["another target", (w) => putPath(w, LINK, { to: "x" }), "/d/link differs", ["/d/link"], [], true],
-  ["a deleted file", (w) => deletePath(w, FILE), "/d/ is missing an entry", ["/d/file"], [], false],
-  ["a deleted directory", (w) => deletePath(w, `${LIVE}/d`), "/ is missing an entry", ["/d/"], [], false],
+  ["a deleted file", (w) => deletePath(w, FILE), "/d/ is missing an entry: file", ["/d/file"], [], false],
+  ["a deleted directory", (w) => deletePath(w, `${LIVE}/d`), "/ is missing an entry: d", ["/d/"], [], false],
   ["an added file", (w) => putPath(w, `${LIVE}/d/x`, "x"), "/d/x is not in the index", [], ["/d/x"], true],
 ])(
   "the scrub, the hook check, recovery and a repair classify %s",
