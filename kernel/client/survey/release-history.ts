@@ -89,12 +89,17 @@ export function mergeReleaseHistories(servers: readonly SurveyedServer[]): Clust
   };
 }
 
-/** Returns the current version if no server has a live one because files were deleted, and otherwise null. */
+/**
+ * Returns the current version if no server has a live one because files were deleted, and otherwise null. An unverified
+ * version does not count as live, because it stays on a canary that has no fallback.
+ */
 export function findMissingVersion(servers: readonly SurveyedServer[]): ClusterVersion | null {
-  if (servers.some((server) => servedImageOf(server) !== null)) return null;
-  return (
-    mergeReleaseHistories(listMissingAsLive(servers)).versions.find(({ isPresent }) => isPresent) ?? null
+  const { versions } = mergeReleaseHistories(servers);
+  const others = servers.filter(
+    (server) => !versions.some(({ image, isUnverified }) => isUnverified && image === servedImageOf(server)),
   );
+  if (others.some((server) => servedImageOf(server) !== null)) return null;
+  return mergeReleaseHistories(listMissingAsLive(others)).versions.find(({ isPresent }) => isPresent) ?? null;
 }
 
 /** Returns the survey as it was before the servers noticed that files of their current version are missing. */

@@ -17,7 +17,7 @@ export type MissingBase = {
   readonly servers: readonly SurveyedServer[];
 };
 
-/** Returns null if a server has a live version, or if none has lost one. */
+/** Returns null if a server serves a verified version, or if none has lost one. */
 export function* readMissingBase(
   run: DeploymentRun,
   servers: readonly SurveyedServer[],

@@ -108,7 +108,7 @@ type Deployment = {
   original: IndexBody | null;
   /** The images that we have uploaded, or whose signer has been checked. */
   readonly approved: Set<ImageId | null>;
-  readonly notified: Set<RetainNotice["kind"]>;
+  readonly notified: Set<string>;
   redosLeft: number;
   rereadsLeft: number;
   /** The expiry of the latest base. The interim image has its build, and a failed rollout returns to that. */
@@ -212,6 +212,8 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   run.original ??= base.index;
   approved.add(image);
   for (const notice of notices) notifyOnce(run, notice);
+  const missing = cause === "unverified" ? yield* readMissingBase(run.command, servers) : null;
+  if (missing !== null) return yield* replaceMissingVersion(run, missing);
   if (cause !== null) return yield* replaceEverything(run);
   const replaced = replacedVersionOf(base);
   if (plan.isSameBuild) return yield* switchServers(run, plan, base, replaced);
@@ -564,6 +566,7 @@ function* upload(
 }
 
 function notifyOnce({ notified, command, settings }: Deployment, notice: RetainNotice): void {
-  if (!notified.has(notice.kind)) command.host.notify(settings.place, notice);
-  notified.add(notice.kind);
+  const topic = notice.kind === "base_unusable" ? notice.cause : notice.kind;
+  if (!notified.has(topic)) command.host.notify(settings.place, notice);
+  notified.add(topic);
 }

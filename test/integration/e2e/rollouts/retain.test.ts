@@ -386,6 +386,9 @@ test("a file that is deleted on every server costs neither the assets nor the cu
   const rejected = await rig.client(words(sourceOf("invalid"), "--canary", "1"));
   expect([rejected.status, state()], rejected.stderr).toEqual([3, "b: a b"]);
   expect(rejected.stderr).toContain("a failed canary cannot roll back");
+  expect(rejected.stderr).toContain("is serving a version with missing files");
+  expect((await rig.client(words(sourceOf("unhealthy"), "--canary", "1"))).status).toBe(3);
+  expect((await rig.client(words(sourceOf("c"), "--dry-run"))).stdout).toContain("retained  /assets/b.js");
   await deploy("c");
   expect(state()).toBe("c: a b c");
 });

@@ -169,6 +169,13 @@ const restoring = (hasSource) => ({
 });
 
 const missing = (facts) => ({ ...FIRST, servers: [serverOf(1, null, { missing: versionOf(BASE, facts) })] });
+const FAILED_CANARY = {
+  servers: [
+    serverOf(1, null, { versions: [versionOf(BASE, { isUnverified: true })] }),
+    serverOf(2, null, { missing: versionOf(RIVAL, { timestamp: 1 }) }),
+  ],
+  index: [readOf(indexOf(RIVAL, "old.js"))],
+};
 
 function retain({
   servers = serving(BASE, BASE),
@@ -244,6 +251,8 @@ test.each([
   [": awaiting_servers deadline", 11_100, { ...restoring(false), servers: serving(null, BASE) }],
   [": unreadable", 0, { ...restoring(false), servers: [] }],
   ["deploy: interim_skipped retained next", 0, missing()],
+  ["deploy: base_unusable interim_skipped retained next", 0, FAILED_CANARY],
+  ["deploy: base_unusable base_unusable next", 0, { ...FAILED_CANARY, index: [failedRead("deadline")] }],
   ["deploy: retained next", 0, { ...missing(), index: [readOf(indexOf(BASE, "a.js"))] }],
   ["deploy deploy: interim_skipped base_unusable next", 0, { ...missing(), upload: [NO_SOURCE, MADE] }],
   ["deploy: interim_skipped next", 0, { ...missing(), upload: [lost("no_space")] }],
