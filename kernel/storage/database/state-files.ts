@@ -91,8 +91,8 @@ export function uploadRecordOf({ state, pending, canary }: StateFile): StoredUpl
  *
  * The catalog may be incomplete if startup could not read every state file, so the disk is checked as well:
  * - A tree at the destination without a state file is foreign, and makes an append fail.
- * - An older version never replaces an image on the disk. A state file whose image is missing does not block the
- *   upload.
+ * - An append or an older version never replaces an image on the disk. A state file whose image is missing does not
+ *   block the upload.
  * - Images stored under another `num-levels` are never overwritten.
  */
 export function* writeUploadRecord(db: RootName, request: UploadRecordRequest): StorageRoutine<void> {
@@ -155,8 +155,8 @@ function* linkBackup(dir: Handle, file: FileName, name: FileName): StorageRoutin
 }
 
 /**
- * Called when a tree already exists at the upload's path. Rejects an append if that tree has no state file, and rejects
- * any upload that is older than the committed version.
+ * Called when a tree already exists at the upload's path. Rejects an append if that tree has no state file or is another
+ * image, and rejects any upload that is older than the committed version.
  *
  * A new signature of the pending upload is exempt from the first rule, because a failed commit of that upload may have
  * put the tree there. If the tree is foreign, the commit rejects it.
@@ -173,6 +173,8 @@ function* rejectConflictingTree(
   const [stored, incoming] = [state && versionOf(state), versionOf(offered)];
   if (stored !== null && incoming !== null && compareVersions(incoming, stored) < 0)
     refuse("older_than_present", `the stored version has the timestamp ${stored.timestamp}`);
+  if (mode === "append" && state !== null && state.image !== offered.image)
+    refuse("already_exists", `${path} has the image ${state.image}`);
 }
 
 function* imageExists(place: ImageLocation): StorageRoutine<boolean> {

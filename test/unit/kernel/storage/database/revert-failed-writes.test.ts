@@ -109,7 +109,7 @@ test("reverting a rejected upload does not touch database records that the uploa
 
 test("reverting a rejected upload does not recreate an upload record that a commit has since renamed to the state file", () => {
   const { world, revert } = setUp(false);
-  const { image } = uploadTree(world, { file: "2" }, { timestamp: 8, stage: "s2" }).index;
+  const { image } = uploadTree(world, { file: "2" }, { timestamp: 8, mode: "replace", stage: "s2" }).index;
   mustRun(world, "done", { ...revert, pending: { ...PENDING, state: signedStateOf(image, 8) } });
   expect([...world.tree(world.roots.db).keys()].filter((name) => name.endsWith(".new.state"))).toEqual([]);
 });
