@@ -219,15 +219,17 @@ function evaluateBase(node: NodeState, base: VPath): void {
   }
 }
 
-/** A path without intact files displaces no other. Its own record stays for as long as its files would have. */
+/** A damaged path displaces no intact one, and a missing path no damaged one. Each stays at least as long as if all were intact. */
 function survivorsOf(node: NodeState, base: VPath, directory: DirectoryConfig): ReadonlySet<string> {
   const { retention, catalog, presence, now } = node;
   const all = committedImageAges(catalog, base);
-  const held = all.filter(({ name }) => {
-    const path = `${base}/${name}` as VPath;
-    return imageFor(node, path, "count") !== null && !presence.suspected.has(path);
-  });
-  const views = held.length === all.length ? [all] : [all, held];
+  const usableFor = (use: "hold" | "count"): typeof all =>
+    all.filter(({ name }) => {
+      const path = `${base}/${name}` as VPath;
+      return imageFor(node, path, use) !== null && !presence.suspected.has(path);
+    });
+  const intact = usableFor("count");
+  const views = intact.length === all.length ? [all] : [all, usableFor("hold"), intact];
   return new Set(
     views.flatMap((images) => [...applyRetentionPolicy(retention, base, images, directory, now)]),
   );
