@@ -177,6 +177,8 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       .map((id) => [...healthyNames].find((name) => model.config(name).machine === id));
     return canaries.some((canary) => {
       if (canary === undefined || !serves(model.config(canary), signature.path)) return true;
+      // A canary that lists no other server sends no gossip, so its peers report it as down.
+      if (model.config(canary).peers.every(({ name }) => name === canary)) return true;
       const { version, aborts } = model.replica(canary, signature.path);
       return !isSame(version, signature) && aborts.get(signature.image) !== "check_refused";
     });
