@@ -92,8 +92,10 @@ export function sendBlockRequest(
     isNumbered,
     sentAt: view.now,
   };
+  // A peer does not hash the blocks that it sends, so it would repeat a corrupt one until its next scrub.
+  const wasCorrupt = !source.client && source.wrongBlocks > 0;
   const request: Request = isNumbered
-    ? { type: "GetBlocks", image: index.image, path, blocks }
+    ? { type: "GetBlocks", image: index.image, path, blocks, ...(wasCorrupt && { wasCorrupt }) }
     : singleBlockRequest(index, path, blocks[0] ?? 0);
   view.out.push({ kind: "ask", download, purpose, request });
 }

@@ -197,7 +197,7 @@ export const REQUESTS = messages({
   GetBlock: { hash: blockHash, hint: nullable(blockHint) },
   /**
    * Requests several blocks of an image by their numbers in its index. Requires the `many-blocks` feature. `wasCorrupt`
-   * reports that the first of them has arrived from this server with the wrong hash. Older releases ignore it.
+   * reports a wrong hash from this server, which then verifies the first of these blocks. Older releases ignore it.
    */
   GetBlocks: { ...PART_OF_IMAGE, blocks: blockNumbers, wasCorrupt: keyed("corrupt", marker) },
   /**
