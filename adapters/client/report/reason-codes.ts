@@ -187,7 +187,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
   ],
   cluster_abort_no_file_source: [
     "some blocks are unavailable, because the client exited, a source file changed, or a rollback, a patch or `retain` relies on a damaged copy",
-    "roll back to another version with `--to`, or deploy the whole directory again without modifying it meanwhile; if a deployment needs damaged retained files, restore them all in one `ciruela patch`, or add `--retain '!FILE'` or `--drop-retained`",
+    "deploy the whole directory again without modifying it meanwhile, or roll back to another version with `--to`; if a deployment needs damaged retained files, restore them all in one `ciruela patch`, or add `--retain '!FILE'` or `--drop-retained`",
     "yes",
   ],
 };
