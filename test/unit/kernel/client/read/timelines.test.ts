@@ -495,3 +495,11 @@ test.each([
 ])("a failed read returns the invalid index (%#)", (config, script, detail) => {
   expect(read(config, script).result).toEqual({ ok: false, code: "index_invalid", detail, text });
 });
+
+test("treats a malformed response as an error response", () => {
+  const [malformed, refused] = [{ configHash: "00" }, error("failed")].map((response) =>
+    read(TWO, { GetBaseDir1: [response] }).after("dial1"),
+  );
+  expect(malformed).toBe(refused);
+  expect(malformed).toMatch(/GetBaseDir1 .*ok$/);
+});

@@ -34,6 +34,14 @@ test.each([
     "foreign",
     "newer",
   ],
+  [
+    "a successor of a reset that shares our seats",
+    epochOf(7, "new", "a b c", { replaces: ["4 a"] }),
+    legacy,
+    "foreign",
+    "newer",
+  ],
+  ["a forced list that shares our seats", epochOf(6, "new", "a b c", reset), legacy, "foreign", "newer"],
   ["the assignment of a cluster ID", epochOf(6, "prod", "a b c"), legacy, "newer", "newer"],
   ["an older release's unrelated list", epochOf(9, null, "x y"), legacy, "foreign", "newer"],
   [
