@@ -22,8 +22,15 @@ export type Effect =
       readonly sealed?: true;
     }
   /** Opens a connection. Completes with `conn_open` or `conn_closed` for the same ID. */
-  /** If `tls` is set, the connection only succeeds if the server has a cluster key. */
-  | { readonly kind: "dial"; readonly conn: ConnId; readonly address: Address; readonly tls?: true }
+  | {
+      readonly kind: "dial";
+      readonly conn: ConnId;
+      readonly address: Address;
+      /** If set, the connection only succeeds if the server has a cluster key. */
+      readonly tls?: true;
+      /** If set, a client's pool does not use an existing connection. A load balancer can then choose another server. */
+      readonly isFresh?: true;
+    }
   /** Sends a frame. If `told` is true, the adapter reports its transmission with one `sent` event. */
   | {
       readonly kind: "send_frame";
@@ -56,6 +63,8 @@ export type Effect =
       readonly tls?: true;
       /** If set, the HTTP request's timeout is twice as long as usual. */
       readonly extendedTimeout?: true;
+      /** If set, a client's pool neither opens a WebSocket for this request nor keeps an idle one open. */
+      readonly isOneOff?: true;
     }
   /** Runs a hook command. Completes with `hook_done`. */
   | ({ readonly kind: "run_hook"; readonly op: OpId } & HookRun)
