@@ -58,6 +58,7 @@ import { createFileWatch } from "./watchers/file-watch.ts";
 import { createMemoryRelease } from "./lifecycle/memory-release.ts";
 import type { LiveConfig, ConfigChanges } from "./watchers/live-config.ts";
 import { metricsPage, processMetrics } from "./monitoring/process-metrics.ts";
+import { createRefusalReporter } from "./monitoring/refusal-reporter.ts";
 import { securityMetrics } from "./monitoring/security-metrics.ts";
 import type { ServiceNotifier } from "./lifecycle/systemd-notify.ts";
 import { createSpaceWatch } from "./watchers/disk-space-poller.ts";
@@ -79,6 +80,8 @@ export type ServeOptions = {
   /** If true, datagrams are accepted from addresses that are not in the peer list. */
   readonly acceptUnlisted: boolean;
   readonly connectionsMax: number;
+  /** Must equal the kernel's limit of the same name. */
+  readonly watchersMax: number;
   /** The protocol extensions that this server supports beyond 0.6.12. */
   readonly features: Features;
   readonly version: string;
@@ -171,9 +174,11 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
   const mono = (): number => performance.now();
   const dialler = createPeerDialler(keyring);
   const verifier = createVerifier();
+  const reportRefusal = createRefusalReporter(feed, mono);
   const links = createWebSocketLinks({
     localHost: host,
     connectionsMax: options.connectionsMax,
+    watchersMax: options.watchersMax,
     isPeer,
     features: options.features,
     dialler,
@@ -186,6 +191,7 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
         feed({ kind: "frame", conn, bytes });
       },
       closed: (conn, why) => feed({ kind: "conn_closed", conn, why }),
+      refused: (refusal) => reportRefusal("websocket", refusal),
     },
   });
   const driver = createDriver(machine, {
@@ -313,8 +319,8 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
         health: options.health,
         document: (target, accept) => dashboard.document(target, accept),
         pageFailed: (path, error) => log.trace("page_failed", { path, error: String(error) }),
-        upgrade: (request, socket, head, receivedAt, proof) =>
-          links.upgrade(request, socket, head, receivedAt, proof),
+        upgrade: (request, socket, head, slot, proof) => links.upgrade(request, socket, head, slot, proof),
+        refused: (refusal) => reportRefusal("tcp", refusal),
         access: { keyring, verifier, readElsewhere, ...options.access },
         certificate,
         ...(options.statusRelay === undefined ? {} : { relay: relayForClients(options.statusRelay) }),

@@ -11,7 +11,7 @@ import { EXIT_CONFIG, parseServerOptions, type ServerOptions } from "./config/co
 import { describeOsError, errnoOf } from "../process/io/os-error.ts";
 import { readVersion } from "../process/package-version.ts";
 import { createOffsetClock, readClockOffset } from "./lifecycle/clock-override.ts";
-import { connectionLimitFor, readOpenFilesLimit } from "./lifecycle/descriptor-limit.ts";
+import { connectionLimitFor, readOpenFilesLimit, watcherLimitFor } from "./lifecycle/descriptor-limit.ts";
 import { installEarlySignalHandlers } from "./lifecycle/signals.ts";
 import { hasNativeBindings, NEEDS_NATIVE_BINDINGS } from "../process/native-bindings.ts";
 
@@ -139,6 +139,7 @@ async function start(
       security: toKernelSecurity(keyring.now()),
       limits: {
         ...DEFAULT_LIMITS,
+        watchersMax: watcherLimitFor(DEFAULT_LIMITS.watchersMax, files),
         oldTreeGraceMs: options.keepReplaced,
         scrubEveryMs: options.scrubEvery,
         scrubAfterMs: Math.min(DEFAULT_LIMITS.scrubAfterMs, options.scrubEvery),

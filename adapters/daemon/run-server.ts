@@ -134,6 +134,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
   try {
     server = await serve({
       ...settings,
+      watchersMax: config.limits.watchersMax,
       port: config.port,
       names: () => [config.hostname, hostname(), ...settings.pageNames()],
       acceptUnlisted: config.acceptUnlisted,

@@ -179,6 +179,7 @@ export const DEFAULT_LIMITS = {
   quietAfterMs: 1_500, // two rounds of gossip repair a lost broadcast, even with 20% packet loss
   packetBytesMax: 1_400, // fits one Ethernet frame, including IPv6 and tunnel headers
   peersMax: 10_000, // the largest cluster size that the design targets
+  watchersMax: 4_096, // connections that watch paths; further clients poll
   configListMax: 1_000, // maximum directories recorded per peer that are not configured here
   recordPathsMax: 1_000, // maximum downloads, watches and deletions recorded per peer
   recordExpiryMs: 60_000, // a peer's gossiped state expires after this much silence

@@ -41,6 +41,8 @@ export type Event =
   | { readonly kind: "sent"; readonly conn: ConnId }
   /** A connection closed, or a connection attempt failed. This is the last event for its ID. */
   | { readonly kind: "conn_closed"; readonly conn: ConnId; readonly why: CloseReason }
+  /** An incoming connection was refused because of a limit. Reported at most once a second. */
+  | ({ readonly kind: "conn_refused"; readonly limit: "tcp" | "websocket" } & ConnectionRefusal)
   | { readonly kind: "disk_done"; readonly op: OpId; readonly result: DiskResult }
   /** Heartbeat of a long disk request that is still making progress. Delivered about once a second. */
   | { readonly kind: "disk_moves"; readonly op: OpId }
@@ -144,6 +146,12 @@ export type OperatorFiles =
   | "cluster key"
   | "page tokens"
   | "certificate";
+/** `host` was refused because its own address, or all addresses together, already had `max` connections. */
+export type ConnectionRefusal = {
+  readonly host: string;
+  readonly scope: "address" | "total";
+  readonly max: number;
+};
 export type ConnSide = "dialled" | "accepted";
 /**
  * An entry of the peer list. An address that is removed from the list stays for a grace period, during which `left` is

@@ -8,6 +8,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { TLSSocket } from "node:tls";
 import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import type { ConnectionRefusal } from "../../../kernel/boundary/event.ts";
 import type { Address, MachineId } from "../../../kernel/core/model/ids.ts";
 import { isRelayRequest, MACHINE_HEADER } from "../../../kernel/boundary/status/relay.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
@@ -74,6 +75,8 @@ export type HttpOptions = PageQueueOptions & {
   readonly port: number;
   readonly version: string;
   readonly connectionsMax?: number;
+  /** Called for each connection that is refused because of a limit. */
+  readonly refused?: (refusal: ConnectionRefusal) => void;
   /** Returns the time for the `Date` response header, in milliseconds since the Unix epoch. */
   readonly wall?: () => number;
   /** Returns true if an IP address is in the peer list. */
@@ -85,13 +88,13 @@ export type HttpOptions = PageQueueOptions & {
   /** Returns the dashboard HTML if the path and `Accept` header call for it instead of JSON, and null otherwise. */
   readonly document?: (path: string, accept: string | undefined) => Buffer | null;
   /**
-   * Takes over an upgrade. Must call `onActivity` when the client sends a message. `proof` is the client's authentication.
+   * Takes over an upgrade. Must mark `slot` as busy when the client sends a message. `proof` is the client's authentication.
    */
   readonly upgrade: (
     request: IncomingMessage,
     socket: Duplex,
     head: Buffer,
-    onActivity: () => void,
+    slot: ConnectionSlot | undefined,
     proof: AuthProof | null,
   ) => void;
   /**
@@ -159,8 +162,9 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
   });
   const limiter = createConnectionLimiter({
     connectionsMax: options.connectionsMax ?? CONNECTIONS_MAX,
-    perAddressMax: CONNECTIONS_PER_ADDRESS_MAX, // Includes WebSocket connections.
+    perAddressMax: CONNECTIONS_PER_ADDRESS_MAX, // Includes WebSockets, except those of watchers.
     isPeer: options.isPeer,
+    onRefused: options.refused,
   });
   acceptInBatches(server, limiter, (socket, slot) => {
     slots.set(socket, slot);
@@ -183,7 +187,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
     access.authoriseUpgrade(request, (denial, proof) => {
       if (closed !== null) socket.destroy();
       else if (denial !== null) replyAndClose(socket, formatDenial(denial));
-      else options.upgrade(request, socket, head, () => slots.get(socket)?.markBusy(), proof);
+      else options.upgrade(request, socket, head, slots.get(socket), proof);
     });
   });
   server.on("clientError", (_, socket: Duplex) => {

@@ -8,6 +8,7 @@
  * - Each listed peer has a few reserved connections on top of the limit, so that unlisted hosts cannot partition the
  *   cluster.
  */
+import type { ConnectionRefusal } from "../../../kernel/boundary/event.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { networkOf } from "../address.ts";
 
@@ -20,7 +21,7 @@ export type ConnectionSlot = {
   /** Marks the connection as idle. If its slot is needed, `evict` is called and must close the connection. */
   markIdle(evict: () => void): void;
   markBusy(): void;
-  /** Releases the slot when the connection has closed. Safe to call more than once. */
+  /** Releases the slot when the connection has closed, or has moved to another budget. Safe to call more than once. */
   release(): void;
 };
 
@@ -40,6 +41,7 @@ export type ConnectionLimiterOptions = {
   readonly perAddressMax: number;
   /** Returns true if an IP address is in the current peer list. */
   readonly isPeer: ((host: string) => boolean) | undefined;
+  readonly onRefused?: ((refusal: ConnectionRefusal) => void) | undefined;
 };
 
 type AddressConnections = {
@@ -103,13 +105,20 @@ export function createConnectionLimiter(options: ConnectionLimiterOptions): Conn
     return slot;
   }
 
+  function refuse(refusal: ConnectionRefusal): null {
+    options.onRefused?.(refusal);
+    return null;
+  }
+
   return {
     acquire(host) {
       const address = isPeer(host) ? host : networkOf(host);
       const group = groups.get(address) ?? { count: 0, idle: new Map() };
       const unreservedAfter = unreservedCount(address, group.count + 1);
-      if (unreservedAfter > perAddressMax && !evictOldestIdle(group)) return null;
-      if (unreservedAfter > 0 && isFull() && !evictOldestIdle(groupWithMostIdle(group))) return null;
+      if (unreservedAfter > perAddressMax && !evictOldestIdle(group))
+        return refuse({ host, scope: "address", max: perAddressMax });
+      if (unreservedAfter > 0 && isFull() && !evictOldestIdle(groupWithMostIdle(group)))
+        return refuse({ host, scope: "total", max: connectionsMax });
       return admit(address, group);
     },
   };

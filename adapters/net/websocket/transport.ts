@@ -4,13 +4,17 @@
  *
  * Liveness and backpressure are transport concerns, so they are handled here and not in the kernel. We send the pings
  * that a 0.6.12 peer expects, close silent connections, and stop reading from a socket whose responses are piling up.
+ *
+ * A watcher stays connected indefinitely and cannot be evicted, so it must not hold a slot that a command needs. With its
+ * first `Watch` request, a connection moves from the connection limiters to a separate, server-wide budget.
  */
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import { WebSocket, WebSocketServer } from "ws";
-import type { CloseReason, ConnSide } from "../../../kernel/boundary/event.ts";
+import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
+import type { CloseReason, ConnectionRefusal, ConnSide } from "../../../kernel/boundary/event.ts";
 import {
   featuresResponseHeader,
   FEATURES_HEADER,
@@ -21,7 +25,7 @@ import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import { keepAfterAbort } from "../abort.ts";
 import { formatAddress, networkOf, unmapIPv4, splitAddress } from "../address.ts";
-import { createConnectionLimiter } from "../tcp/connection-limiter.ts";
+import { type ConnectionSlot, createConnectionLimiter } from "../tcp/connection-limiter.ts";
 import { bytesSentOf } from "../tcp/socket-internals.ts";
 import { dialSocket, FRAGMENTS_MAX, featureOfferOf } from "./dial.ts";
 import {
@@ -29,6 +33,7 @@ import {
   FRAME_BYTES_MAX,
   LONG_RESPONSE_BYTES_MAX,
 } from "../../../kernel/core/wire/limits.ts";
+import { isWatchRequest } from "../../../kernel/core/wire/messages/watch-types.ts";
 import { coalesceTlsRecords } from "./coalesce-tls-records.ts";
 import { enableDirectReads } from "./direct-reads.ts";
 import { freeSentFrame } from "../../process/frame-transfer.ts";
@@ -85,6 +90,8 @@ export type LinkEvents = {
   readonly arriving?: (conn: ConnId) => void;
   readonly frame: (conn: ConnId, bytes: Uint8Array) => void;
   readonly closed: (conn: ConnId, why: CloseReason) => void;
+  /** Called for each upgrade that is refused because of a connection limit. */
+  readonly refused?: (refusal: ConnectionRefusal) => void;
 };
 
 export type WebSocketLinks = Omit<ConnectionPort, "dial"> & {
@@ -94,14 +101,14 @@ export type WebSocketLinks = Omit<ConnectionPort, "dial"> & {
   /**
    * Accepts an HTTP upgrade of the path `/`. Any request that is not one of our WebSockets gets an HTTP error.
    *
-   * @param onFirstMessage  called when the remote side sends its first message
+   * @param tcpSlot  the connection's slot in the limiter of the listening socket, if that has one
    * @param proof  the remote side's authentication, already verified
    */
   upgrade(
     request: IncomingMessage,
     socket: Duplex,
     head: Buffer,
-    onFirstMessage: () => void,
+    tcpSlot?: ConnectionSlot,
     proof?: AuthProof | null,
   ): void;
   /**
@@ -118,6 +125,8 @@ export type LinkOptions = {
   readonly localHost: string;
   /** Maximum number of incoming connections. */
   readonly connectionsMax?: number;
+  /** Maximum number of watching connections that are exempt from `connectionsMax`. */
+  readonly watchersMax?: number;
   /** Returns true if an IP address is in the peer list. */
   readonly isPeer?: (address: string) => boolean;
   /** The protocol extensions that this side supports beyond 0.6.12. */
@@ -183,7 +192,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     connectionsMax,
     perAddressMax: Math.max(Math.ceil(connectionsMax / ADDRESS_SHARES), PER_ADDRESS_MIN),
     isPeer: options.isPeer,
+    onRefused: events.refused,
   });
+  const watchersMax = options.watchersMax ?? DEFAULT_LIMITS.watchersMax;
+  const watchers = new Set<ConnId>();
   let accepted = 0;
   /** When we last accepted a connection from a client that offers no features, as 0.6.12 does. */
   let lastLegacyAcceptAt = Number.NEGATIVE_INFINITY;
@@ -359,6 +371,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       setPartialBytes(link, 0);
       if (links.get(conn) !== link) return; // This socket has been replaced by a retry over TLS.
       links.delete(conn);
+      watchers.delete(conn);
       messageQueue.finish(link, () => events.closed(conn, link.why));
     });
     return link;
@@ -449,7 +462,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       if (link.corked) link.wire?.uncork();
       terminate(link, "asked"); // Skip the closing handshake, because 0.6.12 never echoes a close frame.
     },
-    upgrade(request, socket, head, onFirstMessage, proof = null) {
+    upgrade(request, socket, head, tcpSlot, proof = null) {
       if (socket.destroyed) return;
       const rejection = upgradeRejectionOf(request);
       const slot = rejection === null ? limiter.acquire(unmapIPv4(request.socket.remoteAddress ?? "")) : null;
@@ -469,7 +482,14 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
         const markIdle = (): void => slot.markIdle(() => terminate(link, "broken"));
         markIdle();
         upgraded.on("ping", (data) => data.equals(IDLE_PING) && markIdle());
-        upgraded.on("message", () => slot.markBusy()).once("message", onFirstMessage);
+        upgraded.on("message", () => slot.markBusy()).once("message", () => tcpSlot?.markBusy());
+        upgraded.on("message", (data) => {
+          // If the budget is full, the connection keeps its slots. The kernel refuses the watch, and the client disconnects.
+          if (watchers.size >= watchersMax || !Buffer.isBuffer(data) || !isWatchRequest(data)) return;
+          watchers.add(conn);
+          slot.release();
+          tcpSlot?.release();
+        });
         const offer = featureOfferOf(request);
         if (offer === undefined) lastLegacyAcceptAt = link.lastSeenAt;
         events.open(conn, formatAddress(remoteAddress, remotePort), "accepted", offer, proof);

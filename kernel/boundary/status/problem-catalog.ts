@@ -100,6 +100,10 @@ export const PROBLEMS = {
     "A listed server responds, but its large packets or WebSocket connections have been blocked for five minutes.",
     "Allow ICMP or lower the MTU, and allow WebSocket connections through proxies.",
   ],
+  "refused connections": [
+    "In the last minute, the server has refused a connection or a watch because it had reached a limit. The message names the client's address and the limit.",
+    "Follow the message: run fewer clients at that address, raise the limit, or spread the clients over more servers.",
+  ],
   "space in PLACE": [
     "Free disk space is below the reserve. The server rejects deployments unless they free space.",
     "Free up disk space.",

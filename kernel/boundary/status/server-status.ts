@@ -142,7 +142,7 @@ const DIRECTORY_PROBLEM = /^(?:upload-keys of|num-levels of|policy of|directory|
 const PATH_PROBLEM =
   /^(?:download|approval of|damage of|deletion of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
 const HARMLESS_PROBLEM =
-  /^(?:keep list of|removal of|cleanup of|voter majority of|peer) |^(?:certificate|modes|page tokens)$/;
+  /^(?:keep list of|removal of|cleanup of|voter majority of|peer) |^(?:certificate|modes|page tokens|refused connections)$/;
 
 /**
  * Returns the problems that could explain why a server is missing an image, with those about the path itself first.

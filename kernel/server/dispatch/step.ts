@@ -27,6 +27,7 @@ import { freeUnretained, handleRetainResult } from "../releases/history/retained
 import { handleLinkedImageScan, handleStageScan } from "../releases/hooks/tamper-check.ts";
 import { createMembershipState } from "../state/cluster/membership.ts";
 import { reportMounts } from "../monitoring/problems/mount-points.ts";
+import { reportRefusedConnection } from "../monitoring/problems/refused-connections.ts";
 import { createProblemsState } from "../state/monitoring/problems.ts";
 import { advanceCanaries } from "../releases/canary/canary.ts";
 import { createCanaryState } from "../state/releases/canary.ts";
@@ -249,6 +250,8 @@ function handle(node: NodeState, event: Event): void {
       return markFrameSent(node.serving.credit, event.conn, node.now.mono);
     case "conn_closed":
       return handleConnectionClosed(node, event.conn);
+    case "conn_refused":
+      return reportRefusedConnection(node, event);
     case "frame":
       return handleFrame(node, event.conn, event.bytes);
     case "disk_moves":

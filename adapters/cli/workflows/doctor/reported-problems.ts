@@ -19,7 +19,7 @@ import {
 /** For each pattern of problem subjects: its check, and the checks whose failures can explain it. */
 const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])[] = [
   [/^(?:network$|peer )/, "problems", ["dns", "tcp", "udp", "tls", "config"]],
-  [/^connections of /, "tcp", []],
+  [/^(?:connections of |refused connections$)/, "tcp", []],
   [/^(?:key of |modes$)/, "tls", ["tls"]],
   [/^(?:cluster key|certificate|page tokens)$/, "tls", []],
   [/^clocks of peers$/, "clock", ["clock"]],
@@ -33,7 +33,7 @@ const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])
 ];
 /** Problems that do not stop the next deployment. */
 const HARMLESS =
-  /^(?:(?:certificate|page tokens|clock)$|(?:hooks of|cleanup of|removal of|deletion of|approval of|mount in) )/;
+  /^(?:(?:certificate|page tokens|clock|refused connections)$|(?:hooks of|cleanup of|removal of|deletion of|approval of|mount in) )/;
 
 export function findReportedProblems(
   { up }: ClusterFacts,
@@ -75,11 +75,11 @@ function isConsequence(
   );
 }
 
-/** Messages that end with their own remedy: after a disk code in parentheses, a refused deletion, a policy or the name of a key file. */
+/** Messages that end with their own remedy: after a disk code in parentheses, a refused deletion, a policy, a limit or the name of a key file. */
 const OWN_REMEDIES = [
   /^(?:disk of|download|start:|removal of|cleanup of|directory) [^\n]*\n(.*?\([a-z_]+(?:: [^)]*)?\))[;:] (.+)$/,
   /^deletion of [^\n]*\n(.* still serves the path): (.+)$/,
-  /^policy of [^\n]*\n(.*): (.+)$/,
+  /^(?:policy of [^\n]*|refused connections)\n(.*): (.+)$/,
   /^approval of [^\n]*\n(.*? would refuse it): (.+)$/,
   /^upload-keys of [^\n]*\n((?:missing key file|upload-keys in) .*?): (.+)$/,
 ];

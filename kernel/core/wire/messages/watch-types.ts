@@ -1,5 +1,5 @@
 /** The request and the response of the `watch` feature. */
-import { toHex } from "../../base/text.ts";
+import { toHex, utf8Encode } from "../../base/text.ts";
 import { encodeCbor } from "../cbor/codec.ts";
 import {
   convert,
@@ -31,6 +31,14 @@ export const WATCH_BATCH_MAX = 64;
 export const WATCH_PEERS_MAX = 16;
 
 export const WATCH_REQUEST = { add: listOf(path, WATCH_BATCH_MAX), remove: listOf(path, WATCH_BATCH_MAX) };
+
+/** The CBOR of `[1, "Watch", _, _]` up to the request ID. */
+const WATCH_REQUEST_PREFIX = [0x84, 0x01, 0x65, ...utf8Encode("Watch")];
+
+/** Returns true if a frame starts like a `Watch` request. The rest of the frame is not validated. */
+export function isWatchRequest(frame: Uint8Array): boolean {
+  return WATCH_REQUEST_PREFIX.every((byte, at) => frame[at] === byte);
+}
 
 const pathReport = union({
   served: {

@@ -33,7 +33,7 @@ const rows: PageFilter = (value, isVisible) =>
     isPathVisible(isVisible, Array.isArray(row) ? row[0] : isJsonObject(row) ? row["path"] : row),
   );
 /** Connectivity problems, which every user may see because they affect all directories and name none. */
-const CONNECTIVITY_PROBLEM = /^(?:network$|key of |connections of )/;
+const CONNECTIVITY_PROBLEM = /^(?:network$|refused connections$|key of |connections of )/;
 const problems: PageFilter = (value, isVisible) =>
   asArray(value).filter((row) => {
     const about = isJsonObject(row) ? String(row["about"]) : "";

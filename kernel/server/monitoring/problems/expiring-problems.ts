@@ -26,10 +26,11 @@ export function reportExpiringProblem(
   node: NodeState,
   subject: ProblemSubject,
   message: string,
+  lifetimeMs = problemLifetimeMs(node.config.limits),
 ): MonoMs | null {
   if (!node.problems.expiring.hasCapacityFor(subject, EXPIRING_PROBLEMS_MAX)) return null;
   const before = node.problems.expiring.get(subject);
-  const until = (node.now.mono + problemLifetimeMs(node.config.limits)) as MonoMs;
+  const until = (node.now.mono + lifetimeMs) as MonoMs;
   if (
     before !== undefined &&
     before.messageUntil > node.now.mono &&

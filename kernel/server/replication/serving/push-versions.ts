@@ -21,6 +21,7 @@ import { connSupports, proofOf } from "../../../rpc/connections.ts";
 import { mayRead } from "../../cluster/auth/read-authorisation.ts";
 import { addressesOfServers } from "../../cluster/membership/roster.ts";
 import { newerRejectedVersionAt } from "../../monitoring/outdated-paths.ts";
+import { reportRefusedWatch } from "../../monitoring/problems/refused-connections.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { WatchSession } from "../../state/releases/watchers.ts";
@@ -44,6 +45,10 @@ export function handleWatchRequest(
   const [{ watchers }, { conn }] = [node, requester];
   if (!connSupports(node.connections, conn, "watch"))
     return sendErrorResponse(node, requester, "unknown_message");
+  if (!watchers.sessions.has(conn) && watchers.sessions.size >= node.config.limits.watchersMax) {
+    reportRefusedWatch(node, conn, "watchers");
+    return sendErrorResponse(node, requester, "too_many_watches");
+  }
   const session = watchers.sessions.get(conn) ?? openSession(node, conn);
   respond(node, conn, session, new Map());
   const before = session.bytes;
@@ -57,6 +62,7 @@ export function handleWatchRequest(
   }
   watchers.bytes += session.bytes - before;
   if (session.bytes > SESSION_BYTES_MAX || watchers.bytes > WATCHED_BYTES_MAX) {
+    if (session.bytes <= SESSION_BYTES_MAX) reportRefusedWatch(node, conn, "paths");
     closeWatchSession(node, conn);
     return sendErrorResponse(node, requester, "too_many_watches");
   }

@@ -72,5 +72,6 @@ export const OVERRIDE_VALUES: Readonly<Record<keyof Limits, readonly number[]>> 
   differenceBytesMin: [1],
   indexCollectBytes: [1],
   peersMax: [32], // A lower value drops peers, which then cannot converge.
+  watchersMax: [1],
   futureSkewMs: [DEFAULT_LIMITS.futureSkewMs], // Clients rely on this value, so it is part of the protocol.
 };

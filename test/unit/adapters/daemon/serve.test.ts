@@ -95,6 +95,7 @@ async function start(
     cantal: false,
     acceptUnlisted: false,
     connectionsMax: 10,
+    watchersMax: 10,
     features: [],
     version: "1.2.3",
     machine: toyMachine(events, obeysStop),

@@ -310,6 +310,14 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
     },
     /large packets are lost over TCP .*: allow ICMP/,
   ],
+  "refused connections": [
+    () => {
+      const rig = startNode();
+      rig.feed({ kind: "conn_refused", limit: "websocket", host: "10.9.9.8", scope: "address", max: 125 });
+      return rig;
+    },
+    /from 10\.9\.9\.8 at the limit of 125 WebSocket connections per address: .*raise --max-connections/,
+  ],
   "frozen disk PLACE": [
     () => {
       const rig = startNode({ limits: { stillMs: 20_000 } });

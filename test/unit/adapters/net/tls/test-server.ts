@@ -79,8 +79,7 @@ export async function openSecureTestServer(
     pageFailed(path, error) {
       throw new Error(path, { cause: error });
     },
-    upgrade: (request, socket, head, onActivity, proof) =>
-      links.upgrade(request, socket, head, onActivity, proof),
+    upgrade: (request, socket, head, slot, proof) => links.upgrade(request, socket, head, slot, proof),
     access: { keyring, verifier: createVerifier() },
   });
   const pages = createPageClient({ localHost: "127.0.0.1", dialler });

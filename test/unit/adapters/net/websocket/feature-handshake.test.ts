@@ -28,7 +28,7 @@ async function openEndpoint(features: Features) {
     },
   });
   const server = createServer();
-  server.on("upgrade", (request, socket, head) => links.upgrade(request, socket, head, () => {}));
+  server.on("upgrade", (request, socket, head) => links.upgrade(request, socket, head));
   await new Promise<void>((done) => server.listen(0, HOST, done));
   cleanups.push(
     () => links.closeAll(),

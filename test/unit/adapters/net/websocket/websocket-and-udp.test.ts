@@ -40,7 +40,7 @@ async function openEndpoint(
     },
   });
   const server: Server = createServer((_, onFrame) => onFrame.end("page"));
-  server.on("upgrade", (request, socket, head) => links.upgrade(request, socket, head, () => {}));
+  server.on("upgrade", (request, socket, head) => links.upgrade(request, socket, head));
   await new Promise<void>((done) => server.listen(0, localHost, done));
   cleanups.push(
     () => links.closeAll(),
