@@ -88,7 +88,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: directories
-          image: &image registry.example.org/ciruela:1.0.0-alpha.3
+          image: &image registry.example.org/ciruela:1.0.0-alpha.4
           command:
             - /usr/lib/ciruela/node
             - -e

@@ -19,6 +19,7 @@ export const RELEASES = [
   "7ecd7d24fc5d04f7c8ad055b7e6ba5e21d655bd9",
   "e0cc90e8948f960756960e71c7a5aceeab70100c",
   "5b655ecd24f470e8d9b367334c53522d832fee1f",
+  "41827fe6aa2f53772d5eb48ef2638112f9e85e62",
 ];
 const CHECKOUT = fileURLToPath(new URL("../../../../", import.meta.url));
 const run = promisify(execFile);
