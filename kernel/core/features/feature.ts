@@ -24,6 +24,7 @@ export const FEATURES = [
   "reset", // a client clears the state of its uploads, and reuses the connection
   "small-changes", // a small change travels with its offer, and the voters' receipts decide it
   "watch", // a server pushes the versions of the paths that a client watches
+  "multiplex", // one connection carries all of a client's uploads, reads, watches and status pages
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];
