@@ -92,9 +92,11 @@ async function reportUsageError(
 
 async function executeCommand(parsed: CommandInvocation): Promise<number> {
   const { ClusterAccess } = await import("../client/connection/cluster-access.ts");
+  const { ClientPool } = await import("../client/connection/client-pool.ts");
   // Loading the program takes long on a busy machine, and must not cost a deployment its place in the order.
   const startedAt = Math.floor(Date.now() - performance.now());
-  const invocation = { ...parsed, access: new ClusterAccess(parsed.port, undefined, startedAt) };
+  const access = new ClusterAccess(parsed.port, undefined, startedAt, new ClientPool(parsed.features));
+  const invocation = { ...parsed, access };
   const command = await loadCommand(invocation.kind);
   const { exits = SYSEXIT_BY_ERROR, uploads = false } = command;
   const reporter = usesConciseFormat(invocation)

@@ -25,6 +25,7 @@ import { createClock } from "../runtime/clock.ts";
 import { createDigester } from "../crypto/primitives/digester.ts";
 import { createCompressor } from "../net/compression/brotli.ts";
 import { createDriver } from "../runtime/driver.ts";
+import { createStreamServer } from "../runtime/stream-server.ts";
 import { createHookRunner } from "./hook-runner.ts";
 import { type HttpServer, openHttpServer } from "../net/http/http-server.ts";
 import type { RootName } from "../../kernel/storage/io/syscall-types.ts";
@@ -89,6 +90,8 @@ export type ServeOptions = {
   readonly storage: StorageThreadOptions & { readonly threads: number };
   /** Returns the kernel's status page for a path, or null if there is none. */
   readonly page: (path: string) => unknown;
+  /** Returns the addresses of the peers that this server has seen. */
+  readonly peerAddresses: () => readonly Address[];
   readonly metrics: () => readonly Metric[];
   /** Returns the response of the health check endpoint at a path, or null if there is none. */
   readonly health: (path: string) => Health | null;
@@ -185,19 +188,37 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     headersFor: (proof) => clusterKeyHeaders(proof, keyring),
     events: {
       open: (conn, address, side, offer, proof) =>
-        feed({ kind: "conn_open", conn, address, side, offer, ...(proof === null ? {} : { proof }) }),
+        streams.receive({
+          kind: "conn_open",
+          conn,
+          address,
+          side,
+          offer,
+          ...(proof === null ? {} : { proof }),
+        }),
       frame(conn, bytes) {
         memory.onActivity();
-        feed({ kind: "frame", conn, bytes });
+        streams.receive({ kind: "frame", conn, bytes });
       },
-      closed: (conn, why) => feed({ kind: "conn_closed", conn, why }),
+      closed: (conn, why) => streams.receive({ kind: "conn_closed", conn, why }),
       refused: (refusal) => reportRefusal("websocket", refusal),
     },
   });
+  const streams = createStreamServer(options.features, {
+    sockets: links,
+    feed,
+    peers: options.peerAddresses,
+    reserveStreams: (conn, count) => links.reserveStreams(conn, count),
+    getPage(conn, ...request) {
+      const socket = links.socketOf(conn);
+      if (socket !== null) http?.getStreamPage(socket, ...request);
+    },
+  });
+  keyring.onChange(() => streams.announceKeys(keyring.now().keys.map(({ id }) => id)));
   const driver = createDriver(machine, {
     clock,
     datagrams,
-    links,
+    links: streams.links,
     storage,
     digester: await createDigester(),
     compressor: createCompressor(),

@@ -28,6 +28,7 @@ import {
   formatHealthSummary,
   keysAcceptedFromPeers,
   metricsOf,
+  peerAddressesOf,
   planRelay,
   authorisationQueryFor,
   statusPage,
@@ -149,6 +150,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
         () => rememberKeys(node.auth.keys),
         (path, signedAt) => keysAcceptedFromPeers(node, path, signedAt),
       ),
+      peerAddresses: () => peerAddressesOf(node),
       metrics: () => metricsOf(node),
       health: (path) => probeHealth(node, path),
       dashboard: {

@@ -8,8 +8,14 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 /** After `close`, the clock sets no alarm, so that a late event cannot keep the process running. */
 export type SystemClock = Clock & { close(): void };
 
-/** @param wall  returns milliseconds since the Unix epoch */
-export function createClock(wall: () => number = Date.now): SystemClock {
+/**
+ * @param wall  returns milliseconds since the Unix epoch
+ * @param alarm  whether a pending alarm keeps the process alive
+ */
+export function createClock(
+  wall: () => number = Date.now,
+  alarm: "referenced" | "unreferenced" = "referenced",
+): SystemClock {
   let timer: NodeJS.Timeout | null = null;
   let timerAt = -1;
   let isClosed = false;
@@ -28,6 +34,7 @@ export function createClock(wall: () => number = Date.now): SystemClock {
       timer = null;
       onAlarm?.();
     }, Math.ceil(delayMs));
+    if (alarm === "unreferenced") timer.unref();
   }
 
   return {

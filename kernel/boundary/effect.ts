@@ -30,6 +30,8 @@ export type Effect =
       readonly tls?: true;
       /** If set, a client's pool does not use an existing connection. A load balancer can then choose another server. */
       readonly isFresh?: true;
+      /** The client is going to use the server's peers if there are at most this many, so its pool dials them early. */
+      readonly peersMax?: number;
     }
   /** Sends a frame. If `told` is true, the adapter reports its transmission with one `sent` event. */
   | {
@@ -65,6 +67,8 @@ export type Effect =
       readonly extendedTimeout?: true;
       /** If set, a client's pool neither opens a WebSocket for this request nor keeps an idle one open. */
       readonly isOneOff?: true;
+      /** As for `dial`. */
+      readonly peersMax?: number;
     }
   /** Runs a hook command. Completes with `hook_done`. */
   | ({ readonly kind: "run_hook"; readonly op: OpId } & HookRun)

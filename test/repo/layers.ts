@@ -144,6 +144,7 @@ const KERNEL_INTERFACE = [
   "gossip/peer-list.ts",
   "reconciliation/image-name.ts",
   "reconciliation/version-role.ts",
+  "rpc/stream-acceptor.ts",
   "server/dispatch/step.ts",
   "server/monitoring/status/dashboard-data.ts",
   "server/monitoring/status/status.ts",
@@ -162,7 +163,9 @@ const SIMULATOR_IMPORTS = [
   "kernel/signatures/",
   "adapters/daemon/dashboard/browser/components/dom.ts",
   "adapters/runtime/driver.ts",
+  "adapters/runtime/pool-driver.ts",
   "adapters/runtime/ports.ts",
+  "adapters/runtime/stream-server.ts",
   "sim/",
 ];
 

@@ -1,6 +1,7 @@
 /** Resolves the `--from` and `--to` of a promotion. */
 import { errorResult, okResult, type Result, type ErrorResult } from "../../../kernel/core/base/result.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { ClientPool } from "../../client/connection/client-pool.ts";
 import { ClusterAccess } from "../../client/connection/cluster-access.ts";
 import type { PromotionSource } from "../../client/deployment/command.ts";
 import { validateHost } from "../../client/input/hosts.ts";
@@ -92,7 +93,7 @@ export async function openSource(
   const identity = applied?.identity ?? null;
   const source = {
     ...common,
-    access: new ClusterAccess(command.port),
+    access: new ClusterAccess(command.port, undefined, undefined, new ClientPool(command.features)),
     entryPoints: applied?.hosts ?? [name],
     project: applied ?? undefined,
     cluster: applied?.cluster ?? null,

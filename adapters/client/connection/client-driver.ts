@@ -21,12 +21,10 @@ import { createCompressor } from "../../net/compression/brotli.ts";
 import { createDriver, type Driver } from "../../runtime/driver.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { createKeySigner, type Signature } from "../../crypto/ssh-keys/key-signer.ts";
-import type { PageClientOptions } from "../../net/http/page-client.ts";
+import { POOLED_PORTS } from "../../runtime/pool-driver.ts";
 import type { Machine, Storage, BlockSink, Ports } from "../../runtime/ports.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
-import { ClientPool } from "./client-pool.ts";
-import { ClusterAccess } from "./cluster-access.ts";
-import { PooledSockets } from "./pooled-sockets.ts";
+import type { ClusterAccess, PageOptions } from "./cluster-access.ts";
 
 export type ClientDriverOptions = {
   readonly access: ClusterAccess;
@@ -43,9 +41,9 @@ export type ClientDriverOptions = {
    */
   readonly ready?: (feed: Driver["feed"]) => void;
   readonly taker?: BlockSink;
-  /** Bypasses the pool, which would take a server that holds a request for an unresponsive one. */
-  readonly isExclusive?: boolean;
-  readonly pages?: Pick<PageClientOptions, "onForbidden" | "pageMs" | "onTimeout">;
+  /** True if servers hold the machine's requests on purpose, which the pool must not take for unresponsiveness. */
+  readonly awaitsPushes?: boolean;
+  readonly pages?: PageOptions;
 };
 
 type SharedPorts = Pick<Ports, "digester" | "compressor" | "verifier">;
@@ -67,20 +65,22 @@ export async function runClientMachine(
     ready,
     taker,
     pages,
-    isExclusive,
+    awaitsPushes = false,
   }: ClientDriverOptions,
 ): Promise<void> {
   const clock = createClock();
   const shared = await (sharedPorts ??= createSharedPorts());
-  const { dialler, names, signal } = access;
-  const pool = isExclusive === true ? new ClientPool() : access.pool;
+  const { signal } = access;
   signal.throwIfAborted();
   let abort = (): void => {};
   let driver: Driver | null = null;
   const requestStop = (): void => driver?.feed({ kind: "stop" });
-  const sockets = pool.sockets.get(features.join()) ?? new PooledSockets(features, pool.memory);
-  pool.sockets.set(features.join(), sockets);
-  const lease = sockets.lease(machine, dialler, (event) => driver?.feed(event));
+  const lease = access.lease((event) => driver?.feed(event), {
+    features,
+    awaitsPushes,
+    bytesMax: LIST_PAGE_BYTES_MAX,
+    ...pages,
+  });
   try {
     await new Promise<void>((stopped, reject) => {
       access.onFailure = reject;
@@ -89,7 +89,7 @@ export async function runClientMachine(
       const step: Machine["step"] = (event, at) => {
         if (driver === null) return []; // Ports still complete their work after the run has ended.
         try {
-          return lease.step(event, at);
+          return lease.submit(machine.step(event, at));
         } catch (bug) {
           // In a socket's callback, this would be uncaught, and would end the program that uses the library.
           driver = null;
@@ -101,10 +101,9 @@ export async function runClientMachine(
         { ...machine, step },
         {
           clock,
-          links: lease.links,
+          ...POOLED_PORTS,
           storage: storage ?? { run: () => assert(false, "a machine that uses the disk is given storage") },
           ...shared,
-          names,
           signer: {
             sign: (payloads, done) => void signAll(keys, payloads, access).then(done, reject),
           },
@@ -113,7 +112,6 @@ export async function runClientMachine(
           ...(taker === undefined ? {} : { taker }),
           ready: () => ready?.((event) => driver?.feed(event)),
           stopped,
-          pages: access.createPageClient({ bytesMax: LIST_PAGE_BYTES_MAX, ...pages }),
           datagrams: { send: () => assert(false, "only servers send datagrams") },
         },
       );
@@ -139,7 +137,7 @@ export async function runSurveyMachine(
     const state = createSurvey({ ...config, deadlineMs }, now());
     await runClientMachine(
       { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
-      { access, features: [], pages },
+      { access, features: access.pool.features, pages },
     );
     return state;
   });

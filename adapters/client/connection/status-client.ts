@@ -1,10 +1,15 @@
-/** HTTP client for the servers' JSON status endpoints. */
-import type { Address } from "../../../kernel/core/model/ids.ts";
+/** Fetches status pages and resolves names through the connection pool, for callers that are not state machines. */
+import type { Effect } from "../../../kernel/boundary/effect.ts";
+import type { Event } from "../../../kernel/boundary/event.ts";
+import type { Address, OpId } from "../../../kernel/core/model/ids.ts";
 import { type JsonPage, parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { parseRelayResponse, printRelayRequest } from "../../../kernel/boundary/status/relay.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
-import type { PageClientOptions } from "../../net/http/page-client.ts";
-import { ClusterAccess } from "./cluster-access.ts";
+import type { PoolLease } from "../../runtime/pool-driver.ts";
+import type { ClusterAccess, PageOptions } from "./cluster-access.ts";
+
+/** The pool does not keep the process alive, so a timer does while a request is in flight. */
+const KEEP_ALIVE_MS = 60_000;
 
 export type StatusClient = {
   readonly resolve: (name: string) => Promise<readonly Address[]>;
@@ -14,15 +19,50 @@ export type StatusClient = {
   readonly getFrom: (server: SurveyedServer, page: string) => Promise<JsonPage | null>;
 };
 
-export function createStatusClient(
-  access: ClusterAccess,
-  options: Partial<PageClientOptions> = {},
-): StatusClient {
-  const pages = access.createPageClient(options);
-  const get: StatusClient["get"] = (address, target) =>
-    new Promise((done) => pages.get(address, target, (body) => done(parseJsonPage(body))));
+export function createStatusClient(access: ClusterAccess, options: PageOptions = {}): StatusClient {
+  const { signal } = access;
+  const waiting = new Map<OpId, (event: Event | null) => void>();
+  let lease: PoolLease | null = null;
+  let keepAlive: NodeJS.Timeout | undefined;
+  let nextOp = 1;
+
+  /** The lease ends with the last request, because callers do not close a status client. */
+  function complete(op: OpId, event: Event | null): void {
+    waiting.get(op)?.(event);
+    if (!waiting.delete(op) || waiting.size > 0) return;
+    signal.removeEventListener("abort", abort);
+    clearInterval(keepAlive);
+    lease?.end();
+    lease = null;
+  }
+
+  function abort(): void {
+    for (const op of waiting.keys()) complete(op, null);
+  }
+
+  function request(effectOf: (op: OpId) => Effect): Promise<Event | null> {
+    if (signal.aborted) return Promise.resolve(null);
+    if (lease === null) {
+      signal.addEventListener("abort", abort);
+      keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
+    }
+    const own = (lease ??= access.lease((event) => "op" in event && complete(event.op, event), options));
+    return new Promise((done) => {
+      const op = nextOp++ as OpId;
+      waiting.set(op, done);
+      own.submit([effectOf(op)]);
+    });
+  }
+
+  const get: StatusClient["get"] = async (address, path) => {
+    const event = await request((op) => ({ kind: "http_get", op, address, path }));
+    return event?.kind === "http_got" ? parseJsonPage(event.body) : null;
+  };
   return {
-    resolve: (name) => new Promise((done) => access.names.resolve(name, done)),
+    async resolve(name) {
+      const event = await request((op) => ({ kind: "resolve", op, name }));
+      return event?.kind === "resolved" ? event.addresses : [];
+    },
     get,
     async getFrom({ address, relayedBy, relayRoute }, page) {
       if (relayedBy === undefined || relayRoute === undefined) return get(address, page);

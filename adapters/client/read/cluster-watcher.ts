@@ -106,7 +106,7 @@ export class ClusterWatcher {
           features,
           stop: run.stop.signal,
           ready: (feed) => (run.feed = feed),
-          isExclusive: true,
+          awaitsPushes: true,
         },
       );
     } catch (error) {

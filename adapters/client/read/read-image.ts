@@ -22,12 +22,11 @@ import {
   annotateAccessDenials,
   isReadAccessDenied,
 } from "../connection/access-denials.ts";
-import type { PageClientOptions } from "../../net/http/page-client.ts";
 import type { ClientDriverOptions } from "../connection/client-driver.ts";
 import { describeCurrentSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
 import type { UploadSettings, ReadSettings } from "../settings.ts";
-import { ClusterAccess } from "../connection/cluster-access.ts";
+import type { ClusterAccess, PageOptions } from "../connection/cluster-access.ts";
 import { READ_ACCESS_DENIED } from "./read-errors.ts";
 
 /** Specifies which servers to read from. If `asksOthers` is false, only the given hosts are contacted. */
@@ -38,6 +37,8 @@ export type ReadSource = Pick<ReadSettings, "access" | "features" | "entryPoints
     readonly version?: ImageId;
     /** If set, the index is cached locally, so that the next command downloads only the difference. */
     readonly keepsIndex?: boolean;
+    /** The text of a similar index, against which the server sends a delta. */
+    readonly last?: Uint8Array | undefined;
   };
 
 /** Reads an image's index, one of its files, or the whole tree from a cluster, and verifies the result. */
@@ -83,6 +84,7 @@ export async function prepareReader(path: VPath, wanted: ReadTarget, source: Rea
     ...trust,
     ...from,
     ...last,
+    ...(source.last && { last: source.last }),
     memory: access.pool.memory,
   };
   const state = createReader(config, randomBytes(16).toString("hex"), now());
@@ -176,7 +178,7 @@ export async function surveyWithRetry(
 export async function surveyCluster(
   path: VPath | null,
   options: SurveyOptions,
-  pages: Pick<PageClientOptions, "pageMs" | "onTimeout"> = {},
+  pages: Pick<PageOptions, "pageMs" | "onTimeout"> = {},
 ): Promise<readonly SurveyedServerAccess[]> {
   const { runSurveyMachine } = await import("../connection/client-driver.ts");
   const { entryPoints, deadlineMs, access, prefersDirect = false, holdings = true, down = [] } = options;

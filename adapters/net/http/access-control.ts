@@ -5,6 +5,7 @@
  *   closed        only requests over TLS that carry a proof of key possession or a page token
  */
 import type { IncomingMessage } from "node:http";
+import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import { isRelayRequest, parseDelegatedRequest } from "../../../kernel/boundary/status/relay.ts";
 import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
@@ -113,13 +114,15 @@ export function createAccessControl(options: AccessOptions) {
    * Authorises a relay request. Only user keys are forwarded, since our page tokens and cluster keys may not be valid
    * at the target.
    */
-  function grantRelay(request: IncomingMessage, target: string, done: OnDecision): void {
-    if (!(request.socket instanceof TLSSocket)) return done(isClosed() ? NEEDS_TLS : { target, headers: {} });
-    proofOf(request, (proof) => {
-      if (isClosed() && (proof === null || !isKnown(proof))) return done(NEEDS_PROOF);
-      const headers = isClosed() ? clusterKeyHeaders(proof, keyring) : {};
-      done({ target, headers, userKeys: proof?.by === "user" ? proof.keys : [] });
-    });
+  function grantRelay(
+    proof: AuthProof | null,
+    isSecure: boolean,
+    target: string,
+  ): AccessDenial | AccessGrant {
+    if (!isSecure) return isClosed() ? NEEDS_TLS : { target, headers: {} };
+    if (isClosed() && (proof === null || !isKnown(proof))) return NEEDS_PROOF;
+    const headers = isClosed() ? clusterKeyHeaders(proof, keyring) : {};
+    return { target, headers, userKeys: proof?.by === "user" ? proof.keys : [] };
   }
 
   return {
@@ -135,8 +138,18 @@ export function createAccessControl(options: AccessOptions) {
         done(isAllowed ? null : NEEDS_PROOF, proof);
       });
     },
+    /** Authorises a page for a multiplexed connection, by the present permissions of the keys that have opened it. */
+    authoriseStreamPage(socket: Duplex, proof: AuthProof | null, target: string, done: OnDecision): void {
+      if (isRelayRequest(target)) return done(grantRelay(proof, socket instanceof TLSSocket, target));
+      if (!isClosed()) return done({ target, headers: {} });
+      if (proof === null || !isKnown(proof)) return done(NEEDS_PROOF);
+      grant(proof, target, done);
+    },
     authorisePage(request: IncomingMessage, target: string, done: OnDecision): void {
-      if (isRelayRequest(target)) return grantRelay(request, target, done);
+      if (isRelayRequest(target))
+        return proofOf(request, (proof) =>
+          done(grantRelay(proof, request.socket instanceof TLSSocket, target)),
+        );
       const delegated = parseDelegatedRequest(target);
       const granted: AccessGrant = { target, headers: {} };
       if (!isClosed()) return done({ ...granted, target: delegated?.page ?? target });

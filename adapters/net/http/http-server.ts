@@ -35,6 +35,7 @@ import { rawSocketOf } from "../tcp/raw-socket.ts";
 import { replyAndClose } from "./reply-and-close.ts";
 import { limitUnsent } from "../../process/libc.ts";
 import { createPageQueue, type PageQueue, type PageQueueOptions } from "./page-queue.ts";
+import { createStreamPageServer, type StreamPageServer } from "./stream-pages.ts";
 
 const HEADERS_TIMEOUT_MS = 5_000; // The same first-byte timeout as in 0.6.12.
 const REQUEST_TIMEOUT_MS = 10_000;
@@ -64,6 +65,8 @@ export type StatusRelay = (
 
 export type HttpServer = {
   readonly address: Address;
+  /** Serves a page to a multiplexed connection, under the same rules and limits as over HTTP. */
+  readonly getStreamPage: StreamPageServer;
   /** Stops accepting connections and WebSocket upgrades. */
   stopListening(): void;
   /** Stops listening and closes all open connections except WebSockets. */
@@ -212,6 +215,11 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
     }));
   return {
     address: formatAddress(own.address, own.port),
+    getStreamPage: createStreamPageServer({
+      ...options,
+      authorise: access.authoriseStreamPage,
+      queueOf: (socket) => queueOf(options, queues, socket),
+    }),
     stopListening: () => void stopListening(),
     close() {
       const ended = stopListening();
@@ -237,6 +245,11 @@ const UNKNOWN_HOST_MESSAGE =
 
 /** Separate queues, so that a peer's request for a status page never waits behind requests from unlisted hosts. */
 type PageQueues = { readonly peers: PageQueue; readonly unlisted: PageQueue };
+
+function queueOf({ isPeer }: HttpOptions, queues: PageQueues, socket: Duplex): PageQueue {
+  const host = unmapIPv4(rawSocketOf(socket)?.remoteAddress ?? "");
+  return queues[isPeer?.(host) === true ? "peers" : "unlisted"];
+}
 
 const pendingResponses = new WeakMap<Duplex, Set<ServerResponse>>();
 
@@ -312,8 +325,7 @@ function respond(
     response.setHeader("Cache-Control", "no-cache");
   }
   if (document !== null) return sendDashboard(response, document);
-  const isPeer = options.isPeer?.(unmapIPv4(request.socket.remoteAddress ?? "")) === true;
-  const queue = queues[isPeer ? "peers" : "unlisted"];
+  const queue = queueOf(options, queues, request.socket);
   queue.request(url, response, (page) => {
     if (page === "failed") return sendText(response, 500, "Internal Server Error");
     if (page === null) return redirectToTrailingSlash(queue, url, response);

@@ -46,22 +46,20 @@ export type PageClientOptions = {
   readonly bytesMax?: number;
   /** Timeout for a small page. Defaults to `PAGE_TIMEOUT_MS`. */
   readonly pageMs?: number;
-  /**
-   * Called before the result on a timeout. Unlike a server that refuses the connection, this one may still be running.
-   */
-  readonly onTimeout?: () => void;
   /** Opens TLS sessions. If absent, all requests are sent in plaintext. */
   readonly dialler?: Dialler | undefined;
   /** Fails all current and later requests, and closes their connections. */
   readonly signal?: AbortSignal;
-  /** Called before the result if a closed server knows the user's key but does not allow it to read this page. */
-  readonly onForbidden?: (address: Address, path: string) => void;
 };
 
 /** Connections that have carried a request. Node's `reusedSocket` is wrongly false if the request had to wait for the socket. */
 const used = new WeakSet<Duplex>();
 
-export function createPageClient(options: PageClientOptions): HttpPort {
+export type PageClient = HttpPort & {
+  getWithin(timeoutMs: number, address: Address, path: string, done: Parameters<HttpPort["get"]>[2]): void;
+};
+
+export function createPageClient(options: PageClientOptions): PageClient {
   const { dialler, signal, idleAgents, keepAlive = false, pageMs = PAGE_TIMEOUT_MS } = options;
   const bytesMax = options.bytesMax ?? BASES_PAGE_BYTES_MAX;
   let current: PageAgents | null = null;
@@ -109,7 +107,6 @@ export function createPageClient(options: PageClientOptions): HttpPort {
       if (dialler !== undefined && shouldRetryRequest(dialler, address, statusCode, agent !== null))
         return finish(null, undefined, secure);
       if (agent !== null) learnClusterKeys(dialler, address, response);
-      if (agent !== null && statusCode === 403) options.onForbidden?.(address, path);
       const machine = parseMachineId(String(response.headers[MACHINE_HEADER]));
       const complete = (body: Uint8Array | null, date?: UnixMs): void => {
         info = { status: statusCode ?? 0, ...(machine === null ? {} : { machine }) };
@@ -133,7 +130,6 @@ export function createPageClient(options: PageClientOptions): HttpPort {
     });
     // This timeout covers the whole exchange. A socket timeout would restart with every byte received.
     const onTimeout = (): void => {
-      if (!isFinished) options.onTimeout?.();
       info = { timedOut: true };
       finish(null);
     };
@@ -163,30 +159,40 @@ export function createPageClient(options: PageClientOptions): HttpPort {
     });
   }
 
+  function getWithin(
+    timeoutMs: number,
+    address: Address,
+    path: string,
+    done: Parameters<HttpPort["get"]>[2],
+    tls = false,
+  ): void {
+    const { host, port } = splitAddress(address);
+    if (
+      signal?.aborted === true ||
+      !PRINTABLE_ASCII.test(path) ||
+      !PRINTABLE_ASCII.test(host) ||
+      !isUsablePort(port)
+    ) {
+      setImmediate(done, null);
+      return;
+    }
+    const agents = (current ??=
+      idleAgents?.pop() ?? new PageAgents(dialler, idleAgents ? "pooled" : keepAlive));
+    agents.dialler = dialler;
+    requests += 1;
+    const agent = dialler?.wantsTls(address, tls) === true ? agents.secure : null;
+    get(address, path, agents, agent, timeoutMs, (...result) => {
+      done(...result);
+      if (--requests > 0 || idleAgents === undefined) return;
+      current = null;
+      if (signal?.aborted === true || idleAgents.length >= IDLE_AGENTS_MAX) agents.destroy();
+      else idleAgents.push(agents);
+    });
+  }
+
   return {
-    get(address, path, done, tls = false, extendedTimeout = false) {
-      const { host, port } = splitAddress(address);
-      if (
-        signal?.aborted === true ||
-        !PRINTABLE_ASCII.test(path) ||
-        !PRINTABLE_ASCII.test(host) ||
-        !isUsablePort(port)
-      ) {
-        setImmediate(done, null);
-        return;
-      }
-      const agents = (current ??=
-        idleAgents?.pop() ?? new PageAgents(dialler, idleAgents ? "pooled" : keepAlive));
-      agents.dialler = dialler;
-      requests += 1;
-      const agent = dialler?.wantsTls(address, tls) === true ? agents.secure : null;
-      get(address, path, agents, agent, extendedTimeout ? 2 * pageMs : pageMs, (...result) => {
-        done(...result);
-        if (--requests > 0 || idleAgents === undefined) return;
-        current = null;
-        if (signal?.aborted === true || idleAgents.length >= IDLE_AGENTS_MAX) agents.destroy();
-        else idleAgents.push(agents);
-      });
-    },
+    getWithin,
+    get: (address, path, done, tls = false, extendedTimeout = false) =>
+      getWithin(extendedTimeout ? 2 * pageMs : pageMs, address, path, done, tls),
   };
 }

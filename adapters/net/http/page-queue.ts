@@ -7,7 +7,6 @@
  * After each page we pause in proportion to its rendering time, and no page is rendered while too many bytes are still
  * unsent.
  */
-import type { ServerResponse } from "node:http";
 import { jsonLine } from "../../process/io/terminal-escaping.ts";
 
 /**
@@ -22,11 +21,18 @@ const READ_TIMEOUT_MS = 30_000;
 /** The slowest supported link, in bytes per millisecond (256 kbit/s). */
 const BYTES_PER_MS_MIN = 32;
 
+/** The receiver of a page, such as an HTTP response. It emits `close` once it has been sent or destroyed. */
+export type PageSink = {
+  readonly destroyed: boolean;
+  destroy(): unknown;
+  once(event: "close", listener: () => void): unknown;
+};
+
 export type PageQueue = {
   /**
    * Calls `respond` when the page is rendered, which may be at once. It is not called if the client disconnects first.
    */
-  request(path: string, response: ServerResponse, respond: PageCallback): void;
+  request(path: string, response: PageSink, respond: PageCallback): void;
 };
 type PageCallback = (page: RenderedPage | null | "failed") => void;
 export type RenderedPage = { readonly type: string; readonly bytes: Buffer };
@@ -40,7 +46,7 @@ export class TextPage {
     this.text = text;
   }
 }
-type QueuedPageRequest = { readonly response: ServerResponse; readonly respond: PageCallback };
+type QueuedPageRequest = { readonly response: PageSink; readonly respond: PageCallback };
 
 export type PageQueueOptions = {
   /**

@@ -12,6 +12,9 @@ import type { Tunnel } from "../proxy/tunnel.ts";
 
 export const FRAGMENTS_MAX = 16; // Our protocol never fragments messages, but RFC 6455 allows it.
 
+/** The request header that carries a first frame, in Base64. */
+const EARLY_FRAME_HEADER = "ciruela-frame";
+
 export type DialOptions = {
   readonly address: Address;
   readonly localAddress: string | undefined;
@@ -19,6 +22,8 @@ export type DialOptions = {
   readonly offer: string;
   /** Returns the features that the remote side offers, once it has responded. */
   readonly remoteOffer: () => string | undefined;
+  /** Returns the frame to send with the upgrade request, if there is one. */
+  readonly earlyFrame: () => Uint8Array | null;
   /** Opens the TLS session, or is null for a plaintext connection. */
   readonly session: (() => Promise<TlsSession>) | null;
   /** Opens a plaintext connection through a proxy. */
@@ -34,6 +39,7 @@ export function dialSocket({
   localAddress,
   offer,
   remoteOffer,
+  earlyFrame,
   session,
   tunnel,
 }: DialOptions): WebSocket | null {
@@ -53,26 +59,27 @@ export function dialSocket({
       ...(offer === "" ? {} : { [FEATURES_HEADER]: offer }),
     },
     ...(connection === undefined ? {} : overConnection(connection)),
+    finishRequest(request) {
+      const finish = (proof: string | null): void => {
+        if (request.destroyed) return;
+        const frame = earlyFrame();
+        if (frame !== null) request.setHeader(EARLY_FRAME_HEADER, Buffer.from(frame).toString("base64"));
+        if (proof !== null) request.setHeader(PROOF_HEADER, proof);
+        request.end();
+      };
+      // The request waits for the connection, so that it can carry the pages that are requested meanwhile. An error of
+      // the TLS session or the tunnel is reported through `createConnection`.
+      if (connection !== undefined) connection.then(({ proof }) => finish(proof)).catch(() => {});
+      else request.once("socket", (socket) => socket.once("connect", () => finish(null)));
+    },
   });
 }
 
-/** Delays the upgrade request until the TLS session or tunnel is ready, and adds the session's proof as a header. */
-function overConnection(
-  session: Promise<Pick<TlsSession, "proof"> & { readonly socket: Socket }>,
-): WebSocket.ClientOptions {
+function overConnection(session: Promise<{ readonly socket: Socket }>): WebSocket.ClientOptions {
   return {
     createConnection: ((_: unknown, created: (error: Error | null, socket?: Socket) => void) => {
       session.then(({ socket }) => created(null, socket), created);
     }) as never, // `ws` passes this to node:http, which allows an asynchronous callback.
-    finishRequest(request) {
-      session.then(
-        ({ proof }) => {
-          if (proof !== null) request.setHeader(PROOF_HEADER, proof);
-          request.end();
-        },
-        () => {}, // The error is reported through `created`.
-      );
-    },
   };
 }
 
@@ -89,4 +96,9 @@ function maskKey(key: Buffer, offer: string | undefined): void {
 export function featureOfferOf({ headers }: IncomingMessage): string | undefined {
   const offer = headers[FEATURES_HEADER];
   return Array.isArray(offer) ? offer.join() : offer;
+}
+
+export function earlyFrameOf({ headers }: IncomingMessage): Buffer | null {
+  const text = headers[EARLY_FRAME_HEADER];
+  return typeof text === "string" ? Buffer.from(text, "base64") : null;
 }

@@ -19,6 +19,7 @@ import {
   featuresResponseHeader,
   FEATURES_HEADER,
   formatFeaturesHeader,
+  parseFeaturesHeader,
 } from "../../../kernel/core/features/handshake-header.ts";
 import type { Features } from "../../../kernel/core/features/feature.ts";
 import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
@@ -27,7 +28,7 @@ import { keepAfterAbort } from "../abort.ts";
 import { formatAddress, networkOf, unmapIPv4, splitAddress } from "../address.ts";
 import { type ConnectionSlot, createConnectionLimiter } from "../tcp/connection-limiter.ts";
 import { bytesSentOf } from "../tcp/socket-internals.ts";
-import { dialSocket, FRAGMENTS_MAX, featureOfferOf } from "./dial.ts";
+import { dialSocket, earlyFrameOf, FRAGMENTS_MAX, featureOfferOf } from "./dial.ts";
 import {
   BLOCKS_RESPONSE_BYTES_MAX,
   FRAME_BYTES_MAX,
@@ -62,6 +63,11 @@ const SILENCE_TIMEOUT_MS = 5_000; // Both 0.6.12 and we drop a connection after 
 const HANDSHAKE_TIMEOUT_MS = 3_000; // Allows for two retransmissions of a lost SYN.
 const SEND_QUEUE_BYTES = 512 * 1024; // With more queued than this, we stop reading new requests.
 const SEND_QUEUE_FRAMES = 64; // A separate limit, because each frame has a memory overhead.
+/**
+ * A multiplexed connection may carry blocks in both directions, and would deadlock if both sides stopped reading. The client
+ * therefore continues beyond anything that a server requests at once.
+ */
+const MULTIPLEXED_QUEUE_SCALE = 256;
 const RESPONSE_HEADER_BYTES = 1_024; // Upper bound on the headers that precede the blocks in a response.
 const CONNECTIONS_MAX = 1_000; // The same connection limit as in 0.6.12.
 const ADDRESS_SHARES = 8; // It takes this many addresses to use up all connection slots.
@@ -89,7 +95,10 @@ export type LinkEvents = {
   /** Called periodically while a large message is still being received. */
   readonly arriving?: (conn: ConnId) => void;
   readonly frame: (conn: ConnId, bytes: Uint8Array) => void;
-  readonly closed: (conn: ConnId, why: CloseReason) => void;
+  /** @param declinedWith  set if a dial reached a server that did not upgrade: its HTTP status, or 0 if it sent none */
+  readonly closed: (conn: ConnId, why: CloseReason, declinedWith?: number) => void;
+  /** Called when a dial starts or stops waiting for the response to its upgrade request. */
+  readonly upgrading?: (conn: ConnId, isUpgrading: boolean) => void;
   /** Called for each upgrade that is refused because of a connection limit. */
   readonly refused?: (refusal: ConnectionRefusal) => void;
 };
@@ -98,6 +107,10 @@ export type WebSocketLinks = Omit<ConnectionPort, "dial"> & {
   dial(conn: ConnId, address: Address, tls?: boolean, dialler?: Dialler): void;
   /** Allows the server to close the connection if it needs the slot. The next message revokes that. */
   markIdle(conn: ConnId): void;
+  /** Gives each further stream of an accepted connection a slot. Returns false if the limits do not allow that many. */
+  reserveStreams(conn: ConnId, count: number): boolean;
+  /** Returns the stream under a connection, or null if it has closed. */
+  socketOf(conn: ConnId): Duplex | null;
   /**
    * Accepts an HTTP upgrade of the path `/`. Any request that is not one of our WebSockets gets an HTTP error.
    *
@@ -137,6 +150,8 @@ export type LinkOptions = {
   readonly headersFor?: (proof: AuthProof | null) => Readonly<Record<string, string>>;
   /** If true, an open connection outlives its dialler's signal, and does not keep the process alive. */
   readonly isPooled?: boolean;
+  /** Returns a frame to send with the upgrade request. Only a server with the `multiplex` feature receives it. */
+  readonly earlyFrameOf?: (conn: ConnId) => Uint8Array | null;
   readonly events: LinkEvents;
 };
 
@@ -163,7 +178,12 @@ type WebSocketConnection = PartialMessage & {
    * A large message is expected until this time. Infinite for outgoing connections, on which messages are responses.
    */
   expectLargeUntil: number;
+  /** The factor by which the limits of the send queue are raised. */
+  queueScale: number;
+  /** The slots of the streams after the first. */
+  readonly streamSlots: ConnectionSlot[];
   why: CloseReason;
+  declinedWith?: number | undefined;
 };
 
 export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
@@ -180,6 +200,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     handleProtocols: () => false,
   });
   const ownOffer = formatFeaturesHeader(options.features);
+  // Only a client's pool multiplexes the connections that it dials.
+  const diallingOffer = formatFeaturesHeader(
+    options.features.filter((each) => each !== "multiplex" || options.isPooled === true),
+  );
   const proofs = new WeakMap<IncomingMessage, AuthProof>();
   acceptor.on("headers", (headers, request) => {
     const response = featuresResponseHeader(featureOfferOf(request), ownOffer);
@@ -229,12 +253,12 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
 
   /** Returns true if the connection's send queue is within the given fraction of its limits. */
   function isSendQueueWithin(
-    { socket, unsent, exemptBytes }: WebSocketConnection,
+    { socket, unsent, exemptBytes, queueScale }: WebSocketConnection,
     fraction: number,
   ): boolean {
     return (
-      socket.bufferedAmount - exemptBytes <= SEND_QUEUE_BYTES * fraction &&
-      unsent <= SEND_QUEUE_FRAMES * fraction
+      socket.bufferedAmount - exemptBytes <= SEND_QUEUE_BYTES * queueScale * fraction &&
+      unsent <= SEND_QUEUE_FRAMES * queueScale * fraction
     );
   }
 
@@ -346,6 +370,8 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       partialBytes: 0,
       budget: unsolicitedBudget,
       expectLargeUntil,
+      queueScale: 1,
+      streamSlots: [],
       why,
     };
     links.set(conn, link);
@@ -372,7 +398,8 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       if (links.get(conn) !== link) return; // This socket has been replaced by a retry over TLS.
       links.delete(conn);
       watchers.delete(conn);
-      messageQueue.finish(link, () => events.closed(conn, link.why));
+      for (const slot of link.streamSlots.splice(0)) slot.release();
+      messageQueue.finish(link, () => events.closed(conn, link.why, link.declinedWith));
     });
     return link;
   }
@@ -393,10 +420,14 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     const socket = dialSocket({
       address,
       localAddress,
-      offer: ownOffer,
+      offer: diallingOffer,
       remoteOffer: () => offer,
+      earlyFrame: () => options.earlyFrameOf?.(conn) ?? null,
       session,
-      tunnel: tunnel === undefined ? undefined : (to) => tunnel(to).finally(startHandshakeTimer),
+      tunnel:
+        tunnel === undefined
+          ? undefined
+          : (to) => tunnel(to).then((opened) => (startHandshakeTimer(), opened)),
     });
     if (socket === null) {
       setImmediate(() => events.closed(conn, "refused"));
@@ -405,14 +436,20 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     const link = register({ conn, host: splitAddress(address).host }, socket, "refused", Infinity);
     // This timeout covers the whole handshake. The timeout of `ws` would restart with every byte received.
     function startHandshakeTimer(): void {
-      if (socket?.readyState === WebSocket.CONNECTING)
-        deadline = setTimeout(() => terminate(link, "silent"), HANDSHAKE_TIMEOUT_MS);
+      if (socket?.readyState !== WebSocket.CONNECTING) return;
+      deadline = setTimeout(() => terminate(link, "silent"), HANDSHAKE_TIMEOUT_MS);
+      events.upgrading?.(conn, true);
     }
     if (session === null && tunnel === undefined) startHandshakeTimer();
+    else events.upgrading?.(conn, false);
+    socket.on("error", ({ syscall }: NodeJS.ErrnoException) => {
+      if (link.why === "refused" && deadline !== undefined && syscall !== "connect") link.declinedWith ??= 0;
+    });
     socket.on("close", () => clearTimeout(deadline));
     socket.on("unexpected-response", (_, { statusCode }) => {
       if (dialler !== undefined && shouldRetryRequest(dialler, address, statusCode, tls))
         dial(conn, address, true, dialler);
+      link.declinedWith = statusCode;
       terminate(link, "refused");
     });
     let wire: Duplex | null = null;
@@ -424,6 +461,8 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     socket.on("open", () => {
       clearTimeout(deadline);
       if (wire !== null) listen(link, wire);
+      if (options.isPooled === true && parseFeaturesHeader(offer).includes("multiplex"))
+        link.queueScale = MULTIPLEXED_QUEUE_SCALE;
       link.why = "closed";
       link.lastSeenAt = performance.now();
       events.open(conn, address, "dialled", offer, proved);
@@ -435,6 +474,16 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       dial(conn, address, dialler?.wantsTls(address, tls) === true, dialler);
     },
     markIdle: (conn) => links.get(conn)?.socket.ping(IDLE_PING),
+    reserveStreams(conn, count) {
+      const link = links.get(conn);
+      if (link === undefined) return false;
+      const { streamSlots, raw } = link;
+      for (const slot of streamSlots.splice(Math.max(0, count - 1))) slot.release();
+      if (streamSlots.length >= count - 1) return true;
+      const slot = limiter.acquire(unmapIPv4(raw?.remoteAddress ?? ""));
+      return slot !== null && streamSlots.push(slot) > 0;
+    },
+    socketOf: (conn) => links.get(conn)?.wire ?? null,
     send(conn, bytes, sent, requestsIndex) {
       const link = links.get(conn);
       if (link === undefined || link.socket.readyState !== WebSocket.OPEN) return;
@@ -493,6 +542,8 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
         const offer = featureOfferOf(request);
         if (offer === undefined) lastLegacyAcceptAt = link.lastSeenAt;
         events.open(conn, formatAddress(remoteAddress, remotePort), "accepted", offer, proof);
+        const early = options.features.includes("multiplex") ? earlyFrameOf(request) : null;
+        if (early !== null) upgraded.emit("message", early, true);
       });
     },
     closeGraceMs: () => Math.max(0, lastLegacyAcceptAt + CLOSE_GRACE_MS - performance.now()),

@@ -11,6 +11,7 @@ import type { Effect } from "../../boundary/effect.ts";
 import { type Address, keyOf, type MachineId, type Now } from "../../core/model/ids.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import { firstBatch, printRelayRequest, type RelayTarget } from "../../boundary/status/relay.ts";
+import { NAMED_PEERS_MAX } from "../../core/wire/messages/control-frames.ts";
 import type { PeerSighting, SurveyRoute, SurveyTarget, SurveyState } from "./state.ts";
 
 const ATTEMPTS_MAX = 2;
@@ -180,7 +181,9 @@ function sendPageRequest(
     return;
   }
   const timeout = isRetry && !isReportedSilent(state, server) ? ({ extendedTimeout: true } as const) : {};
-  out.push({ kind: "http_get", op, address: server.address, path: pages[0] ?? "/", ...timeout });
+  const { address } = server;
+  const peers = state.initial.has(address) ? { peersMax: NAMED_PEERS_MAX } : {};
+  out.push({ kind: "http_get", op, address, path: pages[0] ?? "/", ...timeout, ...peers });
 }
 
 /** Ends the survey of one server as `done` or `silent` (unresponsive), and cancels its remaining requests. */

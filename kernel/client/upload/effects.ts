@@ -1,8 +1,10 @@
 /** Emits the uploader's reports, messages and disk requests. */
+import type { Effect } from "../../boundary/effect.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import type { UploaderReport, UploadSubject } from "../../boundary/upload-events.ts";
 import type { Address, ConnId, MonoMs } from "../../core/model/ids.ts";
 import type { Notification, Request, Response } from "../../core/wire/messages/message-types.ts";
+import { NAMED_PEERS_MAX } from "../../core/wire/messages/control-frames.ts";
 import { connectionTo, sendRpcMessage, sendRpcRequest } from "../../rpc/connections.ts";
 import type { DiskRequest } from "../../storage/disk-requests.ts";
 import type { Requester, UploadTransfer, UploaderOperation, UploaderState } from "./state.ts";
@@ -44,8 +46,13 @@ export function startDiskRequest(
 }
 
 /** Returns the connection to an address, dialling it if necessary. Returns null if it may not be dialled yet. */
-export function connectTo({ links, now, effects }: UploaderState, address: Address): ConnId | null {
-  return connectionTo(links, address, now.mono, effects);
+export function connectTo({ links, now, effects, config }: UploaderState, address: Address): ConnId | null {
+  const dials: Effect[] = [];
+  const conn = connectionTo(links, address, now.mono, dials);
+  // An upload offers itself to a few servers, and a confirmation comes from each.
+  const peersMax = config.confirm === null ? config.connections - 1 : NAMED_PEERS_MAX;
+  for (const dial of dials) effects.push(dial.kind === "dial" && peersMax > 0 ? { ...dial, peersMax } : dial);
+  return conn;
 }
 
 /** Returns false if the connection is closed or has too many outstanding requests. */

@@ -2,26 +2,16 @@
  * The simulator's interpreter for the kernel's update routines (`kernel/client/update/routine.ts`).
  *
  * A routine runs several state machines at once, but a simulated process has only one. This machine therefore contains
- * the others, and renumbers their operations so that they do not collide. Their connections come from the kernel's pool.
+ * the others, and renumbers their operations and connections so that they do not collide.
  */
 import type { Machine } from "../../../adapters/runtime/ports.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { parseJsonPage } from "../../../kernel/boundary/status/status-page-parser.ts";
-import {
-  type Lease,
-  createConnectionPool,
-  stepWithPool,
-  leaseOf,
-  handleIdleEvent,
-  sweepPool,
-  nextSweepAt,
-  type ConnectionPool,
-} from "../../../kernel/client/pool/connection-pool.ts";
-import { createServerMemory } from "../../../kernel/client/pool/server-memory.ts";
 import type { TaskKind, TaskOf, UpdateRoutine, UpdateTasks } from "../../../kernel/client/update/routine.ts";
 import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
-import type { MonoMs, Now, OpId } from "../../../kernel/core/model/ids.ts";
+import type { ConnId, MonoMs, Now, OpId } from "../../../kernel/core/model/ids.ts";
+import { CONNS_PER_MACHINE } from "../../world/hosts/multiplexing.ts";
 
 /** A state machine that performs one task. `result` is called after it has emitted `stopped`. */
 export type TaskMachine<Kind extends TaskKind> = Machine & {
@@ -48,8 +38,12 @@ export type TaskMachineFactories = {
 type RunningTask = {
   readonly machine: Machine & { readonly state: object };
   readonly finish: () => void;
-  readonly lease: Lease;
+  /** Added to the machine's connection IDs. Those of a branch are already unique. */
+  readonly offset: number;
 };
+
+/** Counts the machines of a process, including those of its branches. */
+export type MachineCounter = { count: number };
 
 const IDLE_MS = 3_600_000;
 
@@ -58,7 +52,7 @@ export function createRoutineMachine<Result>(
   routine: UpdateRoutine<Result>,
   machines: Partial<TaskMachineFactories>,
   onResult: (result: Result) => readonly Effect[],
-  pool = createConnectionPool([], createServerMemory()),
+  counter: MachineCounter = { count: 0 },
 ): Machine & { inspect(): object } {
   const factories: { readonly [Kind in TaskKind]?: MachineFactory<Kind> } = {
     ...machines,
@@ -75,6 +69,7 @@ export function createRoutineMachine<Result>(
   };
   const running = new Map<TaskOf<TaskKind>, RunningTask>();
   const operations = new Map<OpId, { readonly task: TaskOf<TaskKind>; readonly op: OpId }>();
+  const connections = new Map<ConnId, TaskOf<TaskKind>>();
   let nextOp = 1;
   let waitsUntil = 0;
   let hasEnded = false;
@@ -83,28 +78,29 @@ export function createRoutineMachine<Result>(
     const create: MachineFactory<Kind> | undefined = factories[task.kind];
     assert(create !== undefined, "the caller supplies a machine for every task of its routine");
     const machine = create(task.request, now);
-    running.set(task, { machine, finish: () => void (task.result = machine.result()), lease: new Map() });
+    const offset = task.kind === "branch" ? 0 : ++counter.count * CONNS_PER_MACHINE;
+    running.set(task, { machine, finish: () => void (task.result = machine.result()), offset });
     feed(task, { kind: "wake" }, now, out);
   }
 
   function feed(task: TaskOf<TaskKind>, event: Event, now: Now, out: Effect[]): void {
     const own = running.get(task);
     if (own === undefined) return;
-    for (const effect of stepWithPool(
-      pool,
-      own.lease,
-      (next, at) => own.machine.step(next, at),
-      event,
-      now,
-    )) {
+    for (const effect of own.machine.step(event, now)) {
       if (effect.kind === "stopped") {
         running.delete(task);
+        for (const [conn, owner] of connections)
+          if (owner === task && connections.delete(conn)) out.push({ kind: "close", conn });
         return own.finish();
       }
       if ("op" in effect) {
         const op = nextOp++ as OpId;
         operations.set(op, { task, op: effect.op });
         out.push({ ...effect, op });
+      } else if ("conn" in effect) {
+        const conn = (own.offset + effect.conn) as ConnId;
+        if (effect.kind === "dial") connections.set(conn, task);
+        out.push({ ...effect, conn });
       } else out.push(effect);
     }
   }
@@ -115,12 +111,11 @@ export function createRoutineMachine<Result>(
       if (event.kind !== "disk_moves") operations.delete(event.op);
       if (owner !== undefined) feed(owner.task, { ...event, op: owner.op }, now, out);
     } else if ("conn" in event) {
-      const lease = leaseOf(pool, event.conn);
-      const [owner] = [...running].find(([, each]) => each.lease === lease) ?? [];
-      if (owner === undefined) out.push(...handleIdleEvent(pool, event, now.mono));
-      else feed(owner, event, now, out);
+      const task = connections.get(event.conn);
+      if (task === undefined) return;
+      if (event.kind === "conn_closed") connections.delete(event.conn);
+      feed(task, { ...event, conn: (event.conn - (running.get(task)?.offset ?? 0)) as ConnId }, now, out);
     } else if (event.kind === "wake") {
-      out.push(...sweepPool(pool, now.mono).effects);
       for (const [task, { machine }] of running)
         if (machine.wakeAt() <= now.mono) feed(task, event, now, out);
     }
@@ -167,7 +162,7 @@ export function createRoutineMachine<Result>(
     },
     wakeAt() {
       const times = Array.from(running.values(), ({ machine }) => machine.wakeAt());
-      return (hasEnded ? Infinity : Math.min(waitsUntil, nextSweepAt(pool), ...times)) as MonoMs;
+      return (hasEnded ? Infinity : Math.min(waitsUntil, ...times)) as MonoMs;
     },
     inspect: () => ({ tasks: Array.from(running.values(), ({ machine }) => machine.state) }),
   };
@@ -177,9 +172,9 @@ export function createRoutineMachine<Result>(
 export function createBranchMachine(
   routine: UpdateRoutine<void>,
   machines: Partial<TaskMachineFactories>,
-  pool?: ConnectionPool,
+  counter?: MachineCounter,
 ): TaskMachine<"branch"> {
-  const machine = createRoutineMachine(routine, machines, () => [], pool);
+  const machine = createRoutineMachine(routine, machines, () => [], counter);
   return {
     ...machine,
     get state() {

@@ -1,7 +1,6 @@
 /** The process of a client that runs one of the kernel's update routines, with real readers, surveys and uploaders. */
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
-import { createConnectionPool } from "../../../kernel/client/pool/connection-pool.ts";
 import type { ServerMemory } from "../../../kernel/client/pool/server-memory.ts";
 import * as reader from "../../../kernel/client/read/reader.ts";
 import { createSubmitter } from "../../../kernel/client/records/submitter.ts";
@@ -24,6 +23,7 @@ import {
   type TaskMachineFactories,
   type TaskMachine,
   createBranchMachine,
+  type MachineCounter,
 } from "./routine-machine.ts";
 import { versionToSign } from "./signatures.ts";
 
@@ -57,20 +57,22 @@ export function updateProcess(
   overrides: Partial<uploader.UploaderConfig> = {},
 ): Process {
   const { client, crypto } = run;
+  const counter = { count: 0 };
   const machine = createRoutineMachine(
     routine,
-    taskMachinesOf(run, observer, overrides),
+    taskMachinesOf(run, observer, overrides, counter),
     (ending) => {
       observer.ended?.(ending);
       return [{ kind: "trace", mark: "upload_ended", fields: { ok: ending === "made", ending } }];
     },
-    createConnectionPool(client.features, run.memory),
+    counter,
   );
   return {
     machine,
     inspect: () => machine.inspect(),
     programOf: (request) => routineFor(request, { db: client.db }),
     events: [],
+    memory: run.memory,
     listens: "at_once",
     offer: formatFeaturesHeader(client.features),
     user: [crypto.publicKeyOf(client.secret)],
@@ -109,6 +111,7 @@ function taskMachinesOf(
   run: UpdateClient,
   observer: Partial<UpdateObserver>,
   overrides: Partial<uploader.UploaderConfig>,
+  counter: MachineCounter,
   path = run.settings.path,
   tasks = { count: 0 },
 ): TaskMachineFactories {
@@ -186,9 +189,9 @@ function taskMachinesOf(
 
   return {
     read,
-    index: ({ version: { image, sources }, deadlineMs }, now) =>
+    index: ({ version: { image, sources }, ...options }, now) =>
       read(
-        { wanted: { kind: "index" }, entryPoints: sources, deadlineMs, asksOthers: false, version: image },
+        { wanted: { kind: "index" }, entryPoints: sources, ...options, asksOthers: false, version: image },
         now,
       ),
     survey: surveyMachineOf(path, observer),
@@ -199,8 +202,8 @@ function taskMachinesOf(
     branch: ({ place, routine }) =>
       createBranchMachine(
         routine,
-        taskMachinesOf(run, observer, overrides, place.path, tasks),
-        createConnectionPool(features, memory),
+        taskMachinesOf(run, observer, overrides, counter, place.path, tasks),
+        counter,
       ),
   };
 }

@@ -13,7 +13,7 @@ import {
 } from "../../../kernel/boundary/config.ts";
 import { HISTORY_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import { rollbackTimestampOf } from "../../../kernel/reconciliation/version-role.ts";
-import type { Json } from "../../../kernel/server/monitoring/status/status.ts";
+import { type Json, peerAddressesOf } from "../../../kernel/server/monitoring/status/status.ts";
 import { SCAN_CACHE_FILE } from "../clients/cache-faults.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
@@ -163,6 +163,7 @@ function nodeProcess(
       { kind: "peers_resolved", peers: spec.peers },
     ],
     page: servePage,
+    peers: () => peerAddressesOf(state),
     http: createHttpHandler(state, spec.isOld === true, servePage),
     security: spec.security ?? OPEN_SECURITY,
     isReconciling: () => [...state.antiEntropy.inFlight.values()].some(({ undecided }) => undecided === null),

@@ -17,6 +17,7 @@ import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { HttpHandler } from "../network/http-relay.ts";
 import type { HostClock } from "./clock.ts";
 import type { HookCommandFactory } from "./hook-commands.ts";
+import type { ServerMemory } from "../../../kernel/client/pool/server-memory.ts";
 import type { CpuModel } from "./cpu-model.ts";
 import type { Crypto } from "../determinism/cached-crypto.ts";
 import type { CrashModel, DiskImage, SimDisk } from "../disk/disk.ts";
@@ -52,6 +53,10 @@ export type Process = {
    */
   readonly page?: (path: string, proof?: AuthProof) => Uint8Array | null;
   readonly http?: HttpHandler;
+  /** Returns the peers that a server names to a new client. */
+  readonly peers?: () => readonly Address[];
+  /** What a client's connection pool remembers about servers. */
+  readonly memory?: ServerMemory;
   /** Returns the process's state for display and hashing. Callers must not modify it. */
   readonly inspect?: () => object;
   /** Names of the state fields whose maps and sets are unordered ("bags"). The default is none. */

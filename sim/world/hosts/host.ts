@@ -23,6 +23,8 @@ import type { CrashKind, Host, HostSpec, HostObserver, Process, TrafficIntercept
 import type { Crypto } from "../determinism/cached-crypto.ts";
 import { createSimDisk } from "../disk/disk.ts";
 import type { RandomStreams } from "./random-streams.ts";
+import { createMultiplexer, type Multiplexer, type NetworkPorts } from "./multiplexing.ts";
+import { MILLISECOND } from "./timeline.ts";
 import { MachineFailure } from "./machine-failure.ts";
 import { type CpuModel, createCpuModel, MEGABYTE_MICROS, MESSAGE_MICROS } from "./cpu-model.ts";
 import type { ConnectionTable } from "../network/connections.ts";
@@ -52,6 +54,7 @@ export type HostEnvironment = {
 
 type RunningProcess = {
   readonly driver: Driver;
+  readonly multiplexer: Multiplexer;
   readonly storage: SimStorage;
   readonly process: Process;
   readonly commands: SimHookRunner | null;
@@ -103,6 +106,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
   // Counts of the events that the state machine has handled, and of the alarms that the driver has set.
   let steps = 0;
   let alarms = 0;
+  let isInDriver = false;
 
   const endpoint = network.attach(name, spec.address, spec.listens, {
     datagram(from, bytes, seal) {
@@ -124,6 +128,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       tamper?.frameIn(conn, bytes);
       deliver({ kind: "frame", conn, bytes });
     },
+    earlyFrame: (conn) => running?.multiplexer.earlyFrameOf?.(conn) ?? null,
     arriving: (conn) => deliver({ kind: "arriving", conn }),
     closed(conn, why) {
       dialling.delete(conn);
@@ -135,36 +140,41 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
   });
 
   /** Wraps a callback so that it waits while the process is paused, and is dropped if the process exits first. */
-  function inThisProcess(run: () => void): () => void {
+  function inThisProcess(run: () => void, feedsDriver = true): () => void {
     const owner = incarnation;
     return () => {
-      if (owner === incarnation) whenRunning(run);
+      if (owner === incarnation) whenRunning(run, feedsDriver);
     };
   }
 
   function deliver(event: Event): void {
     const bytes = event.kind === "frame" || event.kind === "datagram" ? event.bytes.length : null;
-    whenCpuFree(bytes, () => running?.driver.feed(event));
+    whenCpuFree(bytes, () => running?.multiplexer.receive(event), false);
   }
 
   /**
    * Calls `run` once the simulated CPU has processed a message of this size. With null, it only waits for earlier
    * messages.
    */
-  function whenCpuFree(bytes: number | null, run: () => void): void {
-    if (processor === null) return whenRunning(run);
-    if (bytes === null) processor.follow(inThisProcess(run));
-    else processor.take(bytes, inThisProcess(run));
+  function whenCpuFree(bytes: number | null, run: () => void, feedsDriver = true): void {
+    if (processor === null) return whenRunning(run, feedsDriver);
+    if (bytes === null) processor.follow(inThisProcess(run, feedsDriver));
+    else processor.take(bytes, inThisProcess(run, feedsDriver));
   }
 
-  /** Calls `run` now, or after the process resumes if it is paused. The call is dropped if the process exits first. */
-  function whenRunning(run: () => void): void {
+  /**
+   * Calls `run` now, or after the process resumes if it is paused. The call is dropped if the process exits first.
+   *
+   * @param feedsDriver  false if `run` feeds the multiplexer, which may have no event for the state machine
+   */
+  function whenRunning(run: () => void, feedsDriver = true): void {
     if (running === null) return;
-    if (!paused) return runSynchronously(run);
+    const call = feedsDriver ? (): void => runSynchronously(run) : run;
+    if (!paused) return call();
     const cause = timeline.cause();
     deferred.push(() => {
       timeline.setCause(cause);
-      run();
+      call();
     });
   }
 
@@ -176,7 +186,9 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     const owner = running;
     const before = steps;
     const alarmsBefore = alarms;
+    isInDriver = true;
     run();
+    isInDriver = false;
     if (effectsRequested !== effectsPerformed)
       throw deferredWorkError(`${effectsRequested - effectsPerformed} effects were`);
     if (owner === null || owner !== running) return;
@@ -198,8 +210,8 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
   }
 
   /** Schedules a callback, which is dropped if the current process exits first. */
-  function schedule(delay: number, run: () => void): void {
-    endpoint.turns.at(timeline.now() + delay, inThisProcess(run));
+  function schedule(delay: number, run: () => void, feedsDriver = true): void {
+    endpoint.turns.at(timeline.now() + delay, inThisProcess(run, feedsDriver));
   }
 
   function scheduleCodec(bytes: number, level: number, run: () => void): void {
@@ -218,7 +230,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
   }
 
   /** Wraps a state machine to count and trace its steps, and to add the failing event to any exception. */
-  function instrument(process: Process): Machine {
+  function instrument(process: Process, multiplexer: Multiplexer): Machine {
     const { machine } = process;
     const state = inspectableStateOf(process);
     const order = keyedPrng("disorder", String(environment.shuffle), name);
@@ -233,11 +245,12 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
         const due = stepsSinceStateHash >= interval;
         if (due) stepsSinceStateHash = 0;
         trace.record(name, event, effects, state, due);
-        effectsRequested += effects.length;
         observer.changed?.(host);
         if (effects.length > 1 && sendsSeveralPackets(effects)) observer.repeated?.(host);
         observer.stepped?.(host, event, effects);
-        return effects;
+        const remaining = multiplexer.submit(effects);
+        effectsRequested += remaining.length;
+        return remaining;
       },
       wakeAt: () => machine.wakeAt(),
     };
@@ -260,8 +273,72 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     });
   }
 
-  function createPorts(storage: SimStorage, { sign, user }: Process, commands: SimHookRunner | null): Ports {
+  /** @param feedsDriver  false for the ports of the multiplexer */
+  function createNetworkPorts(feedsDriver: boolean): NetworkPorts {
     const owner = incarnation;
+    const complete = (run: () => void): void => void (owner === incarnation && whenRunning(run, feedsDriver));
+    return {
+      links: {
+        dial(conn, address, tls) {
+          dialling.add(conn);
+          links.dial(endpoint, conn, address, tls);
+          observer.changed?.(host);
+        },
+        send(conn, frame, sent) {
+          // The real transport frees a frame that owns its buffer.
+          const bytes = takenBufferOf(frame) === null ? frame : transferBytes(frame);
+          const onSent = sent && ((): void => complete(sent));
+          if (tamper === null) links.send(endpoint, conn, bytes, onSent);
+          else tamper.frameOut(bytes, conn, onSent);
+        },
+        close: (conn) => links.close(endpoint, conn),
+      },
+      names: {
+        resolve: (text, done) => network.resolve(endpoint, text, (found) => complete(() => done(found))),
+      },
+      pages: {
+        get: (address, path, done, tls) =>
+          network.getPage(endpoint, address, path, (...result) => complete(() => done(...result)), tls),
+      },
+    };
+  }
+
+  function multiplex(process: Process): Multiplexer {
+    const owner = incarnation;
+    const checked = (run: () => void): void => (isInDriver ? run() : runSynchronously(run));
+    let alarm = { at: -1 };
+    return createMultiplexer(process, spec.listens, {
+      ...createNetworkPorts(false),
+      clock: {
+        now: () => clock.now(),
+        setAlarm(at, onAlarm) {
+          if (at === alarm.at) return;
+          const own = (alarm = { at });
+          const ring = (): void => {
+            if (alarm !== own) return;
+            alarm = { at: -1 };
+            onAlarm();
+          };
+          schedule(Math.max(1, at - clock.now().mono) * MILLISECOND, ring, false);
+        },
+      },
+      feed: (event) => checked(() => running?.driver.feed(event)),
+      defer: (run) => schedule(0, run, false),
+      servePage: (target, proof, done) =>
+        network.servePage(endpoint, target, proof, (...result) => {
+          if (owner === incarnation) whenRunning(() => done(...result), false);
+        }),
+    });
+  }
+
+  function createPorts(
+    storage: SimStorage,
+    { sign, user }: Process,
+    commands: SimHookRunner | null,
+    connections: Ports["links"],
+  ): Ports {
+    const owner = incarnation;
+    const { names, pages } = createNetworkPorts(true);
     return {
       clock: {
         now: () => clock.now(),
@@ -278,19 +355,9 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
         }),
       },
       links: {
-        dial: counting((conn, address, tls) => {
-          dialling.add(conn);
-          links.dial(endpoint, conn, address, tls);
-          observer.changed?.(host);
-        }),
-        send: counting((conn, frame, sent) => {
-          // The real transport frees a frame that owns its buffer.
-          const bytes = takenBufferOf(frame) === null ? frame : transferBytes(frame);
-          const onSent = sent === undefined ? undefined : () => owner === incarnation && whenRunning(sent);
-          if (tamper === null) links.send(endpoint, conn, bytes, onSent);
-          else tamper.frameOut(bytes, conn, onSent);
-        }),
-        close: counting((conn) => links.close(endpoint, conn)),
+        dial: counting((...args) => connections.dial(...args)),
+        send: counting((...args) => connections.send(...args)),
+        close: counting((conn) => connections.close(conn)),
       },
       storage: {
         run: counting((request, done, onProgress) =>
@@ -326,21 +393,8 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
           schedule(VERIFY_MICROS * checks.length, () => done(checks.map((each) => crypto.verify(each)))),
         ),
       },
-      names: {
-        resolve: counting((host, done) =>
-          network.resolve(endpoint, host, (addresses) => {
-            if (owner === incarnation) whenRunning(() => done(addresses));
-          }),
-        ),
-      },
-      pages: {
-        get: counting((address, path, done, tls) => {
-          const onResponse: typeof done = (body, date, info) => {
-            if (owner === incarnation) whenRunning(() => done(body, date, info));
-          };
-          network.getPage(endpoint, address, path, onResponse, tls);
-        }),
-      },
+      names: { resolve: counting((...args) => names.resolve(...args)) },
+      pages: { get: counting((...args) => pages.get(...args)) },
       taker: { take: counting(() => {}) },
       tracer: { trace: counting((mark, fields) => observer.traced?.(host, mark, fields)) },
       ready: counting(listen),
@@ -464,8 +518,10 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       });
       storage.setSlowness(slowness);
       const commands = createHookRunner();
-      const driver = createDriver(instrument(process), createPorts(storage, process, commands));
-      running = { driver, storage, process, commands };
+      const multiplexer = multiplex(process);
+      const ports = createPorts(storage, process, commands, multiplexer.links);
+      const driver = createDriver(instrument(process, multiplexer), ports);
+      running = { driver, multiplexer, storage, process, commands };
       effectsRequested = effectsPerformed;
       trace.note(`start ${name}`, name);
       observer.started?.(host);
@@ -496,7 +552,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       paused = false;
       running.storage.setPaused(false);
       if (ready) network.setState(endpoint, "up");
-      for (const run of deferred.splice(0)) schedule(0, run);
+      for (const run of deferred.splice(0)) schedule(0, run, false);
     },
     feed: deliver,
     setProcessor(next) {

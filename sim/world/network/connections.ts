@@ -34,6 +34,8 @@ const IDLE_TIMEOUT_MICROS = 5 * SECOND;
 const PING_INTERVAL_MICROS = 1 * SECOND; // Interval between pings and between idle checks.
 const PROGRESS_INTERVAL_MICROS = 100 * MILLISECOND; // Interval at which a client is notified of progress on a partly received frame.
 const RETRANSMIT_MICROS = 200 * MILLISECOND;
+/** Only a client multiplexes the connections that it dials. */
+const MULTIPLEX_OFFER = /(, )?multiplex/;
 export const FRAME_HEADER_BYTES = 68;
 
 type ConnectionEnd = {
@@ -127,7 +129,8 @@ export function createConnectionTable(
     const out = network.delay(network.ruleOf(endpoint, target), stream);
     const back = network.delay(network.ruleOf(target, endpoint), stream);
     const isReachable = network.reaches(endpoint, target);
-    const offer = endpoint.offer === "" ? undefined : endpoint.offer;
+    const ownOffer = endpoint.listens ? endpoint.offer.replace(MULTIPLEX_OFFER, "") : endpoint.offer;
+    const offer = ownOffer === "" ? undefined : ownOffer;
     timeline.after(HANDSHAKE_TIMEOUT_MICROS, () => fail(link, dialler, "silent"));
     timeline.after(out, () => {
       if (dialler.state !== "dialling" || !isReachable || !network.reaches(endpoint, target)) return;
@@ -161,6 +164,8 @@ export function createConnectionTable(
     const host = endpoint.address.slice(0, endpoint.address.lastIndexOf(":"));
     const port = 32_768 + (endpoint.ports % 28_000);
     target.handler.opened(acceptor.conn, `${host}:${port}` as Address, "accepted", offer, ofDialler);
+    const early = MULTIPLEX_OFFER.test(target.offer) ? endpoint.handler.earlyFrame?.(dialler.conn) : null;
+    if (early) target.handler.frame(acceptor.conn, early);
     const negotiated = featuresResponseHeader(offer, target.offer) ?? undefined;
     timeline.after(back, () => {
       if (dialler.state !== "dialling" || !network.reaches(target, endpoint)) return;

@@ -34,7 +34,7 @@ import {
 import { MILLISECOND, SECOND, type Timeline } from "../hosts/timeline.ts";
 import { createInputBatcher, type InputBatcher } from "../hosts/input-batching.ts";
 
-type PageCallback = Parameters<HttpPort["get"]>[2];
+export type PageCallback = Parameters<HttpPort["get"]>[2];
 type PageListener = (server: NetworkEndpoint, path: string, body: Uint8Array) => void;
 
 export type EndpointState = "off" | "closed" | "up" | "paused";
@@ -55,6 +55,8 @@ export type NetworkHandler = {
   frame(conn: ConnId, bytes: Uint8Array): void;
   closed(conn: ConnId, why: CloseReason): void;
   /** Notifies a client that part of a long frame has arrived. */
+  /** Returns the frame that a client sends with its upgrade request. */
+  earlyFrame?(conn: ConnId): Uint8Array | null;
   arriving?(conn: ConnId): void;
   /** Serves a status page. `proof` is the requester's authenticated identity, which a closed cluster requires. */
   page(path: string, proof?: AuthProof): Uint8Array | null;
@@ -224,6 +226,8 @@ export type Network = {
   tap(listener: (datagram: CapturedDatagram) => boolean): void;
   resolve(endpoint: NetworkEndpoint, name: string, done: (addresses: readonly Address[]) => void): void;
   getPage(endpoint: NetworkEndpoint, address: Address, path: string, done: PageCallback, tls?: boolean): void;
+  /** Handles a request that has reached a server, over HTTP or a multiplexed connection. */
+  servePage(server: NetworkEndpoint, path: string, proof: AuthProof | undefined, done: PageCallback): void;
   /** Registers a listener that is called whenever a server responds to a request with a status page. */
   onPage(served: PageListener): void;
   /**
@@ -385,8 +389,7 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
     const out = delay(ruleOf(endpoint, target), stream);
     const back = delay(ruleOf(target, endpoint), stream);
     const respond = (body: Uint8Array | null, info: ResponseInfo): void => {
-      // The HTTP Date header has a resolution of one second.
-      const date = (Math.floor(target.handler.wall() / 1000) * 1000) as UnixMs;
+      const date = dateAt(target);
       if (body !== null && body.length > SAFE_PACKET_BYTES && !reaches(target, endpoint, "large"))
         return timeOut();
       timeline.after(back, () =>
@@ -399,26 +402,39 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
       const proofs = simulateHandshake(endpoint.secrets, target.secrets, tls, !endpoint.listens);
       if (proofs === null || target.state !== "up" || !target.listens) return respond(null, {});
       if (isAnonymous && target.secrets.security.mode === "closed") return respond(null, { status: 426 });
-      const action = target.handler.http?.(path, proofs.ofDialler);
-      if (action === undefined) return respond(target.handler.page(path, proofs.ofDialler), {});
-      if (action.kind === "respond") {
-        const { kind: _, body, ...info } = action;
-        if (body !== null) for (const served of pageListeners) served(target, path, body);
-        return respond(body, info);
-      }
-      const { plan } = action;
       const { incarnation } = target;
-      relayPages(
-        timeline,
-        plan,
-        plan.address === "self" ? target.address : plan.address,
-        (to, page, onResponse) => getPage(target, to, page, onResponse, plan.isDelegated, !plan.isDelegated),
-        (body) =>
-          target.incarnation === incarnation && target.state === "up"
-            ? respond(body, { status: 200 })
-            : timeOut(),
+      servePage(target, path, proofs.ofDialler, (body, _, info = {}) =>
+        target.incarnation === incarnation && target.state === "up" ? respond(body, info) : timeOut(),
       );
     });
+  }
+
+  function servePage(
+    server: NetworkEndpoint,
+    path: string,
+    proof: AuthProof | undefined,
+    done: PageCallback,
+  ): void {
+    const action = server.handler.http?.(path, proof);
+    if (action === undefined) return done(server.handler.page(path, proof), dateAt(server), {});
+    if (action.kind === "respond") {
+      const { kind: _, body, ...info } = action;
+      if (body !== null) for (const served of pageListeners) served(server, path, body);
+      return done(body, dateAt(server), info);
+    }
+    const { plan } = action;
+    relayPages(
+      timeline,
+      plan,
+      plan.address === "self" ? server.address : plan.address,
+      (to, page, onResponse) => getPage(server, to, page, onResponse, plan.isDelegated, !plan.isDelegated),
+      (body) => done(body, dateAt(server), { status: 200 }),
+    );
+  }
+
+  /** The HTTP Date header has a resolution of one second. */
+  function dateAt({ handler }: NetworkEndpoint): UnixMs {
+    return (Math.floor(handler.wall() / 1000) * 1000) as UnixMs;
   }
 
   return {
@@ -540,6 +556,7 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
       });
     },
     getPage,
+    servePage,
     onPage(served) {
       pageListeners.push(served);
     },

@@ -94,7 +94,7 @@ export function pollForConfirmations(state: UploaderState, transfer: UploadTrans
 function requestPage(state: UploaderState, transfer: UploadTransfer, address: Address): void {
   const op = registerOperation(state, { kind: "confirmation_page", transfer, address });
   const path = confirmationPagePath(transfer.job.path);
-  state.effects.push({ kind: "http_get", op, address, path, extendedTimeout: true });
+  state.effects.push({ kind: "http_get", op, address, path, extendedTimeout: true, isOneOff: true });
 }
 
 /** Returns false if the request cannot be sent yet, usually because the connection is not open. */

@@ -15,6 +15,7 @@ import type { UploadProgress } from "../../../boundary/upload-events.ts";
 import { parseRelayResponse, printRelayRequest } from "../../../boundary/status/relay.ts";
 import { MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { parseReportedDownload } from "../../survey/download-status.ts";
+import { isLargeCluster } from "../cluster/large-cluster.ts";
 import { serversMissingImage } from "../cluster/report-server-lists.ts";
 import { type UploadTransfer, type UploaderState, type OperationOf, transfersTo } from "../state.ts";
 import { choosePolledServers } from "./poll-schedule.ts";
@@ -52,7 +53,13 @@ export function pollServerProgress(state: UploaderState): void {
         route === undefined
           ? DOWNLOADING_PAGE
           : printRelayRequest({ ...route.target, pages: [DOWNLOADING_PAGE], isRetry: false });
-      state.effects.push({ kind: "http_get", op, address: route?.relay ?? address, path });
+      state.effects.push({
+        kind: "http_get",
+        op,
+        address: route?.relay ?? address,
+        path,
+        ...(transfers.some(isLargeCluster) && { isOneOff: true }),
+      });
     }
   }
 }

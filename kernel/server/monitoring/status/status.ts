@@ -17,7 +17,7 @@ import { type Download, progressMask } from "../../../block-scheduling/download-
 import { recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import { countServers, lastSeenAtAddress, peersOf } from "../../../gossip/peer-table.ts";
 import { historyPage, signaturesOf } from "./history-endpoint.ts";
-import { type VPath, compareVPath, keyOf, parseVPath } from "../../../core/model/ids.ts";
+import { type Address, type VPath, compareVPath, keyOf, parseVPath } from "../../../core/model/ids.ts";
 import { deletedImages } from "../../cluster/membership/legacy-downloads.ts";
 import { formatWallTime } from "../../cluster/membership/failure-detector.ts";
 import { silentPeerEntries } from "../../cluster/membership/roster.ts";
@@ -327,6 +327,11 @@ function watchedPage(node: NodeState): Json {
       .toSorted(compareVPath)
       .map((path) => [path, getEntry(node.catalog, path).committed?.image ?? "absent"]),
   );
+}
+
+/** Returns the addresses on the `/peers/` page. */
+export function peerAddressesOf(node: NodeState): readonly Address[] {
+  return peersOf(node.gossip.view).map(({ address }) => address);
 }
 
 function peersPage(node: NodeState): Json {
