@@ -92,6 +92,7 @@ export default defineCommand({
     const { fetchClusterDetails, fetchLiveVersionFacts, fetchVoterHealth } = await import(
       "../workflows/cluster/fetch-status-details.ts"
     );
+    const voterHealth = fetchVoterHealth(servers, command.path, command.access);
     const missedRemovals = await findMissedRemovals(servers, createStatusClient(command.access).getFrom);
     if (reporter.terminal === undefined) {
       const newest = latestSignatureTimes(servers);
@@ -113,7 +114,7 @@ export default defineCommand({
       const facts = { ...details, servers, missedRemovals, path: command.path, nowMs: Date.now() };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }
-    printVoters(await fetchVoterHealth(servers, command.path, command.access), reporter);
+    printVoters(await voterHealth, reporter);
     if (destination !== null) {
       const shown = new Set(servers.flatMap(({ holdings }) => holdings.map(({ path }) => path)));
       const { pathCount } = await fetchInventory(servers, [], command);

@@ -181,8 +181,8 @@ export class DeploymentSession {
           access,
           deadlineMs: Math.min(access.withTunnelTime(from.deadlineMs), settings.deadlineMs),
         }),
-      index: ({ version, deadlineMs }) =>
-        readVersionIndex({ ...settings, deadlineMs: access.withTunnelTime(deadlineMs) }, version),
+      index: ({ version, deadlineMs, last }) =>
+        readVersionIndex({ ...settings, last, deadlineMs: access.withTunnelTime(deadlineMs) }, version),
       upload(request, stop) {
         const { role } = request.job;
         if (role === "finalise")

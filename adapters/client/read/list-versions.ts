@@ -7,6 +7,7 @@ import {
 } from "../../../kernel/client/deployment/history.ts";
 import { findPredecessor } from "../../../kernel/client/survey/release-history.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { type Result, okResult } from "../../../kernel/core/base/result.ts";
 import { ownTreeOf } from "../../../kernel/core/index/retain-manifest.ts";
@@ -36,6 +37,9 @@ export type VersionList = Pick<VersionHistory, "responding" | "silent" | "arrivi
   readonly entries: readonly VersionEntry[];
 };
 
+/** The number of versions whose indexes are downloaded at once. */
+const READ_AHEAD_VERSIONS = 6;
+
 /** @param onEntry receives each entry as soon as it is complete, because each needs the download of an index */
 export async function listVersions(
   command: ReadSettings & { readonly path: VPath },
@@ -47,24 +51,31 @@ export async function listVersions(
   const found = await fetchVersionHistory(command, trust, reporter);
   if (!found.ok) return found;
   const versions = filterTrustedVersions(found.value.versions, trust);
-  const indexes = new Map<ImageId, Promise<PackedIndex | null>>();
+  const indexes = new Map<ImageId, Promise<Extract<ReadResult, { ok: true }> | null>>();
   /**
-   * Downloads a version's index once and caches it. Resolves to null if no server sends it, for example because it was
-   * just deleted.
+   * Downloads a version's index once, as a delta against the first one. Resolves to null if no server sends it, for example
+   * because it was just deleted.
    */
-  const loadIndex = (version: HistoryVersion): Promise<PackedIndex | null> => {
-    const index =
-      indexes.get(version.image) ??
-      readVersionIndex(command, version).then((read) => (read.ok ? read.index : null));
-    indexes.set(version.image, index);
-    return index;
+  const loadIndex = async (version: HistoryVersion): Promise<PackedIndex | null> => {
+    const [first] = indexes.values();
+    const download = async () => {
+      const read = await readVersionIndex({ ...command, last: (await first)?.text }, version);
+      return read.ok ? read : null;
+    };
+    const loading = indexes.get(version.image) ?? download();
+    indexes.set(version.image, loading);
+    return (await loading)?.index ?? null;
+  };
+  const loadPair = (release: HistoryVersion): Promise<readonly (PackedIndex | null)[]> => {
+    const before = findPredecessor({ versions }, release);
+    return Promise.all(before === null ? [] : [release, before].map((each) => loadIndex(asDeployed(each))));
   };
   const entries: VersionEntry[] = [];
-  for (const release of versions) {
+  for (const [at, release] of versions.entries()) {
     const version = asDeployed(release);
-    const before = findPredecessor({ versions }, release);
-    const [newer, older] =
-      before === null ? [null, null] : [await loadIndex(version), await loadIndex(asDeployed(before))];
+    const pairs = versions.slice(at, at + READ_AHEAD_VERSIONS).map(loadPair);
+    for (const pair of pairs) pair.catch(() => {}); // A failure is thrown when its version's turn comes.
+    const [newer = null, older = null] = (await pairs[0]) ?? [];
     const changes =
       newer === null || older === null ? null : changeTotalsOf(changesBetween(ownTreeOf(older), newer));
     const entry = {

@@ -146,7 +146,7 @@ export async function readChanges(
     errorResult(read.code, formatReadError(`${source.path} ${image}`, read, source.access.diagnostics));
   const before = await readVersionIndex(source, older);
   if (!before.ok) return fail(older, before);
-  const after = older === newer ? before : await readVersionIndex(source, newer);
+  const after = older === newer ? before : await readVersionIndex({ ...source, last: before.text }, newer);
   return after.ok ? okResult(changesBetween(before.index, after.index)) : fail(newer, after);
 }
 

@@ -24,7 +24,7 @@ import { formatServerNames } from "../report/notices/server-descriptions.ts";
 import { printable, quoted } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { isReadAccessDenied, withDenials } from "../connection/access-denials.ts";
-import { surveyCluster, surveyWithRetry, readImage } from "./read-image.ts";
+import { type ReadSource, surveyCluster, surveyWithRetry, readImage } from "./read-image.ts";
 import { identifySigner, describeSigner } from "../trust/identify-signer.ts";
 import { NO_TRUST, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
 import type { ReadSettings } from "../settings.ts";
@@ -172,11 +172,25 @@ export function formatSignedBy(version: SignatureInfo): string {
 }
 
 export async function readVersionIndex(
-  { path, access, features, deadlineMs }: HistorySource & Pick<ReadSettings, "features" | "deadlineMs">,
+  {
+    path,
+    access,
+    features,
+    deadlineMs,
+    last,
+  }: HistorySource & Pick<ReadSource, "features" | "deadlineMs" | "last">,
   { image, holders, sources }: Pick<HistoryVersion, "image" | "holders" | "sources">,
   wanted: ReadTarget = { kind: "index" },
 ): ReturnType<typeof readImage> {
-  const from = { access, features, deadlineMs, entryPoints: sources, asksOthers: false, version: image };
+  const from = {
+    access,
+    features,
+    deadlineMs,
+    last,
+    entryPoints: sources,
+    asksOthers: false,
+    version: image,
+  };
   for (let reads = 1; ; reads++) {
     // Do not check the signature again, because it was verified when the version history was fetched.
     const result = await readImage(path, wanted, from, NO_TRUST);

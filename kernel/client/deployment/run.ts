@@ -17,10 +17,13 @@ import { planExpiry } from "../records/commands.ts";
 import { findExpiryWarnings } from "../survey/expiry-plan.ts";
 import {
   type UpdateRoutine,
+  awaitTask,
   currentTime,
   outsideDeadline,
   remainingTime,
   runTask,
+  startTask,
+  type UploadsResult,
 } from "../update/routine.ts";
 import type { UploadJob } from "../upload/state.ts";
 import {
@@ -48,6 +51,7 @@ import {
   type Place,
 } from "./outcome.ts";
 import { planPromotion } from "./plan.ts";
+import { prefetchCurrentIndex } from "./prefetch.ts";
 import {
   type DirectoryUpload,
   type DeploymentRequest,
@@ -95,18 +99,28 @@ function* deployDirectories(
   const targets = clusters.flatMap((cluster) =>
     uploads.map((upload) => ({ cluster, path: upload.path, upload })),
   );
-  const planned = yield* planTargets(run, targets, run.request.record);
-  if ("kind" in planned) return planned;
   const isScanOnly = Boolean(retention) && uploads.some(({ mode }) => mode === "replace");
+  const [only] = isScanOnly && targets.length === 1 ? targets : [];
+  const prefetch = only && (yield* prefetchCurrentIndex(only, run.request.deadlineMs));
   // The uploader fails before it signs an empty source, so the guard costs nothing unless there is one.
   const guarded = new Set(allowEmpty === true ? [] : uploads.map(({ source }) => source));
-  for (;;) {
-    const jobs = planned.jobs.slice(0, uploads.length).map((job) => ({
-      ...job,
-      isScanOnly,
-      mustHaveFiles: job.mode === "replace" && guarded.has(job.source),
-    }));
-    const uploading = uploadJobs(run, jobs, clusters);
+  const guard = (job: UploadJob): UploadJob => ({
+    ...job,
+    isScanOnly,
+    mustHaveFiles: job.mode === "replace" && guarded.has(job.source),
+  });
+  // A scan does not depend on the plan, so it runs while the servers are observed.
+  const { deadlineMs } = run.request;
+  let scan = isScanOnly
+    ? yield* startTask("uploads", { jobs: uploads.map(guard), clusters, deadlineMs })
+    : null;
+  const planned = yield* planTargets(run, targets, run.request.record);
+  if ("kind" in planned) return planned;
+  for (; ; scan = null) {
+    const uploading: UpdateRoutine<UploadsResult> =
+      scan === null
+        ? uploadJobs(run, planned.jobs.slice(0, uploads.length).map(guard), clusters)
+        : awaitTask(scan);
     const result = yield* isScanOnly ? outsideDeadline(run, uploading) : uploading;
     const { transfers } = result;
     const empty = transfers.find(
@@ -116,7 +130,10 @@ function* deployDirectories(
     if (empty === undefined) {
       const builds = transfers.flatMap(({ source }) => source.index ?? []);
       const isScanned = isScanOnly && !result.sourceFailed && builds.length === targets.length;
-      return isScanned ? yield* deployBuilds(run, targets, planned, builds) : result;
+      // The prefetch may be waiting for a server that is down.
+      if (isScanned && only && prefetch && planned.views.get(only)?.silent.length === 0)
+        yield* awaitTask(prefetch);
+      return isScanned ? yield* deployBuilds(run, targets, planned, builds) : { ...result, kind: "uploaded" };
     }
     const { source } = empty.job;
     for (const target of targets.filter(

@@ -16,7 +16,7 @@ import {
 } from "./state.ts";
 import type { Request, Response } from "../../core/wire/messages/message-types.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
-import { UNLISTED, acceptIndex, requestListing } from "./verify-signatures.ts";
+import { UNLISTED, acceptIndex, obtainListing, requestEarlyListing } from "./verify-signatures.ts";
 import { beginBlockFetch } from "./block-fetcher.ts";
 import { queueReportedPeers } from "./discovery.ts";
 
@@ -42,6 +42,7 @@ export function requestIndex(state: ReaderState, conn: ConnId): void {
       ? { type: "GetIndexAt", path, ...delta }
       : { type: "GetIndex", image: version, hint: path, ...delta };
   sendReaderRequest(state, { conn, what: "index" }, request);
+  if (version === null) requestEarlyListing(state, conn);
 }
 
 /** Requests the full index from the same server after a delta failed to apply, which a checksum collision can cause. */
@@ -102,9 +103,7 @@ export function handleIndexChecked(
   state.candidate = { index, text, hosts };
   const parent = parentOf(path);
   if (version !== null || parent === null) return acceptIndex(state, conn, UNLISTED, []);
-  // Request the listing only now that we know the path has an image, and hence that its parent is a base directory. A
-  // 0.6.12 server crashes on a listing request for any other directory.
-  requestListing(state, { conn, what: "listing" }, parent);
+  obtainListing(state, conn, parent);
 }
 
 export function handleSuppliedIndexChecked(state: ReaderState, text: Uint8Array, result: DiskResult): void {

@@ -115,6 +115,7 @@ import {
   acceptIndex,
   findListedState,
   handleDownloadingPage,
+  handleEarlyListing,
   handleListing,
   requestListing,
   verifySignatures,
@@ -333,6 +334,7 @@ function handleResponse(state: ReaderState, tag: ReaderRequestTag, response: Res
   if (blocks !== undefined) return handleBatchResponse(state, conn, blocks, response);
   if (what === "index") return handleIndexResponse(state, conn, response);
   if (what === "listing") return handleListing(state, conn, response);
+  if (what === "early_listing") return handleEarlyListing(state, conn, response);
   if (what === "newest") return handleNewestVersion(state, conn, response);
   if (what === "times") {
     if (state.mtimeFetch !== null && !storeMtimeBatch(state, state.mtimeFetch, response))

@@ -15,7 +15,7 @@ import type { RootName } from "../../storage/io/syscall-types.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import type { ReportedPeerName } from "../peer-names.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
-import type { Hosts, Request } from "../../core/wire/messages/message-types.ts";
+import type { Hosts, Request, Response } from "../../core/wire/messages/message-types.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import type { ChangeAttempt, ChangeVerdict, LocatedVersion } from "../../core/wire/messages/vote-types.ts";
 import type { ServerMemory, WrittenVersion, SmallFile } from "../pool/server-memory.ts";
@@ -150,7 +150,14 @@ export type ReaderRequestTag = {
   readonly conn: ConnId;
   /** The blocks of a request by block number. Absent for a request by hash. */
   readonly blocks?: readonly number[];
-  readonly what: "index" | "listing" | "times" | "newest" | number | { readonly refusal: string };
+  readonly what:
+    | "index"
+    | "listing"
+    | "early_listing"
+    | "times"
+    | "newest"
+    | number
+    | { readonly refusal: string };
 };
 export type ReaderOperation =
   /** A DNS lookup of either an entry point or a peer name that a server has reported. */
@@ -266,6 +273,8 @@ export type ReaderState = {
   sums: Uint8Array | "coming" | null;
   /** The request for the newest version among the voters, or null if none was sent or it named no version. */
   quorumRead: QuorumRead | null;
+  /** The listing that was requested together with the index. Its response is null until it has arrived. */
+  earlyListing: { readonly conn: ConnId; response: Response | null } | null;
   candidate: CandidateIndex | null;
   /** The verified index in use, and its origin. It is kept when the reader moves on to another server. */
   found: VerifiedIndex | null;
@@ -322,6 +331,7 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
     conn: null,
     sums: null,
     quorumRead: null,
+    earlyListing: null,
     candidate: null,
     found: null,
     current: false,

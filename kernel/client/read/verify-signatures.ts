@@ -4,7 +4,7 @@
  *
  *   listing -> `/downloading/` page, if the listing names another image -> verify -> accept
  */
-import { type ConnId, type VPath, nameOf } from "../../core/model/ids.ts";
+import { type ConnId, type VPath, nameOf, parentOf } from "../../core/model/ids.ts";
 import {
   type IncomingVersion,
   type IndexOrigin,
@@ -32,6 +32,37 @@ export function requestListing(state: ReaderState, tag: ReaderRequestTag, base: 
   const isShort = connSupports(state.links, tag.conn, "short-listings");
   const part = isShort ? { part: { name: nameOf(state.config.path) } } : {};
   sendReaderRequest(state, tag, { type: "GetBaseDir", path: base, ...part });
+}
+
+/**
+ * Requests the listing in the same round trip as the index. An older server gets the request only once the index has shown
+ * that the path's parent is a base directory, because 0.6.12 crashes on a listing request for any other directory.
+ */
+export function requestEarlyListing(state: ReaderState, conn: ConnId): void {
+  const parent = parentOf(state.config.path);
+  if (parent === null || state.earlyListing?.conn === conn) return;
+  if (!connSupports(state.links, conn, "multiplex") || !connSupports(state.links, conn, "short-listings"))
+    return;
+  state.earlyListing = { conn, response: null };
+  requestListing(state, { conn, what: "early_listing" }, parent);
+}
+
+export function handleEarlyListing(state: ReaderState, conn: ConnId, response: Response): void {
+  const parent = parentOf(state.config.path);
+  if (state.earlyListing?.conn !== conn || parent === null) return;
+  state.earlyListing.response = response;
+  if (state.candidate !== null) obtainListing(state, conn, parent);
+}
+
+/** Continues with the listing of the candidate index. An early one that names another image may predate the index. */
+export function obtainListing(state: ReaderState, conn: ConnId, parent: VPath): void {
+  const { earlyListing, candidate, config } = state;
+  const early = earlyListing?.conn === conn ? earlyListing.response : undefined;
+  if (early === null) return;
+  state.earlyListing = null;
+  const listed = early?.type === "GetBaseDir" ? findListedState(early.listing, config.path) : undefined;
+  if (early !== undefined && listed?.image === candidate?.index.image) handleListing(state, conn, early);
+  else requestListing(state, { conn, what: "listing" }, parent);
 }
 
 export function findListedState(list: Listing, path: VPath): SignedState | undefined {

@@ -25,6 +25,7 @@ export type UpdateTasks = {
     readonly request: ClusterRequest &
       Pick<ReaderConfig, "wanted" | "wantsNewest" | "attempt" | "calledAt"> & {
         readonly acceptsAnySigner?: true;
+        readonly asksOthers?: false;
       };
     readonly result: ReadResult;
   };
@@ -35,6 +36,8 @@ export type UpdateTasks = {
         Record<"holders" | "sources", readonly Address[]>
       >;
       readonly deadlineMs: number;
+      /** The text of a similar index, against which the server sends a delta. */
+      readonly last?: Uint8Array;
     };
     readonly result: ReadResult;
   };

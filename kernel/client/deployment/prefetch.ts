@@ -1,0 +1,62 @@
+/**
+ * Downloads an index while a survey waits for the entry point's peers, which takes three round trips on a new connection.
+ *
+ * A prefetch decides nothing. An index is identified by its hash, so a wrong guess costs only its transfer, and the routine
+ * still reads the path's state after the survey.
+ */
+import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
+import type { ImageId } from "../../core/model/ids.ts";
+import type { ReadResult } from "../read/state.ts";
+import { parseListedVersions } from "../survey/history-page.ts";
+import { awaitTask, runTask, startTask, type TaskOf, type UpdateRoutine } from "../update/routine.ts";
+import type { Place } from "./outcome.ts";
+
+type PrefetchProgress = { image: ImageId | null; read: ReadResult | null };
+export type IndexPrefetch = { readonly task: TaskOf<"branch">; readonly progress: PrefetchProgress };
+
+/**
+ * Starts to fetch the index that a rollback most probably needs first: the current one if that retains files, and otherwise
+ * the previous one.
+ */
+export function* prefetchRollbackIndex(place: Place, deadlineMs: number): UpdateRoutine<IndexPrefetch> {
+  const progress: PrefetchProgress = { image: null, read: null };
+  function* routine(): UpdateRoutine<void> {
+    const [address] = yield* runTask("resolve", { name: place.cluster.entryPoints[0] ?? "" });
+    if (address === undefined) return;
+    const page = yield* runTask("page", { address, target: historyPagePath(place.path) });
+    const versions = parseListedVersions(page ?? {}, place.path);
+    const live = versions.find(({ isPresent }) => isPresent);
+    const previous = versions.find(({ image }) => image !== live?.image);
+    if (previous === undefined) return;
+    const { image } = live?.release === undefined ? previous : live;
+    progress.image = image;
+    const version = { image, holders: [address], sources: [address] };
+    progress.read = yield* runTask("index", { version, deadlineMs });
+  }
+  return { task: yield* startTask("branch", { place, routine: routine() }), progress };
+}
+
+/** Returns the result of the prefetch if it has chosen this image, and otherwise null. */
+export function* awaitPrefetched(
+  { task, progress }: IndexPrefetch,
+  image: ImageId | undefined,
+): UpdateRoutine<Extract<ReadResult, { ok: true }> | null> {
+  if (progress.image !== image) return null;
+  yield* awaitTask(task);
+  return progress.read?.ok === true ? progress.read : null;
+}
+
+/** Starts to fetch the current index into the client's cache, so that the next read needs only a delta. */
+export function* prefetchCurrentIndex(place: Place, deadlineMs: number): UpdateRoutine<TaskOf<"branch">> {
+  function* routine(): UpdateRoutine<void> {
+    const { entryPoints } = place.cluster;
+    yield* runTask("read", {
+      entryPoints,
+      deadlineMs,
+      wanted: { kind: "index" },
+      acceptsAnySigner: true,
+      asksOthers: false,
+    });
+  }
+  return yield* startTask("branch", { place, routine: routine() });
+}
