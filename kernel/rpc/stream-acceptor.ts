@@ -180,12 +180,12 @@ export function isClosedStream({ streams }: StreamAcceptor, conn: ConnId): boole
 export function respondWithPage(
   { carriers }: StreamAcceptor,
   { conn, id }: Extract<AcceptorAction, { kind: "get_page" }>,
-  { body, ...head }: PageResult,
+  { body, date = -1 as UnixMs, ...head }: PageResult,
 ): Uint8Array | null {
   const carrier = carriers.get(conn);
   if (carrier === undefined) return null;
   carrier.pagesInFlight -= 1;
-  const empty = { kind: "Page", id, ...head, body: new Uint8Array() } as const;
+  const empty = { kind: "Page", id, ...head, ...(date >= 0 && { date }), body: new Uint8Array() } as const;
   if (body === null) return encodeControlFrame(empty);
   return encodeControlFrame(
     body.length > MULTIPLEXED_PAGE_BYTES_MAX ? { ...empty, status: PAGE_TOO_LARGE } : { ...empty, body },

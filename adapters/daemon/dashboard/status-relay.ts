@@ -14,7 +14,7 @@ import type { RelayPlan } from "../../../kernel/server/monitoring/status/status.
 import { startTimeout } from "../../net/pause-aware-timeout.ts";
 import type { HttpPort } from "../../runtime/ports.ts";
 import { jsonLine } from "../../process/io/terminal-escaping.ts";
-import type { RelayReply, StatusRelay } from "../../net/http/http-server.ts";
+import type { RelayReply, StatusRelay } from "../../net/http/page-sources.ts";
 
 /** Maximum number of relayed requests in flight, in total and (below) per peer. */
 const REQUESTS_MAX = 512;

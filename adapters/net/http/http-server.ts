@@ -9,9 +9,8 @@ import { TLSSocket } from "node:tls";
 import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import type { ConnectionRefusal } from "../../../kernel/boundary/event.ts";
-import type { Address, MachineId } from "../../../kernel/core/model/ids.ts";
+import type { Address } from "../../../kernel/core/model/ids.ts";
 import { isRelayRequest, MACHINE_HEADER } from "../../../kernel/boundary/status/relay.ts";
-import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { ignoreOsError } from "../../process/io/os-error.ts";
 import { acceptInBatches } from "../tcp/batch-accept.ts";
 import {
@@ -35,6 +34,7 @@ import { rawSocketOf } from "../tcp/raw-socket.ts";
 import { replyAndClose } from "./reply-and-close.ts";
 import { limitUnsent } from "../../process/libc.ts";
 import { createPageQueue, type PageQueue, type PageQueueOptions } from "./page-queue.ts";
+import type { PageSources, StatusRelay } from "./page-sources.ts";
 import { createStreamPageServer, type StreamPageServer } from "./stream-pages.ts";
 
 const HEADERS_TIMEOUT_MS = 5_000; // The same first-byte timeout as in 0.6.12.
@@ -50,19 +50,6 @@ const CONNECTIONS_PER_ADDRESS_MAX = 250; // An eighth of the total, so that one 
 const UNSENT_BYTES_MAX = 128 * 1024; // Per socket, in the kernel. By default, a client that does not read pins 4 MB.
 const BACKLOG = 1_024; // Enough for a whole cluster that starts at once.
 
-/** `body` is JSON if the status is 200, and plain text otherwise. */
-export type RelayReply = { readonly status: number; readonly body: string };
-
-/**
- * Relays one request. The caller must call the returned function once, when the reply is sent or the client
- * disconnects.
- */
-export type StatusRelay = (
-  userKeys: readonly PublicKey[] | null,
-  url: string,
-  reply: (reply: RelayReply) => void,
-) => () => void;
-
 export type HttpServer = {
   readonly address: Address;
   /** Serves a page to a multiplexed connection, under the same rules and limits as over HTTP. */
@@ -73,21 +60,17 @@ export type HttpServer = {
   close(): Promise<void>;
 };
 
-export type HttpOptions = PageQueueOptions & {
+export type HttpOptions = PageQueueOptions & PageSources & {
   readonly host: string;
   readonly port: number;
   readonly version: string;
   readonly connectionsMax?: number;
   /** Called for each connection that is refused because of a limit. */
   readonly refused?: (refusal: ConnectionRefusal) => void;
-  /** Returns the time for the `Date` response header, in milliseconds since the Unix epoch. */
-  readonly wall?: () => number;
   /** Returns true if an IP address is in the peer list. */
   readonly isPeer?: (address: string) => boolean;
   /** Returns the lower-case names allowed in the `Host` header, besides IP addresses and names without a dot. */
   readonly ownNames: () => ReadonlySet<string>;
-  /** Returns the health check response for this target, or null if it is not a health endpoint. */
-  readonly health?: (path: string) => Health | null;
   /** Returns the dashboard HTML if the path and `Accept` header call for it instead of JSON, and null otherwise. */
   readonly document?: (path: string, accept: string | undefined) => Buffer | null;
   /**
@@ -100,10 +83,6 @@ export type HttpOptions = PageQueueOptions & {
     slot: ConnectionSlot | undefined,
     proof: AuthProof | null,
   ) => void;
-  /**
-   * Serves `/relay/`. Clients recognise a relay by the machine ID in its responses, so both are configured together.
-   */
-  readonly relay?: { readonly machine: MachineId; readonly forward: StatusRelay };
   /** If absent, the server uses no TLS and allows all requests. */
   readonly access?: AccessOptions;
   /** Stores the certificate derived from the cluster key. If absent, a new one is generated at each start. */

@@ -11,8 +11,8 @@ import { isRelayRequest } from "../../../kernel/boundary/status/relay.ts";
 import type { UnixMs } from "../../../kernel/core/model/ids.ts";
 import type { PageResponder } from "../../runtime/stream-server.ts";
 import type { createAccessControl } from "./access-control.ts";
-import type { HttpOptions } from "./http-server.ts";
 import type { PageQueue } from "./page-queue.ts";
+import type { PageSources } from "./page-sources.ts";
 
 const UNSENT_BYTES_MAX = 128 * 1024;
 
@@ -23,7 +23,7 @@ export type StreamPageServer = (
   respond: PageResponder,
 ) => void;
 
-type StreamPageOptions = Pick<HttpOptions, "wall" | "health" | "relay"> & {
+type StreamPageOptions = PageSources & {
   readonly authorise: ReturnType<typeof createAccessControl>["authoriseStreamPage"];
   readonly queueOf: (socket: Duplex) => PageQueue;
 };

@@ -9,6 +9,8 @@ import { until } from "../../../../support/poll-until.ts";
 
 const HOST = "127.0.0.1";
 const ALL_FEATURES = FEATURES.join(", ");
+/** A server does not multiplex the connections that it dials. */
+const DIALLING_FEATURES = ALL_FEATURES.replace(", multiplex", "");
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
@@ -113,7 +115,7 @@ test("after the WebSocket handshake, each end of the connection reports the prot
   await until(() => plain.events.length === 1 && two.events.length === 2);
   one.links.dial(3 as ConnId, `${HOST}:${plain.port}` as Address);
   await until(() => one.events.length === 2 && plain.events.length === 2);
-  expect(two.events).toEqual([`accepted: ${ALL_FEATURES}`, "accepted: no header"]);
+  expect(two.events).toEqual([`accepted: ${DIALLING_FEATURES}`, "accepted: no header"]);
   expect(one.events).toEqual([`dialled: ${ALL_FEATURES}`, "dialled: no header"]);
-  expect(plain.events).toEqual(["dialled: no header", `accepted: ${ALL_FEATURES}`]);
+  expect(plain.events).toEqual(["dialled: no header", `accepted: ${DIALLING_FEATURES}`]);
 });
