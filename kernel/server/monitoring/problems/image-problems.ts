@@ -183,7 +183,7 @@ export function clearDirectoryProblems(node: NodeState, key: string): void {
     replaceProblems(node, `${kind} /${key}/`);
 }
 
-/** Disk errors that persist until an operator intervenes. A full disk is reported separately. */
+/** Disk errors that persist until an operator intervenes. A full disk may clear at any time, so it gets no backoff. */
 const PERSISTENT_DISK_ERRORS: readonly string[] = [
   "already_exists",
   "missing",
@@ -201,9 +201,11 @@ const PERSISTENT_DISK_ERRORS: readonly string[] = [
  * each attempt would fail. The backoff equals the duration of the failure so far, within limits.
  */
 export function reportUnstorableOffer(node: NodeState, { path, version }: Upload, code: string): void {
-  if (!PERSISTENT_DISK_ERRORS.includes(code)) return;
-  const backOff = (backoffMs: number): void =>
-    setRetryBackoff(node.downloads, path, version, (node.now.mono + backoffMs) as MonoMs);
+  const isPersistent = PERSISTENT_DISK_ERRORS.includes(code);
+  if (!isPersistent && code !== "no_space") return;
+  const backOff = (backoffMs: number): void => {
+    if (isPersistent) setRetryBackoff(node.downloads, path, version, (node.now.mono + backoffMs) as MonoMs);
+  };
   if (isStoredOrPending(node, path, version)) return backOff(BACKOFF_MAX_MS);
   const subject: ProblemSubject = `download ${path}`;
   const cause = describeDiskError({ code, detail: "" });
