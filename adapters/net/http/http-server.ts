@@ -60,34 +60,35 @@ export type HttpServer = {
   close(): Promise<void>;
 };
 
-export type HttpOptions = PageQueueOptions & PageSources & {
-  readonly host: string;
-  readonly port: number;
-  readonly version: string;
-  readonly connectionsMax?: number;
-  /** Called for each connection that is refused because of a limit. */
-  readonly refused?: (refusal: ConnectionRefusal) => void;
-  /** Returns true if an IP address is in the peer list. */
-  readonly isPeer?: (address: string) => boolean;
-  /** Returns the lower-case names allowed in the `Host` header, besides IP addresses and names without a dot. */
-  readonly ownNames: () => ReadonlySet<string>;
-  /** Returns the dashboard HTML if the path and `Accept` header call for it instead of JSON, and null otherwise. */
-  readonly document?: (path: string, accept: string | undefined) => Buffer | null;
-  /**
-   * Takes over an upgrade. Must mark `slot` as busy when the client sends a message. `proof` is the client's authentication.
-   */
-  readonly upgrade: (
-    request: IncomingMessage,
-    socket: Duplex,
-    head: Buffer,
-    slot: ConnectionSlot | undefined,
-    proof: AuthProof | null,
-  ) => void;
-  /** If absent, the server uses no TLS and allows all requests. */
-  readonly access?: AccessOptions;
-  /** Stores the certificate derived from the cluster key. If absent, a new one is generated at each start. */
-  readonly certificate?: CertificateStore;
-};
+export type HttpOptions = PageQueueOptions &
+  PageSources & {
+    readonly host: string;
+    readonly port: number;
+    readonly version: string;
+    readonly connectionsMax?: number;
+    /** Called for each connection that is refused because of a limit. */
+    readonly refused?: (refusal: ConnectionRefusal) => void;
+    /** Returns true if an IP address is in the peer list. */
+    readonly isPeer?: (address: string) => boolean;
+    /** Returns the lower-case names allowed in the `Host` header, besides IP addresses and names without a dot. */
+    readonly ownNames: () => ReadonlySet<string>;
+    /** Returns the dashboard HTML if the path and `Accept` header call for it instead of JSON, and null otherwise. */
+    readonly document?: (path: string, accept: string | undefined) => Buffer | null;
+    /**
+     * Takes over an upgrade. Must mark `slot` as busy when the client sends a message. `proof` is the client's authentication.
+     */
+    readonly upgrade: (
+      request: IncomingMessage,
+      socket: Duplex,
+      head: Buffer,
+      slot: ConnectionSlot | undefined,
+      proof: AuthProof | null,
+    ) => void;
+    /** If absent, the server uses no TLS and allows all requests. */
+    readonly access?: AccessOptions;
+    /** Stores the certificate derived from the cluster key. If absent, a new one is generated at each start. */
+    readonly certificate?: CertificateStore;
+  };
 
 /** Starts listening, or rejects with the operating system's error (EADDRINUSE, EACCES, ...). */
 export async function openHttpServer(options: HttpOptions): Promise<HttpServer> {
