@@ -50,6 +50,12 @@ import type * as api from "./declarations.d.ts";
 
 const PROGRESS_INTERVAL_MS = 1_000;
 const READ_TIMEOUT_MS = 60_000;
+/** Each of these reports a change of a watch's status, so the same message can recur. */
+const WATCH_STATUS_CODES = new Set<string | null>([
+  "watch_interrupted",
+  "watch_servers_behind",
+  "watch_resumed",
+]);
 
 /** The default reason of an abort would capture a stack trace at the end of every call. */
 const CALL_ENDED = new DOMException("the call has ended", "AbortError");
@@ -276,7 +282,7 @@ export class Call {
   }
 
   #warn(code: string | null, line: string): void {
-    if (code === "watch_interrupted" || code === "watch_resumed" || shouldPrintOnce(this.#state, line))
+    if (WATCH_STATUS_CODES.has(code) || shouldPrintOnce(this.#state, line))
       this.#notify(() => this.#configuration.warn(code, line.replace(/^(?:warning|note): /, "")));
   }
 

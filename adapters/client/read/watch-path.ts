@@ -1,11 +1,17 @@
 /** Reports the versions, outages and recoveries of one watched path. */
 import type { ReadErrorCode } from "../../../kernel/client/read/reader.ts";
-import type { Subscription, SubscriptionOptions, WatchStatus } from "../../../kernel/client/watch/state.ts";
+import type { ServedVersion } from "../../../kernel/client/watch/served-version.ts";
+import type {
+  Subscription,
+  SubscriptionOptions,
+  SubscriptionStatus,
+} from "../../../kernel/client/watch/state.ts";
 import { takeChange, type VersionChange } from "../../../kernel/client/watch/watcher.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
+import { shortId } from "../report/text-formatting.ts";
 import type { ClusterWatcher } from "./cluster-watcher.ts";
 import { formatReadError } from "./read-errors.ts";
 
@@ -22,6 +28,7 @@ const OUTAGES = {
     "a server is in contact with a majority of the cluster again",
   ],
 } as const;
+const CAUGHT_UP = "a server has the version in use, or a newer one";
 
 /**
  * Yields each version that is newer than the last one, until `stop` is aborted. An error is the last item. Of the versions that arrive
@@ -69,17 +76,34 @@ export function createOutageReporter(
   { settings }: ClusterWatcher,
   reporter: Reporter,
 ): (subscription: Subscription) => void {
-  let reported: WatchStatus = "live";
-  return ({ watched: { path, status } }) => {
+  let reported: SubscriptionStatus = "live";
+  return ({ status, latest, watched: { path, source } }) => {
     const before = reported;
     reported = status;
-    if (status !== "live" && status !== before) {
+    if (status === before) return;
+    if (status === "behind") {
+      const message = `${path}: ${describeLag(latest, source?.report.version ?? null)}`;
+      printWarning(reporter, { reason: "watch_servers_behind", message });
+    } else if (status !== "live") {
       const denial = status === "silent" ? settings.access.diagnostics.describeLatestAuthFailure() : null;
       const message = `${path}: ${denial ?? OUTAGES[status][0]}; retrying`;
       printWarning(reporter, { reason: "watch_interrupted", message });
-    } else if (status === "live" && before !== "live") {
-      const message = `${path}: ${OUTAGES[before][1]}`;
+    } else if (before !== "live") {
+      const message = `${path}: ${before === "behind" ? CAUGHT_UP : OUTAGES[before][1]}`;
       reporter.note(message, jsonObject("warning", { reason: "watch_resumed", message }));
     }
   };
+}
+
+function describeLag(latest: ServedVersion | null, served: ServedVersion | null): string {
+  const cause =
+    served === null
+      ? "have no version, so the path was deleted or a backup was restored"
+      : `have only the older ${describeVersion(served)}, as after a restore from a backup`;
+  const inUse = latest === null ? "its version" : describeVersion(latest);
+  return `the reachable servers ${cause}; this watch never goes back, and stays at ${inUse}; deploy again, or restart the application or mount`;
+}
+
+function describeVersion({ image, signed }: ServedVersion): string {
+  return `version ${shortId(image)}${signed === 0 ? "" : ` (signed ${new Date(signed).toISOString()})`}`;
 }

@@ -8,7 +8,14 @@ export const WARNING_REASONS = {
     "a watch may miss versions, because its servers are down, are cut off from the cluster, or no longer serve the path to you",
     "check the servers with `ciruela status`; the watch continues by itself",
   ],
-  watch_resumed: ["the outage that `watch_interrupted` reported has ended", "no action is needed"],
+  watch_servers_behind: [
+    "every reachable server has an older version than the one that a watch has delivered, or none, as after a restore from a backup",
+    "deploy again, or restart the application or mount, because a watch never goes back",
+  ],
+  watch_resumed: [
+    "the condition that `watch_interrupted` or `watch_servers_behind` reported has ended",
+    "no action is needed",
+  ],
   partly_approved: [
     "some servers have rejected an approval",
     "give all servers the same deploy keys and policy",

@@ -2,20 +2,21 @@
  * Chooses the servers at which a path is watched, and derives the path's version and status from their reports.
  *
  * The candidates are the user's hosts in order, and then the peers that those have listed. A path uses every candidate up to the
- * first that serves it, is neither isolated nor stuck, and is not behind another one in use. Normally that is the first host alone. A suspect
- * server is thus supplemented and never dropped: the last server of a cluster stays in use, and the watch returns to the first host
- * once that has caught up.
+ * first that serves it, is neither isolated nor stuck, and is not behind a subscription or another server in use. Normally that is
+ * the first host alone. A suspect server is thus supplemented and never dropped: the last server of a cluster stays in use, and the
+ * watch returns to the first host once that has caught up.
  */
 import { type Address, keyOf, type OpId } from "../../core/model/ids.ts";
 import { withoutLocalAddresses } from "../local-addresses.ts";
 import { READ_RESPONSE_TIMEOUT_MS } from "../read/reader.ts";
 import { selectFallbacks } from "./fallback-servers.ts";
 import { isLaterVersion } from "./served-version.ts";
-import { createLink, RETRY_MS, type StepContext } from "./server-link.ts";
+import { createFeed, createLink, RETRY_MS, type StepContext } from "./server-link.ts";
 import {
   type Fallbacks,
   type Feed,
   isDue,
+  isNamed,
   type NamedHost,
   type ServedReport,
   type ServerLink,
@@ -24,6 +25,7 @@ import {
   type WatcherState,
   type WatchStatus,
 } from "./state.ts";
+import { isBehindPath, updateStatuses } from "./subscription-status.ts";
 
 /** The search for a server that is not isolated ends after this many that respond. */
 const SOURCES_MAX = 8;
@@ -57,6 +59,8 @@ export function planPath(context: StepContext, watched: WatchedPath): void {
     status === "live" || (isSettled && choices.every(({ link }) => link.failure?.cause !== "lost"));
   if (isCertain && isDue(state, (watched.isolatedSince ?? -Infinity) + ISOLATION_GRACE_MS, now))
     watched.status = status;
+  watched.isBlocked = isSettled && !choices.some(isReliable);
+  updateStatuses(state, watched, isSettled, now);
   if (isCertain && isSettled) startSubscriptions(context, watched, choices, status);
   if (before.report !== watched.source?.report || before.status !== watched.status)
     for (const subscription of watched.subscriptions) state.changed.add(subscription);
@@ -72,7 +76,7 @@ function chooseServers(context: StepContext, watched: WatchedPath) {
     if (address === null) return { chosen, isSettled: false };
     if (chosen.has(address)) continue;
     const link = state.servers.get(address) ?? createLink(address);
-    const feed = link.feeds.get(watched.path) ?? { watched, report: null, requested: 0, confirmed: 0 };
+    const feed = link.feeds.get(watched.path) ?? createFeed(watched);
     state.servers.set(address, link);
     link.feeds.set(watched.path, feed);
     chosen.set(address, { link, feed });
@@ -83,10 +87,15 @@ function chooseServers(context: StepContext, watched: WatchedPath) {
     if (report?.kind !== "served") continue;
     if (isNamed(state, address)) learnFallbacks(state, watched, address, report);
     sources += 1;
-    const isSuspect = link.isIsolated || report.isStuck === true;
+    const isSuspect = !isReliable({ link, feed });
     if (sources === SOURCES_MAX || (!isSuspect && !isLaterVersion(newest, report.version))) break;
   }
   return { chosen, isSettled: true };
+}
+
+function isReliable({ link, feed: { watched, report } }: Choice): boolean {
+  if (report?.kind !== "served") return false;
+  return !link.isIsolated && report.isStuck !== true && !isBehindPath(watched, report);
 }
 
 function hasOtherReport(
@@ -114,10 +123,6 @@ function lookUp({ state, now, out }: StepContext, host: NamedHost, intervalMs: n
   if (host.lookup !== null || !isDue(state, host.resolvedAt + intervalMs, now)) return;
   host.lookup = takeId(state) as OpId;
   out.push({ kind: "resolve", op: host.lookup, name: host.name });
-}
-
-function isNamed({ hosts }: WatcherState, address: Address): boolean {
-  return hosts.some(({ addresses }) => addresses?.includes(address));
 }
 
 /** A local server has only local fallbacks, because the user's command relies on its directory. */

@@ -23,8 +23,10 @@ import {
   type ServerLink,
   takeId,
   type Transport,
+  type WatchedPath,
   type WatcherState,
 } from "./state.ts";
+import { recordRemoval } from "./subscription-status.ts";
 import { createPollMemory, pollDelayMs, pollServer } from "./version-poller.ts";
 
 /** The interval between attempts to reach a server while a path has no other, and while all paths have one. */
@@ -42,7 +44,19 @@ type Polling = Extract<Transport, { kind: "polling" }>;
 
 export function createLink(address: Address): ServerLink {
   const transport = { kind: "idle" } as const;
-  return { address, feeds: new Map(), transport, isIsolated: false, dialledAt: -Infinity, failure: null };
+  return {
+    address,
+    feeds: new Map(),
+    transport,
+    isIsolated: false,
+    dialledAt: -Infinity,
+    failure: null,
+    search: null,
+  };
+}
+
+export function createFeed(watched: WatchedPath): Feed {
+  return { watched, report: null, requested: 0, confirmed: 0 };
 }
 
 export function closeLink(link: ServerLink, out: Effect[]): void {
@@ -102,7 +116,9 @@ function applyReport(
   for (const feed of request.feeds) feed.confirmed = request.generation;
   for (const [path, report] of paths) {
     const feed = link.feeds.get(path);
-    if (feed !== undefined) feed.report = report;
+    if (feed === undefined) continue;
+    recordRemoval(feed, report);
+    feed.report = report;
   }
 }
 
@@ -163,12 +179,16 @@ function needsRequest({ requested, watched }: Feed): boolean {
   return requested < watched.generation;
 }
 
-function dial({ state, now, out }: StepContext, link: ServerLink): void {
+export function dial(
+  { state, now, out }: StepContext,
+  link: ServerLink,
+  options: { readonly isFresh?: true } = {},
+): void {
   const conn = takeId(state) as ConnId;
   link.transport = { kind: "dialling", conn };
   link.dialledAt = now;
   for (const feed of link.feeds.values()) feed.requested = 0;
-  out.push({ kind: "dial", conn, address: link.address });
+  out.push({ kind: "dial", conn, address: link.address, ...options });
 }
 
 /** Keeps one request outstanding. A second one changes the set of paths, and makes the server respond to the first. */
@@ -203,7 +223,13 @@ function resumePoll(
   if (next.done !== true) {
     poll.op = takeId(state) as OpId;
     poll.pages += 1;
-    return void out.push({ kind: "http_get", op: poll.op, address: link.address, path: next.value });
+    return void out.push({
+      kind: "http_get",
+      op: poll.op,
+      address: link.address,
+      path: next.value,
+      isOneOff: true,
+    });
   }
   if (next.value === null) return fail(context, link, response.timedOut === true ? "timeout" : "unreachable");
   transport.running = null;

@@ -39,6 +39,9 @@ export type NamedHost = {
 /** Anything but `live` is an outage. While `isolated`, the servers that respond still deliver their own versions. */
 export type WatchStatus = "live" | "isolated" | "silent" | "refused" | "not_configured";
 
+/** `behind` means that every reachable server is older than the version that the subscription has delivered. */
+export type SubscriptionStatus = WatchStatus | "behind";
+
 export type ServedReport = Extract<PathReport, { kind: "served" }>;
 
 /** The peers to which the paths of a directory may fail over, by the named server that listed them. */
@@ -55,6 +58,8 @@ export type WatchedPath = {
   source: { readonly address: Address; readonly isFallback: boolean; readonly report: ServedReport } | null;
   status: WatchStatus;
   isolatedSince: number | null;
+  /** True if every server has been tried, and none can be relied on for new versions. */
+  isBlocked: boolean;
 };
 
 export type SubscriptionOptions = {
@@ -72,6 +77,10 @@ export type Subscription = Required<SubscriptionOptions> & {
   start: "pending" | "ok" | "unreachable" | "may_not_read" | "nothing_there";
   /** The newest version that the caller has taken or skipped. */
   latest: ServedVersion | null;
+  /** The newest version that is known to have been deleted or to have expired. */
+  removed: ServedVersion | null;
+  status: SubscriptionStatus;
+  behindSince: number | null;
 };
 
 /** One path at one server. */
@@ -124,7 +133,13 @@ export type ServerLink = {
   dialledAt: number;
   /** Set until the server responds again. `lost` is the end of a working connection, which a redial may yet replace. */
   failure: { readonly cause: "lost" | "timeout" | "unreachable"; readonly at: number } | null;
+  /** The search for another server behind this address (`balancer-probe.ts`). `since` is the start of the backoff. */
+  search: { probe: ServerLink | null; readonly since: number; readonly backoffMs: number } | null;
 };
+
+export function isNamed({ hosts }: WatcherState, address: Address): boolean {
+  return hosts.some(({ addresses }) => addresses?.includes(address));
+}
 
 export function takeId(state: WatcherState): number {
   return (state.nextId += 2);

@@ -1,6 +1,7 @@
 /**
  * The watcher: a state machine that follows the versions of any number of paths, with at most one connection to each server.
- * `failover.ts` chooses the servers of a path, and `server-link.ts` obtains their reports.
+ * `failover.ts` chooses the servers of a path, and `server-link.ts` obtains their reports. Only `balancer-probe.ts` briefly opens a
+ * second connection.
  *
  * The caller delivers a `wake` event after it subscribes or unsubscribes, and examines the subscriptions in `changed` after each
  * step. It takes a version when it is ready for one, so a slow caller skips to the newest.
@@ -8,6 +9,7 @@
 import type { Effect } from "../../boundary/effect.ts";
 import type { Event } from "../../boundary/event.ts";
 import type { Address, ImageId, MonoMs, Now, VPath } from "../../core/model/ids.ts";
+import { advanceProbe, concludeProbe } from "./balancer-probe.ts";
 import { planPath } from "./failover.ts";
 import { isLaterVersion } from "./served-version.ts";
 import { advanceLink, closeLink, expireLink, handleLinkEvent } from "./server-link.ts";
@@ -64,6 +66,7 @@ export function subscribe(
     source: null,
     status: "live",
     isolatedSince: null,
+    isBlocked: false,
   };
   const subscription: Subscription = {
     onlyNew,
@@ -73,6 +76,9 @@ export function subscribe(
     createdAt: now.mono,
     start: "pending",
     latest: null,
+    removed: null,
+    status: "live",
+    behindSince: null,
   };
   state.paths.set(path, watched);
   watched.generation = generation;
@@ -107,7 +113,10 @@ export function takeChange(subscription: Subscription): VersionChange | null {
 export function suspend(state: WatcherState): void {
   state.servers.clear();
   for (const host of state.hosts) host.lookup = null;
-  for (const watched of state.paths.values()) watched.source = null;
+  for (const watched of state.paths.values()) {
+    watched.source = null;
+    for (const subscription of watched.subscriptions) subscription.behindSince = null;
+  }
 }
 
 export function step(state: WatcherState, event: Event, { mono: now }: Now): readonly Effect[] {
@@ -117,11 +126,15 @@ export function step(state: WatcherState, event: Event, { mono: now }: Now): rea
   for (const host of state.hosts)
     if (event.kind === "resolved" && event.op === host.lookup) recordLookup(host, event.addresses, now);
   for (const link of state.servers.values()) {
-    handleLinkEvent(context, link, event);
-    expireLink(context, link);
+    for (const each of link.search?.probe == null ? [link] : [link, link.search.probe]) {
+      handleLinkEvent(context, each, event);
+      expireLink(context, each);
+    }
+    concludeProbe(context, link);
   }
   for (const watched of state.paths.values()) planPath(context, watched);
   for (const link of state.servers.values()) {
+    advanceProbe(context, link);
     if (link.feeds.size > 0) advanceLink(context, link);
     else {
       closeLink(link, out);

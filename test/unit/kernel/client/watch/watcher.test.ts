@@ -1,4 +1,4 @@
-/** Tests the watcher step by step: its requests, timers and failover. Servers are identified by their last octet. */
+/** Tests the watcher step by step: its requests, timers and failover. Servers are identified by their last octet, plus 10 for a fresh connection. */
 import { expect, test } from "vitest";
 import * as watcher from "../../../../../kernel/client/watch/watcher.ts";
 import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
@@ -18,10 +18,11 @@ const served = (signed, fields = {}, image = signed) => ({
 function watch(servers = [1], options = {}, isLocal = () => false) {
   const state = watcher.createWatcher({ entryPoints: ["host"], features: ["watch"], isLocal });
   const [now, conns, requests, ops] = [{ mono: 0, wall: 0 }, [], [], {}];
-  const print = ({ kind, conn, op, address, bytes, path }) => {
+  const print = ({ kind, conn, op, address, bytes, path, isFresh, isOneOff }) => {
     ops[kind] = op;
+    if (kind === "http_get") expect(isOneOff).toBe(true);
     if (conn === undefined) return path ?? kind;
-    const n = address ? Number(/(\d+):/.exec(address)[1]) : conns.indexOf(conn);
+    const n = address ? Number(/(\d+):/.exec(address)[1]) + (isFresh ? 10 : 0) : conns.indexOf(conn);
     if (kind === "dial") [conns[n], requests[n]] = [conn, []];
     if (kind !== "send_frame") return `${kind} ${n}`;
     const { id, request } = decodeFrame(bytes).message;
@@ -154,8 +155,8 @@ test("reports an isolation after three seconds, and its end at once", () => {
   serve(1, served(1), true);
   state.changed.clear();
   expect([wake(2_999), first.watched.status, watcher.wakeAt(state)]).toEqual(["", "live", 3_000]);
-  expect([wake(3_000), first.watched.status, state.changed.size]).toEqual(["", "isolated", 1]);
-  expect([push(1, served(1)), first.watched.status]).toEqual(["watch 1", "live"]);
+  expect([wake(3_000), first.watched.status, state.changed.size]).toEqual(["dial 11", "isolated", 1]);
+  expect([push(1, served(1)), first.watched.status]).toEqual(["close 11, watch 1", "live"]);
 });
 
 test("redials after 15 seconds without data, and reports an outage only if that fails too", () => {
@@ -234,7 +235,7 @@ test.each([
   expect(w.open(1, offer) + misbehave(w)).toContain("close 1, /newest/?path=/k/a");
   expect([...refuse(), w.first.start]).toEqual(["/list-dir/k", "", "may_not_read"]);
   expect([w.wake(ms - 1_000), ...refuse(), w.wake(ms - 1), w.wake(ms)]).toEqual([
-    "resolve, /newest/?path=/k/a",
+    "resolve, dial 11, /newest/?path=/k/a",
     "/list-dir/k",
     "",
     "",
@@ -251,7 +252,7 @@ test("polls a slow server less often, but at once for a new subscription", () =>
     "/list-dir/k",
     "resolve",
   ]);
-  expect(watcher.wakeAt(state)).toBe(21_000);
+  expect([wake(4_000), watcher.wakeAt(state)]).toEqual(["dial 11", 21_000]);
   add();
   expect(wake()).toBe("/newest/?path=/k/a");
 });
@@ -263,11 +264,167 @@ test("ignores a notification, and repeats its connection and lookup after a susp
     kind: "notification",
     notification: { type: "PublishImage", image: imageOf(1) },
   });
-  expect([on(1, "frame", { bytes }), wake(4_999), wake(5_000)]).toEqual(["", "", "resolve"]);
+  expect([on(1, "frame", { bytes }), wake(4_999), wake(5_000)]).toEqual(["", "dial 11", "resolve"]);
   watcher.suspend(state);
   expect([watcher.takeChange(first), wake(), serve(1, served(1), true)]).toEqual([
     null,
     "dial 1",
     "resolve, watch 1",
   ]);
+});
+
+const NONE = served(0, { version: null });
+
+/** Delivers version 5, and then reconnects at the time 10,000 to a server that reports `report`. */
+function restoredTo(report, servers = [1]) {
+  const w = watch(servers);
+  w.serve(1, served(5));
+  watcher.takeChange(w.first);
+  w.wake(10_000);
+  w.close(1, "closed");
+  w.serve(1, report);
+  return w;
+}
+
+test.each([
+  ["an older version", served(2), "behind"],
+  ["no version", NONE, "behind"],
+  ["the same image with an older signature", served(2, {}, 5), "live"],
+])("decides after five seconds whether a server that returns with %s is behind", (_, report, status) => {
+  const { state, first, wake } = restoredTo(report);
+  wake(14_999);
+  expect(first.status).toBe("live");
+  state.changed.clear();
+  wake(15_000);
+  expect([first.status, state.changed.has(first), watcher.takeChange(first)]).toEqual([
+    status,
+    status === "behind",
+    null,
+  ]);
+});
+
+test.each([5, 6])(
+  "stays behind through a reconnection and a deletion, until a server has version %i",
+  (version) => {
+    const { first, serve, close, push, wake } = restoredTo(served(2));
+    const actions = [
+      () => wake(15_000),
+      () => close(1, "closed"),
+      () => serve(1, served(3)),
+      () => push(1, NONE),
+      () => push(1, served(version)),
+    ];
+    expect(actions.map((act) => (act(), first.status))).toEqual([
+      "behind",
+      "behind",
+      "behind",
+      "behind",
+      "live",
+    ]);
+  },
+);
+
+test("does not report the end of an outage if the server returns with an older version", () => {
+  const { first, serve, close, wake } = restoredTo(served(5));
+  const actions = [
+    () => (wake(20_000), close(1, "closed"), close(1)),
+    () => (wake(21_000), serve(1, served(2))),
+    () => wake(25_999),
+    () => wake(26_000),
+  ];
+  expect(actions.map((act) => (act(), first.status))).toEqual(["silent", "silent", "silent", "behind"]);
+});
+
+test("starts a new subscription from the restored version, without a warning", () => {
+  const { first, add, push, wake } = restoredTo(served(2));
+  const second = add();
+  wake();
+  push(1, served(2));
+  push(1, served(2));
+  expect(watcher.takeChange(second).signed).toBe(2);
+  wake(20_000);
+  expect([first.status, second.status]).toEqual(["behind", "live"]);
+});
+
+test("tries the other servers before it reports that they are behind", () => {
+  const { first, close, serve, wake } = restoredTo(served(2), [1, 2, 3]);
+  expect([serve(2, served(2)), wake(15_000), first.status]).toEqual(["watch 2, dial 3", "", "live"]);
+  close(3);
+  expect(first.status).toBe("behind");
+});
+
+test.each([
+  ["its version", served(5)],
+  ["the version of a server that is catching up", served(2)],
+])("does not warn about the deletion of %s, even after a reconnection", (_, report) => {
+  const { first, serve, close, push, wake } = restoredTo(report);
+  push(1, NONE);
+  expect([wake(20_000), first.status]).toEqual(["", "live"]);
+  close(1, "closed");
+  serve(1, NONE);
+  expect([wake(30_000), first.status]).toEqual(["", "live"]);
+  push(1, served(6));
+  watcher.takeChange(first);
+  close(1, "closed");
+  serve(1, NONE);
+  wake(35_000);
+  expect(first.status).toBe("behind");
+});
+
+test.each([
+  ["isolated", served(5), true],
+  ["stuck", served(5, { isStuck: true }), false],
+  ["behind", served(2), false],
+  ["refusing", { kind: "refused" }, false],
+  ["not configured", { kind: "not_configured" }, false],
+])("replaces the connection to a server that is %s, once a fresh one is better", (_, report, isIsolated) => {
+  const { first, serve, push, wake } = restoredTo(served(5));
+  push(1, report, isIsolated);
+  expect([wake(12_999), wake(13_000)]).toEqual(["", "dial 11"]);
+  expect([serve(11, served(6)), first.status]).toEqual(["close 1, watch 11", "live"]);
+  expect([watcher.takeChange(first).signed, push(11, served(7)), wake(27_000)]).toEqual([6, "watch 11", ""]);
+});
+
+test("doubles the delay between fresh connections up to a minute, and ignores those that are no better", () => {
+  const { first, serve, open, close, push, wake } = watch();
+  serve(1, served(5), true);
+  const outcomes = [
+    () => close(11),
+    () => serve(11, { kind: "refused" }),
+    () => serve(11, served(5), true),
+    () => (open(11), close(11, "closed")),
+  ];
+  const [times, statuses] = [[], new Set()];
+  for (let seconds = 1; seconds <= 220; seconds++) {
+    if (wake(seconds * 1_000).includes("dial 11")) outcomes[times.push(seconds) % outcomes.length]();
+    expect(push(1, served(5), true)).toBe("watch 1");
+    if (seconds >= 3) statuses.add(first.status);
+  }
+  expect([times, [...statuses]]).toEqual([[3, 9, 21, 45, 93, 153, 213], ["isolated"]]);
+});
+
+test("moves to an isolated server that has a newer version", () => {
+  const { first, serve, wake } = watch();
+  serve(1, served(5), true);
+  wake(3_000);
+  expect([serve(11, served(6), true), watcher.takeChange(first).signed]).toEqual(["close 1, watch 11", 6]);
+});
+
+test("opens fresh connections only to named hosts, and only while no server is healthy", () => {
+  const { serve, push, wake } = watch();
+  serve(1, served(5, { peers: [addressOf(2)] }), true);
+  serve(2, served(5));
+  expect([wake(4_000), push(2, served(5), true), wake(7_000)]).toEqual(["", "watch 2", "resolve, dial 11"]);
+});
+
+test("compares servers by all paths, including one that is added during the probe", () => {
+  const { add, open, serve, push, wake } = watch();
+  serve(1, { kind: "not_configured" });
+  wake(3_000);
+  open(11);
+  add("/k/b");
+  expect(wake()).toBe("watch 11 /k/b, watch 1 /k/b");
+  push(1, { kind: "not_configured" });
+  push(1, served(1), false, "/k/b");
+  expect([push(11, served(1), true), push(11, { kind: "refused" }, true, "/k/b")]).toEqual(["", "close 11"]);
 });
