@@ -47,6 +47,8 @@ export const INVARIANTS = {
   watch_unserved: "a watcher reports only versions that a server has served",
   watch_went_back: "each version that a watcher reports is newer than the previous one",
   watch_stale: "after the faults, a watcher catches up with the servers that it knows, if one of them is up",
+  watch_differs:
+    "after the faults, a watcher has the version and the access of a new client, or warns that the servers are behind",
   watch_outage: "a watcher reports an outage that lasts, and its end",
   signed_ahead: "a client signs far ahead of its clock only to supersede a signature by a trusted key",
   wrong_status: "a client's reports and exit status reflect what it sent and which servers received it",

@@ -159,7 +159,7 @@ type FactFields = {
     kept: readonly Version[];
   };
   watch_started: AtPath & { from: readonly string[] };
-  watch_status: AtPath & { isOutage: boolean };
+  watch_status: AtPath & { condition: "live" | "outage" | "behind" };
   watch_reported: AtPath & { version: Version };
 
   // What servers do.

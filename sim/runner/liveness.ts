@@ -2,6 +2,7 @@
  * The one liveness check. After the faults have ended, everything that an invariant lists as pending must happen before
  * a single deadline. Servers outside the script's `core` stay broken, and the others must converge without them.
  */
+import { findDifference } from "../invariants/protocol/watch-comparison.ts";
 import { Violation } from "../invariants/violation.ts";
 import { isOlder, newestOf } from "../model/facts.ts";
 import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
@@ -23,6 +24,8 @@ const POLL_MIN_MICROS = 50 * MILLISECOND;
 const POLL_MAX_MICROS = 2 * SECOND;
 /** Larger clusters are polled proportionally less often. */
 const POLLED_SERVERS_MAX = 50;
+/** A watcher has this long to agree with a new client, once the servers have converged. It covers the longest backoff. */
+const COMPARISON_MICROS = 90 * SECOND;
 
 /** Runs the healed cluster until nothing is pending, and returns how many microseconds that took. */
 export function awaitConvergence(cluster: SimulatedCluster): number {
@@ -47,7 +50,30 @@ export function awaitConvergence(cluster: SimulatedCluster): number {
   }
   for (const host of healthy) monitor.reviewTrees(host, "server");
   monitor.onConverged(healthy);
+  compareWatchers(cluster);
   return convergedAt - healedAt;
+}
+
+/** Compares each running watcher with new clients, until they agree. */
+function compareWatchers({ world, model, watchers }: SimulatedCluster): void {
+  const wait = (micros: number): void => void world.runUntil(world.timeline.now() + micros);
+  for (const { host, compare } of watchers) {
+    const isRunning = (): boolean => world.host(host)?.state() === "running";
+    for (const deadline = world.timeline.now() + COMPARISON_MICROS; isRunning(); wait(POLL_MAX_MICROS)) {
+      const results = compare();
+      const startedAt = world.timeline.now();
+      while (isRunning() && results() === null) {
+        if (world.timeline.now() >= startedAt + DEADLINE_MICROS)
+          throw new Violation("watch_differs", `a new client on ${host} gets no first result`);
+        wait(POLL_MIN_MICROS);
+      }
+      const difference = results()
+        ?.map((each) => findDifference(model, each))
+        .find((each) => each !== null);
+      if (difference === undefined) break;
+      if (startedAt >= deadline) throw new Violation(...difference);
+    }
+  }
 }
 
 /** Returns the time needed to send every upload to every server in sequence over the slowest link. */

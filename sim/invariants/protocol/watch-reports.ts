@@ -5,11 +5,12 @@
  * responding servers that it has been given or has contacted. Once they have converged, that is the final version.
  * A server that is cut off from most of its peers is no excuse, if the watcher knows one that is not.
  *
- * A watcher reports an outage if all servers that it can reach are cut off, and its end if it knows a server that is not.
+ * A watcher reports an outage if all servers that it can reach are cut off, and its end if it knows a server that is not. The
+ * warning that the servers are behind takes precedence, and `watch-comparison.ts` checks it.
  */
 import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, OpId } from "../../../kernel/core/model/ids.ts";
-import { imageOf, isOlder, type Version } from "../../model/facts.ts";
+import { type Fact, imageOf, isOlder, type Version } from "../../model/facts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { DecodedStep } from "../dispatch.ts";
 import { cborFieldOf, readCborItem } from "../frame-decoder.ts";
@@ -31,7 +32,7 @@ type Watcher = {
   peers: readonly string[];
   peersRequest: OpId | null;
   last: Version | null;
-  isInOutage: boolean;
+  condition: Fact<"watch_status">["condition"];
 };
 
 export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
@@ -74,12 +75,12 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
       return imageOf(tree) !== null && imageOf(tree) !== last?.image && isOlder(last, version);
     };
     const hasMajority = 2 * healthy.length > model.servers.size && hasFullMesh(model);
-    if (witness !== undefined && hasMajority && watcher.isInOutage)
+    if (witness !== undefined && hasMajority && watcher.condition === "outage")
       return [
         "watch_outage",
         `${client.name} still reports an outage at ${path}, but ${witness.name} is healthy`,
       ];
-    if (!watcher.isInOutage && servers.every(isCutOff))
+    if (watcher.condition === "live" && servers.every(isCutOff))
       return [
         "watch_outage",
         `${client.name} reports no outage at ${path}, but its servers are down or cut off`,
@@ -124,14 +125,14 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
           peers: [],
           peersRequest: null,
           last: null,
-          isInOutage: false,
+          condition: "live" as const,
         };
         getOrCreate(watchers, host, () => new Map()).set(path, { path, from, ...initial });
       }
       if (fact.kind !== "watch_reported" && fact.kind !== "watch_status") return;
       const watcher = watchers.get(fact.host)?.get(fact.path) as Watcher;
       if (fact.kind === "watch_status") {
-        watcher.isInOutage = fact.isOutage;
+        watcher.condition = fact.condition;
         return;
       }
       const { host, path, version } = fact;

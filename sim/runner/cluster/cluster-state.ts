@@ -1,4 +1,5 @@
 /** The state of the cluster in one run, which the actions of a script change and the checks read. */
+import type { WatchComparison } from "../../invariants/protocol/watch-comparison.ts";
 import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
@@ -62,6 +63,12 @@ export type InjectedDiskError = {
   left: number;
 };
 
+export type WatchingClient = {
+  readonly host: string;
+  /** Starts new clients for each path. The result returns null until they have all finished. */
+  readonly compare: () => () => readonly WatchComparison[] | null;
+};
+
 export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
   readonly script: Script;
   readonly monitor: Monitor;
@@ -89,8 +96,8 @@ export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
   };
   readonly readers: ReadingClients;
   readonly changes: ChangingClients;
-  /** The hosts of the `watch` lines. */
-  readonly watchers: string[];
+  /** The clients of the `watch` lines. */
+  readonly watchers: WatchingClient[];
   readonly faults: Map<string, InjectedDiskError[]>;
   /** Disk snapshots taken by the `save` verb, by server. */
   readonly diskSnapshots: Map<string, DiskImage>;

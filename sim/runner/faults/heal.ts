@@ -19,7 +19,8 @@ const CLOCK_ERROR_MS_MAX = 150_000; // the operator corrects a clock that is fur
 
 export function healCluster(cluster: SimulatedCluster): void {
   const { world, nodes, clients, readers, script } = cluster;
-  const others = [...clients.keys(), ...readers.names(), ...cluster.changes.names(), ...cluster.watchers];
+  const watchers = cluster.watchers.map(({ host }) => host);
+  const others = [...clients.keys(), ...readers.names(), ...cluster.changes.names(), ...watchers];
   const shouldHeal = (name: string): boolean => others.includes(name) || isCore(script, name);
   world.trace.note("heal all");
   healLinks(cluster, shouldHeal);

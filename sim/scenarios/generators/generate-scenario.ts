@@ -23,6 +23,7 @@ import {
   type Sequence,
   type Step,
 } from "./generator-context.ts";
+import { WATCHER_INCIDENTS } from "./watcher-incidents.ts";
 import { planMeasurement, planWorld, type WorldPlan } from "./world-plan.ts";
 
 type StepTarget = Partial<Pick<Step, "server" | "path">>;
@@ -154,6 +155,11 @@ function writeScript(seed: number, plan: WorldPlan): Script {
         ),
       ),
     );
+    if (plan.hasWatcherIncident === true) {
+      const step = newStep({ path, server: core.find((each) => each === first) ?? random.pick(...core) });
+      const incidentMs = random.pick(lastMs, faultMs, startMs) + 1_000;
+      lines.push(...linesOf(incidentMs, random.pick(...WATCHER_INCIDENTS)(step)));
+    }
   }
   return {
     seed,

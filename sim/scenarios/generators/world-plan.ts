@@ -36,6 +36,8 @@ export type WorldPlan = {
   /** True if CPU time is scarce from the first upload until the faults end. */
   readonly isStarved?: boolean;
   readonly isWatched?: boolean;
+  /** True if the watcher must outlive one of the `WATCHER_INCIDENTS`. */
+  readonly hasWatcherIncident?: boolean;
   /** Options of the `cluster` line. */
   readonly settings: string;
   readonly trees: (random: Random) => TreeFamily;
@@ -78,6 +80,8 @@ const CHANGE_SEEDS = { from: 63_000_000, count: 1_000_000 };
 const DEPLOYMENT_SEEDS = { from: 91_000_000, count: 100_000 };
 /** Every seed in this range focuses on deletions, expiry or policies. */
 const RECORD_SEEDS = { from: 92_000_000, count: 100_000 };
+/** Every seed in this range has a watcher and an incident. Elsewhere, half of the watched seeds have one. */
+const WATCHER_SEEDS = { from: 93_000_000, count: 100_000 };
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
 const GOLDEN_RATIO = 0x9e3779b9;
 /** These settings make small trees take the code paths of large ones. */
@@ -125,11 +129,13 @@ export function planWorld(seed: number): WorldPlan {
   const faults = Array.from({ length: isLarge ? 8 : pick(0, 1, 2, 2, 3, 3, 4, 4) }, () =>
     pick(...(favoured.length > 0 && oneIn(2) ? favoured : FAULTS_BY_WEIGHT)),
   );
+  const isWatcherSeed = seed >= WATCHER_SEEDS.from && seed < WATCHER_SEEDS.from + WATCHER_SEEDS.count;
   return {
     nodes,
     features,
     faults,
-    isWatched: seed % WATCHED_WORLD_INTERVAL === WATCHED_WORLD_INTERVAL - 1,
+    hasWatcherIncident: isWatcherSeed || seed % 2 === 0,
+    isWatched: isWatcherSeed || seed % WATCHED_WORLD_INTERVAL === WATCHED_WORLD_INTERVAL - 1,
     isStarved: seed % STARVED_WORLD_INTERVAL === STARVED_WORLD_INTERVAL - 1,
     settings: mergeOptions(
       ...randomSettings(seed),
