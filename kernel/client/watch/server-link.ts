@@ -4,7 +4,8 @@
  *   idle -> dialling -> pushing: one `Watch` request is always outstanding
  *                   \-> polling: the server does not have the feature, or has refused the connection or the request
  *
- * A refused handshake has no reason, so polling also finds out whether the server is down, is full or rejects the user's keys.
+ * A refused handshake has no reason, and neither has a redial that is closed before its first response. Polling then finds out whether
+ * the server is down, is full or rejects the user's keys.
  */
 import type { Effect } from "../../boundary/effect.ts";
 import type { Event } from "../../boundary/event.ts";
@@ -79,7 +80,7 @@ export function handleLinkEvent(context: StepContext, link: ServerLink, event: E
     link.transport = { kind: "pushing", conn: event.conn, added: new Set(), requests: [], deadline };
   } else if (event.kind === "conn_closed") {
     link.transport = { kind: "idle" };
-    if (transport.kind === "pushing") fail(context, link, link.failure === null ? "lost" : "timeout");
+    if (transport.kind === "pushing" && link.failure === null) fail(context, link, "lost");
     else if (event.why === "silent") fail(context, link, "timeout");
     else startPolling(context, link, RETRY_MS.background);
   } else if (transport.kind === "pushing") {

@@ -187,7 +187,24 @@ test("retries every second without a server, and every five seconds with one", (
     "dial 1",
   ]);
   expect([close(1), close(2, "closed"), first.watched.status]).toEqual(["", "resolve, dial 2", "live"]);
-  expect([open(2), close(2, "closed"), first.watched.status]).toEqual(["watch 2 /k/a", "", "silent"]);
+  expect([open(2), close(2), first.watched.status]).toEqual(["watch 2 /k/a", "", "silent"]);
+});
+
+test("polls for the reason if a redial is closed before its first response", () => {
+  const { first, serve, open, close, page, wake } = watch();
+  serve(1, served(1));
+  wake(1_000);
+  close(1, "closed");
+  expect([open(1), close(1, "closed"), first.status]).toEqual([
+    "resolve, watch 1 /k/a",
+    "/newest/?path=/k/a",
+    "live",
+  ]);
+  expect([page({ status: 403 }), page({ status: 403 }), first.status]).toEqual([
+    "/list-dir/k",
+    "",
+    "refused",
+  ]);
 });
 
 test("keeps its addresses after a failed lookup, and drops those that a later lookup omits", () => {
