@@ -4,13 +4,15 @@
  * @module-tag extended
  */
 import { execFileSync } from "node:child_process";
-import { rmSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import type * as api from "../../../../adapters/client/api/declarations.d.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { startProxy } from "../../../support/rig/bastion.ts";
 import { until } from "../../../support/rig/child-processes.ts";
+import { canMount, FuseMounts } from "../../../support/rig/fuse-mounts.ts";
 import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
 const PATH = "/site/flags";
@@ -95,6 +97,31 @@ describe.concurrent("a running watcher", () => {
     const incident = ["watch_interrupted", "watch_servers_behind"];
     expect(loop.seen).toEqual([bad, ...incident, ...incident, "watch_resumed", fixed]);
     await loop.end();
+  });
+
+  test.runIf(canMount)("warns in the log of a mount when its server returns without the path", async () => {
+    rig.configure(6, [6]);
+    await rig.start(6);
+    await deploy(6, "lost");
+    const mounts = new FuseMounts(rig, PATH, [6]);
+    try {
+      await mounts.mount("follow", "--follow");
+      const log = `/proc/${await mounts.pidOf("follow")}/fd/2`;
+      await deploy(6, "followed");
+      await until(
+        "the mount follows",
+        async () => (await readFile(rig.path("follow/flags"), "utf8")) === "followed",
+      );
+      await rig.stop(6);
+      for (const each of [rig.dbOf(6), rig.rootOf(6)]) rmSync(each, { recursive: true });
+      rig.configure(6, [6]);
+      await rig.start(6);
+      await until("the mount warns", () =>
+        /have no version.*never goes back/.test(readFileSync(log, "utf8")),
+      );
+    } finally {
+      mounts.close();
+    }
   });
 
   test("leaves an isolated server behind a load balancer, without a warning about a worse one", async () => {
