@@ -320,8 +320,7 @@ function handle(node: NodeState, event: Event): void {
     case "datagram_unopened":
       return handleUndecryptableDatagram(node, event.from);
     case "security_changed":
-      node.config = { ...node.config, security: event.security };
-      return applySecurityChange(node);
+      return applySecurityChange(node, event.security);
     case "keep_list":
       return handleKeepListChange(node, event.place, event.file);
     case "keys_changed":

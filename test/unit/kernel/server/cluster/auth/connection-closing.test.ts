@@ -5,7 +5,7 @@ import type { AuthProof } from "../../../../../../kernel/boundary/security-mode.
 import type { ConnId } from "../../../../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../../../../kernel/signatures/public-key.ts";
 import { addressOf, type Rig } from "../../../node-rig.ts";
-import { K1, securityOf, startServerInMode } from "./fake-peer.ts";
+import { K1, K2, securityOf, startServerInMode } from "./fake-peer.ts";
 
 const [MASTER, GUEST] = ["11".repeat(32) as PublicKey, "22".repeat(32) as PublicKey];
 const ROUND_MS = 3_000; // Long enough for a gossip round to be due.
@@ -13,13 +13,14 @@ const ROUND_MS = 3_000; // Long enough for a gossip round to be due.
 const closedIn = (effects: readonly Effect[]): readonly number[] =>
   effects.flatMap((each) => (each.kind === "close" ? [each.conn] : []));
 
-function accept(rig: Rig, conn: number, proof: AuthProof): void {
+function accept(rig: Rig, conn: number, proof: AuthProof, offer = ""): void {
   const effects = rig.feed({
     kind: "conn_open",
     conn: conn as ConnId,
     address: addressOf(9),
     side: "accepted",
     proof,
+    offer,
   });
   expect(closedIn(effects)).toEqual([]);
 }
@@ -63,3 +64,22 @@ test("closes every connection of a retired key, although its earlier signatures 
   for (const conn of [2, 4]) accept(rig, conn, { by: "user", keys: [GUEST] });
   expect(closedIn(setGuestKey(rig, until, false))).toEqual([2, 4]);
 });
+
+test.each([
+  ["gains a key", [K1], [K1, K2], [2]],
+  ["loses a key", [K1, K2], [K1], [2]],
+  ["changes only its order", [K1, K2], [K2, K1], []],
+])(
+  "closes the watchers of users without `multiplex` as needed when the key list %s",
+  (_, before, after, closed) => {
+    const rig = startServerInMode("closed", { security: securityOf("closed", ...before) });
+    const user = { by: "user", keys: [MASTER] } as const;
+    accept(rig, 2, user, "watch");
+    accept(rig, 4, user, "watch, multiplex");
+    accept(rig, 6, { by: "cluster", key: K1 }, "watch");
+    accept(rig, 8, user, "watch");
+    for (const conn of [2, 4, 6]) rig.request(conn, 1, { type: "Watch", add: [], remove: [] });
+    const security = securityOf("closed", ...after);
+    expect(closedIn(rig.feed({ kind: "security_changed", security }))).toEqual(closed);
+  },
+);

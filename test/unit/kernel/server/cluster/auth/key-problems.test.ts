@@ -69,7 +69,7 @@ test.each(["removal", "reload", "open mode"])(
     ]);
     if (cause === "removal") setPeerList(view, []);
     else if (cause === "reload") forgetAuthenticatedPeers(node);
-    else applySecurityChange({ ...node, config: { ...node.config, security: OPEN_SECURITY } });
+    else applySecurityChange({ ...node }, OPEN_SECURITY);
     checkPeerKeys(node);
     setPeerList(view, listedPeers([1]));
     checkPeerKeys(node);
