@@ -211,7 +211,12 @@ export function seamless({ model }: CheckedRun): Invariant {
     )
       repeats.add(signature);
     if (!signature.isAutomatic) checkExpiry(signature, deployment);
-    const witnessed = (tenures.get(path) ?? []).filter(({ host }) => servers.includes(host));
+    // A restored disk loses the later versions, and their assets with them. Any server that still has one remains a witness.
+    const isLost = ({ host, version }: Tenure): boolean =>
+      model.host(host).diskReplacedAt > 0 && isOlder(model.replica(host, path).version, version);
+    const witnessed = (tenures.get(path) ?? []).filter(
+      (each) => servers.includes(each.host) && !isLost(each),
+    );
     tenures.set(path, witnessed);
     // For a server that is still behind when another deployment starts, the period starts then.
     for (const tenure of witnessed) {
