@@ -56,7 +56,7 @@ export function awaitConvergence(cluster: SimulatedCluster): number {
 
 /** Compares each running watcher with new clients, until they agree. */
 function compareWatchers({ world, model, watchers }: SimulatedCluster): void {
-  const wait = (micros: number): void => void world.runUntil(world.timeline.now() + micros);
+  const wait = (micros: number): void => world.runUntil(world.timeline.now() + micros);
   for (const { host, compare } of watchers) {
     const isRunning = (): boolean => world.host(host)?.state() === "running";
     for (const deadline = world.timeline.now() + COMPARISON_MICROS; isRunning(); wait(POLL_MAX_MICROS)) {
