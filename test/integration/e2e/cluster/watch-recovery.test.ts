@@ -45,7 +45,7 @@ async function follow(host: string) {
   const loop = (async () => {
     for await (const { image } of cluster.watch(PATH)) seen.push(image);
   })();
-  return { seen, end: () => cluster.close().then(() => loop) };
+  return { seen, read: () => cluster.read(PATH, "flags"), end: () => cluster.close().then(() => loop) };
 }
 
 function runCommand(host: string, ...flags: readonly string[]): () => string {
@@ -136,6 +136,7 @@ describe.concurrent("a running watcher", () => {
     const next = await deploy(5, "next");
     await until("the next version arrives", () => loop.seen.includes(next));
     expect(loop.seen).toEqual([stale, "watch_interrupted", "watch_resumed", current, next]);
+    expect(await loop.read()).toBe("next");
     await loop.end();
     balancer.close();
   });
