@@ -27,6 +27,7 @@ export const NAMED_PEERS_MAX = 7;
 
 const CONTROL = 3;
 
+const firstId = where(unsigned, (id) => id <= Number.MAX_SAFE_INTEGER - PAGES_IN_FLIGHT_MAX);
 const target = where(text, ({ length }) => length <= TARGET_LENGTH_MAX);
 
 const CONTROL_MESSAGE = union({
@@ -35,7 +36,7 @@ const CONTROL_MESSAGE = union({
   /** A client has finished with a stream, or a server has no capacity for it. */
   Close: { stream: unsigned },
   /** Requests status pages. They have consecutive IDs from `first`, and each gets its own response, in any order. */
-  GetPages: { first: unsigned, targets: listOf(target, PAGES_IN_FLIGHT_MAX) },
+  GetPages: { first: firstId, targets: listOf(target, PAGES_IN_FLIGHT_MAX) },
   /** The fields are those of the HTTP response. `body` is empty unless the status is 200. */
   Page: {
     id: unsigned,
