@@ -24,7 +24,8 @@ import { createKeySigner, type Signature } from "../../crypto/ssh-keys/key-signe
 import { POOLED_PORTS } from "../../runtime/pool-driver.ts";
 import type { Machine, Storage, BlockSink, Ports } from "../../runtime/ports.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
-import type { ClusterAccess, PageOptions } from "./cluster-access.ts";
+import type { ClusterAccess } from "./cluster-access.ts";
+import { leasePool, type PageOptions } from "./pool-lease.ts";
 
 export type ClientDriverOptions = {
   readonly access: ClusterAccess;
@@ -75,7 +76,7 @@ export async function runClientMachine(
   let abort = (): void => {};
   let driver: Driver | null = null;
   const requestStop = (): void => driver?.feed({ kind: "stop" });
-  const lease = access.lease((event) => driver?.feed(event), {
+  const lease = leasePool(access, (event) => driver?.feed(event), {
     features,
     awaitsPushes,
     bytesMax: LIST_PAGE_BYTES_MAX,

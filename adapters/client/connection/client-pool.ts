@@ -5,7 +5,7 @@ import { FEATURES, type Features } from "../../../kernel/core/features/feature.t
 import type { MonoMs } from "../../../kernel/core/model/ids.ts";
 import type { IdleAgents } from "../../net/http/page-agents.ts";
 import { createClock } from "../../runtime/clock.ts";
-import { PooledSockets } from "./pooled-sockets.ts";
+import type { PooledSockets } from "./pooled-sockets.ts";
 
 type RunKind = keyof typeof CONCURRENT_RUNS_MAX;
 
@@ -20,19 +20,13 @@ export class ClientPool {
   /** The protocol extensions that the client supports. */
   readonly features: Features;
   /** The WebSockets, by the features that they offer. */
-  readonly #sockets = new Map<string, PooledSockets>();
+  readonly sockets = new Map<string, PooledSockets>();
   readonly agents: IdleAgents = [];
   readonly #lookups = new Set<Promise<void>>();
   readonly #runs = new Map<RunKind, { count: number; readonly waiting: Set<() => void> }>();
 
   constructor(features: Features = FEATURES) {
     this.features = features;
-  }
-
-  socketsFor(features: Features): PooledSockets {
-    const sockets = this.#sockets.get(features.join()) ?? new PooledSockets(features, this.memory);
-    this.#sockets.set(features.join(), sockets);
-    return sockets;
   }
 
   /** Runs `work` when its kind is below its limit, or at its deadline, so that it can fail in its own way. */
@@ -94,7 +88,7 @@ export class ClientPool {
 
   closeIdle(): void {
     warmPools.delete(this);
-    for (const each of this.#sockets.values()) each.closeIdle();
+    for (const each of this.sockets.values()) each.closeIdle();
     for (const each of this.agents.splice(0)) each.destroy();
   }
 }

@@ -5,11 +5,8 @@
 import { setMaxListeners } from "node:events";
 import { isIP } from "node:net";
 import { setTimeout } from "node:timers/promises";
-import type { Effect } from "../../../kernel/boundary/effect.ts";
-import type { Event } from "../../../kernel/boundary/event.ts";
 import type { NameQuery } from "../../../kernel/client/pool/state.ts";
-import type { Features } from "../../../kernel/core/features/feature.ts";
-import type { Address, OpId } from "../../../kernel/core/model/ids.ts";
+import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { readTextFile, utf16Problem } from "../../config/text-file.ts";
@@ -17,7 +14,6 @@ import { discoverSigningKeys, findUnlockedKeys } from "../../crypto/ssh-keys/key
 import { type KeySelection, KeysWrong, type SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { AgentWarning } from "../../crypto/ssh-keys/key-signer.ts";
 import { splitAddress, normaliseAddress } from "../../net/address.ts";
-import type { PoolLease, PoolUser } from "../../runtime/pool-driver.ts";
 import type { NameResolver } from "../../runtime/ports.ts";
 import { createClientDialler } from "../../net/tls/client-dialler.ts";
 import type { Dialler } from "../../net/tls/dialler.ts";
@@ -30,7 +26,6 @@ import {
 import { parseProxyUrl, type Proxy } from "../../net/proxy/proxy-url.ts";
 import { openTunnel, resolveAtProxy, type Tunnel, TUNNEL_TIMEOUT_MS } from "../../net/proxy/tunnel.ts";
 import { quoted } from "../report/text-formatting.ts";
-import { type PageClient, createPageClient } from "../../net/http/page-client.ts";
 import { type TlsNoticeMessage, formatTlsNotice } from "../report/notices/tls-notices.ts";
 import { createHostResolver } from "../../net/dns/host-lookup.ts";
 import { ClientPool } from "./client-pool.ts";
@@ -68,19 +63,6 @@ const RETRY_DELAY_MS = 500;
 const PROMPT_THRESHOLD_MS = 300;
 /** A query may need one tunnel after another: in plaintext, with TLS, and to the servers that it discovers. */
 const SEQUENTIAL_TUNNELS_MAX = 4;
-
-export type PageOptions = {
-  /** Timeout for a small page. Defaults to `PAGE_TIMEOUT_MS`. */
-  readonly pageMs?: number;
-  /** Maximum size of a page. Defaults to the limit that applies between servers. */
-  readonly bytesMax?: number;
-  /** Called before the result on a timeout. Unlike a server that refuses the connection, this one may still be running. */
-  readonly onTimeout?: () => void;
-  /** Called before the result if a closed server knows the user's key but does not allow it to read this page. */
-  readonly onForbidden?: (address: Address, path: string) => void;
-};
-
-type LeaseOptions = PageOptions & Pick<PoolUser, "awaitsPushes"> & { readonly features?: Features };
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -127,49 +109,10 @@ export class ClusterAccess {
     resolver.resolve(name, (addresses) => (endLookup(), done(addresses)), port);
   }
 
-  /** Lets a state machine use the pool's connections and names, until it ends the lease. */
-  lease(feed: (event: Event) => void, options: LeaseOptions = {}): PoolLease {
-    const { dialler, signal, pool } = this;
-    const { features = pool.features, bytesMax, onTimeout, onForbidden } = options;
-    const requests = new Map<OpId, Extract<Effect, { kind: "resolve" | "http_get" }>>();
-    let http: PageClient | null = null;
-    const observe = (event: Extract<Event, { kind: "resolved" | "http_got" }>): void => {
-      const request = requests.get(event.op);
-      requests.delete(event.op);
-      if (event.kind === "resolved" && request?.kind === "resolve")
-        for (const address of event.addresses)
-          if (!this.#hosts.has(address)) this.#hosts.set(address, hostOf(request.name, address));
-      if (event.kind !== "http_got" || request?.kind !== "http_get") return;
-      if (event.timedOut === true) onTimeout?.();
-      if (event.status === 403 && dialler?.wantsTls(request.address, false) === true)
-        onForbidden?.(request.address, request.path);
-    };
-    const lease = pool.socketsFor(features).lease(this, {
-      ...options,
-      feed(event) {
-        if (event.kind === "resolved" || event.kind === "http_got") observe(event);
-        feed(event);
-      },
-      getOverHttp(address, target, timeoutMs, done) {
-        const limits = bytesMax === undefined ? {} : { bytesMax };
-        http ??= createPageClient({
-          localHost: "0.0.0.0",
-          ...limits,
-          dialler,
-          signal,
-          idleAgents: pool.agents,
-        });
-        http.getWithin(timeoutMs, address, target, done);
-      },
-    });
-    return {
-      submit(effects) {
-        for (const effect of effects)
-          if (effect.kind === "resolve" || effect.kind === "http_get") requests.set(effect.op, effect);
-        return lease.submit(effects);
-      },
-      end: () => lease.end(),
-    };
+  /** Records the name by which the user or a server refers to these addresses, as `known_clusters` needs it. */
+  recordHost(name: string, addresses: readonly Address[]): void {
+    for (const address of addresses)
+      if (!this.#hosts.has(address)) this.#hosts.set(address, hostOf(name, address));
   }
 
   /** Extends the time limit of a query by the time that a proxy, if there is one, may take to open its tunnels. */

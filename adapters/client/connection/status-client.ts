@@ -6,7 +6,8 @@ import { type JsonPage, parseJsonPage } from "../../../kernel/boundary/status/st
 import { parseRelayResponse, printRelayRequest } from "../../../kernel/boundary/status/relay.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import type { PoolLease } from "../../runtime/pool-driver.ts";
-import type { ClusterAccess, PageOptions } from "./cluster-access.ts";
+import type { ClusterAccess } from "./cluster-access.ts";
+import type { PageOptions } from "./pool-lease.ts";
 
 /** The pool does not keep the process alive, so a timer does while a request is in flight. */
 const KEEP_ALIVE_MS = 60_000;
@@ -40,13 +41,14 @@ export function createStatusClient(access: ClusterAccess, options: PageOptions =
     for (const op of waiting.keys()) complete(op, null);
   }
 
-  function request(effectOf: (op: OpId) => Effect): Promise<Event | null> {
-    if (signal.aborted) return Promise.resolve(null);
+  async function request(effectOf: (op: OpId) => Effect): Promise<Event | null> {
+    const { leasePool } = await import("./pool-lease.ts");
+    if (signal.aborted) return null;
     if (lease === null) {
       signal.addEventListener("abort", abort);
       keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
     }
-    const own = (lease ??= access.lease((event) => "op" in event && complete(event.op, event), options));
+    const own = (lease ??= leasePool(access, (event) => "op" in event && complete(event.op, event), options));
     return new Promise((done) => {
       const op = nextOp++ as OpId;
       waiting.set(op, done);

@@ -26,7 +26,8 @@ import type { ClientDriverOptions } from "../connection/client-driver.ts";
 import { describeCurrentSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf, type TrustPolicy, withTrustedKeysWarning } from "../trust/trusted-keys.ts";
 import type { UploadSettings, ReadSettings } from "../settings.ts";
-import type { ClusterAccess, PageOptions } from "../connection/cluster-access.ts";
+import type { ClusterAccess } from "../connection/cluster-access.ts";
+import type { PageOptions } from "../connection/pool-lease.ts";
 import { READ_ACCESS_DENIED } from "./read-errors.ts";
 
 /** Specifies which servers to read from. If `asksOthers` is false, only the given hosts are contacted. */
