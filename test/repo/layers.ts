@@ -197,6 +197,9 @@ export function mayImportFile(from: string, to: string): boolean {
       return false; // Applications copy a reader as a single file.
     case "adapters":
       if (to.startsWith("adapters/")) return followsAdapterOrder(from, to);
+      // The transport recognises a `Watch` request by its first bytes, and decodes nothing.
+      if (from === "adapters/net/websocket/transport.ts" && to === "kernel/core/wire/messages/watch-types.ts")
+        return true;
       return startsWithAny(to, [...KERNEL_INTERFACE, "readers/"]);
     case "sim":
       // The reference model shares no decision with the kernel, and no invariant can see the script.

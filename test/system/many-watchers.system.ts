@@ -9,7 +9,7 @@ import { ClusterRig } from "../support/rig/cluster-rig.ts";
 
 const WATCHERS = Number(process.env["WATCHERS"] ?? 500);
 const CHANGES = Number(process.env["CHANGES"] ?? 1_000);
-/** All clients have the same address, from which a server accepts 125 connections. */
+/** Each client is a connection, which its watchers share. */
 const CLIENTS = Math.min(WATCHERS, 100);
 const SERVERS = [1, 2, 3];
 const PATH = "/site/flags";

@@ -142,7 +142,7 @@ const DIRECTORY_PROBLEM = /^(?:upload-keys of|num-levels of|policy of|directory|
 const PATH_PROBLEM =
   /^(?:download|approval of|damage of|deletion of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
 const HARMLESS_PROBLEM =
-  /^(?:keep list of|removal of|cleanup of|voter majority of|peer) |^(?:certificate|modes|page tokens|refused connections)$/;
+  /^(?:keep list of|removal of|cleanup of|voter majority of|peer) |^(?:certificate|modes|page tokens)$/;
 
 /**
  * Returns the problems that could explain why a server is missing an image, with those about the path itself first.
@@ -184,6 +184,7 @@ export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): bo
     problem.about === `approval of ${path}` ||
     problem.about === `mount in ${path}` ||
     problem.about === `policy of ${keyOf(path)}` ||
+    problem.about === "refused connections" || // some clients cannot read the version
     isRefusedDeletion(problem, path) ||
     isIsolationProblem(problem)
   );
@@ -200,5 +201,6 @@ function relevanceOf(about: string, path: VPath | null): number {
   const key = DIRECTORY_PROBLEM.exec(about)?.[1];
   const weight = about.startsWith("policy of ") ? 1 : 2; // a policy that blocks a version causes a problem of its path
   if (key !== undefined) return path === null || key === keyOf(path) ? weight : 0;
+  if (about === "refused connections") return 0.5; // peers have reserved connections, so any other cause is more likely
   return HARMLESS_PROBLEM.test(about) ? 0 : 1;
 }

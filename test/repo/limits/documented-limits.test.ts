@@ -58,6 +58,7 @@ test.each([
       "MiB",
     ),
   ],
+  ["Servers", "Watching connections", formatNumber(DEFAULT_LIMITS.watchersMax)],
   ["Servers", "Uploads waiting for verification", formatNumber(DEFAULT_LIMITS.pendingUploadsMax)],
   [
     "Servers",

@@ -5,6 +5,7 @@ import {
   connectionLimitFor,
   readOpenFilesLimit,
   parseOpenFilesLimit,
+  watcherLimitFor,
 } from "../../../../../adapters/daemon/lifecycle/descriptor-limit.ts";
 
 test.each([
@@ -20,6 +21,15 @@ test.each([
     expect(connectionLimitFor(configured, files)).toBe(allowed);
   },
 );
+
+test.each([
+  [null, 4_096],
+  [6_352, 4_096],
+  [4_096, 1_840],
+  [1_024, 48],
+])("with %s file descriptors, allows %d watchers", (files, allowed) => {
+  expect(watcherLimitFor(4_096, files)).toBe(allowed);
+});
 
 test('reads the soft limit from /proc/self/limits, and returns null for "unlimited"', () => {
   const text = readFileSync("/proc/self/limits", "utf8");

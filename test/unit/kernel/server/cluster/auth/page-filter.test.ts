@@ -15,9 +15,11 @@ import { createModuleRig } from "../module-rig.ts";
 const [BOTH, VISIBLE] = [{ "/site/a": 1, "/secret/a": 2 }, { "/site/a": 1 }];
 const rowsOf = (path: string): unknown[] => [path, [path, "image"], { path }];
 const ROWS = [...rowsOf("/secret/a"), ...rowsOf("/site/a"), null, 7, {}];
-const PROBLEMS = ["network", "key of n1", "connections of n1", "download /site/a"].map((about) => ({
-  about,
-}));
+const PROBLEMS = ["network", "key of n1", "connections of n1", "refused connections", "download /site/a"].map(
+  (about) => ({
+    about,
+  }),
+);
 const USER: AuthProof = { by: "user", keys: ["aa", "bb"] as PublicKey[] };
 
 test.each([
