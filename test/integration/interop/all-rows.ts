@@ -7,6 +7,7 @@ import { FEATURE_ROWS } from "./rows/feature-negotiation.ts";
 import { EDIT_ROWS } from "./rows/edit-and-put-file.ts";
 import { GOSSIP_ROWS } from "./rows/gossip.ts";
 import { CATCH_UP_ROWS } from "./rows/catch-up.ts";
+import { LAST_RELEASE_ROWS } from "./rows/last-release.ts";
 import { UPGRADE_ROWS } from "./rows/rolling-upgrade.ts";
 import { STATUS_PAGE_ROWS } from "./rows/status-pages.ts";
 import { REJECTION_ROWS } from "./rows/upload-rejections.ts";
@@ -29,5 +30,6 @@ export const ROWS: readonly InteropRow[] = [
   ...GOSSIP_ROWS,
   ...FEATURE_ROWS,
   ...UPGRADE_ROWS,
+  ...LAST_RELEASE_ROWS,
   ...LEGACY_HAZARD_ROWS,
 ];

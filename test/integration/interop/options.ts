@@ -1,7 +1,7 @@
 /** Parses the command line of `npm run interop`. */
 import { parseArgs } from "node:util";
 import { COMPILED_ADAPTERS } from "../../support/ensure-built.ts";
-import { ROLES, type InteropRole } from "./harness/roles.ts";
+import { ROLES, type InteropRole, type ReleaseName } from "./harness/roles.ts";
 import { type RoleCommands, parseTemplate, type CommandTemplate } from "./harness/command-template.ts";
 import { throwUsageError, parseWholeNumber } from "../../support/script-arguments.ts";
 
@@ -60,10 +60,10 @@ Exit status: 0 no row failed (skipped rows are counted but do not fail); 1 a row
 `;
 
 /**
- * Adds commands for the first release, whose executables are in the directory `programs`. Its servers log at debug
+ * Adds commands for an earlier release, whose executables are in the directory `programs`. Its servers log at debug
  * level, which includes dropped packets.
  */
-export function withFirstRelease(commands: RoleCommands, programs: string): RoleCommands {
+export function withRelease(commands: RoleCommands, release: ReleaseName, programs: string): RoleCommands {
   const templateOf = (role: InteropRole, text: string): CommandTemplate => {
     const parsed = parseTemplate(role, text, false);
     if (typeof parsed === "string") throw new Error(parsed);
@@ -71,8 +71,8 @@ export function withFirstRelease(commands: RoleCommands, programs: string): Role
   };
   return {
     ...commands,
-    "first-server": templateOf("server", `env CIRUELA_LOG=debug ${serverTemplateIn(programs)}`),
-    "first-client": templateOf("client", clientTemplateIn(programs)),
+    [`${release}-server`]: templateOf("server", `env CIRUELA_LOG=debug ${serverTemplateIn(programs)}`),
+    [`${release}-client`]: templateOf("client", clientTemplateIn(programs)),
   };
 }
 

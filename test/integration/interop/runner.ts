@@ -1,6 +1,6 @@
 /** Runs interop rows concurrently, each on its own addresses, and records their outcomes. */
-import { firstRelease } from "./harness/build-old-release.ts";
-import { withFirstRelease } from "./options.ts";
+import { firstRelease, lastRelease } from "./harness/build-old-release.ts";
+import { withRelease } from "./options.ts";
 import { createLoopbackNetwork, createNamespaceNetwork } from "../../support/rig/test-network.ts";
 import type { RowFault, InteropRow } from "./harness/row.ts";
 import { roleOf } from "./harness/roles.ts";
@@ -91,10 +91,11 @@ async function runRow(row: InteropRow, number: number, options: InteropRunOption
   const { netns } = options;
   const { cluster } = row;
   let { commands } = options;
-  if (row.first === true) {
-    const built = await firstRelease();
+  for (const release of ["first", "last"] as const) {
+    if (row[release] !== true) continue;
+    const built = await (release === "first" ? firstRelease() : lastRelease());
     if (!built.ok) return { kind: "skipped", why: built.why };
-    commands = withFirstRelease(commands, built.programs);
+    commands = withRelease(commands, release, built.programs);
   }
   const network = netns
     ? createNamespaceNetwork(number, cluster.length)

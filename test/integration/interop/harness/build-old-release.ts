@@ -37,6 +37,13 @@ export function firstRelease(): Promise<ReleaseBuild> {
   return firstReleaseBuild;
 }
 
+let lastReleaseBuild: Promise<ReleaseBuild> | undefined;
+
+export function lastRelease(): Promise<ReleaseBuild> {
+  lastReleaseBuild ??= buildRelease(RELEASES.at(-1) ?? FIRST_RELEASE_COMMIT);
+  return lastReleaseBuild;
+}
+
 /** Builds the release at any commit, or returns its cached build. */
 export function buildRelease(commit: string): Promise<ReleaseBuild> {
   return buildCommit(commit, CHECKOUT, defaultCacheDirectory());
@@ -59,7 +66,7 @@ export async function buildCommit(
   } catch {
     return {
       ok: false,
-      why: `the first release is built from commit ${commit}, which this checkout does not have: clone the whole history`,
+      why: `the release is built from commit ${commit}, which this checkout does not have: clone the whole history`,
     };
   }
   mkdirSync(cacheDirectory, { recursive: true });
@@ -78,7 +85,10 @@ export async function buildCommit(
     if (!existsSync(programs)) renameSync(buildDirectory, cached);
     return { ok: true, programs };
   } catch (error) {
-    return { ok: false, why: `the first release cannot be built: ${String(error).trim().slice(0, 600)}` };
+    return {
+      ok: false,
+      why: `the release at ${commit} cannot be built: ${String(error).trim().slice(0, 600)}`,
+    };
   } finally {
     rmSync(buildDirectory, { recursive: true, force: true });
   }

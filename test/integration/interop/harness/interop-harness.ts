@@ -5,6 +5,7 @@
  * The harness checks only externally visible behaviour (files, exit statuses, status pages and packets), so that it
  * works with any implementation.
  */
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { FIRST_TEST_HOST, type TestNetwork } from "../../../support/rig/test-network.ts";
 import {
@@ -18,7 +19,7 @@ import { configureClosedMode } from "../../../support/rig/closed-mode.ts";
 import { type DirectoryOptions, machineOf } from "../../../support/rig/server-config.ts";
 import { type UploadKeyPair, ServerProcesses } from "../../../support/rig/server-processes.ts";
 import { findImageMismatch } from "../fixtures/database-files.ts";
-import { type InteropParticipant, roleOf } from "./roles.ts";
+import { type InteropParticipant, type ReleaseName, roleOf } from "./roles.ts";
 import {
   type RoleCommands,
   clientCommand,
@@ -40,6 +41,9 @@ export type InteropServerSetup = {
   namedKeys: Record<string, readonly UploadKeyPair[]>;
   /** Extra arguments, appended to the server's command. */
   options: readonly string[];
+  isClosed: boolean;
+  /** Lines of `server.yaml`. */
+  settings: string;
 };
 
 export const POLL_MS = 40;
@@ -91,6 +95,8 @@ export class InteropHarness extends ServerProcesses {
       masterKeys: [this.key],
       namedKeys: {},
       options: [],
+      isClosed: false,
+      settings: "",
     }));
   }
 
@@ -139,13 +145,18 @@ export class InteropHarness extends ServerProcesses {
 
   /** Writes a server's configuration files. */
   writeConfig(node: number): void {
-    const { directories, masterKeys, namedKeys, peers } = this.setup(node);
+    const { directories, masterKeys, namedKeys, peers, isClosed, settings } = this.setup(node);
     const linesOf = (keys: readonly UploadKeyPair[]): readonly string[] =>
       keys.map(({ publicLine }) => publicLine);
     const named = Object.entries(namedKeys).map(([name, keys]) => [name, linesOf(keys)] as const);
     const keys = { masterKeys: linesOf(masterKeys), namedKeys: Object.fromEntries(named) };
     this.writeFiles(node, peers, directories, keys);
-    if (this.#options.mixed) configureClosedMode(this.configOf(node), undefined, "mixed");
+    const config = this.configOf(node);
+    if (isClosed || this.#options.mixed)
+      configureClosedMode(config, undefined, isClosed ? "closed" : "mixed");
+    // `configureClosedMode` has just rewritten the file. Without it, the file may be that of an earlier start.
+    const flag = isClosed || this.#options.mixed ? "a" : "w";
+    if (settings !== "") writeFileSync(join(config, "server.yaml"), settings, { flag });
   }
 
   /** Starts a server with the command of its role, and waits until it responds. */
@@ -190,7 +201,7 @@ export class InteropHarness extends ServerProcesses {
     more: {
       readonly key?: UploadKeyPair | null;
       readonly env?: Readonly<Record<string, string>>;
-      readonly program?: "first-client";
+      readonly program?: `${ReleaseName}-client`;
     } = {},
   ): RunningProcess {
     const key = more.key === undefined ? this.key : more.key;
@@ -225,7 +236,7 @@ export class InteropHarness extends ServerProcesses {
     more: {
       readonly options?: readonly string[];
       readonly key?: UploadKeyPair | null;
-      readonly program?: "first-client";
+      readonly program?: `${ReleaseName}-client`;
     } = {},
   ): Promise<ProcessResult> {
     const upload = [`--${mode}`, `${this.source(content)}:${destination}`];

@@ -4,10 +4,13 @@
 
 export const ROLES = ["server", "other-server", "client"] as const;
 export type InteropRole = (typeof ROLES)[number];
-/** A role, or one of the executables of the first release, which some rows build from the repository's history. */
-export type InteropParticipant = InteropRole | "first-server" | "first-client";
+export type ReleaseName = "first" | "last";
+/** A role, or one of the executables of the first or last release, which some rows build from the repository's history. */
+export type InteropParticipant = InteropRole | `${ReleaseName}-${"server" | "client"}`;
 
 /** Maps a letter of a row's `cluster` string to its participant. */
 export function roleOf(letter: string): InteropParticipant {
-  return letter === "s" ? "server" : letter === "f" ? "first-server" : "other-server";
+  if (letter === "f") return "first-server";
+  if (letter === "l") return "last-server";
+  return letter === "s" ? "server" : "other-server";
 }

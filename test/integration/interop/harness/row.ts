@@ -23,11 +23,13 @@ export type InteropRow = {
   readonly title: string;
   /**
    * One letter per server, starting with server 1: `s` runs the `--server` command, `o` the `--other-server` command,
-   * and `f` the first release.
+   * `f` the first release and `l` the last release.
    */
   readonly cluster: string;
   /** Set if the row needs the executables of the first release. */
   readonly first?: true;
+  /** Set if the row needs those of the last release. */
+  readonly last?: true;
   readonly needs?: readonly FeatureRequirement[];
   readonly run: (harness: InteropHarness) => Promise<void>;
   readonly plant: RowFault;

@@ -94,7 +94,7 @@ function mixedClusterRow({
 const EXPECTED_WARNINGS: readonly string[] = ["download_stalled", "lines_held_back"];
 
 /** Returns true for a log line about a rejected packet, and for any other unexpected warning or error. */
-function isUnexpectedWarning(line: string): boolean {
+export function isUnexpectedWarning(line: string): boolean {
   const event = /"event":"(\w+)"/.exec(line)?.[1] ?? "";
   return (
     (/"level":"(?:warn|error|fatal)"/.test(line) || event === "packet_refused") &&
