@@ -7,6 +7,7 @@ import { expect, test } from "vitest";
 import { buildTorrent } from "./lines/bittorrent-baseline.ts";
 import { parseOptions } from "./options.ts";
 import { formatResultsSection, replaceResultsSection } from "./performance-doc.ts";
+import { checkDistanceTargets } from "./rows/distant-runner.ts";
 import { checkGrowth } from "./rows/server-soak.ts";
 import { formatHeadlineTable, formatTargetsTable } from "./result-tables.ts";
 import {
@@ -59,6 +60,16 @@ test("prints a ratio as not measured when the baseline tool did not run", () => 
   expect(formatTargetsTable([row])).toMatch(/\| work +\| time +\| 2 x +\| +\| not measured \|/);
 });
 
+test("the distance rows average only deployments, and compare other commands with rsync's first", () => {
+  const step = (label: string, seconds: number, rsyncSeconds?: number) => ({
+    label,
+    ciruela: { cost: cost(seconds), connections: 5 },
+    rsync: rsyncSeconds === undefined ? null : { cost: cost(rsyncSeconds), connections: 3 },
+  });
+  const checks = checkDistanceTargets([[step("small", 1, 2), step("site", 32, 4), step("status", 3)]]);
+  expect(checks.flatMap(({ values }) => values)).toEqual([0.5, 5, 8, 5, 1.5, 5, 2]);
+});
+
 test("--only selects benchmarks by ID or by a substring of the title", () => {
   expect(optionsOf("--only", "small,many")).toMatchObject({ rows: new Set(["small", "many"]) });
   expect(optionsOf("--only", "one file")).toMatchObject({ rows: new Set(["large"]) });
@@ -78,6 +89,7 @@ test.each([
   ["--files", "many"],
   ["--megabytes", "0"],
   ["--changes", "1"],
+  ["--round-trip", "80ms"],
   ["--before", "/missing"],
   ["--dir", "/missing"],
   ["--write-docs", "--quick"],

@@ -88,6 +88,7 @@ function measure(
     files: options.files,
     megabytes: options.megabytes,
     changes: options.changes,
+    roundTripMs: options.roundTripMs,
     baselineCheckout: options.before,
     isSelected: (id) => options.rows.has(id),
     rounds: () => roundNumbers(Object.keys(group.rows), options.rounds),

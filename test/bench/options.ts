@@ -5,6 +5,7 @@ import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { BENCHMARK_GROUPS } from "./workload-list.ts";
 import { HEADLINE_ROUNDS, HEADLINE_ROWS } from "./performance-doc.ts";
+import { ROUND_TRIP_MS } from "./rows/distant-runner.ts";
 import { SOAK_CHANGES } from "./rows/server-soak.ts";
 import { SWARM_MEGABYTES } from "./rows/swarm-cpu.ts";
 import { UPDATE_FILES } from "./rows/incremental-update.ts";
@@ -26,6 +27,7 @@ export type BenchOptions = {
   readonly files: number | null;
   readonly megabytes: number | null;
   readonly changes: number | null;
+  readonly roundTripMs: number | null;
   readonly before: string | null;
   readonly json: boolean;
   readonly writesDocs: boolean;
@@ -57,7 +59,8 @@ Options:
   --files N        number of files in the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
   --megabytes N    size of the file that is sent to a swarm, 1 to 10000 (default: ${SWARM_MEGABYTES})
   --changes N      number of changes in the server-soak row, 50 to 200000 (default: ${SOAK_CHANGES})
-  --before DIR     another built checkout, which alternates with this one in the first, large, swarm, catch-up and rate-limited rows
+  --round-trip MS  round-trip time in the distance rows, 1 to 1000 (default: ${ROUND_TRIP_MS})
+  --before DIR     another built checkout, which alternates with this one in the first, large, swarm, catch-up, distance and rate-limited rows
   --json           print one JSON object on stdout; progress goes to stderr
   --dir DIR        measure in a temporary directory under DIR (default: ${tmpdir()}); needs 30 GB and 4 million files
   --write-docs     measure the rows of docs/performance.md (${HEADLINE_ROUNDS} rounds by default), and rewrite its table
@@ -85,6 +88,9 @@ export function parseOptions(args: readonly string[]): ParsedBenchOptions {
   const changes = values.changes === undefined ? null : Number(values.changes);
   if (changes !== null && !(Number.isInteger(changes) && changes >= 50 && changes <= 200_000))
     return usageError(`--changes ${values.changes}: give a number from 50 to 200000`);
+  const roundTripMs = values["round-trip"] === undefined ? null : Number(values["round-trip"]);
+  if (roundTripMs !== null && !(Number.isInteger(roundTripMs) && roundTripMs >= 1 && roundTripMs <= 1_000))
+    return usageError(`--round-trip ${values["round-trip"]}: give a number of milliseconds from 1 to 1000`);
   const before = values.before === undefined ? null : resolve(values.before);
   if (before !== null && !existsSync(join(before, "dist/adapters/daemon/main.js")))
     return usageError(`--before ${before}: not a built checkout; run "npm run build" there`);
@@ -107,6 +113,7 @@ export function parseOptions(args: readonly string[]): ParsedBenchOptions {
       files,
       megabytes,
       changes,
+      roundTripMs,
       before,
       json: values.json,
       writesDocs,
@@ -132,6 +139,7 @@ function parseFlags(args: readonly string[]) {
         files: text,
         megabytes: text,
         changes: text,
+        "round-trip": text,
         before: text,
         dir: text,
         quick: flag,

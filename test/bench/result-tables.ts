@@ -95,7 +95,7 @@ export function resultsToJson(rows: readonly BenchmarkResult[]): unknown {
 function formatMeasurement(check: TargetCheck): string {
   const measured = aggregateValue(check);
   if (measured === null) return "";
-  const digits = check.unit === "MiB" || check.unit === "calls" ? 0 : 2;
+  const digits = ["MiB", "calls", "connections"].includes(check.unit) ? 0 : 2;
   return `${measured.toFixed(digits)} ${check.unit} ${formatRange(check.values, digits)}`;
 }
 

@@ -23,7 +23,7 @@ export type RunCost = {
 /** A measurement, and the target that it is compared with. */
 export type TargetCheck = {
   readonly what: string;
-  readonly unit: "x" | "s" | "MiB" | "%" | "ms" | "kB" | "calls";
+  readonly unit: "x" | "s" | "MiB" | "%" | "ms" | "kB" | "calls" | "connections";
   /** The target, as an upper limit. Null for a measurement that is reported only for comparison. */
   readonly most: number | null;
   /** One value per round. Empty if a tool needed for the comparison is not installed. */
@@ -49,6 +49,8 @@ export type BenchmarkContext = {
   readonly megabytes: number | null;
   /** Number of changes in the soak of the servers, or null for the default. */
   readonly changes: number | null;
+  /** Round-trip time between the distant runner and the servers, or null for the default. */
+  readonly roundTripMs: number | null;
   /** Path of another built checkout to compare with in alternating runs, or null. */
   readonly baselineCheckout: string | null;
   /** Returns true if the user selected the benchmark with this ID. */

@@ -20,6 +20,7 @@ import { flagBenchmarks } from "./rows/flag-changes.ts";
 import { serverSoakBenchmark } from "./rows/server-soak.ts";
 import { mountBenchmarks } from "./rows/mount-reads.ts";
 import { retainedAssetsBenchmark } from "./rows/retained-assets.ts";
+import { distantRunnerBenchmarks } from "./rows/distant-runner.ts";
 import { serverCountBenchmarks } from "./rows/server-count-scaling.ts";
 import { smallUploadBenchmarks } from "./rows/small-upload-latency.ts";
 import { serverStartupBenchmarks } from "./rows/server-startup.ts";
@@ -39,6 +40,7 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   ...realDataBenchmarks,
   clusterUpdateBenchmark,
   retainedAssetsBenchmark,
+  ...distantRunnerBenchmarks,
   ...clusterSizeBenchmarks,
   smallUploadBenchmarks,
   libraryBenchmarks,

@@ -44,7 +44,7 @@ export function createRateLimitedNetwork(servers: number): RateLimitedNetwork {
     hub: addressOf(HUB),
     hasDelay: delays.every(Boolean),
     clientSent: () => trafficOf(0).sent,
-    clientResent: () => countRetransmits(namespaceOf(0)) * SEGMENT_BYTES,
+    clientResent: () => tcpCounterOf(0, "RetransSegs") * SEGMENT_BYTES,
   };
 }
 
@@ -62,7 +62,7 @@ export function trafficOf(host: Host): LinkTraffic {
   return { sent: Number(fields[0]), received: Number(fields[8]) };
 }
 
-const HUB: Host = 253;
+export const HUB: Host = 253;
 
 function createBridge(servers: number): readonly Host[] {
   ip("link", "set", "lo", "up");
@@ -93,7 +93,7 @@ function addressOf(host: Host): string {
   return `10.78.0.${host === 0 ? 252 : host}`;
 }
 
-function namespaceOf(host: Host): string {
+export function namespaceOf(host: Host): string {
   return `host${host}`;
 }
 
@@ -121,14 +121,14 @@ function limitRate(command: readonly [string, ...string[]], device: string): boo
   return delay.status === 0;
 }
 
-function countRetransmits(namespace: string): number {
-  const table = ip("netns", "exec", namespace, "cat", "/proc/net/snmp").split("\n");
+export function tcpCounterOf(host: Host, counter: "RetransSegs" | "ActiveOpens"): number {
+  const table = ip("netns", "exec", namespaceOf(host), "cat", "/proc/net/snmp").split("\n");
   const [names = [], values = []] = table
     .filter((line) => line.startsWith("Tcp:"))
     .map((line) => line.split(" "));
-  return Number(values[names.indexOf("RetransSegs")]);
+  return Number(values[names.indexOf(counter)]);
 }
 
-function ip(...args: readonly string[]): string {
+export function ip(...args: readonly string[]): string {
   return execFileSync("ip", args, { encoding: "utf8" });
 }
