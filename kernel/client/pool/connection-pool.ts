@@ -190,11 +190,7 @@ function handleOpened(pool: ConnectionPool, connection: Connection, opened: Conn
   recordResponsive(pool.memory, address);
   if (isMultiplexed(connection)) {
     pool.olderAt.delete(address);
-    for (const older of connectionsTo(pool, address)) {
-      if (older === connection || older.opened === null) continue;
-      older.isReplaced = true;
-      releaseIfIdle(pool, older);
-    }
+    for (const other of connectionsTo(pool, address)) if (other !== connection) releaseIfIdle(pool, other);
   } else {
     recordOlderServer(pool, address);
     for (const page of takePages(connection)) fetchOverHttp(pool, page);

@@ -47,7 +47,6 @@ export function dial(pool: ConnectionPool, address: Address, caller: Caller): Co
     resets: 0,
     isUnconfirmed: false,
     isStalled: false,
-    isReplaced: false,
     isParked: false,
     peers: [],
     peersWanted: null,
@@ -80,13 +79,21 @@ export function connectionsTo({ connections }: ConnectionPool, address: Address)
   return [...connections.values()].filter((each) => each.address === address);
 }
 
-/** Returns the connection that a new user of a server shares: an open one, or else one that may turn out to multiplex. */
+/**
+ * Returns the connection that a new user of an address shares: an open one, or else one that may turn out to multiplex. Behind
+ * a load balancer, there may briefly be several. Reads then follow the watcher, which has chosen a server that is up to date.
+ */
 export function findShared(pool: ConnectionPool, address: Address): Connection | undefined {
   const usable = connectionsTo(pool, address).filter(
-    ({ isStalled, isReplaced, streams }) => !isStalled && !isReplaced && streams.size < STREAMS_MAX,
+    ({ isStalled, streams }) => !isStalled && streams.size < STREAMS_MAX,
   );
-  const dialling = mayMultiplex(pool, address) ? usable.find(({ opened }) => opened === null) : undefined;
-  return usable.findLast(isMultiplexed) ?? dialling;
+  const open = usable.filter(isMultiplexed);
+  if (open.length > 1) return open.find(isWatched) ?? open.at(-1);
+  return open[0] ?? (mayMultiplex(pool, address) ? usable.find(({ opened }) => opened === null) : undefined);
+}
+
+function isWatched({ streams }: Connection): boolean {
+  return [...streams].some(({ lease }) => lease.awaitsPushes);
 }
 
 /** Returns the most recently used idle connection to an older server. */
@@ -154,7 +161,8 @@ export function sendFrame({ actions, now }: ConnectionPool, connection: Connecti
 export function releaseIfIdle(pool: ConnectionPool, connection: Connection): void {
   if (!isIdle(connection)) return;
   const isSurplus = pool.connections.size > IDLE_MAX && idleConnections(pool).length > IDLE_MAX;
-  if (isSurplus || connection.isStalled || connection.isReplaced) return discard(pool, connection);
+  const isReplaced = isMultiplexed(connection) && findShared(pool, connection.address) !== connection;
+  if (isSurplus || isReplaced) return discard(pool, connection);
   scheduleWake(pool, dueAt(connection));
 }
 

@@ -80,9 +80,8 @@ export type Connection = StreamSelection & {
   resets: number;
   /** True if the server may have closed the connection without our noticing. */
   isUnconfirmed: boolean;
-  /** True if the server has stopped responding, or a newer connection has replaced this one. It gets no new users. */
+  /** True from the timeout of a page until the next frame. The connection then gets no new users. */
   isStalled: boolean;
-  isReplaced: boolean;
   isParked: boolean;
   /** The server's peers, until they have been dialled. */
   peers: readonly Address[];
