@@ -171,6 +171,11 @@ export function routeClose({ streams }: StreamAcceptor, conn: ConnId): ConnId {
   return carrier.opened.conn;
 }
 
+/** Returns the number of sockets among the node's connections. */
+export function countSockets({ conns }: { readonly conns: ReadonlyMap<ConnId, unknown> }): number {
+  return [...conns.keys()].filter((conn) => conn < FIRST_STREAM_ID).length;
+}
+
 /** Returns true if the ID is that of a stream that has been closed. Its socket may live on. */
 export function isClosedStream({ streams }: StreamAcceptor, conn: ConnId): boolean {
   return conn >= FIRST_STREAM_ID && !streams.has(conn);

@@ -197,7 +197,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
     address: formatAddress(own.address, own.port),
     getStreamPage: createStreamPageServer({
       ...options,
-      authorise: access.authoriseStreamPage,
+      authorise: (...request) => access.authoriseStreamPage(...request),
       queueOf: (socket) => queueOf(options, queues, socket),
     }),
     stopListening: () => void stopListening(),

@@ -134,7 +134,7 @@ export function endLease(pool: ConnectionPool, lease: Lease): void {
 
 /** Cancels the dials of a caller that has ended. Other callers that were waiting for them dial again. */
 export function endCaller(pool: ConnectionPool, caller: Caller): void {
-  for (const connection of [...pool.connections.values()]) {
+  for (const connection of pool.connections.values()) {
     if (connection.peersWanted?.caller === caller) connection.peersWanted = null;
     if (connection.caller !== caller || connection.opened !== null) continue;
     discard(pool, connection);

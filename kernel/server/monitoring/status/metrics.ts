@@ -7,6 +7,7 @@
  * Sources: https://prometheus.io/docs/practices/naming/ and
  * https://prometheus.io/docs/instrumenting/exposition_formats/ (text format 0.0.4).
  */
+import { countSockets } from "../../../rpc/stream-acceptor.ts";
 import { countByKind } from "../../../boundary/status/problem-catalog.ts";
 import { tallyVoters } from "../../replication/votes/majority-health.ts";
 import { outdatedPaths } from "../outdated-paths.ts";
@@ -54,7 +55,7 @@ export function metricsOf(node: NodeState): readonly Metric[] {
     ),
     gauge("ciruela_missing_blocks", "Blocks that running downloads are still missing.", missing),
     gauge("ciruela_uploads", "Paths that connected clients are uploading to.", receipts.paths.size),
-    gauge("ciruela_connections", "Open connections with clients and peers.", node.connections.conns.size),
+    gauge("ciruela_connections", "Open connections with clients and peers.", countSockets(node.connections)),
     counter(
       "ciruela_fetched_bytes_total",
       "Bytes received from peers and clients.",

@@ -5,6 +5,7 @@
  * Pages that ciruela 0.6.12 also has keep its paths and field names, because scripts depend on them.
  * `docs/reference/compatibility.md` lists the differences.
  */
+import { countSockets } from "../../../rpc/stream-acceptor.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { entriesOf, getEntry, headOf, advertisedHeadAt } from "../../../reconciliation/catalog.ts";
 import { awaitedServers, canaryOf, canaryStepOf } from "../../releases/canary/commit-gate.ts";
@@ -134,7 +135,7 @@ function summaryPage(node: NodeState): Json {
     zone: config.settings.zone,
     images: catalog.committed,
     downloads: node.downloads.running.size,
-    connections: node.connections.conns.size,
+    connections: countSockets(node.connections),
     peers: {
       listed: view.listed.size,
       known: countServers(view),
