@@ -86,7 +86,7 @@ export function readerProcess(
 }
 
 function surveyProcess(
-  { read, to, db, keys }: ReaderSpec,
+  { read, to, db, keys, features }: ReaderSpec,
   now: Now,
   notify: (told: ReaderNotification) => void,
 ): Process {
@@ -107,6 +107,7 @@ function surveyProcess(
     programOf: (request) => routineFor(request, { db }),
     events: [],
     listens: "at_once",
+    offer: formatFeaturesHeader(features),
     user: keys,
   };
 }
