@@ -101,6 +101,9 @@ export const INVARIANTS = {
   cluster_opened:
     "a new server queries its peers before it sends unencrypted traffic, and accepts nothing from a closed peer until it is closed itself",
   removed_key_opens: "a connection is closed when the key that authenticated it is removed or expires",
+  keys_stale:
+    "after the faults, a connected client trusts the cluster keys that a new client would learn, and uses no removed one",
+  key_unauthenticated: "a client learns cluster keys only from authenticated connections",
   read_by_stranger: "a closed cluster serves a client only the data that its key may read",
   recording_differs: "replaying a server's recording reproduces its behaviour exactly",
   own_promise: "the protocol's `check` holds after every step",

@@ -1,6 +1,7 @@
 /** The invariants of the wire protocol, the disk format and the kernel's own state. They hold under every fault. */
 import type { InvariantFactory } from "../invariant.ts";
 import { balancedBooks } from "./books.ts";
+import { currentClientKeys } from "./client-keys.ts";
 import { durableDatabase } from "./database.ts";
 import { noLeftovers } from "./leftovers.ts";
 import { foundedErrors } from "./logged-errors.ts";
@@ -27,5 +28,6 @@ export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   truthfulOutput,
   durableVotes,
   faithfulWatchers,
+  currentClientKeys,
   balancedBooks,
 ];

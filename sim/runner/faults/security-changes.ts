@@ -32,11 +32,12 @@ function isSame(a: Security, b: Security): boolean {
 
 /**
  * Applies the last `secure` action to all servers if any two have incompatible settings, because they could never
- * converge.
+ * converge. The user of a client that has missed a rotation accepts the new key.
  */
 export function healSecurity(cluster: SimulatedCluster): void {
   const last = cluster.securityChanges.at(-1);
   if (last === undefined) return;
+  for (const { station } of cluster.world.hosts()) station.secrets.trust.isUserPresent = true;
   const all = [...cluster.nodes.values()].map(({ security = OPEN_SECURITY }) => security);
   if (all.every((a) => all.every((b) => isCompatible(a, b)))) return;
   // Drop the `follows` option, because an operator sets the security mode explicitly. Only a new server adopts the mode

@@ -27,6 +27,7 @@ import { createMultiplexer, type Multiplexer, type NetworkPorts } from "./multip
 import { MILLISECOND } from "./timeline.ts";
 import { MachineFailure } from "./machine-failure.ts";
 import { type CpuModel, createCpuModel, MEGABYTE_MICROS, MESSAGE_MICROS } from "./cpu-model.ts";
+import { createClientTrust, learnKeys } from "../network/client-trust.ts";
 import type { ConnectionTable } from "../network/connections.ts";
 import type { Network } from "../network/network.ts";
 import { Violation } from "../../invariants/violation.ts";
@@ -324,6 +325,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       },
       feed: (event) => checked(() => running?.driver.feed(event)),
       defer: (run) => schedule(0, run, false),
+      trustKeys: (keys, isAuthenticated) => learnKeys(endpoint.secrets.trust, keys, isAuthenticated),
       servePage: (target, proof, done) =>
         network.servePage(endpoint, target, proof, (...result) => {
           if (owner === incarnation) whenRunning(() => done(...result), false);
@@ -503,6 +505,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       endpoint.offer = process.offer ?? "";
       const { security = OPEN_SECURITY, user = [] } = process;
       Object.assign(endpoint.secrets, { security, user, run: `${name}/${incarnation}`, count: 0 });
+      endpoint.secrets.trust = createClientTrust();
       undecryptableReportedAt.clear();
       const storage = createSimStorage({
         host: name,

@@ -8,7 +8,7 @@ import type { Clock, Ports } from "../../../adapters/runtime/ports.ts";
 import { createStreamServer } from "../../../adapters/runtime/stream-server.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
-import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
+import type { AuthProof, KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { createConnectionPool } from "../../../kernel/client/pool/connection-pool.ts";
 import { createServerMemory } from "../../../kernel/client/pool/server-memory.ts";
 import { parseFeaturesHeader } from "../../../kernel/core/features/handshake-header.ts";
@@ -34,6 +34,7 @@ export type MultiplexerHost = NetworkPorts & {
   readonly clock: Clock;
   readonly feed: (event: Event) => void;
   readonly defer: (run: () => void) => void;
+  readonly trustKeys: (keys: readonly KeyId[], isAuthenticated: boolean) => void;
   readonly servePage: (target: string, proof: AuthProof | undefined, done: PageCallback) => void;
 };
 
@@ -76,6 +77,7 @@ function multiplexClient(process: Process, host: MultiplexerHost): Multiplexer {
     parseFeaturesHeader(process.offer),
     process.memory ?? createServerMemory(),
   );
+  const authenticated = new Set<ConnId>();
   const driver = createPoolDriver(pool, {
     clock: host.clock,
     defer: host.defer,
@@ -86,7 +88,7 @@ function multiplexClient(process: Process, host: MultiplexerHost): Multiplexer {
     send: (conn, bytes) => links.send(conn, bytes),
     close: (conn) => links.close(conn),
     markIdle: () => {},
-    trustKeys: () => {},
+    trustKeys: (conn, keys) => host.trustKeys(keys, authenticated.has(conn)),
     lookUp: ({ name, port }, _, done) => names.resolve(name, done, port),
   });
   const leases = new Map<number, PoolLease>();
@@ -109,6 +111,8 @@ function multiplexClient(process: Process, host: MultiplexerHost): Multiplexer {
     submit: (all) => all.flatMap((effect) => leaseOf("conn" in effect ? effect.conn : 0).submit([effect])),
     receive(event) {
       const { kind } = event;
+      if (kind === "conn_open" && event.proof !== undefined) authenticated.add(event.conn);
+      if (kind === "conn_closed") authenticated.delete(event.conn);
       if (kind === "conn_open" || kind === "frame" || kind === "conn_closed" || kind === "arriving")
         driver.receive(event);
       else feed(event);

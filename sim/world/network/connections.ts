@@ -11,12 +11,15 @@
  */
 import { assert } from "../../../kernel/core/base/assert.ts";
 import type { CloseReason } from "../../../kernel/boundary/event.ts";
+import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { featuresResponseHeader } from "../../../kernel/core/features/handshake-header.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import { randomBelow, chance } from "../../../kernel/core/base/prng.ts";
 import { FRAME_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
+import { isControlFrame } from "../../../kernel/core/wire/messages/control-frames.ts";
 import type { Crypto } from "../determinism/cached-crypto.ts";
 import { queueReceive, queueTransmit } from "./bandwidth-queue.ts";
+import { learnFromHandshake } from "./client-trust.ts";
 import {
   type NetworkFault,
   type Network,
@@ -67,7 +70,19 @@ type ConnectionEnd = {
   vanished: boolean;
 };
 
-type SimConnection = { readonly dialler: ConnectionEnd; readonly acceptor: ConnectionEnd };
+type SimConnection = {
+  readonly dialler: ConnectionEnd;
+  readonly acceptor: ConnectionEnd;
+  /** Set once a client's connection has been accepted. */
+  readonly ofClient?: OpenConnection;
+};
+
+/** A client's connection. `key` is the cluster key that has authenticated the server, or null for plaintext. */
+export type OpenConnection = {
+  readonly server: NetworkEndpoint;
+  readonly key: KeyId | null;
+  readonly isMultiplexed: boolean;
+};
 
 export type ConnectionTable = {
   /** Opens a connection. With `tls`, it succeeds only if the server shares a cluster key. */
@@ -83,6 +98,8 @@ export type ConnectionTable = {
   makeHalfOpen(a: string, b: string): number;
   /** Returns true if the hosts have a connection that is open at both ends, and frames can pass in both directions. */
   areConnected(a: NetworkEndpoint, b: NetworkEndpoint): boolean;
+  /** Returns the connections that a client considers open. */
+  dialledBy(client: NetworkEndpoint): readonly OpenConnection[];
   count(): number;
 };
 
@@ -149,14 +166,16 @@ export function createConnectionTable(
     target: NetworkEndpoint,
     back: number,
     offer: string | undefined,
-    { ofDialler, ofAcceptor }: HandshakeProofs,
+    { ofDialler, ofAcceptor, serverKeys }: HandshakeProofs,
   ): void {
     const { dialler } = link;
     const { endpoint } = dialler;
     target.accepted += 1;
     endpoint.ports += 1;
     const acceptor: ConnectionEnd = { ...newEnd(target, (target.accepted * 2) as ConnId), state: "open" };
-    const open: SimConnection = { dialler, acceptor };
+    const isMultiplexed = MULTIPLEX_OFFER.test(offer ?? "") && MULTIPLEX_OFFER.test(target.offer);
+    const ofClient = { server: target, key: serverKeys?.key ?? null, isMultiplexed };
+    const open: SimConnection = { dialler, acceptor, ...(!endpoint.listens && { ofClient }) };
     setEnd(open, acceptor);
     setEnd(open, dialler);
     links.add(open);
@@ -170,6 +189,7 @@ export function createConnectionTable(
     timeline.after(back, () => {
       if (dialler.state !== "dialling" || !network.reaches(target, endpoint)) return;
       dialler.state = "open";
+      if (serverKeys !== undefined) learnFromHandshake(endpoint.secrets.trust, serverKeys);
       endpoint.handler.opened(dialler.conn, target.address, "dialled", negotiated, ofAcceptor);
       for (const frame of dialler.held.splice(0)) endpoint.handler.frame(dialler.conn, frame);
       reevaluate(open);
@@ -228,6 +248,9 @@ export function createConnectionTable(
     if (bytes.length > 0 && chance(stream, rule.flip.hits, rule.flip.outOf)) {
       sent = withFlippedBit(bytes, randomBelow(stream, bytes.length * 8));
       if (hasReceiver) reportFault("flip", link, to, bytes);
+      // TLS detects the damage, so a client cannot miss a list of keys and stay connected.
+      if (link.ofClient?.key && to === link.dialler && isControlFrame(bytes) && !isControlFrame(sent))
+        to.endpoint.turns.at(arrival, () => end(link, to, "broken"));
     }
     scheduleArrival(link, to, pack(sent), arrival);
     if (!to.endpoint.listens && arrival > firstByteAt + PROGRESS_INTERVAL_MICROS)
@@ -432,6 +455,10 @@ export function createConnectionTable(
           [dialler.endpoint, acceptor.endpoint].includes(b) &&
           dialler.state === "open" &&
           acceptor.state === "open",
+      ),
+    dialledBy: (client) =>
+      [...(linksAt.get(client) ?? [])].flatMap(
+        ({ dialler, ofClient }) => (dialler.state === "open" && ofClient) || [],
       ),
     count: () => [...ends.values()].reduce((sum, each) => sum + each.size, 0),
   };

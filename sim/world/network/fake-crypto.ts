@@ -13,12 +13,15 @@ import type {
   SecurityMode,
 } from "../../../kernel/boundary/security-mode.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
+import { acceptsServerKey, type ClientTrust, type ServerKeys } from "./client-trust.ts";
 
 /** The credentials with which a process authenticates. */
 export type ProcessCredentials = {
   security: Security;
   /** The public keys of the user. Only clients have any. */
   user: readonly PublicKey[];
+  /** The cluster keys that a client trusts. */
+  trust: ClientTrust;
   /** A unique ID of this incarnation of the process. */
   run: string;
   /** Number of datagrams that the process has encrypted. */
@@ -65,7 +68,12 @@ export function canDecrypt({ security }: ProcessCredentials, { seal, isWhole }: 
   return isWhole && security.mode !== "open" && security.keys.includes(seal.key);
 }
 
-export type HandshakeProofs = { readonly ofDialler?: AuthProof; readonly ofAcceptor?: AuthProof };
+export type HandshakeProofs = {
+  readonly ofDialler?: AuthProof;
+  readonly ofAcceptor?: AuthProof;
+  /** What a client learns when the response arrives. */
+  readonly serverKeys?: ServerKeys;
+};
 
 /**
  * Simulates a handshake. Returns the identity that each side proves, or null if the connection is refused.
@@ -80,14 +88,29 @@ export function simulateHandshake(
   isClient: boolean,
 ): HandshakeProofs | null {
   const { mode, keys } = acceptor.security;
-  if (isClient) return mode === "closed" ? { ofDialler: { by: "user", keys: dialler.user } } : {};
+  if (isClient) return mode === "closed" ? simulateClientHandshake(dialler, keys) : {};
   const tls = requestsTls || dialler.security.mode === "closed";
   if (!tls && mode !== "closed") return {};
   if (!tls && dialler.security.follows === true) return null;
-  // The accepting server uses the cluster key that the connecting side requested if it has that key, and otherwise its
-  // own first key.
-  const [requested] = dialler.security.keys;
-  const key = requested !== undefined && keys.includes(requested) ? requested : keys[0];
+  const key = presentedKey(keys, dialler.security.keys[0]);
   if (key === undefined || mode === "open" || !dialler.security.keys.includes(key)) return null;
   return { ofDialler: { by: "cluster", key }, ofAcceptor: { by: "cluster", key } };
+}
+
+function simulateClientHandshake(
+  { user, trust }: ProcessCredentials,
+  accepted: readonly KeyId[],
+): HandshakeProofs | null {
+  const key = presentedKey(accepted, trust.keys[0]);
+  if (key === undefined || !acceptsServerKey(trust, key)) return null;
+  return {
+    ofDialler: { by: "user", keys: user },
+    ofAcceptor: { by: "cluster", key },
+    serverKeys: { key, accepted },
+  };
+}
+
+/** A server uses the cluster key that the connecting side requested if it has that key, and otherwise its own first key. */
+function presentedKey(keys: readonly KeyId[], requested: KeyId | undefined): KeyId | undefined {
+  return requested !== undefined && keys.includes(requested) ? requested : keys[0];
 }

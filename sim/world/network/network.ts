@@ -23,6 +23,7 @@ import {
 } from "../../../kernel/boundary/security-mode.ts";
 import type { RandomStreams, StreamTable } from "../hosts/random-streams.ts";
 import { createBandwidthQueue, type BandwidthQueue, queueReceive, queueTransmit } from "./bandwidth-queue.ts";
+import { createClientTrust, learnFromHandshake } from "./client-trust.ts";
 import { type HttpAction, relayPages } from "./http-relay.ts";
 import {
   canDecrypt,
@@ -54,9 +55,9 @@ export type NetworkHandler = {
   opened(conn: ConnId, address: Address, side: ConnSide, offer: string | undefined, proof?: AuthProof): void;
   frame(conn: ConnId, bytes: Uint8Array): void;
   closed(conn: ConnId, why: CloseReason): void;
-  /** Notifies a client that part of a long frame has arrived. */
   /** Returns the frame that a client sends with its upgrade request. */
   earlyFrame?(conn: ConnId): Uint8Array | null;
+  /** Notifies a client that part of a long frame has arrived. */
   arriving?(conn: ConnId): void;
   /** Serves a status page. `proof` is the requester's authenticated identity, which a closed cluster requires. */
   page(path: string, proof?: AuthProof): Uint8Array | null;
@@ -402,6 +403,7 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
       const proofs = simulateHandshake(endpoint.secrets, target.secrets, tls, !endpoint.listens);
       if (proofs === null || target.state !== "up" || !target.listens) return respond(null, {});
       if (isAnonymous && target.secrets.security.mode === "closed") return respond(null, { status: 426 });
+      if (proofs.serverKeys !== undefined) learnFromHandshake(endpoint.secrets.trust, proofs.serverKeys);
       const { incarnation } = target;
       servePage(target, path, proofs.ofDialler, (body, _, info = {}) =>
         target.incarnation === incarnation && target.state === "up" ? respond(body, info) : timeOut(),
@@ -457,7 +459,7 @@ export function createNetwork(timeline: Timeline, draws: RandomStreams, pollMicr
         accepted: 0,
         incarnation: 0,
         offer: "",
-        secrets: { security: OPEN_SECURITY, user: [], run: name, count: 0 },
+        secrets: { security: OPEN_SECURITY, user: [], trust: createClientTrust(), run: name, count: 0 },
         stalledUntil: 0,
         index: byName.size,
         datagrams: draws.row("datagram", name),
