@@ -111,6 +111,19 @@ describe("on a multiplexed connection", () => {
     expect(rig.states).toEqual(["closed", "open"]);
   });
 
+  test("gives new users the connection of a watcher rather than a newer one", () => {
+    const rig = new PoolRig();
+    rig.connected({ awaitsPushes: true });
+    const probe = rig.machine().dial({ isFresh: true });
+    rig.settle();
+    rig.connected().ask("c");
+    probe.end();
+    expect([rig.states, rig.sockets[0].sent]).toEqual([
+      ["open", "closed"],
+      ["Select 1", "c"],
+    ]);
+  });
+
   test("sends a read at once on a quiet connection, but an offer only after a round trip", () => {
     const rig = idleRig();
     rig.now += 1_000;
