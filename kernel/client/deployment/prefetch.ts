@@ -5,43 +5,39 @@
  * still reads the path's state after the survey.
  */
 import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
-import type { ImageId } from "../../core/model/ids.ts";
+import type { Address, ImageId } from "../../core/model/ids.ts";
 import type { ReadResult } from "../read/state.ts";
 import { parseListedVersions } from "../survey/history-page.ts";
 import { awaitTask, runTask, startTask, type TaskOf, type UpdateRoutine } from "../update/routine.ts";
 import type { Place } from "./outcome.ts";
 
-type PrefetchProgress = { image: ImageId | null; read: ReadResult | null };
+type PrefetchProgress = { image?: ImageId; address?: Address; read?: ReadResult };
 export type IndexPrefetch = { readonly task: TaskOf<"branch">; readonly progress: PrefetchProgress };
 
-/**
- * Starts to fetch the index that a rollback most probably needs first: the current one if that retains files, and otherwise
- * the previous one.
- */
-export function* prefetchRollbackIndex(place: Place, deadlineMs: number): UpdateRoutine<IndexPrefetch> {
-  const progress: PrefetchProgress = { image: null, read: null };
+/** Starts to fetch the index of the entry point's previous version, which is the usual target of a rollback. */
+export function* prefetchPreviousIndex(place: Place, deadlineMs: number): UpdateRoutine<IndexPrefetch> {
+  const progress: PrefetchProgress = {};
   function* routine(): UpdateRoutine<void> {
     const [address] = yield* runTask("resolve", { name: place.cluster.entryPoints[0] ?? "" });
     if (address === undefined) return;
     const page = yield* runTask("page", { address, target: historyPagePath(place.path) });
     const versions = parseListedVersions(page ?? {}, place.path);
     const live = versions.find(({ isPresent }) => isPresent);
-    const previous = versions.find(({ image }) => image !== live?.image);
-    if (previous === undefined) return;
-    const { image } = live?.release === undefined ? previous : live;
-    progress.image = image;
+    const image = versions.find((each) => each.image !== live?.image)?.image;
+    if (image === undefined) return;
+    Object.assign(progress, { image, address });
     const version = { image, holders: [address], sources: [address] };
     progress.read = yield* runTask("index", { version, deadlineMs });
   }
   return { task: yield* startTask("branch", { place, routine: routine() }), progress };
 }
 
-/** Returns the result of the prefetch if it has chosen this image, and otherwise null. */
+/** Returns the prefetched index if it is that of this version, and its server has responded to the survey. Otherwise null. */
 export function* awaitPrefetched(
   { task, progress }: IndexPrefetch,
-  image: ImageId | undefined,
+  { image, sources }: { readonly image: ImageId; readonly sources: readonly Address[] },
 ): UpdateRoutine<Extract<ReadResult, { ok: true }> | null> {
-  if (progress.image !== image) return null;
+  if (progress.image !== image || !sources.some((each) => each === progress.address)) return null;
   yield* awaitTask(task);
   return progress.read?.ok === true ? progress.read : null;
 }

@@ -13,7 +13,7 @@ import { filterTrustedVersions } from "./history.ts";
 import { observeHistory, findPrecedingTimestamp, knownServersOf } from "./observe.ts";
 import { type DeploymentOutcome, refuse, type RestoreObstacle, type Place } from "./outcome.ts";
 import { planRelease } from "./plan.ts";
-import { awaitPrefetched, prefetchRollbackIndex } from "./prefetch.ts";
+import { awaitPrefetched, prefetchPreviousIndex } from "./prefetch.ts";
 import { type DeploymentRun, type DeploymentRequest, type ReleaseIntent, wallTime } from "./request.ts";
 import { classifyRestore, planRetainedRollback } from "./retain/retain-base.ts";
 import { filesOf } from "./retain/retain-plan.ts";
@@ -30,7 +30,7 @@ export function* runRelease(
 ): UpdateRoutine<DeploymentOutcome> {
   const { host } = run;
   const timeoutMs = Math.min(CHECK_TIMEOUT_MS, (yield* remainingTime(run.deadline)) / 2);
-  const prefetch = yield* prefetchRollbackIndex(place, timeoutMs);
+  const prefetch = yield* prefetchPreviousIndex(place, timeoutMs);
   const { view, history } = yield* observeHistory(run, place);
   const planned = "kind" in history ? history : planRelease(request, history, yield* wallTime(run));
   if ("kind" in planned) return refuse(place, planned);
@@ -51,14 +51,12 @@ export function* runRelease(
     current ? ROLLBACK_WAIT_MS : CHECK_TIMEOUT_MS,
     (yield* remainingTime(run.deadline)) / 2,
   );
-  const first = yield* awaitPrefetched(prefetch, (current ?? target).image);
-  const reading = first === null && current && (yield* startTask("index", { version: current, deadlineMs }));
+  const prefetched = yield* awaitPrefetched(prefetch, target);
+  const delta = prefetched && { last: prefetched.text };
+  const reading = current && (yield* startTask("index", { version: current, deadlineMs, ...delta }));
   const kept =
-    target.sources.length === 0
-      ? null
-      : first?.index.image === target.image
-        ? first
-        : yield* runTask("index", { version: target, deadlineMs, ...(first && { last: first.text }) });
+    prefetched ??
+    (target.sources.length === 0 ? null : yield* runTask("index", { version: target, deadlineMs }));
   const tree = kept && (yield* checkStoredFiles(run, place, target, kept));
   const isEmpty = tree !== null && !target.isPresent && filesOf(ownTreeOf(tree)).length === 0;
   const loss = checkFindings(
@@ -81,9 +79,9 @@ export function* runRelease(
     if (request.dryRun === true) return { kind: "release_planned", plan, trees: null };
     return yield* uploadJobs(run, [{ ...job, known: target.image, ...overrides }], [place.cluster]);
   }
-  if (current === null) return yield* resign(method.kind === "busy" ? "busy" : null);
-  const live = reading ? yield* awaitTask(reading) : first;
-  if (live?.ok !== true || kept?.ok !== true) return yield* resign("unreadable");
+  if (current === null || reading === null) return yield* resign(method.kind === "busy" ? "busy" : null);
+  const live = yield* awaitTask(reading);
+  if (!live.ok || kept?.ok !== true) return yield* resign("unreadable");
   const restore = planRetainedRollback(
     { index: live.index, origin: current },
     kept.index,
