@@ -83,6 +83,7 @@ import { type NodeState, logEvent } from "../state/node-state.ts";
 import { resolveMissing } from "../maintenance/scrub/missing-paths.ts";
 import { closeLog } from "../records/log-store.ts";
 import { respondToWaitingClients } from "../replication/serving/serve-records.ts";
+import { confirmedImageAt } from "../replication/serving/confirmation.ts";
 import { pushVersion } from "../replication/serving/push-versions.ts";
 import { checkRemovalSoon } from "../state/replication/records.ts";
 import { broadcastGossip } from "../state/network-effects.ts";
@@ -447,7 +448,11 @@ function updateWatchers(node: NodeState, event: EventOfKind<"committed" | "remov
 function updateReceipts(node: NodeState, event: EventExcept<"resigned" | "directory_gone">): void {
   if (event.kind === "removed") return notifyRemoved(node, event.removal);
   const { path, pending } = event.download;
-  if (event.kind === "committed") return sendReceipts(node, path, pending.image, receiptCountOf(node, path));
+  if (event.kind === "committed")
+    return sendReceipts(node, path, pending.image, {
+      count: receiptCountOf(node, path),
+      isConfirmed: confirmedImageAt(node, path) === pending.image,
+    });
   const reason = event.kind === "given_up" ? event.reason : replacementReason(node, path, pending, event.by);
   // A canary that applies a removal first reports its abort as a failure.
   const removal = reason === CANARY_FAILED ? removalCauseOf(node, path, pending) : null;

@@ -32,6 +32,7 @@ import { TIMESTAMP_IN_FUTURE } from "../cluster/clock-skew.ts";
 import { pushIndex } from "./push-index.ts";
 import { DIRECT_OFFERS_MAX, directOfferTargets } from "./reoffer-after-abort.ts";
 import { outstandingServerNames } from "../progress/completion-rules.ts";
+import { confirmByReceipt } from "../progress/poll-confirmation.ts";
 import type { Notification, Request, Response } from "../../../core/wire/messages/message-types.ts";
 import {
   addCandidate,
@@ -290,8 +291,10 @@ export function handleUploadNotification(state: UploaderState, conn: ConnId, mes
     const change = changeOf(state, transfer);
     if (change !== null && !(message.type === "ReceivedImage" && recordCount(change, message)))
       noteProgress(change);
-    if (message.type === "ReceivedImage") handleReceipt(state, transfer, address, message);
-    else if (change === null || !isConflict(message.reason))
+    if (message.type === "ReceivedImage") {
+      handleReceipt(state, transfer, address, message);
+      if (message.isConfirmed === true && !forwarded) confirmByReceipt(state, transfer, address, machine);
+    } else if (change === null || !isConflict(message.reason))
       handleAbort(state, transfer, conn, address, message);
     else if (!forwarded) noteOvertaken(change, conn);
   }

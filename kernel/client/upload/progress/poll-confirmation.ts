@@ -2,7 +2,7 @@
  * Implements `--confirm`: polls each server for its index of the path until that equals the uploaded index, byte for
  * byte. A server that supports `index-differences` verifies its own index and sends only the image ID.
  *
- * We poll the servers that:
+ * A short upload needs no poll of a server whose receipt has the confirmation. Otherwise, we poll the servers that:
  *
  * - a peer reports as configured for the path, in a response to the upload or to a poll
  * - have sent a receipt, directly or through a peer
@@ -48,6 +48,7 @@ import {
 const POLL_BACKOFF_MS = 2_000;
 const POLL_BACKOFF_MS_MAX = 30_000; // matches the longest reconnection backoff
 const PAGE_ATTEMPTS_MAX = 3; // a timeout usually means that the server is busy, and a connection would cost it more
+const PEERS_FRESH_MS = 3_000;
 const POLLS_IN_FLIGHT_MAX = 8; // each response may be an index of several megabytes
 /**
  * Number of surveys that try to read a confirming server's status pages before we give up, since a proxy may block
@@ -145,6 +146,23 @@ export function handleConfirmationPage(
   confirmAt(state, transfer, address, machine);
   const digest = parsePeerDigest(page["peers_digest"]);
   if (digest !== null) transfer.confirmedMachines.set(machine, { address, digest });
+}
+
+/**
+ * Accepts the confirmation in a server's own receipt. A poll also returns the server's peers, so it is still needed if those
+ * may have changed since the server accepted the upload, or if a large cluster needs their digest.
+ */
+export function confirmByReceipt(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  address: Address,
+  machine: MachineId,
+): void {
+  const isRecent = state.now.mono - (transfer.begunAt ?? -Infinity) < PEERS_FRESH_MS;
+  if (state.config.confirm === null || transfer.finished !== null || !isRecent || isLargeCluster(transfer))
+    return;
+  const { isAccepted, isConfirmed } = serverAt(transfer, address);
+  if (isAccepted && !isConfirmed) confirmAt(state, transfer, address, machine);
 }
 
 export function handleConfirmResponse(

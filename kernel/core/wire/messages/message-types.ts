@@ -418,6 +418,8 @@ export const NOTIFICATIONS = messages({
     count: advisory(RECEIPT_COUNT),
     /** Set if `mtime-step` has delayed the commit. Older releases ignore it. */
     isDelayed: keyed("delayed", marker),
+    /** Set if the sender has just committed the image, and would confirm it to this client. Requires `multiplex`. */
+    isConfirmed: keyed("confirmed", marker),
   },
   AbortedImage: {
     ...RECEIPT,

@@ -13,9 +13,9 @@ import {
   lastUploadTimestamp,
   receiptRecipients,
 } from "../../state/replication/receipts.ts";
-import { connSupports } from "../../../rpc/connections.ts";
+import { connSupports, proofOf } from "../../../rpc/connections.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
+import { mayRead, mayRevealPath } from "../../cluster/auth/read-authorisation.ts";
 import type { Notification } from "../../../core/wire/messages/message-types.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { sendNotification } from "../../state/network-effects.ts";
@@ -94,14 +94,26 @@ export function delayFieldOf({ catalog, downloads }: NodeState, path: VPath): { 
   return committed !== null && downloads.delayed.get(path) === committed.timestamp ? { isDelayed: true } : {};
 }
 
+/** The facts that only the receipt of a commit has. `isConfirmed` saves a client with `--confirm` a round trip. */
+type CommitFacts = { readonly count?: ReceiptCount | undefined; readonly isConfirmed?: boolean };
+
 /** Sends receipts for a committed image to the waiting clients, unless its `after` hook is still pending. */
-export function sendReceipts(node: NodeState, path: VPath, image: ImageId, count?: ReceiptCount): void {
+export function sendReceipts(
+  node: NodeState,
+  path: VPath,
+  image: ImageId,
+  { count, isConfirmed }: CommitFacts = {},
+): void {
   if (hasPendingHook(node, path, image)) return;
   const hooks = hookReportOf(node, path, image);
   const receipt = { ...receiptOf(node, path, image), ...delayFieldOf(node, path) };
   for (const conn of receiptRecipients(node.receipts, path, image)) {
     const counted = count !== undefined && connSupports(node.connections, conn, "small-changes") && { count };
-    notifyClient(node, conn, { type: "ReceivedImage", ...receipt, ...counted }, hooks);
+    const mayConfirm =
+      connSupports(node.connections, conn, "multiplex") &&
+      mayRead(node, proofOf(node.connections, conn), path);
+    const confirmed = isConfirmed === true && mayConfirm && ({ isConfirmed } as const);
+    notifyClient(node, conn, { type: "ReceivedImage", ...receipt, ...counted, ...confirmed }, hooks);
   }
 }
 
