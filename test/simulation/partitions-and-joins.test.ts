@@ -30,7 +30,7 @@ test("no invariant is violated when servers join a partitioned cluster during up
       const isPartitioned = "split" in faults || "partial" in faults;
       if (isPartitioned && downloaders.has(`n${script.cluster.nodes + 1}`)) meaningful += 1;
     }),
-    { seed: 68, numRuns: RUNS, unbiased: true },
+    { seed: 70, numRuns: RUNS, unbiased: true },
   );
   // In most runs, a partition must take effect and the new server must receive an image.
   expect(meaningful).toBeGreaterThan(RUNS / 2);

@@ -16,7 +16,6 @@ import { featuresResponseHeader } from "../../../kernel/core/features/handshake-
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import { randomBelow, chance } from "../../../kernel/core/base/prng.ts";
 import { FRAME_BYTES_MAX } from "../../../kernel/core/wire/limits.ts";
-import { isControlFrame } from "../../../kernel/core/wire/messages/control-frames.ts";
 import type { Crypto } from "../determinism/cached-crypto.ts";
 import { queueReceive, queueTransmit } from "./bandwidth-queue.ts";
 import { learnFromHandshake } from "./client-trust.ts";
@@ -484,4 +483,9 @@ function newEnd(endpoint: NetworkEndpoint, conn: ConnId): ConnectionEnd {
     isClosePending: false,
     vanished: false,
   };
+}
+
+/** The kind of a frame follows its one-byte array header, and is 3 for a control frame of the `multiplex` feature. */
+function isControlFrame(frame: Uint8Array): boolean {
+  return frame[1] === 3;
 }
