@@ -74,6 +74,7 @@ export const connect: typeof api.connect = async (connectOptions) => {
 
   async function close(): Promise<void> {
     closing.abort();
+    await setImmediate(); // The interrupted calls release their connections.
     configuration.pool.closeIdle();
     await configuration.pool.awaitLookups();
     // A destroyed socket releases its descriptor at the end of an iteration of the event loop.

@@ -124,7 +124,6 @@ export async function runClientMachine(
     stop?.removeEventListener("abort", requestStop);
     driver = null;
     lease.end();
-    if (!signal.aborted) access.pool.markUsed();
     clock.close();
   }
 }

@@ -67,6 +67,9 @@ export function leasePool(
         if (effect.kind === "resolve" || effect.kind === "http_get") requests.set(effect.op, effect);
       return lease.submit(effects);
     },
-    end: () => lease.end(),
+    end() {
+      lease.end();
+      pool.markUsed();
+    },
   };
 }
