@@ -72,6 +72,7 @@ const RESPONSE_HEADER_BYTES = 1_024; // Upper bound on the headers that precede 
 const CONNECTIONS_MAX = 1_000; // The same connection limit as in 0.6.12.
 const ADDRESS_SHARES = 8; // It takes this many addresses to use up all connection slots.
 const PER_ADDRESS_MIN = 32; // The per-address limit never drops below this.
+const FREE_STREAMS = 2; // A connection's own slot covers a watch and a read.
 const CONTROL_HEAD_BYTES = 6; // Header size of a masked ping or pong frame.
 const PARTIAL_BYTES_MAX = 16 * 1024 * 1024; // Shared limit for partial messages beyond their allowance.
 const INDEX_BYTES_MAX = 160 * 1024 * 1024; // Shared limit when an index is expected: 1.5 times the largest message.
@@ -180,7 +181,7 @@ type WebSocketConnection = PartialMessage & {
   expectLargeUntil: number;
   /** The factor by which the limits of the send queue are raised. */
   queueScale: number;
-  /** The slots of the streams after the first. */
+  /** The slots of the streams beyond `FREE_STREAMS`. */
   readonly streamSlots: ConnectionSlot[];
   why: CloseReason;
   declinedWith?: number | undefined;
@@ -478,8 +479,8 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       const link = links.get(conn);
       if (link === undefined) return false;
       const { streamSlots, raw } = link;
-      for (const slot of streamSlots.splice(Math.max(0, count - 1))) slot.release();
-      if (streamSlots.length >= count - 1) return true;
+      for (const slot of streamSlots.splice(Math.max(0, count - FREE_STREAMS))) slot.release();
+      if (streamSlots.length >= count - FREE_STREAMS) return true;
       const slot = limiter.acquire(unmapIPv4(raw?.remoteAddress ?? ""));
       return slot !== null && streamSlots.push(slot) > 0;
     },

@@ -57,6 +57,7 @@ import {
   openStream,
   receiveStreamFrame,
   recoverStream,
+  retryRefusedStream,
   sendStreamFrame,
 } from "./streams.ts";
 
@@ -82,7 +83,16 @@ export type LeaseOptions = Partial<Pick<Lease, "pageMs" | "awaitsPushes">>;
 
 export function createConnectionPool(features: Features, memory: ServerMemory): ConnectionPool {
   const tables = { connections: new Map(), olderAt: new Map(), names: new Map(), actions: [] };
-  return { features, memory, ...tables, nextConn: 1, now: 0, tickedAt: 0, wakeAt: Infinity };
+  return {
+    features,
+    memory,
+    ...tables,
+    hasMultiplexed: false,
+    nextConn: 1,
+    now: 0,
+    tickedAt: 0,
+    wakeAt: Infinity,
+  };
 }
 
 export function createLease(caller: Caller, options: LeaseOptions = {}): Lease {
@@ -153,6 +163,8 @@ export function handleWake(pool: ConnectionPool): void {
   pool.wakeAt = Infinity;
   expirePages(pool);
   expireLookups(pool);
+  for (const { streams } of pool.connections.values())
+    for (const stream of streams) advanceStream(pool, stream);
   parkIdleConnections(pool);
 }
 
@@ -190,6 +202,7 @@ function handleOpened(pool: ConnectionPool, connection: Connection, opened: Conn
   recordResponsive(pool.memory, address);
   if (isMultiplexed(connection)) {
     pool.olderAt.delete(address);
+    pool.hasMultiplexed = true;
     for (const other of connectionsTo(pool, address)) if (other !== connection) releaseIfIdle(pool, other);
   } else {
     recordOlderServer(pool, address);
@@ -276,7 +289,8 @@ function handleControlFrame(pool: ConnectionPool, connection: Connection, bytes:
       connection.receiving = message.stream;
       return;
     case "Close":
-      for (const stream of streams) if (stream.number === message.stream) closeStream(pool, stream, "closed");
+      for (const stream of [...streams].filter(({ number }) => number === message.stream))
+        retryRefusedStream(pool, stream);
       return;
     case "Page":
       return receivePage(pool, connection, message);

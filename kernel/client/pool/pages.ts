@@ -59,7 +59,10 @@ export function requestPage(
   const page = { lease, op, address, target, timeoutMs, silentMs: 0, waitedMs: 0, mayRepeat: false };
   const shared = findShared(pool, address);
   const isOpen = shared !== undefined && shared.opened !== null;
-  const wantsHttp = isOneOff === true ? !isOpen || shared.streams.size === 0 : !mayMultiplex(pool, address);
+  // The peers of an older server are probably older too, and a WebSocket to each would be wasted.
+  const isOlder = !pool.hasMultiplexed && [...pool.olderAt.keys()].some((each) => !mayMultiplex(pool, each));
+  const wantsHttp =
+    isOneOff === true ? !isOpen || shared.streams.size === 0 : isOlder || !mayMultiplex(pool, address);
   if (wantsHttp || target.length > TARGET_LENGTH_MAX) {
     fetchOverHttp(pool, page);
     return null;

@@ -39,6 +39,8 @@ export type Stream = {
   replay: Uint8Array[] | null;
   /** True if the machine has sent an offer or a notification. */
   hasUploaded: boolean;
+  /** When to open the stream again, after the server has refused it. */
+  retryAt: number;
   requests: number;
   /** When the stream last received a frame, or began to wait for one. */
   activeAt: number;
@@ -126,6 +128,8 @@ export type ConnectionPool = {
   readonly connections: Map<ConnId, Connection>;
   /** When each server was last found to be without the `multiplex` feature. */
   readonly olderAt: Map<Address, number>;
+  /** True once any server has had the feature. */
+  hasMultiplexed: boolean;
   readonly names: Map<string, CachedName>;
   nextConn: number;
   /** The time of the current input. Every function appends to `actions`, which the caller drains. */

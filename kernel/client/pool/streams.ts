@@ -28,10 +28,18 @@ import {
   sendReset,
 } from "./connections.ts";
 import { recordUnresponsive } from "./server-memory.ts";
-import { type Connection, type ConnectionPool, deliver, type Lease, type Stream } from "./state.ts";
+import {
+  type Connection,
+  type ConnectionPool,
+  deliver,
+  type Lease,
+  scheduleWake,
+  type Stream,
+} from "./state.ts";
 
 /** A server counts as unresponsive if a stream ends after it has kept us waiting for this long. */
 const UNRESPONSIVE_MS = 200;
+const REFUSAL_BACKOFF_MS = 250;
 
 export function openStream(
   pool: ConnectionPool,
@@ -53,6 +61,7 @@ export function openStream(
     unsent: [],
     replay: connection.opened === null ? null : [],
     hasUploaded: false,
+    retryAt: 0,
     requests: 0,
     activeAt: pool.now,
   };
@@ -79,6 +88,7 @@ export function advanceStream(pool: ConnectionPool, stream: Stream): void {
   stream.announced ??= { offer: opened.offer };
   // The machine has already chosen its messages by the features of a lost connection.
   if (stream.announced.offer !== opened.offer) return closeStream(pool, stream, "broken");
+  if (pool.now < stream.retryAt) return scheduleWake(pool, stream.retryAt);
   for (let [frame] = unsent; frame !== undefined; [frame] = unsent) {
     // Every offer follows a `PublishImage` notification.
     if (!isRequest(frame)) {
@@ -133,6 +143,17 @@ export function closeStream(pool: ConnectionPool, stream: Stream, why: CloseReas
     if (hasUploaded) sendReset(pool, connection);
   }
   releaseIfIdle(pool, connection);
+}
+
+/**
+ * Handles a stream for which the server has no slot, as when all watchers at one address read a new version at once. The
+ * server has dropped its frames, so requests are repeated until the machine's own timeout.
+ */
+export function retryRefusedStream(pool: ConnectionPool, stream: Stream): void {
+  if (stream.replay === null) return closeStream(pool, stream, "closed");
+  stream.unsent.unshift(...stream.replay.splice(0));
+  stream.retryAt = pool.now + REFUSAL_BACKOFF_MS;
+  attachStream(pool, stream, stream.connection);
 }
 
 /** Moves the stream of a lost connection to a new one if the machine need not notice, and otherwise ends it. */

@@ -1,10 +1,12 @@
 /** Tests what the calls of one `Cluster` share, on a closed cluster. */
+import { randomBytes } from "node:crypto";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { clusterKeyOf } from "../../../../adapters/crypto/auth/cluster-key.ts";
 import { build } from "../../../support/ensure-built.ts";
-import { configureClosedMode } from "../../../support/rig/closed-mode.ts";
+import { configureClosedMode, fetchSecurePage, TEST_CLUSTER_KEY } from "../../../support/rig/closed-mode.ts";
 import { ClusterRig } from "../../../support/rig/cluster-rig.ts";
 
 const SERVERS = [1, 2, 3];
@@ -34,33 +36,69 @@ afterAll(async () => {
   await rig.close();
 });
 
-/** Returns the highest number of new connections that were open at once during the work. */
-async function countConnections(work) {
+/** Returns the connections that were opened during the work. */
+async function socketsOpenedBy(work) {
   const sockets = [];
-  let peak = 0;
-  const onSocket = ({ socket }) => {
-    sockets.push(socket);
-    peak = Math.max(peak, sockets.filter((each) => !each.destroyed && !each.writableEnded).length);
-  };
+  const onSocket = ({ socket }) => sockets.push(socket);
   subscribe("net.client.socket", onSocket);
   await work().finally(() => unsubscribe("net.client.socket", onSocket));
-  return peak;
+  return sockets;
 }
 
-// The pool drops a connection whose response is later than the end of its call, so a total would depend on the machine's load.
+// After the timeout of a page, the pool dials again, so a single count would depend on the machine's load.
 test.each([
   ["update", () => increment()],
   ["history", () => cluster.history(PATH)],
+  ["batch of 200 reads", () => Promise.all(Array.from({ length: 200 }, () => cluster.read(PATH, "other")))],
 ])("a repeated %s opens no connection", { tags: "extended" }, async (_, call) => {
-  await expect.poll(() => countConnections(call), { timeout: 50_000 }).toBe(0);
+  await expect.poll(() => socketsOpenedBy(call), { timeout: 50_000 }).toEqual([]);
 });
 
-test("parallel calls stay below a server's limit of 125 connections", { tags: "extended" }, async () => {
-  const peak = await countConnections(() =>
-    Promise.all(Array.from({ length: 200 }, () => cluster.read(PATH, "other"))),
-  );
-  expect(peak).toBeGreaterThan(0);
-  expect(peak).toBeLessThan(125);
+test("watches, deploys and reads over one connection to each server, and closes them all", async () => {
+  async function session() {
+    const own = await connect([1]);
+    await own.watch(PATH).next();
+    const deploy = (name) => own.deploy(`/site/${name}`, { files: { name } }, { confirm: "all" });
+    await Promise.all([deploy("a"), deploy("b"), own.read(PATH, "other"), own.history(PATH)]);
+    await own.close();
+  }
+  const closed = async () => (await socketsOpenedBy(session)).map(({ destroyed }) => destroyed);
+  await expect.poll(closed, { timeout: 50_000 }).toEqual([true, true, true]);
+});
+
+test("downloads and uploads large files over one connection at once", { tags: "extended" }, async () => {
+  const own = await connect([1]);
+  const [down, up] = [randomBytes(40 << 20), randomBytes(40 << 20)];
+  await own.deploy("/site/down", { files: { data: down } });
+  const [read] = await Promise.all([
+    own.read("/site/down", "data", { binary: true }),
+    own.deploy("/site/up", { files: { data: up } }),
+  ]);
+  await own.close();
+  expect(down.equals(read)).toBe(true);
+});
+
+test("keeps watching after a rotation of the cluster key and a restart", { tags: "extended" }, async () => {
+  const own = await connect([2]);
+  const versions = own.watch("/site/rotated");
+  const first = versions.next();
+  const deploy = (name) => cluster.deploy("/site/rotated", { files: { name } });
+  await deploy("before");
+  await first;
+  const next = clusterKeyOf(Buffer.alloc(32, 34));
+  for (const keys of [[TEST_CLUSTER_KEY, next], [next, TEST_CLUSTER_KEY], [next]])
+    for (const server of SERVERS) {
+      configureClosedMode(rig.configOf(server), keys);
+      const fingerprint = async () =>
+        JSON.parse((await fetchSecurePage(rig.addressOf(server), rig.port, "/diagnostics/", next)).body)
+          .fingerprint;
+      await expect.poll(fingerprint).toBe(keys[0].id);
+    }
+  await rig.stop(2);
+  await rig.start(2);
+  const { image } = await deploy("after");
+  expect((await versions.next()).value).toMatchObject({ image });
+  await own.close();
 });
 
 test("does not use its own last version after another program has changed or deleted the path", async () => {

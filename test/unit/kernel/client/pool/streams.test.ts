@@ -60,7 +60,7 @@ describe("on a multiplexed connection", () => {
     expect(new PoolRig().machine().lease.submit(effects)).toEqual([{ kind: "stopped" }]);
   });
 
-  test("closes only the stream for which the server has no capacity", () => {
+  test("repeats the requests of a stream until the server has capacity for it", () => {
     const rig = new PoolRig();
     const first = rig.connected().ask("a1");
     rig.settle();
@@ -68,7 +68,11 @@ describe("on a multiplexed connection", () => {
     const second = rig.connected().ask("b");
     first.ask("a2");
     rig.settle();
-    expect([first.seen, second.seen]).toEqual([["a1", "a2"], ["closed: closed"]]);
+    expect([first.seen, second.seen]).toEqual([["a1", "a2"], []]);
+    rig.hasCapacity = true;
+    rig.advance(250);
+    rig.settle();
+    expect(second.seen).toEqual(["b"]);
   });
 
   test("opens a second connection for the stream that exceeds the limit", () => {
