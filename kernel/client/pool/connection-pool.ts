@@ -35,6 +35,7 @@ import {
   recordOlderServer,
   releaseIfIdle,
 } from "./connections.ts";
+import { recordTransfer, relieveCongestion } from "./congestion.ts";
 import { expireLookups, resolveName } from "./name-cache.ts";
 import {
   canSendPages,
@@ -56,6 +57,7 @@ import {
   failStream,
   openStream,
   receiveStreamFrame,
+  receivingStream,
   recoverStream,
   retryRefusedStream,
   sendStreamFrame,
@@ -114,8 +116,10 @@ export function submit(pool: ConnectionPool, lease: Lease, effect: Effect): bool
   } else if (effect.kind === "send_frame" || effect.kind === "close") {
     const stream = lease.streams.get(effect.conn);
     if (stream === undefined) return true;
-    if (effect.kind === "send_frame") sendStreamFrame(pool, stream, effect.bytes);
-    else {
+    if (effect.kind === "send_frame") {
+      if (effect.bytes.length >= BULK_FRAME_BYTES) recordTransfer(pool, stream.connection, lease);
+      sendStreamFrame(pool, stream, effect.bytes);
+    } else {
       // An uploader also closes a stream between batches, and a watcher one that it no longer needs.
       if (!lease.awaitsPushes && (stream.requests > 0 || !stream.hasUploaded))
         lease.abandoned.add(stream.address);
@@ -162,6 +166,7 @@ export function closeIdleConnections(pool: ConnectionPool): void {
 export function handleWake(pool: ConnectionPool): void {
   pool.wakeAt = Infinity;
   expirePages(pool);
+  relieveCongestion(pool);
   expireLookups(pool);
   for (const { streams } of pool.connections.values())
     for (const stream of streams) advanceStream(pool, stream);
@@ -183,7 +188,8 @@ export function handleSocketEvent(pool: ConnectionPool, event: SocketEvent): voi
         ? handleFailedDial(pool, connection, event)
         : handleLoss(pool, connection, event.why);
     case "arriving":
-      connection.bulkAt = connection.activeAt = pool.now;
+      connection.activeAt = pool.now;
+      recordIncomingBulk(pool, connection);
       // The responses of all streams are queued behind the large frame.
       for (const { lease, conn } of connection.streams) deliver(pool, lease, { kind: "arriving", conn });
       return;
@@ -271,7 +277,7 @@ function handleLoss(
 function handleFrame(pool: ConnectionPool, connection: Connection, bytes: Uint8Array): void {
   connection.activeAt = pool.now;
   connection.isStalled = false;
-  if (bytes.length >= BULK_FRAME_BYTES) connection.bulkAt = pool.now;
+  if (bytes.length >= BULK_FRAME_BYTES) recordIncomingBulk(pool, connection);
   recordResponsive(pool.memory, connection.address);
   if (isMultiplexed(connection) && isControlFrame(bytes)) handleControlFrame(pool, connection, bytes);
   else receiveStreamFrame(pool, connection, bytes);
@@ -279,6 +285,11 @@ function handleFrame(pool: ConnectionPool, connection: Connection, bytes: Uint8A
   if (!connection.isUnconfirmed || connection.resets > 0) return;
   connection.isUnconfirmed = false;
   for (const stream of connection.streams) advanceStream(pool, stream);
+}
+
+function recordIncomingBulk(pool: ConnectionPool, connection: Connection): void {
+  connection.bulkAt = pool.now;
+  recordTransfer(pool, connection, receivingStream(connection)?.lease);
 }
 
 function handleControlFrame(pool: ConnectionPool, connection: Connection, bytes: Uint8Array): void {

@@ -52,6 +52,8 @@ export function dial(pool: ConnectionPool, address: Address, caller: Caller): Co
     peersWanted: null,
     activeAt: pool.now,
     bulkAt: -Infinity,
+    bulkCaller: null,
+    isCongested: false,
   };
   pool.connections.set(conn, connection);
   pool.actions.push({ kind: "dial", conn, address, caller });
@@ -85,7 +87,7 @@ export function connectionsTo({ connections }: ConnectionPool, address: Address)
  */
 export function findShared(pool: ConnectionPool, address: Address): Connection | undefined {
   const usable = connectionsTo(pool, address).filter(
-    ({ isStalled, streams }) => !isStalled && streams.size < STREAMS_MAX,
+    ({ isStalled, isCongested, streams }) => !isStalled && !isCongested && streams.size < STREAMS_MAX,
   );
   const open = usable.filter(isMultiplexed);
   if (open.length > 1) return open.find(isWatched) ?? open.at(-1);

@@ -92,6 +92,9 @@ export type Connection = StreamSelection & {
   /** When the connection last received a frame, and when it last carried a large one in either direction. */
   activeAt: number;
   bulkAt: number;
+  /** The caller of the latest large frame, and whether its transfer has delayed others. See `congestion.ts`. */
+  bulkCaller: Caller | null;
+  isCongested: boolean;
 };
 
 export type CachedName = {

@@ -109,7 +109,7 @@ export function sendStreamFrame(pool: ConnectionPool, stream: Stream, frame: Uin
 }
 
 /** Returns the stream to which the connection's incoming frames belong, unless it has been closed. */
-function receivingStream(connection: Connection): Stream | undefined {
+export function receivingStream(connection: Connection): Stream | undefined {
   const { streams, receiving, resets } = connection;
   if (isMultiplexed(connection) ? receiving === 0 : resets > 0) return undefined;
   for (const stream of streams) if (stream.number === receiving) return stream;
@@ -154,6 +154,15 @@ export function retryRefusedStream(pool: ConnectionPool, stream: Stream): void {
   stream.unsent.unshift(...stream.replay.splice(0));
   stream.retryAt = pool.now + REFUSAL_BACKOFF_MS;
   attachStream(pool, stream, stream.connection);
+}
+
+/** Repeats the requests of a stream that has received nothing yet on another connection. */
+export function moveStream(pool: ConnectionPool, stream: Stream, to: Connection): void {
+  const { connection, number, replay } = stream;
+  if (number > 0) sendFrame(pool, connection, encodeControlFrame({ kind: "Close", stream: number }));
+  stream.unsent.unshift(...(replay?.splice(0) ?? []));
+  stream.activeAt = pool.now;
+  attachStream(pool, stream, to);
 }
 
 /** Moves the stream of a lost connection to a new one if the machine need not notice, and otherwise ends it. */
