@@ -60,6 +60,9 @@ const WATCH_STATUS_CODES = new Set<string | null>([
 /** The default reason of an abort would capture a stack trace at the end of every call. */
 const CALL_ENDED = new DOMException("the call has ended", "AbortError");
 
+/** The pools of the clusters that have warned about their pinned fingerprint. */
+const outdatedPins = new WeakSet<object>();
+
 type ReportedError = { readonly code: string; readonly message: string };
 
 export class Call {
@@ -94,6 +97,9 @@ export class Call {
     const notify = (notice: TlsNoticeMessage): void => {
       if (notice.reason !== "new_cluster" && notice.reason !== "outdated_fingerprint")
         this.#denial ??= { code: notice.reason, message: notice.message };
+      // Each call that dials would repeat this warning.
+      if (notice.reason === "outdated_fingerprint" && outdatedPins.has(configuration.pool)) return;
+      if (notice.reason === "outdated_fingerprint") outdatedPins.add(configuration.pool);
       warn(notice);
     };
     unwrap(access.configure({ ...accessOptions, keys, notify, warn }, environment));
