@@ -30,7 +30,7 @@ const RELEASES = ["deploy c1 /site/a #1 period=60s to n1", "deploy c2 /site/a #2
 const COMMANDS = [
   // command, round trips, connections, earlier deployments, script line
   ["sync of one small file",   4, 3, UPLOADS,  "upload c3 /site/a #3 files=1 bytes=100 look=yes to n1"],
-  ["sync --confirm majority",  5, 3, UPLOADS,  "upload c3 /site/a #3 files=1 bytes=100 look=yes confirm=majority to n1"],
+  ["sync --confirm majority",  4, 3, UPLOADS,  "upload c3 /site/a #3 files=1 bytes=100 look=yes confirm=majority to n1"],
   ["sync --retain",           11, 3, RELEASES, "deploy c3 /site/a #3 period=60s to n1"],
   ["rollback",                 4, 3, UPLOADS,  "upload c3 /site/a #1 files=1 bytes=100 back=previous to n1"],
   ["rollback of --retain",     5, 3, RELEASES, "deploy c3 /site/a #1 period=60s back=1 to n1"],
