@@ -89,15 +89,13 @@ function applyDirectories(node: NodeState, wanted: readonly DirectoryConfig[]): 
   for (const [key, { directory }] of scans) {
     if (wanted.some((each) => isSameLocation(each, directory))) continue;
     scans.delete(key);
-    forgetDamage(node, key);
     if (partlyRead.delete(key)) removed += 1; // it was only out of service for a rescan
   }
   setDirectories(node, unchanged);
-  for (const each of before.values()) {
-    if (unchangedKeys.has(each.key)) continue;
-    dropDirectory(node, each);
-    forgetDamage(node, each.key);
-  }
+  for (const each of before.values()) if (!unchangedKeys.has(each.key)) dropDirectory(node, each);
+  // A directory that has moved may have taken its damaged files along, so `recheckDamage` decides after its scan.
+  for (const key of new Set([...node.scrub.damaged.keys()].map(keyOf)))
+    if (!wanted.some((each) => each.key === key)) forgetDamage(node, key);
   cancelUnservedCleanups(node);
   for (const each of unchanged) {
     const old = before.get(each.key);
