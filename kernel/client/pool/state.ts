@@ -23,7 +23,7 @@ export type Lease = {
   hasEnded: boolean;
 };
 
-/** What a machine takes for a connection. */
+/** A stream, which a state machine uses as if it were a connection of its own. */
 export type Stream = {
   readonly lease: Lease;
   readonly conn: ConnId;

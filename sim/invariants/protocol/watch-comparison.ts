@@ -13,7 +13,7 @@ import { isOlder, type Version } from "../../model/facts.ts";
 import type { Model } from "../../model/model.ts";
 import type { Pending } from "../invariant.ts";
 
-/** What a client has reported to its user about a path. */
+/** The status and version of a path that a client has reported to its user. */
 export type WatchView = { readonly status: SubscriptionStatus; readonly version: Version | null };
 
 export type WatchComparison = {

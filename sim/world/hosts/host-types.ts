@@ -55,7 +55,7 @@ export type Process = {
   readonly http?: HttpHandler;
   /** Returns the peers that a server names to a new client. */
   readonly peers?: () => readonly Address[];
-  /** What a client's connection pool remembers about servers. */
+  /** The server information that a client's connection pool has cached. */
   readonly memory?: ServerMemory;
   /** Returns the process's state for display and hashing. Callers must not modify it. */
   readonly inspect?: () => object;

@@ -71,7 +71,7 @@ export function canDecrypt({ security }: ProcessCredentials, { seal, isWhole }: 
 export type HandshakeProofs = {
   readonly ofDialler?: AuthProof;
   readonly ofAcceptor?: AuthProof;
-  /** What a client learns when the response arrives. */
+  /** The server's keys, which the client receives with the response. */
   readonly serverKeys?: ServerKeys;
 };
 

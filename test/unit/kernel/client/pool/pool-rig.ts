@@ -54,7 +54,7 @@ export class PoolRig {
   hasCapacity = true;
   /** Every socket that the pool has dialled. `sent` has the labels of the client's frames. */
   readonly sockets = [];
-  /** What the node takes for its open connections, each with the labels that it has received. */
+  /** The connections and streams that the node has accepted. */
   readonly accepted = new Set();
   readonly httpRequests = [];
   readonly lookups = [];

@@ -205,7 +205,7 @@ describe("at an older server", () => {
     expect(machines.map(({ seen }) => seen.join())).toEqual(["open,a", "open,b", "open,c"]);
   });
 
-  test("dials in parallel once the server is known, and cancels a dial that nobody needs", () => {
+  test("dials in parallel once the server is known, and cancels an unused dial", () => {
     const rig = new PoolRig(WITH_RESET);
     rig.connected();
     rig.machine().dial();
