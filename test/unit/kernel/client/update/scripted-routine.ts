@@ -22,7 +22,7 @@ export function runScripted(routine, script) {
   }
   function perform({ kind, request }) {
     if (kind === "branch") return run(request.routine) ?? null;
-    const results = script[kind] ?? [null];
+    const results = script[kind] ?? [kind === "resolve" ? [] : null];
     const result = results[Math.min(requests(kind).length, results.length - 1)];
     tasks.push({ kind, at, ...request });
     return typeof result === "function" ? result(request) : result;

@@ -71,10 +71,12 @@ gone already_exists; wait 26min step=1min
   problem: download /site/a
   after 25min: problem over: download /site/a
 
-# neither reports the image nor backs off when the disk is full, which is reported separately
+# reports the image when the disk is full, so that watchers try another server, but does not back off
 offered; done verify; fail put_promise no_space; watch verify problems; every 1s: lists n1 a=A@0
 wait 2s
 ----
+  log problem
+  problem: download /site/a: other servers have this version, but this server cannot store it: the disk is full (no_space); free up disk space, inodes or quota; the server retries automatically
   after 1s: verify
 
 # suggests a retired-keys line with a future expiry date when no key matches a peer's version
