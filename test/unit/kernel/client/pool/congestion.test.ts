@@ -24,7 +24,8 @@ test("moves the page and the read of another call to a second connection, and cl
   const second = rig.sockets[1];
   rig.accept(second);
   for (let turn = 0; turn < 8; turn++) for (const to of ["toServer", "toClient"]) rig.deliver(second, to);
-  expect(other.events.map(({ kind }) => kind).sort()).toEqual(["conn_open", "frame", "http_got"]);
+  const kinds = other.events.map(({ kind }) => String(kind));
+  expect(kinds.sort()).toEqual(["conn_open", "frame", "http_got"]);
   uploader.end();
   expect(rig.states).toEqual(["closed", "open"]);
 });
