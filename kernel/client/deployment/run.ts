@@ -63,7 +63,7 @@ import { planRetainedImages } from "./retain/retain-base.ts";
 import { readMissingBase } from "./retain/missing-base.ts";
 import { preparedTreeOf, filesOf } from "./retain/retain-plan.ts";
 import { deployWithRetention } from "./retain/two-steps.ts";
-import { runRelease } from "./run-release.ts";
+import { runRelease } from "./release/run-release.ts";
 import { uploadJobs, concludeSteps } from "./upload-steps.ts";
 
 const SOURCE_READ_TIMEOUT_MS = 60_000;

@@ -4,21 +4,21 @@
  * Normally they only sign it again. If that would drop files that the current version retains, they deploy its build
  * with the current version's `retain` settings instead.
  */
-import { ownTreeOf } from "../../core/index/retain-manifest.ts";
-import type { RootName } from "../../storage/io/syscall-types.ts";
-import { type UpdateRoutine, remainingTime, startTask, runTask, awaitTask } from "../update/routine.ts";
-import { checkFindings, checkSigner, checkStoredFiles, checkRollout } from "./checks.ts";
-import { examineVersion } from "./guards.ts";
-import { filterTrustedVersions } from "./history.ts";
-import { observeHistory, findPrecedingTimestamp, knownServersOf } from "./observe.ts";
-import { type DeploymentOutcome, refuse, type RestoreObstacle, type Place } from "./outcome.ts";
-import { planRelease } from "./plan.ts";
-import { awaitPrefetched, prefetchPreviousIndex } from "./prefetch.ts";
-import { type DeploymentRun, type DeploymentRequest, type ReleaseIntent, wallTime } from "./request.ts";
-import { classifyRestore, planRetainedRollback } from "./retain/retain-base.ts";
-import { filesOf } from "./retain/retain-plan.ts";
-import { ROLLBACK_WAIT_MS, deployWithRetention } from "./retain/two-steps.ts";
-import { uploadJobs, concludeSteps } from "./upload-steps.ts";
+import { ownTreeOf } from "../../../core/index/retain-manifest.ts";
+import type { RootName } from "../../../storage/io/syscall-types.ts";
+import { type UpdateRoutine, remainingTime, startTask, runTask, awaitTask } from "../../update/routine.ts";
+import { checkFindings, checkSigner, checkStoredFiles, checkRollout } from "../checks.ts";
+import { examineVersion } from "../guards.ts";
+import { filterTrustedVersions } from "../history.ts";
+import { observeHistory, findPrecedingTimestamp, knownServersOf } from "../observe.ts";
+import { type DeploymentOutcome, refuse, type RestoreObstacle, type Place } from "../outcome.ts";
+import { planRelease } from "../plan.ts";
+import { awaitPrefetched, prefetchPreviousIndex } from "../prefetch.ts";
+import { type DeploymentRun, type DeploymentRequest, type ReleaseIntent, wallTime } from "../request.ts";
+import { classifyRestore, planRetainedRollback } from "../retain/retain-base.ts";
+import { filesOf } from "../retain/retain-plan.ts";
+import { ROLLBACK_WAIT_MS, deployWithRetention } from "../retain/two-steps.ts";
+import { uploadJobs, concludeSteps } from "../upload-steps.ts";
 
 /** The check of a target's files must not hold up an emergency. */
 const CHECK_TIMEOUT_MS = 3_000;
