@@ -35,3 +35,5 @@ export type UploadSettings = CommonSettings &
 
 /** Asks the user a yes-or-no question. It is absent if there is no user to answer. */
 export type Prompt = (question: string) => Promise<boolean>;
+/** Shows numbered choices, and returns the position of the user's choice, or null for none. It is absent if there is no user. */
+export type ChoicePrompt = (question: string, choices: readonly string[]) => Promise<number | null>;

@@ -33,7 +33,10 @@ import { addTarget, formatNewProject } from "./write-project-file.ts";
 import { type Framework, detectFramework, escapePattern } from "./detect-assets.ts";
 
 /** The command line of `ciruela init`. Local paths are as the user typed them, and `path` is the destination. */
-type InitCommand = Omit<Target, "source" | "destination" | "retain-for" | "environment" | "git"> & {
+type InitCommand = Omit<
+  Target,
+  "on-ambiguity" | "source" | "destination" | "retain-for" | "environment" | "git"
+> & {
   readonly source: string;
   readonly path: VPath;
   readonly port: number;
@@ -123,6 +126,7 @@ function buildTarget(command: InitCommand, directory: string, file: string): Res
     "retain-for": null,
     environment: null,
     git: null,
+    "on-ambiguity": null,
     confirm: command.confirm,
     proxy: command.proxy,
   });

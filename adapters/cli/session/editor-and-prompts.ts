@@ -1,4 +1,4 @@
-/** Runs the user's editor, shows diffs, merges edits, and asks yes/no questions on the terminal. */
+/** Runs the user's editor, shows diffs, merges edits, and asks questions on the terminal. */
 import { spawnSync } from "node:child_process";
 import { existsSync, statSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -8,7 +8,7 @@ import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
 import { type SpawnResult, startProgram } from "../../process/spawn.ts";
 import { formatBytes, printable, quoted } from "../../client/report/text-formatting.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
-import type { Prompt } from "../../client/settings.ts";
+import type { ChoicePrompt, Prompt } from "../../client/settings.ts";
 
 const EDITOR_VARIABLES = ["CIRUELA_EDITOR", "VISUAL", "EDITOR"];
 const EDITORS = ["vim", "vi", "nano", "editor"];
@@ -158,4 +158,28 @@ export function mergeIntoFile(
 /** Returns a prompt, unless the output is JSON or no user is at the terminal. */
 export function promptOf({ json }: { readonly json: boolean }): Prompt | undefined {
   return !json && isInteractive() ? promptYesNo : undefined;
+}
+
+/** Like `promptOf`, for a choice between several actions. */
+export function choicePromptOf({ json }: { readonly json: boolean }): ChoicePrompt | undefined {
+  return !json && isInteractive() ? promptChoice : undefined;
+}
+
+/** No choice is the default, so an empty line, `q` and the end of input all choose none. */
+async function promptChoice(question: string, choices: readonly string[]): Promise<number | null> {
+  const lines = createInterface({ input: process.stdin, output: process.stderr, terminal: false });
+  const menu = [question, ...choices.map((choice, at) => `  ${at + 1}. ${choice}`)];
+  const request = `Enter a number from 1 to ${choices.length}, or press Enter to quit: `;
+  process.stderr.write(`${menu.map((line) => escapeForTerminal(line)).join("\n")}\n${request}`);
+  try {
+    for await (const line of lines) {
+      if (/^(q(uit)?)?$/i.test(line.trim())) return null;
+      const at = choices.findIndex((_, each) => `${each + 1}` === line.trim());
+      if (at >= 0) return at;
+      process.stderr.write(request);
+    }
+    return null;
+  } finally {
+    lines.close();
+  }
 }

@@ -32,7 +32,13 @@ import { confirmRequirementOf } from "../input/values.ts";
 import { findRetainPatternMistake } from "../input/retain.ts";
 import { parseDuration } from "../../config/duration.ts";
 import { ENVIRONMENT_SYNTAX } from "../input/annotations.ts";
-import { type Target, TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "./target.ts";
+import {
+  AMBIGUITY_RULES,
+  type AmbiguityRule,
+  type Target,
+  TARGET_NAME_PATTERN,
+  TARGET_NAME_RULE,
+} from "./target.ts";
 
 export const TARGET_KEYS = [
   "hosts",
@@ -48,6 +54,7 @@ export const TARGET_KEYS = [
   "proxy",
   "environment",
   "git",
+  "on-ambiguity",
 ] as const satisfies readonly (keyof Target)[];
 type TargetKey = (typeof TARGET_KEYS)[number];
 const PATTERN_KEYS: readonly TargetKey[] = ["exclude", "executable", "retain"];
@@ -216,6 +223,7 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
     proxy: single("proxy", parseProxy),
     environment: single("environment", parseEnvironment),
     git: bool("git"),
+    "on-ambiguity": single("on-ambiguity", parseAmbiguityRule),
   };
 }
 
@@ -305,4 +313,11 @@ function parseProxy(text: string): Result<string, string> {
   return proxy.value.credentials === null
     ? okResult(text)
     : errorResult("proxy contains credentials", "keep them out of the project: set CIRUELA_PROXY instead");
+}
+
+function parseAmbiguityRule(text: string): Result<AmbiguityRule, string> {
+  const rule = AMBIGUITY_RULES.find((each) => each === text);
+  return rule === undefined
+    ? errorResult(`on-ambiguity is ${quoteForMessage(text)}`, "use refuse or warn")
+    : okResult(rule);
 }

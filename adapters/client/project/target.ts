@@ -9,6 +9,9 @@ export const PROJECT_FILE_NAME = "ciruela.yaml";
 export const TARGET_NAME_PATTERN = /^[A-Za-z0-9][\w.-]{0,63}$/;
 export const TARGET_NAME_RULE = "use up to 64 letters, digits, dots, hyphens and underscores";
 
+export const AMBIGUITY_RULES = ["refuse", "warn"] as const;
+export type AmbiguityRule = (typeof AMBIGUITY_RULES)[number];
+
 /** A named deployment, with the values of the project file. A setting that the file omits is null or empty. */
 export type Target = {
   readonly name: string;
@@ -32,6 +35,8 @@ export type Target = {
   readonly environment: string | null;
   /** False if a deployment does not record the Git commit. */
   readonly git: boolean | null;
+  /** What a command does if its meaning is ambiguous, and no user is at the terminal. Null means `warn`. */
+  readonly "on-ambiguity": AmbiguityRule | null;
 };
 
 /** The target that a command uses. Its paths are relative to the working directory, or absolute. */
