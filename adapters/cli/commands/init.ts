@@ -51,7 +51,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client writes ciruela.yaml in the current directory. In that directory and below it, a command that names no host uses the file, so `ciruela sync`, `ciruela status` and `ciruela rollback` need no arguments. The file contains no secrets: commit it with your project.",
-    "The new target excludes .git, .env and .env.* from deployments. Without --retain, it retains the hashed assets of Vite, Astro, SvelteKit, Nuxt, Next.js or Create React App, if the source is the output of one of them. If the file exists, the client adds the target to it, and never changes an existing target. See docs/reference/project-file.md.",
+    "The new target excludes .git, .env and .env.* from deployments. Without --retain, it retains the hashed assets of Vite, Astro, SvelteKit, Nuxt, Next.js or Create React App, if the source is the output of one of them. A new file gets `on-ambiguity: refuse`, which clients before 1.0.0-alpha.4 reject. If the file exists, the client adds the target to it, and never changes an existing target. See docs/reference/project-file.md.",
   ],
   statuses: {
     [SYSEXIT.ok]: "the file has the target",

@@ -172,7 +172,7 @@ function extend(
   if (before === undefined) return okResult(addTarget(bytes.toString("utf8"), parsed.project, target));
   const different = TARGET_KEYS.filter(
     (key) =>
-      !["retain-for", "environment", "git"].includes(key) &&
+      !["retain-for", "environment", "git", "on-ambiguity"].includes(key) &&
       (key !== "retain" || isRetainGiven) &&
       !isDeepStrictEqual(before[key], target[key]),
   );

@@ -1,7 +1,11 @@
-/** Generates the text of `ciruela.yaml` for `ciruela init`: a new file, or an existing one with another target. */
+/**
+ * Generates the text of `ciruela.yaml` for `ciruela init`: a new file, or an existing one with another target.
+ *
+ * Older clients reject a file with an unknown key, so `on-ambiguity` is never added to a file that does not have it.
+ */
 import { Document, isMap, isSeq, parseDocument } from "yaml";
 import { type Project, TARGET_KEYS } from "../../client/project/project-file.ts";
-import type { Target } from "../../client/project/target.ts";
+import { AMBIGUITY_RULES, type Target } from "../../client/project/target.ts";
 
 const HEADER = " Ciruela uses this file when a command names no host. See `ciruela help init`.";
 const FORMAT = { lineWidth: 0, flowCollectionPadding: false } as const;
@@ -9,12 +13,13 @@ const FORMAT = { lineWidth: 0, flowCollectionPadding: false } as const;
 export function formatNewProject(target: Target): string {
   const document = new Document({});
   document.commentBefore = HEADER;
-  return formatWithTarget(document, target);
+  return formatWithTarget(document, { ...target, "on-ambiguity": "refuse" });
 }
 
 /**
  * Adds a target to a file, and preserves its comments and line endings. If the file had a single target, that becomes
- * the default, so that a command without `--target` keeps its meaning.
+ * the default, so that a command without `--target` keeps its meaning. The new target takes the strictest `on-ambiguity`
+ * of the others.
  *
  * @param project null if the file has no targets yet
  */
@@ -24,7 +29,11 @@ export function addTarget(text: string, project: Project | null, target: Target)
   const { contents } = document;
   if (only !== undefined && second === undefined && project?.defaultTarget === null && isMap(contents))
     contents.items.unshift(document.createPair("default", only.name));
-  return formatWithTarget(document, target).replaceAll("\n", text.includes("\r\n") ? "\r\n" : "\n");
+  const rule = AMBIGUITY_RULES.find((each) =>
+    project?.targets.some((other) => other["on-ambiguity"] === each),
+  );
+  const extended = formatWithTarget(document, { ...target, "on-ambiguity": rule ?? null });
+  return extended.replaceAll("\n", text.includes("\r\n") ? "\r\n" : "\n");
 }
 
 function formatWithTarget(document: Document, target: Target): string {

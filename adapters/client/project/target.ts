@@ -9,6 +9,7 @@ export const PROJECT_FILE_NAME = "ciruela.yaml";
 export const TARGET_NAME_PATTERN = /^[A-Za-z0-9][\w.-]{0,63}$/;
 export const TARGET_NAME_RULE = "use up to 64 letters, digits, dots, hyphens and underscores";
 
+/** The strictest comes first. */
 export const AMBIGUITY_RULES = ["refuse", "warn"] as const;
 export type AmbiguityRule = (typeof AMBIGUITY_RULES)[number];
 

@@ -1,5 +1,6 @@
-/** Checks that "Downgrades" names every setting that would keep an older server from starting. */
+/** Checks that "Downgrades" names every setting that would keep an older server from starting, or make an older client reject its project. */
 import { expect, test } from "vitest";
+import { TARGET_KEYS } from "../../../adapters/client/project/project-file.ts";
 import { DIRECTORY_OPTIONS } from "../../../adapters/daemon/config/directory-file.ts";
 import { SERVER_OPTIONS } from "../../../adapters/daemon/config/server-file.ts";
 import { codeSpansOf, tableBelow } from "../../support/doc-tables.ts";
@@ -17,6 +18,11 @@ const FILES = [
     keys: DIRECTORY_OPTIONS,
     original: `directory append-only num-levels upload-keys download-keys auto-clean keep-list-file
       keep-min-directories keep-max-directories keep-recent`,
+  },
+  {
+    file: "ciruela.yaml",
+    keys: TARGET_KEYS,
+    original: "hosts cluster identity source destination exclude executable confirm proxy",
   },
 ];
 

@@ -269,10 +269,21 @@ test("adds a target without changing comments, line endings or the target that c
     defaultTarget: "live",
     targets: [live, added],
   });
-  for (const fresh of [
-    formatNewProject(added),
-    addTarget("", null, added),
-    addTarget("# Empty.\ntargets:\n", null, added),
-  ])
+  for (const fresh of [addTarget("", null, added), addTarget("# Empty.\ntargets:\n", null, added)])
     expect(parseProjectFile("f", Buffer.from(fresh)).project?.targets).toEqual([added]);
+});
+
+test("init writes on-ambiguity into a new file, and into no other that does not have it", () => {
+  const projectOf = (text: string) => parseProjectFile("f", Buffer.from(text)).project;
+  const [live] = projectOf(SAMPLE)?.targets ?? [];
+  if (live === undefined) throw new Error("the sample has no target");
+  expect(projectOf(formatNewProject(live))?.targets).toEqual([{ ...live, "on-ambiguity": "refuse" }]);
+  const rulesAfterAdding = (text: string) =>
+    projectOf(addTarget(text, projectOf(text), { ...live, name: "next" }))?.targets.map(
+      (each) => each["on-ambiguity"],
+    );
+  expect(rulesAfterAdding("")).toEqual([null]);
+  expect(rulesAfterAdding(SAMPLE)).toEqual([null, null]);
+  expect(rulesAfterAdding(formatNewProject(live))).toEqual(["refuse", "refuse"]);
+  expect(rulesAfterAdding(`${SAMPLE}    on-ambiguity: warn\n`)).toEqual(["warn", "warn"]);
 });
