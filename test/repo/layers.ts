@@ -113,6 +113,7 @@ const KERNEL_INTERFACE = [
   "api.ts",
   "boundary/",
   "client/deployment/",
+  "client/outcome/",
   "client/pool/",
   "client/read/reader.ts",
   "client/records/",

@@ -4,15 +4,10 @@ import type { UploaderState } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath, MachineId } from "../../../kernel/core/model/ids.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import { uploadExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
-import {
-  planExitStatusOf,
-  uploadExitStatusOf,
-  EXIT,
-  EXIT_BY_ERROR,
-  LEGACY_STATUSES,
-} from "../session/exit-status.ts";
+import { planExitStatusOf, EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { quoted, printable } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { parseClusters } from "../args/hosts.ts";

@@ -1,6 +1,7 @@
 /** The reporter for `--json`, which prints one object per line on stdout. The last object has the type `result`. */
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { UploaderReport, ServerName } from "../../../kernel/boundary/upload-events.ts";
+import { deriveOutcome } from "../../../kernel/client/outcome/derive-outcome.ts";
 import { EXIT } from "../session/exit-status.ts";
 import {
   createOutputState,
@@ -17,7 +18,6 @@ import {
   type JsonFields,
   type NestedJsonFields,
 } from "../../client/report/json-schema.ts";
-import { deriveOutcome } from "../../client/report/outcome/derive-outcome.ts";
 import { describeOutcome } from "../../client/report/outcome/describe-outcome.ts";
 import type { ReporterOptions } from "./sync-writer.ts";
 import { type ClientErrorCode, explainUploadReason } from "../../client/report/reason-codes.ts";
@@ -28,6 +28,7 @@ import { formatSourceError, formatConnectionFailure } from "../../client/report/
 import { ConnectionDiagnostics } from "../../client/connection/diagnostics.ts";
 import { warningOf, isWarningReport, isNewWarning } from "../../client/report/notices/upload-warnings.ts";
 import { formatMembershipChange, formatWaitingLines } from "../../client/report/notices/waiting-messages.ts";
+import { describeCause } from "../../client/report/outcome/describe-cause.ts";
 
 export function createJsonReporter(options: ReporterOptions): Reporter {
   const { version, stdout, progressMs, uploads = false, diagnostics } = options;
@@ -227,7 +228,8 @@ function outcomeToJson(upload: UploadStatus): Partial<NestedJsonFields<"upload">
   const outcome = deriveOutcome(upload);
   const live = outcome.live.map(({ server, image }) => ({ ...serverNameToJson(server), image }));
   const summary = describeOutcome(upload, upload.path, outcome);
-  return { state: outcome.state, cause: outcome.cause, may_go_live: outcome.mayGoLive, live, summary };
+  const cause = upload.finished?.ok === true ? null : describeCause(upload, outcome);
+  return { state: outcome.state, cause, may_go_live: outcome.mayGoLive, live, summary };
 }
 
 function serverNameToJson({ machine, address, hostname }: ServerName) {

@@ -1,16 +1,16 @@
 /** Exit statuses of the client. Scripts rely on them, so they must not change. */
+import { DEPLOYMENT_EXIT } from "../../../kernel/client/outcome/exit-status.ts";
 import type { ClientErrorCode } from "../../client/report/reason-codes.ts";
-import type { UploadRunResult } from "../../client/upload/run-upload.ts";
 
 /** Exit statuses that are compatible with ciruela 0.6.12. */
 export const EXIT = {
   ok: 0,
   /** The local source directory cannot be read, or the destination path is invalid. */
-  destination: 1,
+  destination: DEPLOYMENT_EXIT.source,
   /** An option, host name or key is invalid. */
   usage: 2,
   /** An upload was rejected, aborted or timed out, even if other uploads succeeded. */
-  upload: 3,
+  upload: DEPLOYMENT_EXIT.failed,
   /** An internal error in the client. */
   bug: 101,
   hungUp: 129,
@@ -144,12 +144,6 @@ export function statusRows(
     Number(status) === EXIT.hungUp ? SIGNAL_STATUSES.join(", ") : status,
     description,
   ]);
-}
-
-/** Maps an upload result to the exit status of `ciruela sync`, `ciruela edit` and `ciruela put-file`. */
-export function uploadExitStatusOf({ succeeded, sourceFailed }: UploadRunResult): number {
-  if (sourceFailed) return EXIT.destination;
-  return succeeded ? EXIT.ok : EXIT.upload;
 }
 
 /** Returns the exit status of a deployment or rollback that failed before it sent anything. */

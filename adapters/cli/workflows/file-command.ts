@@ -1,9 +1,10 @@
 /** The parts that `ciruela edit` and `ciruela put-file` share: their arguments and exit statuses. */
 import { errorResult } from "../../../kernel/core/base/result.ts";
+import { uploadExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
 import { combineResults, parseFileOption } from "../args/path-arguments.ts";
 import { parseRequiredClusters } from "../args/hosts.ts";
 import { parseDestination } from "../../client/input/paths.ts";
-import { EXIT, EXIT_BY_ERROR, uploadExitStatusOf, LEGACY_STATUSES } from "../session/exit-status.ts";
+import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { changeFile } from "../../client/update/change-file.ts";
 
 export const FILE_COMMAND_STATUSES = {

@@ -2,6 +2,7 @@
 import type { DeploymentOutcome } from "../../../kernel/client/deployment/outcome.ts";
 import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { deploymentExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
 import type { DeploymentCommand } from "../../client/deployment/command.ts";
 import { deploy } from "../../client/deployment/deploy.ts";
 import { describeRelease } from "../../client/deployment/notices.ts";
@@ -28,7 +29,7 @@ export async function runPathCommand(
   const outcome = result.value;
   switch (outcome.kind) {
     case "uploaded":
-      return outcome.succeeded ? EXIT.ok : EXIT.upload;
+      return deploymentExitStatusOf(command.intent, outcome);
     case "unchanged": {
       const named = (reporter.terminal && "to" in command && command.to) || outcome.image;
       const shown = outcome.image.startsWith(named) ? outcome.image : named;

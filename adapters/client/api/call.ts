@@ -7,13 +7,10 @@ import type { ServerName, UploaderReport } from "../../../kernel/boundary/upload
 import { UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
+import { CANARY_FAILED, TAKEN_BACK, rejectionsOf } from "../../../kernel/client/outcome/failures.ts";
+import { deriveOutcome } from "../../../kernel/client/outcome/derive-outcome.ts";
 import type { AgentWarning } from "../../crypto/ssh-keys/key-signer.ts";
-import {
-  CANARY_FAILED,
-  TAKEN_BACK,
-  describeFailureCauses,
-  rejectionsOf,
-} from "../report/outcome/failure-causes.ts";
+import { describeFailureCauses } from "../report/outcome/failure-causes.ts";
 import { ClusterAccess } from "../connection/cluster-access.ts";
 import {
   type OutputState,
@@ -28,7 +25,6 @@ import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { TlsNoticeMessage } from "../report/notices/tls-notices.ts";
 import { type TrustPolicy, loadTrustPolicy } from "../trust/trusted-keys.ts";
 import { classifyError } from "../report/classify-error.ts";
-import { deriveOutcome } from "../report/outcome/derive-outcome.ts";
 import { describeOutcome } from "../report/outcome/describe-outcome.ts";
 import {
   formatConnectionFailure,

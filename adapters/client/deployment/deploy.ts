@@ -2,6 +2,7 @@
 import type { DeploymentOutcome, RefusedOutcome } from "../../../kernel/client/deployment/outcome.ts";
 import { runDeployment } from "../../../kernel/client/deployment/run.ts";
 import { type Result, okResult } from "../../../kernel/core/base/result.ts";
+import { isSourceAtFault } from "../../../kernel/client/outcome/exit-status.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { withExecutableBits } from "../local/executable-bits.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
@@ -44,14 +45,12 @@ export async function deploy(
   const { place, refusal } = outcome;
   const error = await describeRefusal(await session.contextOf(place), refusal);
   if (refusal.kind !== "guard" || refusal.finding.guard !== "empty") return error;
-  const { source, current } = refusal.finding;
+  const { source } = refusal.finding;
   reporter.error(error.code, error.detail, { source, cluster: place.cluster.name, path: place.path });
-  const isUnreachable =
-    current?.ok === false && (current.code === "unreachable" || current.code === "deadline");
   return okResult({
     kind: "uploaded",
     succeeded: false,
-    sourceFailed: !isUnreachable,
+    sourceFailed: isSourceAtFault(refusal),
     isUnswitched: true,
     transfers: [],
   });

@@ -6,11 +6,11 @@ import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type { RetainStep } from "../../../kernel/client/deployment/outcome.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { isPolicyReason } from "../../../kernel/core/model/record-reasons.ts";
+import { CANARY_FAILED, TAKEN_BACK } from "../../../kernel/client/outcome/failures.ts";
 import { formatInterimFailure } from "../report/notices/retain-messages.ts";
 import { isWarningReport } from "../report/notices/upload-warnings.ts";
 import type { ReportOf } from "../report/report-types.ts";
 import type { Reporter } from "../report/reporter.ts";
-import { CANARY_FAILED, TAKEN_BACK } from "../report/outcome/failure-causes.ts";
 import { printable } from "../report/text-formatting.ts";
 
 export type StepReporter = {

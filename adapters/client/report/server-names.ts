@@ -1,15 +1,9 @@
 /** Chooses one short, unambiguous name for each server, so that all of a command's output uses the same name. */
-import { asHostname, type SilenceReport } from "../../../kernel/client/survey/survey.ts";
-import type { ServerName } from "../../../kernel/boundary/upload-events.ts";
+import { asHostname } from "../../../kernel/client/survey/survey.ts";
 import { printable } from "./text-formatting.ts";
 import type { UploadStatus } from "./upload-state.ts";
 import { compareNames, groupBy, joinNames } from "./format.ts";
-import type { Address } from "../../../kernel/core/model/ids.ts";
-
-export type NamedServer = ServerName & {
-  readonly addresses?: readonly string[];
-  readonly silence?: SilenceReport | null;
-};
+import type { NamedServer } from "../../../kernel/client/outcome/server-identity.ts";
 
 export type ServerNames = {
   readonly of: (server: NamedServer) => string;
@@ -60,17 +54,6 @@ export function createServerNames(known: readonly NamedServer[]): ServerNames {
 
 export function serverNamesOf(upload: UploadStatus, preferred: readonly NamedServer[] = []): ServerNames {
   return createServerNames([...upload.survey, ...preferred, ...upload.holders, ...upload.missing]);
-}
-
-/** Returns a server of which only the address is known. */
-export function serverAt(address: string): NamedServer {
-  return { machine: null, address: address as Address, hostname: null };
-}
-
-export function isSameServer({ machine, address, addresses = [] }: NamedServer, other: NamedServer): boolean {
-  const others = [other.address, ...(other.addresses ?? [])];
-  if (machine !== null && other.machine !== null) return machine === other.machine;
-  return [address, ...addresses].some((each) => each !== null && others.includes(each));
 }
 
 function shortNameOf(server: NamedServer): string {

@@ -1,10 +1,11 @@
 /** Describes servers that are unreachable or do not have a version yet. */
 import type { SilenceReport, SurveyedServer as Surveyed } from "../../../kernel/client/survey/survey.ts";
 import type { OutstandingServer, WaitCause } from "../../../kernel/boundary/upload-events.ts";
+import { serverAt } from "../../../kernel/client/outcome/server-identity.ts";
 import { type AccessDenial, describeDenial, ConnectionDiagnostics } from "../connection/diagnostics.ts";
 import { formatServerProblems, describeConnectivity } from "./notices/server-descriptions.ts";
 import { groupBy, relativeTime } from "./format.ts";
-import { type ServerNames, serverAt } from "./server-names.ts";
+import type { ServerNames } from "./server-names.ts";
 
 /** A server found by a survey. If `denial` is set, the server is running but authentication or authorisation failed. */
 export type SurveyedServer = Surveyed &

@@ -1,5 +1,4 @@
 /** Queries that follow an upload. They affect its summary, and never the exit status. */
-import { setTimeout } from "node:timers/promises";
 import { asHostname } from "../../../kernel/client/survey/survey.ts";
 import {
   isJsonObject,
@@ -7,47 +6,34 @@ import {
   stringFieldOf,
 } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { ServerName } from "../../../kernel/boundary/upload-events.ts";
-import { deriveOutcome } from "../report/outcome/derive-outcome.ts";
+import { surveyFailures } from "../../../kernel/client/outcome/survey-failures.ts";
 import type { Reporter } from "../report/reporter.ts";
-import type { UploadStatus } from "../report/upload-state.ts";
 import { surveyCluster } from "../read/read-image.ts";
 import { createStatusClient } from "../connection/status-client.ts";
 import type { UploadSettings } from "../settings.ts";
 import { ClusterAccess } from "../connection/cluster-access.ts";
+import { runUpdateRoutine } from "../update/run-routine.ts";
 
-const SURVEY_DEADLINE_MS = 5_000;
-/** Each survey contacts every server. The outcome of further failures rests on the reports of the upload alone. */
-const SURVEYS_MAX = 8;
 /**
  * Timeout for host name lookups. It is short because names are only cosmetic, and behind a bastion these requests never
  * succeed.
  */
 const HOSTNAME_TIMEOUT_MS = 1_000;
-const REVERT_TIMEOUT_MS = 10_000;
-const REVERT_POLL_INTERVAL_MS = 250;
 
-/** Records the final state of the servers in each failed upload. It waits briefly for a rollback that is in progress. */
+/** Runs the kernel's `surveyFailures` for the uploads that have been reported so far. */
 export async function surveyFailedUploads(
   { uploads }: Reporter,
   { access, clusters = [] }: Pick<UploadSettings, "access"> & Partial<Pick<UploadSettings, "clusters">>,
 ): Promise<void> {
-  const revertDeadline = performance.now() + REVERT_TIMEOUT_MS;
-  const survey = async (upload: UploadStatus): Promise<void> => {
-    const entryPoints = clusters.find(({ name }) => name === upload.cluster)?.entryPoints;
-    if (entryPoints === undefined) return;
-    const deadlineMs = access.withTunnelTime(SURVEY_DEADLINE_MS);
-    upload.survey = await surveyCluster(upload.path, { access, entryPoints, deadlineMs });
-    if (deriveOutcome(upload).isReverting && performance.now() < revertDeadline)
-      await setTimeout(REVERT_POLL_INTERVAL_MS, upload, { signal: access.signal }).then(survey);
-  };
-  const failed = [...(uploads?.values() ?? [])].filter(
-    ({ finished }) =>
-      finished?.ok === false &&
-      finished.offer !== undefined &&
-      finished.why !== "unreachable" &&
-      finished.why !== "may_not_read",
-  );
-  await Promise.all(failed.slice(0, SURVEYS_MAX).map(survey));
+  await runUpdateRoutine(surveyFailures([...(uploads?.values() ?? [])], clusters), {
+    signal: access.signal,
+    branch: ({ place, routine }, signal) =>
+      runUpdateRoutine(routine, {
+        signal,
+        survey: ({ entryPoints, deadlineMs }) =>
+          surveyCluster(place.path, { access, entryPoints, deadlineMs: access.withTunnelTime(deadlineMs) }),
+      }).then(() => null),
+  });
 }
 
 /**

@@ -8,6 +8,7 @@ import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import { utf8Encode } from "../../../kernel/core/base/text.ts";
 import type { VPath, ImageId } from "../../../kernel/core/model/ids.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
+import { deploymentExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
 import type { CommandOption } from "../../model/commands/operations.ts";
 import type { Files } from "../../model/commands/path-model.ts";
 import type { Signer, Invocation } from "../../model/commands/sequence-driver.ts";
@@ -140,9 +141,9 @@ export function startCommand(
       },
     );
     if (outcome.kind === "release_planned") result.target = outcome.plan.target.image;
-    if (outcome.kind !== "refused") return outcome.kind !== "uploaded" || outcome.succeeded ? 0 : 3;
-    result.output = outcome.refusal.kind === "guard" ? outcome.refusal.finding.guard : outcome.refusal.kind;
-    return command === "sync" && result.output === "empty" ? 1 : 3;
+    if (outcome.kind === "refused")
+      result.output = outcome.refusal.kind === "guard" ? outcome.refusal.finding.guard : outcome.refusal.kind;
+    return deploymentExitStatusOf(content.intent, outcome);
   }
 
   // The model predicts the retained files exactly, so the invariants need only the client's hosts.

@@ -7,8 +7,8 @@
  */
 import { failedEvent } from "../../../../kernel/core/model/hook-report.ts";
 import type { ServerName } from "../../../../kernel/boundary/upload-events.ts";
+import { holderCount } from "../../../../kernel/client/outcome/upload-record.ts";
 import {
-  holderCount,
   type OutputState,
   outstandingServersOf,
   serverCount,

@@ -3,7 +3,9 @@
  * upload state and the screen size.
  */
 import { type ServerName, WAIT_CAUSES } from "../../../../kernel/boundary/upload-events.ts";
-import { holderCount, type UploadStatus } from "../../../client/report/upload-state.ts";
+import { holderCount } from "../../../../kernel/client/outcome/upload-record.ts";
+import { serverAt } from "../../../../kernel/client/outcome/server-identity.ts";
+import type { UploadStatus } from "../../../client/report/upload-state.ts";
 import { percentComplete } from "./messages.ts";
 import { formatServerName } from "../../../client/report/notices/server-descriptions.ts";
 import {
@@ -15,7 +17,6 @@ import {
 } from "../../../client/report/text-formatting.ts";
 import { WAIT_CAUSE_LABELS } from "../../../client/report/notices/waiting-messages.ts";
 import { formatUploadName } from "../../../client/report/notices/upload-messages.ts";
-import { serverAt } from "../../../client/report/server-names.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";
 
 export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };

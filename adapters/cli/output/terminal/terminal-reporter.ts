@@ -10,6 +10,7 @@
  * contain remote text.
  */
 import type { UploaderReport, ServerName } from "../../../../kernel/boundary/upload-events.ts";
+import { isOutcomeUnknown } from "../../../../kernel/client/outcome/upload-record.ts";
 import { pluralise } from "../../../plural.ts";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
 import {
@@ -21,7 +22,7 @@ import {
 import { createLiveRegion } from "../live-region.ts";
 import type { Output, ReporterOptions } from "../sync-writer.ts";
 import { GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-view.ts";
-import { isOutcomeUnknown, UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
+import { UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
 import { NO_KEY_WARNING } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
 import { type Reporter, withFail } from "../../../client/report/reporter.ts";

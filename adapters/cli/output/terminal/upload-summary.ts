@@ -3,16 +3,20 @@
  * outcome. The summary is a pure function of the collected state, and must not claim more than that state shows.
  */
 import type { OutstandingServer, ServerName } from "../../../../kernel/boundary/upload-events.ts";
+import { holderCount } from "../../../../kernel/client/outcome/upload-record.ts";
+import {
+  isSameServer,
+  type NamedServer,
+  serverAt,
+} from "../../../../kernel/client/outcome/server-identity.ts";
+import { hookFailuresOf, rejectionsOf } from "../../../../kernel/client/outcome/failures.ts";
+import { deriveOutcome, hasEnded } from "../../../../kernel/client/outcome/derive-outcome.ts";
 import { pluralise } from "../../../plural.ts";
-import { holderCount, outstandingServersOf, type UploadStatus } from "../../../client/report/upload-state.ts";
+import { outstandingServersOf, type UploadStatus } from "../../../client/report/upload-state.ts";
 import { describeUncheckedServers, describeTraffic } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
 import { formatMajorityNotice } from "../../../client/report/notices/waiting-messages.ts";
-import {
-  describeFailureCauses,
-  hookFailuresOf,
-  rejectionsOf,
-} from "../../../client/report/outcome/failure-causes.ts";
+import { describeFailureCauses } from "../../../client/report/outcome/failure-causes.ts";
 import {
   alignColumns,
   compareNames,
@@ -21,20 +25,13 @@ import {
   joinNames,
   capitalise,
 } from "../../../client/report/format.ts";
-import { deriveOutcome, hasEnded } from "../../../client/report/outcome/derive-outcome.ts";
 import { coverageOf, describeOutcome } from "../../../client/report/outcome/describe-outcome.ts";
 import {
   followUpAdvice,
   describeSuccess,
   type ReleaseOperation,
 } from "../../../client/report/operation-messages.ts";
-import {
-  isSameServer,
-  serverNamesOf,
-  type NamedServer,
-  type ServerNames,
-  serverAt,
-} from "../../../client/report/server-names.ts";
+import { serverNamesOf, type ServerNames } from "../../../client/report/server-names.ts";
 import {
   describeMissingServer,
   type SurveyedServer,

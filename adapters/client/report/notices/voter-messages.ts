@@ -6,7 +6,6 @@ import {
   type MissingVoter,
   type UnguardedReason,
 } from "../../../../kernel/core/model/votes.ts";
-import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
 import { joinWithAnd } from "../format.ts";
 import { printable, quoted, shellQuote } from "../text-formatting.ts";
 import type { ReportOf } from "../report-types.ts";
@@ -182,10 +181,3 @@ export function voterRiskOf(
 
 export const UNKNOWN_OUTCOME_TEXT =
   "the outcome is unknown: the change may have taken effect, or may still do so; check the files before you repeat it";
-
-/** Returns true if a conditional change failed without an answer. A server's own rejection needs no such note. */
-export function isOutcomeUnknown({ outcome, why, missing = [] }: ReportOf<"finished">): boolean {
-  const isExplained =
-    why === "rejected" && missing.some(({ refusal }) => refusal !== null && !isConflict(refusal));
-  return outcome?.kind === "unknown" && !isExplained;
-}

@@ -1,29 +1,31 @@
 /** Names the cause of a failed upload in one phrase, without the rejections that are only its consequences. */
 import { blocksDownloads } from "../../../../kernel/boundary/status/server-status.ts";
-import { formatServerName } from "../notices/server-descriptions.ts";
-import { formatFirstListHint } from "../notices/voter-messages.ts";
-import { UPLOAD_OUTCOME_TEXTS, uploadReasonMeaningOf } from "../reason-codes.ts";
 import {
   CANARY_FAILED,
   hookFailuresOf,
   SUPERSEDED,
   TAKEN_BACK,
   unexplainedRejectionsOf,
-} from "./failure-causes.ts";
+} from "../../../../kernel/client/outcome/failures.ts";
+import type { Outcome } from "../../../../kernel/client/outcome/derive-outcome.ts";
+import { formatServerName } from "../notices/server-descriptions.ts";
+import { formatFirstListHint } from "../notices/voter-messages.ts";
+import { UPLOAD_OUTCOME_TEXTS, uploadReasonMeaningOf } from "../reason-codes.ts";
 import { groupBy, joinWithAnd } from "../format.ts";
 import { serverNamesOf } from "../server-names.ts";
 import { printable } from "../text-formatting.ts";
 import { outstandingServersOf, type UploadStatus } from "../upload-state.ts";
+import { describeHookFailure } from "./failure-causes.ts";
 
-export function describeCause(upload: UploadStatus, ending: "cancelled" | "superseded" | null): string {
+export function describeCause(upload: UploadStatus, { state }: Outcome): string {
   const why = upload.finished?.why ?? "rejected";
   const rejections = describeRejections(
     upload,
-    ending === "cancelled" ? [CANARY_FAILED, TAKEN_BACK, ...SUPERSEDED] : [],
+    state === "cancelled" ? [CANARY_FAILED, TAKEN_BACK, ...SUPERSEDED] : [],
   );
   const causes = rejections.length > 0 ? rejections : describeProblems(upload);
-  if (ending === "superseded") return rejections.join("; ") || "the servers accepted a newer version";
-  if (ending === "cancelled") return causes.join("; ") || "it was stopped, or it failed on a canary server";
+  if (state === "superseded") return rejections.join("; ") || "the servers accepted a newer version";
+  if (state === "cancelled") return causes.join("; ") || "it was stopped, or it failed on a canary server";
   const proxyFailure = upload.diagnostics.describeProxyFailure();
   const proxy = proxyFailure === null ? "" : `: ${proxyFailure}`;
   const wasAccepted = upload.accepted.length > 0;
@@ -51,10 +53,7 @@ function describeRejections(upload: UploadStatus, ignored: readonly string[]): r
   const rejections = unexplainedRejectionsOf(upload).filter(({ reason }) => !ignored.includes(reason));
   const reasons = groupBy(rejections, ({ reason }) => reason);
   return [
-    ...[...hooks.values()].map((group) => {
-      const servers = names.list(group.map(({ server }) => server));
-      return `the ${group[0]?.event} hook failed on ${servers} (${printable(group[0]?.how ?? "")})`;
-    }),
+    ...[...hooks.values()].map((group) => `the ${describeHookFailure(group, names)}`),
     ...[...reasons].map(([reason, group]) => {
       // A server's own explanation is more specific than the meaning of its reason code.
       const [meaning = uploadReasonMeaningOf(reason) ?? "the version was rejected"] = group.flatMap(

@@ -1,15 +1,18 @@
 /** Renders an upload's outcome as the last line of every output format. */
+import { holderCount } from "../../../../kernel/client/outcome/upload-record.ts";
+import { isSameServer } from "../../../../kernel/client/outcome/server-identity.ts";
+import { rejectionsOf, REMOVED } from "../../../../kernel/client/outcome/failures.ts";
+import { deriveOutcome, type Outcome } from "../../../../kernel/client/outcome/derive-outcome.ts";
 import { pluralise } from "../../../plural.ts";
 import { compareNames, groupBy, joinWithAnd } from "../format.ts";
-import { isSameServer, type ServerNames, serverNamesOf } from "../server-names.ts";
+import { type ServerNames, serverNamesOf } from "../server-names.ts";
 import { shortId } from "../text-formatting.ts";
-import { holderCount, serverCount, type UploadStatus } from "../upload-state.ts";
-import { deriveOutcome, type Outcome } from "./derive-outcome.ts";
-import { rejectionsOf, REMOVED } from "./failure-causes.ts";
+import { serverCount, type UploadStatus } from "../upload-state.ts";
+import { describeCause } from "./describe-cause.ts";
 
 /** @param path the destination as it is displayed */
 export function describeOutcome(upload: UploadStatus, path: string, outcome = deriveOutcome(upload)): string {
-  const { state, live, cause, mayGoLive, retrying, arriving } = outcome;
+  const { state, live, mayGoLive, retrying, arriving } = outcome;
   const id = shortId(upload.image);
   if (state === "skipped") return `Skipped ${id}: ${path} already has another version.`;
   if (state === "deployed")
@@ -38,7 +41,7 @@ export function describeOutcome(upload: UploadStatus, path: string, outcome = de
     superseded: `${id} was superseded at ${path}`,
     not_deployed: `${id} was not deployed to ${path}`,
   }[state];
-  const sentences = [`${headline}: ${cause}.`];
+  const sentences = [`${headline}: ${describeCause(upload, outcome)}.`];
   if (state === "partial" ? serving.length < live.length : upload.survey.length > 0)
     sentences.push(describeLiveVersions(upload, path, outcome, names));
   if (arriving !== null) sentences.push(`${shortId(arriving)} is being deployed.`);

@@ -1,27 +1,20 @@
 /**
- * Derives the outcome of a finished upload: what is live where, why it failed, and whether it can still go live. Every
+ * Derives the outcome of a finished upload: what is live where, how it ended, and whether it can still go live. Every
  * command and output format renders this one result.
  *
  * A receipt shows only that a server had the version at some time, so the survey that follows a failure overrides it.
  * Surveyed versions are matched by timestamp, because an earlier deployment of the same image may have ended differently.
  */
-import { ATTEMPTS_BY_DISK_ERROR } from "../../../../kernel/boundary/disk-reports.ts";
-import { servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
-import { isConflict } from "../../../../kernel/client/upload/replace-outcome.ts";
-import type { ImageId } from "../../../../kernel/core/model/ids.ts";
-import {
-  CANARY_FAILED,
-  hookFailuresOf,
-  rejectionsOf,
-  REMOVED,
-  SUPERSEDED,
-  TAKEN_BACK,
-} from "./failure-causes.ts";
-import { rollbackTimestampOf } from "../../../../kernel/reconciliation/version-role.ts";
-import { isSameServer, type NamedServer, serverAt } from "../server-names.ts";
-import type { SurveyedServer } from "../server-state.ts";
-import { holderCount, type UploadStatus } from "../upload-state.ts";
-import { describeCause } from "./describe-cause.ts";
+import { ATTEMPTS_BY_DISK_ERROR } from "../../boundary/disk-reports.ts";
+import { parseRfc3339 } from "../../core/base/rfc3339.ts";
+import type { ImageId } from "../../core/model/ids.ts";
+import { rollbackTimestampOf } from "../../reconciliation/version-role.ts";
+import { servedImageOf } from "../survey/release-history.ts";
+import type { SurveyedServer } from "../survey/state.ts";
+import { isConflict } from "../upload/replace-outcome.ts";
+import { CANARY_FAILED, hookFailuresOf, rejectionsOf, REMOVED, SUPERSEDED, TAKEN_BACK } from "./failures.ts";
+import { isSameServer, type NamedServer, serverAt } from "./server-identity.ts";
+import { holderCount, type UploadRecord } from "./upload-record.ts";
 
 export type Outcome = {
   readonly state:
@@ -34,7 +27,6 @@ export type Outcome = {
     | "not_deployed";
   /** The live image of each server. Servers whose state is unknown are absent. */
   readonly live: readonly { readonly server: NamedServer; readonly image: ImageId | null }[];
-  readonly cause: string | null;
   /** True if a server that does not serve the version yet may activate it without another command. */
   readonly mayGoLive: boolean;
   /** The servers that are known to keep trying. */
@@ -45,7 +37,7 @@ export type Outcome = {
   readonly isReverting: boolean;
 };
 
-export function deriveOutcome(upload: UploadStatus): Outcome {
+export function deriveOutcome(upload: UploadRecord): Outcome {
   const { image, finished, holders, survey } = upload;
   const receipts = holders.map((server) => ({ server, image }));
   const change = finished?.outcome?.kind;
@@ -56,7 +48,6 @@ export function deriveOutcome(upload: UploadStatus): Outcome {
     return {
       state,
       live: receipts,
-      cause: null,
       mayGoLive,
       retrying: [],
       arriving: null,
@@ -109,7 +100,6 @@ export function deriveOutcome(upload: UploadStatus): Outcome {
   return {
     state,
     live,
-    cause: describeCause(upload, ending),
     mayGoLive,
     retrying: isOver || mayResume || finished?.why === "canary_left" ? [] : retrying,
     arriving,
@@ -134,14 +124,14 @@ type NewerVersion = { readonly image: ImageId; readonly timestamp: number; reado
 
 /** Returns the versions that the servers serve or download with a later signature, newest first. */
 function newerVersionsOf(
-  { finished }: UploadStatus,
+  { finished }: UploadRecord,
   servers: readonly SurveyedServer[],
 ): readonly NewerVersion[] {
   return servers
     .flatMap((server) =>
       server.holdings.map((each) => ({
         image: each.image,
-        timestamp: Date.parse(each.since),
+        timestamp: parseRfc3339(each.since) ?? 0,
         isArriving: each.image !== servedImageOf(server),
       })),
     )
@@ -150,7 +140,7 @@ function newerVersionsOf(
 }
 
 /** Determines whether a rollback or a newer version has ended the upload for the whole cluster. */
-function findEnding(upload: UploadStatus, newer: readonly NewerVersion[]): "cancelled" | "superseded" | null {
+function findEnding(upload: UploadRecord, newer: readonly NewerVersion[]): "cancelled" | "superseded" | null {
   const { offer, outcome } = upload.finished ?? {};
   const rejections = rejectionsOf(upload);
   const hasReason = (...codes: readonly string[]): boolean =>

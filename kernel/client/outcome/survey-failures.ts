@@ -1,0 +1,44 @@
+/**
+ * Surveys the servers after a command's uploads have failed, because only they know what is live. It affects what the
+ * user is told, and never the exit status.
+ */
+import { atPlaces } from "../deployment/observe.ts";
+import { currentTime, runTask, sleep, type UpdateRoutine } from "../update/routine.ts";
+import type { ClusterJob } from "../upload/state.ts";
+import { deriveOutcome } from "./derive-outcome.ts";
+import type { UploadRecord } from "./upload-record.ts";
+
+const SURVEY_DEADLINE_MS = 5_000;
+/** Each survey contacts every server. The outcome of further failures rests on the reports of the upload alone. */
+const SURVEYS_MAX = 8;
+const SETTLE_TIMEOUT_MS = 10_000;
+const POLL_INTERVAL_MS = 250;
+
+/** Records the final state of the servers in each failed upload. It waits briefly for a rollback that is in progress. */
+export function* surveyFailures(
+  uploads: readonly UploadRecord[],
+  clusters: readonly ClusterJob[],
+): UpdateRoutine<void> {
+  const deadline = (yield* currentTime()) + SETTLE_TIMEOUT_MS;
+  const places = uploads.filter(needsSurvey).flatMap((upload) => {
+    const cluster = clusters.find(({ name }) => name === upload.cluster);
+    return cluster === undefined ? [] : { upload, path: upload.path, cluster };
+  });
+  yield* atPlaces(places.slice(0, SURVEYS_MAX), function* ({ upload, cluster: { entryPoints } }) {
+    for (;;) {
+      upload.survey = yield* runTask("survey", { entryPoints, deadlineMs: SURVEY_DEADLINE_MS });
+      if (!deriveOutcome(upload).isReverting || (yield* currentTime()) >= deadline) return;
+      yield* sleep(POLL_INTERVAL_MS);
+    }
+  });
+}
+
+/** Returns true for a failed upload that was signed, and whose servers would respond to a survey. */
+function needsSurvey({ finished }: UploadRecord): boolean {
+  return (
+    finished?.ok === false &&
+    finished.offer !== undefined &&
+    finished.why !== "unreachable" &&
+    finished.why !== "may_not_read"
+  );
+}
