@@ -162,6 +162,11 @@ export function parseRefusedVersion({ refused }: JsonPage): RefusedVersion | nul
   return orNull(refusedVersion)(refused);
 }
 
+/** Returns the newest version that the server has logged, if it has not committed that one. Older servers do not report it. */
+export function parseLastAccepted({ last_accepted }: JsonPage): RefusedVersion | null {
+  return orNull(refusedVersion)(last_accepted);
+}
+
 /** Returns the time on the client's monotonic clock since which the path has not changed, or null for an older server. */
 export function parseUnchangedSince({ unchanged_ms: age }: JsonPage, receivedAt: number): number | null {
   return typeof age === "number" ? receivedAt - age : null;

@@ -155,6 +155,7 @@ function buildRow(
     versions: answered ? server.versions : null,
     refused: answered ? server.refused : null,
     ...(answered && server.rules !== null && { rules: server.rules }),
+    ...(answered && server.lastAccepted && { lastAccepted: server.lastAccepted }),
     ...(answered && server.missing && { missing: server.missing }),
     ...(answered && server.unchangedSince !== null && { unchangedSince: server.unchangedSince }),
     problems: answered ? problemsRelevantTo(page?.problems ?? [], path) : [],

@@ -251,7 +251,7 @@ export function planRollback<Version extends VersionSummary>(
 }
 
 /** No history lists a version that is still being downloaded everywhere, so its role is inferred. */
-function roleOfNewest({ versions }: VersionList<VersionSummary>, newest: VersionRank): VersionRole {
+export function roleOfNewest({ versions }: VersionList<VersionSummary>, newest: VersionRank): VersionRole {
   const listed = versions.find(({ image }) => image === newest.image);
   if (findVersionRolledBackBy({ versions }, newest) !== null) return "cancel";
   if (listed?.timestamp === newest.timestamp) return roleOf(listed);

@@ -68,6 +68,8 @@ export type SurveyedServer = {
   readonly rules?: PathRules;
   /** See `parseMissingVersion`. */
   readonly missing?: ListedVersion;
+  /** See `parseLastAccepted`. */
+  readonly lastAccepted?: RefusedVersion;
   /** See `parseUnchangedSince`. */
   readonly unchangedSince?: number;
   /** The problems on the server's status page that could explain why it is missing the image. */
@@ -185,6 +187,7 @@ export type SurveyTarget = {
   hasRecheckedDownloads: boolean;
   versions: readonly ListedVersion[] | null;
   refused: RefusedVersion | null;
+  lastAccepted: RefusedVersion | null;
   rules: PathRules | null;
   missing: ListedVersion | null;
   unchangedSince: number | null;

@@ -47,6 +47,7 @@ import { isSmallCluster, PEERS_PAGE, planPeerLists, recordPeerList } from "./pee
 import type { DigestedPeer } from "../../boundary/status/peer-digest.ts";
 import {
   parseRefusedVersion,
+  parseLastAccepted,
   parseListedVersions,
   parseMissingVersion,
   parseUnchangedSince,
@@ -310,6 +311,7 @@ function applyPage(
         server.versions = parseListedVersions(body, path);
         server.missing = parseMissingVersion(body, path);
         server.refused = parseRefusedVersion(body);
+        server.lastAccepted = parseLastAccepted(body);
         server.rules = parsePathRules(body);
         // A name that contains `%` can share its URL with another path.
         if (server.holdingsSource !== "history" || body["head"] === undefined || body["path"] !== path)
@@ -454,6 +456,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     hasRecheckedDownloads: false,
     versions: null,
     refused: null,
+    lastAccepted: null,
     rules: null,
     missing: null,
     unchangedSince: null,

@@ -1,4 +1,4 @@
-/** The parts of the status pages that report records: the `/log/PATH/` page, and the rules on `/history/PATH/`. */
+/** The parts of the status pages that report records: the `/log/PATH/` page, and parts of `/history/PATH/`. */
 import { directoryAt, type DirectoryConfig, settingsOf } from "../../boundary/config.ts";
 import { type LogRow, logRowOf, DELETIONS_LISTED_MAX } from "../../boundary/status/record-pages.ts";
 import { pathsNamedBy } from "../../boundary/status/status-page-parser.ts";
@@ -7,6 +7,7 @@ import { supportsFeature } from "../../core/features/feature.ts";
 import { keyOf, type VPath } from "../../core/model/ids.ts";
 import { RECORD_KINDS } from "../../core/model/record.ts";
 import { peersOf, servesPath } from "../../gossip/peer-table.ts";
+import { entriesUntil } from "../../reconciliation/record-log.ts";
 import { sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
 import type { NodeState } from "../state/node-state.ts";
 import { logAt } from "../state/replication/records.ts";
@@ -28,6 +29,23 @@ export function logPage(node: NodeState, text: string): LogPage | null {
     .flatMap((entry) => entry.records)
     .filter(({ statement }) => statement.kind !== RECORD_KINDS.confirm);
   return { path, records: records.map(logRowOf) };
+}
+
+/**
+ * Returns the field `last_accepted` of a history page: the newest version in the log, if that is later than the committed one.
+ * It is the only trace of a deployment that was aborted.
+ */
+export function lastAcceptedFieldOf(
+  node: NodeState,
+  path: VPath,
+  committedAt: number,
+): { readonly last_accepted?: { readonly image: string; readonly timestamp: string } } {
+  for (const { time, records } of entriesUntil(logAt(node.records, path), path, Infinity)) {
+    if (time <= committedAt) break;
+    const image = records.find(({ statement }) => statement.kind === RECORD_KINDS.version)?.statement.image;
+    if (image !== undefined) return { last_accepted: { image, timestamp: rfc3339(time) } };
+  }
+  return {};
 }
 
 /** `PathRules` describes these fields. */

@@ -20,7 +20,7 @@ import { toBase64 } from "../../../core/base/text.ts";
 import type { Signing } from "../../../core/wire/signed-state.ts";
 import { type AnnotationsJson, recordFieldOf } from "../../../boundary/status/record-pages.ts";
 import type { Version, VersionRank } from "../../../reconciliation/version.ts";
-import { pathRulesFieldOf, type PathRulesJson } from "../../records/log-endpoint.ts";
+import { lastAcceptedFieldOf, pathRulesFieldOf, type PathRulesJson } from "../../records/log-endpoint.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { retainedAt, type RetainedVersion, unchangedSince } from "../../state/releases/history.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
@@ -39,7 +39,7 @@ export type HistoryPage = {
   readonly records?: PathRulesJson;
   /** The newer version that this server's `check` hook rejected, if any. */
   readonly refused: { readonly image: string; readonly timestamp: string } | null;
-};
+} & ReturnType<typeof lastAcceptedFieldOf>;
 export type HistoryRow = {
   readonly image: string;
   readonly state: "present" | "kept";
@@ -113,6 +113,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
     ...(committed?.release && { live_ms: ageOf(node.history.switchedAt.get(path)) }),
     unchanged_ms: ageOf(unchangedSince(node.history, path)),
     refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
+    ...lastAcceptedFieldOf(node, path, committed?.timestamp ?? 0),
   };
 }
 
