@@ -12,9 +12,27 @@ test("only the adapter that runs the uploader handles its jobs", () => {
   expect(files).toEqual(["client/upload/run-upload.ts"]);
 });
 
-test.each(Object.keys(GUARDS.deploy))("the manual states the guard %s for every intent", (guard) => {
-  const cells = Object.values(GUARDS).map((rules) => rules[guard]);
-  expect(readFileSync("docs/versions.md", "utf8")).toContain(`(${guard}) | ${cells.join(" | ")} |`);
+test("the manual's table of guards has exactly the cells of the kernel's", () => {
+  const columns = {
+    deploy: "`sync`",
+    promote: "`promote`",
+    change: "Named files",
+    put_tree: "`patch --put DIR`",
+    mount: "`mount commit`",
+    rollback: "`rollback`",
+    retry: "`release retry`",
+    stop: "`release stop`",
+  };
+  expect(Object.keys(columns)).toEqual(Object.keys(GUARDS));
+  const header = `| The version | ${Object.values(columns).join(" | ")} |`;
+  expect(readFileSync("docs/versions.md", "utf8").split("\n")).toContain(header);
+  const stated = tableBelow("docs/versions.md", "Guards").map(([label, ...cells]) => [
+    /\((\w+)\)$/.exec(label ?? "")?.[1],
+    ...cells,
+  ]);
+  expect(stated).toEqual(
+    Object.keys(GUARDS.deploy).map((guard) => [guard, ...Object.values(GUARDS).map((rules) => rules[guard])]),
+  );
 });
 
 test("the manual states what each role inherits", () => {

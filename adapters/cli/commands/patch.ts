@@ -152,7 +152,8 @@ async function patch(
   if (!first.ok) return failWithReason(reporter, "source", first.detail);
   const run: PatchRun = { filterTree, command, reporter, changes, expanded: first.value, scans: 1 };
   const changeAt = (edit: number): PatchChange | undefined => changes[run.expanded.changeOf[edit] ?? 0];
-  const result = await applyPatch(command, reporter, keys, {
+  const intent = first.value.hasDirectory ? "put_tree" : "change";
+  const result = await applyPatch({ ...command, intent }, reporter, keys, {
     async editsFor({ index }) {
       const suspiciousName = findSuspiciousTarget(changes, index);
       if (suspiciousName === null) return okResult(run.expanded.edits);

@@ -16,7 +16,9 @@ import {
 } from "../../mount/lifecycle/control-socket.ts";
 import { unmountIfStale } from "../../mount/fuse/mount-unmount.ts";
 import type { MountStateDirectory } from "../../mount/lifecycle/state-directory.ts";
-import { detectEmptiedTree, emptiedTreeMessage } from "../../mount/commit/empty-tree-guard.ts";
+import { findRefusedEmptying } from "../../../kernel/client/update/change-guards.ts";
+import { printUnseenWarnings } from "./unseen-warnings.ts";
+import { describeEmptiedTree } from "../../client/update/change-refusals.ts";
 import { releaseReservedSpace } from "../../mount/commit/space-reservation.ts";
 import { createOverlayTree } from "../../mount/tree/overlay-tree.ts";
 import type { VersionReader } from "../../client/blocks/version-reader.ts";
@@ -88,6 +90,7 @@ async function attempt(
   try {
     const waited = control === null ? await waitForUpload(stateDirectory, mountPoint, reporter) : "no";
     if (waited === "mounted") return MOUNT_EXITED_MESSAGE;
+    if (control === null) printUnseenWarnings(stateDirectory, reporter);
     const hasWaited = control === null && (waited === "yes" || wasUnmounted);
     const isDead = control === null && unmountIfStale(directory);
     const leftoverChanges = control === null ? await readUncommittedChanges(stateDirectory) : null;
@@ -144,6 +147,7 @@ async function attempt(
       reporter.note(`${quoted(mountPoint)} was mounted again in the meantime`);
       return status;
     }
+    printUnseenWarnings(stateDirectory, reporter);
     if ((await readUncommittedChanges(stateDirectory)) === null) return status;
     if (!keepsChanges) return await upload(null);
     reporter.note(keptMessage);
@@ -288,9 +292,11 @@ async function confirmEmptyCommit(
   directory: string,
   { json }: MountCommand,
 ): Promise<boolean> {
-  const loss = detectEmptiedTree(index, draft);
-  if (loss === null || json || !isInteractive()) return false;
-  return promptYesNo(`${emptiedTreeMessage(directory, record.path, loss)}. Upload it anyway?`);
+  if (json || !isInteractive()) return false;
+  const files = draft.entries.filter(({ kind }) => kind !== "directory");
+  const loss = findRefusedEmptying("mount", index, () => files.map(({ path }) => path));
+  if (loss === null) return false;
+  return promptYesNo(`${describeEmptiedTree(quoted(directory), record.path, loss)}. Upload it anyway?`);
 }
 
 /**

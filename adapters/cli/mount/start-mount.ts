@@ -20,6 +20,7 @@ import {
   locateMount,
   withFallbackServers,
 } from "./subcommand-setup.ts";
+import { hasUnseenWarnings, printUnseenWarnings } from "./unseen-warnings.ts";
 import { serveMount } from "./serve-mount.ts";
 import { checkMountedSigner, mountSignatureOf } from "./verify-signer.ts";
 import { readUncommittedChanges, failDamagedChanges } from "./upload-changes.ts";
@@ -58,8 +59,11 @@ export async function startMount(
   if (typeof lockError === "number") return lockError;
   if (lockError !== null)
     return reporter.fail("mounted", `${quoted(wanted.directory)} ${lockError}`, SYSEXIT.local);
+  printUnseenWarnings(stateDirectory, reporter);
   const status = await openAndServe(withAbsolutePaths(command), wanted, location, context);
-  if ((await readUncommittedChanges(stateDirectory)) === null) stateDirectory.remove();
+  if ((await readUncommittedChanges(stateDirectory)) !== null) return status;
+  if (hasUnseenWarnings(stateDirectory)) stateDirectory.removeAllButMessages();
+  else stateDirectory.remove();
   return status;
 }
 

@@ -11,6 +11,7 @@ import { quoted } from "../../client/report/text-formatting.ts";
 import { withFail } from "../../client/report/reporter.ts";
 import { loadMountKeys, type ActiveMount } from "./subcommand-setup.ts";
 import { uploadMountChanges } from "./upload-changes.ts";
+import { saveUnseenWarnings } from "./unseen-warnings.ts";
 import { rebaseTree } from "./open-and-rebase.ts";
 
 /** Uploads or keeps the changes of an unmounted tree, and returns the exit status. */
@@ -54,8 +55,13 @@ export async function finishUnmount(
     },
   });
   const command = { ...uploadCommand, path };
-  const { status, image = null } = await uploadMountChanges(command, version, reporter, location, keys);
+  const {
+    status,
+    image = null,
+    warnings = [],
+  } = await uploadMountChanges(command, version, reporter, location, keys);
   if (status !== SYSEXIT.ok) return keepChanges(keepReason, status);
+  if (!isForeground) saveUnseenWarnings(stateDirectory, warnings);
   if (image === null) tree.discard();
   else {
     try {

@@ -39,6 +39,7 @@ const SPECIAL_NAME = /^(?:\.|[Cc]iruela)/;
 const LIKELY_KEY_NAME = /\.(?:pem|ppk|p8|asc)$|key|^id_|priv|secret|rsa|ed25519|ecdsa/i;
 /** Keys are also saved without an extension, under any name. */
 const POSSIBLE_KEY_NAME = /^\.?[^.]+$/;
+const NAMES_SHOWN_MAX = 5;
 const KEY_BYTES_MIN = 100;
 const KEY_BYTES_MAX = 16 * 1024;
 const LIKELY_READS_MAX = 500;
@@ -80,9 +81,13 @@ function mayBeKey(name: string, size: number): boolean {
   );
 }
 
-/** Groups the sensitive entries by kind. An entry that a negated pattern names is intended, and is not returned. */
+/**
+ * Groups the sensitive entries by kind. An entry that a negated pattern names is intended, and is not returned.
+ *
+ * @param source the directory that has the entries, or a function that returns the local file of an entry, if it has one
+ */
 export function findSensitiveEntries(
-  source: string,
+  source: string | ((path: ByteString) => string | null),
   entries: Iterable<SourceEntry>,
   rules: ExclusionRules,
 ): ReadonlyMap<Sensitivity, readonly ByteString[]> {
@@ -94,9 +99,10 @@ export function findSensitiveEntries(
     if (named !== undefined) return size === null && named !== GIT ? null : named;
     if (size === null || !mayBeKey(name, size) || path.includes("/.git/")) return null;
     const isWorthReading = readsLeft[LIKELY_KEY_NAME.test(name) ? "likely" : "possible"]-- > 0;
-    return isWorthReading && containsKey(Buffer.concat([Buffer.from(source), bytesOf(path)]))
-      ? PRIVATE_KEY
-      : null;
+    if (!isWorthReading) return null;
+    const file =
+      typeof source === "string" ? Buffer.concat([Buffer.from(source), bytesOf(path)]) : source(path);
+    return file !== null && containsKey(Buffer.from(file)) ? PRIVATE_KEY : null;
   };
   for (const entry of entries) {
     const kind = classify(entry, entry.path.slice(entry.path.lastIndexOf("/") + 1));
@@ -106,6 +112,12 @@ export function findSensitiveEntries(
     found.set(kind, paths);
   }
   return found;
+}
+
+/** Lists the first few items of a warning, and the total if there are more. */
+export function summariseNames<Item>(items: readonly Item[], describe: (item: Item) => string): string {
+  const more = items.length > NAMES_SHOWN_MAX ? `, ... (${items.length} in total)` : "";
+  return items.slice(0, NAMES_SHOWN_MAX).map(describe).join(", ") + more;
 }
 
 function containsKey(file: Buffer): boolean {

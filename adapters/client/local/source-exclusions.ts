@@ -29,7 +29,12 @@ import type { UploadSettings } from "../settings.ts";
 import type { WARNING_REASONS } from "../report/warning-codes.ts";
 import { findDanglingLinks } from "./dangling-links.ts";
 import { baseDirectoryOf, createPatternCorrector } from "./ineffective-patterns.ts";
-import { findSensitiveEntries, type SourceEntry, suspectEntriesOf } from "./sensitive-files.ts";
+import {
+  findSensitiveEntries,
+  type SourceEntry,
+  summariseNames,
+  suspectEntriesOf,
+} from "./sensitive-files.ts";
 import { listedEntryOf, listingOf, type SourceListing } from "./source-listing.ts";
 
 export type ExclusionOptions = Pick<UploadSettings, "project"> & {
@@ -49,7 +54,6 @@ export type ExclusionReport = AppliedExclusions & {
 };
 
 const ROOT = "/" as ByteString;
-const NAMES_SHOWN_MAX = 5;
 const MISTAKES_SHOWN_MAX = 10;
 
 /**
@@ -176,7 +180,7 @@ export function createExclusionReporter(
     const verb = dryRun ? "would publish" : "publishing";
     const links = findDanglingLinks(source, listing, report, prefix);
     if (links.length > 0) {
-      const names = summarise(links, ({ path, cause }) => `${quoted(localPath(path))} ${cause}`);
+      const names = summariseNames(links, ({ path, cause }) => `${quoted(localPath(path))} ${cause}`);
       warn(
         "dangling_link",
         `${verb} symbolic links without their targets: ${names}; replace each link with a copy, or add the pattern !NAME if the servers have its target`,
@@ -187,15 +191,10 @@ export function createExclusionReporter(
         ? ` (the exclusions in ${PROJECT_FILE_NAME} apply only if you use --target instead of a host)`
         : "";
     for (const [{ description, remedy }, paths] of findSensitiveEntries(source, suspects, rules)) {
-      const names = summarise(paths, (path) => quoted(localPath(path)));
+      const names = summariseNames(paths, (path) => quoted(localPath(path)));
       warn("sensitive_file", `${verb} ${description}: ${names}; ${remedy}${unused}`);
     }
   };
-}
-
-function summarise<Item>(items: readonly Item[], describe: (item: Item) => string): string {
-  const more = items.length > NAMES_SHOWN_MAX ? `, ... (${items.length} in total)` : "";
-  return items.slice(0, NAMES_SHOWN_MAX).map(describe).join(", ") + more;
 }
 
 /** Describes the patterns that probably do not match what was intended, up to a limit. */

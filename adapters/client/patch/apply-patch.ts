@@ -28,7 +28,7 @@ import { removeQuietly } from "../../disk/remove-directory.ts";
 import { CHANGE_REASONS, formatReasonText } from "../report/reason-codes.ts";
 import { quoted, textOfPath } from "../report/text-formatting.ts";
 import { displayId, type Reporter } from "../report/reporter.ts";
-import { checkSignerOfRead, describeRefusedBase } from "../trust/check-base-signer.ts";
+import { checkSignerOfRead } from "../trust/check-base-signer.ts";
 import { scanDirectoryIndex, buildIndex } from "../local/local-index.ts";
 import {
   createReplaceSession,
@@ -36,6 +36,7 @@ import {
   replaceSettingsOf,
   reportRedo,
 } from "../update/conditional-replace.ts";
+import { describeChangeRefusal, type RefusalMessage } from "../update/change-refusals.ts";
 import { locally, runUpdateRoutine } from "../update/run-routine.ts";
 import { runWithCleanup, createTemporaryDirectory } from "../local/temporary-directory.ts";
 import { trustScopeOf, type TrustPolicy, loadTrustPolicy } from "../trust/trusted-keys.ts";
@@ -48,7 +49,7 @@ import type { UploadSettings } from "../settings.ts";
 import { stageForLegacyServers } from "./legacy-files.ts";
 
 export type PatchSettings = UploadSettings &
-  Pick<ChangeSettings, "path" | "redo" | "redoMs" | "oldImage" | "dependsOnBase"> & {
+  Pick<ChangeSettings, "path" | "redo" | "redoMs" | "oldImage" | "dependsOnBase" | "intent"> & {
     readonly dryRun: boolean;
     /** If true, a patch that leaves the newest version as it is ends with its plan, as a dry run does. */
     readonly skipsUnchanged?: boolean;
@@ -75,7 +76,7 @@ export type PatchPlan = {
 
 type PatchFailure = { readonly message: string } & (
   | { readonly kind: "failed"; readonly code: PatchErrorCode }
-  | { readonly kind: "refused"; readonly code: "revoked_signer" | "unverified_base" }
+  | { readonly kind: "refused"; readonly code: RefusalMessage["code"] }
   | { readonly kind: "inapplicable"; readonly code: EditError; readonly edit: number }
   | { readonly kind: "unscannable"; readonly code: "source" }
   | { readonly kind: "superseded"; readonly code: "superseded"; readonly winner: ImageId }
@@ -126,7 +127,7 @@ export async function applyPatch(
 
 async function runAttempts(run: PatchRun, keys: readonly SigningKey[]): Promise<PatchResult> {
   const { settings, reporter, source } = run;
-  const { path, redo, redoMs, oldImage, dependsOnBase = false, dryRun } = settings;
+  const { path, intent, redo, redoMs, oldImage, dependsOnBase = false, dryRun } = settings;
   const session = createReplaceSession(settings, {
     keys,
     reporter,
@@ -136,6 +137,7 @@ async function runAttempts(run: PatchRun, keys: readonly SigningKey[]): Promise<
   });
   const rules = {
     ...replaceSettingsOf(settings),
+    intent,
     redo,
     redoMs,
     oldImage,
@@ -155,8 +157,8 @@ async function runAttempts(run: PatchRun, keys: readonly SigningKey[]): Promise<
   );
   if (change.kind === "exit") return change.exit;
   if (change.kind === "unreadable") return readFailureOf(settings, change.error);
-  if (change.kind === "revoked")
-    return { kind: "refused", ...(await describeRefusedBase(path, change.base)) };
+  if (change.kind === "refused")
+    return { kind: "refused", ...(await describeChangeRefusal(path, change.refusal)) };
   const superseded = { kind: "superseded", code: "superseded" } as const;
   if (change.kind === "mismatch")
     return {
@@ -214,7 +216,8 @@ async function prepareAttempt(run: PatchRun, base: BaseVersion): Promise<Prepare
   const missing = await stageForLegacyServers(settings, base, edited, directory);
   if (missing !== null) return exit(failureOf(missing));
   const baseText = { text: base.text, runs: edited.runs };
-  return { kind: "ready", source: { source: directory as RootName, base: edited.base, baseText } };
+  const written = edited.puts.map((put) => put.path);
+  return { kind: "ready", source: { source: directory as RootName, base: edited.base, baseText }, written };
 }
 
 function failureOf({ code, detail }: ErrorResult<PatchErrorCode>): PatchFailure {

@@ -12,7 +12,12 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
 import type { PlaceContext } from "../deployment/command.ts";
 import { printable, quoted, shortId, textOfPath } from "../report/text-formatting.ts";
-import { findSensitiveEntries, type SourceEntry, suspectEntriesOf } from "../local/sensitive-files.ts";
+import {
+  findSensitiveEntries,
+  type SourceEntry,
+  summariseNames,
+  suspectEntriesOf,
+} from "../local/sensitive-files.ts";
 import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-directory.ts";
 import { NO_TRUST } from "../trust/trusted-keys.ts";
 import { createPathStager } from "../local/staged-paths.ts";
@@ -21,7 +26,6 @@ import { type ReadSource, readSourceOf } from "./read-image.ts";
 
 const READ_TIMEOUT_MS = 3_000;
 const DOWNLOADS_MAX = 1_000;
-const NAMES_SHOWN_MAX = 5;
 const NO_RULES = { files: [], overrides: [] };
 
 export async function warnAboutSensitiveFiles(
@@ -55,9 +59,7 @@ export async function warnAboutSensitiveFiles(
     () => removeQuietly(directory),
   );
   for (const [{ description }, paths] of found) {
-    const names = paths.slice(0, NAMES_SHOWN_MAX).map((each) => quoted(textOfPath(each)));
-    const more = paths.length > NAMES_SHOWN_MAX ? `, ... (${paths.length} in total)` : "";
-    const files = `${names.join(", ")}${more} in ${name}`;
+    const files = `${summariseNames(paths, (each) => quoted(textOfPath(each)))} in ${name}`;
     const message = `${dryRun ? "would publish" : "publishing"} ${description}: ${files}; if this is not intended, deploy a version without them, or use \`ciruela patch --remove\``;
     warn("sensitive_file", message);
   }

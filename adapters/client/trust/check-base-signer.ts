@@ -4,7 +4,7 @@
  * A signature covers every file of a version, including files that the user has never seen, so a command must not
  * blindly sign content that it got from a server. If the existing signer is not trusted, the command fails with
  * `--trusted-keys`, `ciruela edit` prompts on a terminal, and anything else prints a warning. A revoked key is refused
- * before this check (`kernel/client/update/revoked-base.ts`), unless the user has named the version.
+ * before this check (`kernel/client/update/change-guards.ts`), unless the user has named the version.
  */
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";

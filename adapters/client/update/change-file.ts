@@ -25,7 +25,7 @@ import { type ByteString, textOfByteString } from "../../../kernel/core/base/tex
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { errnoOf } from "../../process/io/os-error.ts";
 import { removeQuietly } from "../../disk/remove-directory.ts";
-import { promptToTrustSigner, checkBaseSigner, describeRefusedBase } from "../trust/check-base-signer.ts";
+import { promptToTrustSigner, checkBaseSigner } from "../trust/check-base-signer.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { formatNewerVersionConflict } from "../report/notices/version-origin.ts";
 import { lookUpSigner } from "../trust/identify-signer.ts";
@@ -46,6 +46,7 @@ import {
   replaceSettingsOf,
   reportRedo,
 } from "./conditional-replace.ts";
+import { describeChangeRefusal, type RefusalMessage } from "./change-refusals.ts";
 import { locally, runUpdateRoutine } from "./run-routine.ts";
 import { setExecutable } from "../../disk/portable/file-modes.ts";
 import { createPathStager, UnstageablePath } from "../local/staged-paths.ts";
@@ -76,7 +77,7 @@ export type FileChangeResult = {
   | { readonly kind: "unchanged"; readonly message: string }
   | {
       readonly kind: "failed";
-      readonly code: "remote" | "source" | "keys" | "not_signed" | "revoked_signer" | "unverified_base";
+      readonly code: "remote" | "source" | "keys" | "not_signed" | RefusalMessage["code"];
       readonly message: string;
       /** The cause of a `remote` error. */
       readonly cause?: ClientErrorCode;
@@ -232,8 +233,8 @@ async function applyAndUpload(context: FileChangeContext): Promise<FileChangeRes
         winner: change.current,
       });
       return { kind: "uploaded", ended: { succeeded: false, sourceFailed: false }, isApplied: false };
-    case "revoked":
-      return { kind: "failed", ...(await describeRefusedBase(command.path, change.base)) };
+    case "refused":
+      return { kind: "failed", ...(await describeChangeRefusal(command.path, change.refusal)) };
     case "uploaded":
       return reportUpload(context, session, change.result);
     default:
@@ -280,7 +281,8 @@ async function stageChange(
       "`ciruela patch --set-exec PATH`",
       context.reporter,
     );
-  return { kind: "ready", source: { source: join(directory, "tree") as RootName, base: index, baseText } };
+  const source = { source: join(directory, "tree") as RootName, base: index, baseText };
+  return { kind: "ready", source, written: [context.command.file] };
 }
 
 function sizeOfRegularFile(path: string): number {

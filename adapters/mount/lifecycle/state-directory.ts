@@ -80,6 +80,8 @@ export type MountStateDirectory = StateDirectoryLock & {
   readonly uploadLog: UploadLog;
   /** Path of the log file, which receives the process's output after it detaches from the terminal. */
   readonly log: string;
+  /** Path of the file with the warnings of a background upload that no command has printed yet. */
+  readonly warnings: string;
   read(): { readonly record: MountRecord; readonly text: Uint8Array } | null;
   /**
    * Writes a new record and index to temporary files, and returns a function that activates them. The second step needs
@@ -91,6 +93,8 @@ export type MountStateDirectory = StateDirectoryLock & {
   writeKeepReason(reason: KeepReason | null): void;
   readKeepReason(): KeepReason | null;
   remove(): void;
+  /** Removes the state of a mount that has no changes, but keeps its log and its warnings. */
+  removeAllButMessages(): void;
   /** Returns true if the control socket exists, as it does while a process serves the mount. */
   isMounted(): boolean;
 };
@@ -185,6 +189,7 @@ function openStateDirectory(path: string): MountStateDirectory {
     changes,
     uploadLog: openUploadLog(join(path, "sent")),
     log: join(path, "log"),
+    warnings: join(path, "warnings.json"),
     read: () => readPrepared() ?? read("", ""),
     prepare(record, text) {
       writeFileSync(join(path, `${INDEX_FILE}${NEW_SUFFIX}`), text, { flush: true });
@@ -213,6 +218,10 @@ function openStateDirectory(path: string): MountStateDirectory {
       return tryOr(null, () => JSON.parse(readUtf8(join(path, KEEP_REASON_FILE))) as KeepReason);
     },
     remove: () => removeAtomically(path),
+    removeAllButMessages() {
+      for (const name of [RECORD_FILE, INDEX_FILE, KEEP_REASON_FILE, "changes", "sent"])
+        removeQuietly(join(path, name));
+    },
     isMounted: () => exists(CONTROL_SOCKET_NAME),
     ...openStateLock(path),
   };

@@ -3,7 +3,7 @@
  * cells is decided.
  *
  * A guard examines the files that the user is about to sign. For `deploy`, the guards about versions concern the version
- * that a failed canary rollout would restore, and for `change`, the version that is changed.
+ * that a failed canary rollout would restore, and for a `ChangeIntent`, the version that is changed.
  */
 import type { ByteString } from "../../core/base/text.ts";
 import type { ReadResult } from "../read/state.ts";
@@ -29,19 +29,23 @@ export type FindingOf<Guard> = Extract<Finding, { guard: Guard }>;
 type GuardRules = Readonly<
   Record<Exclude<Finding["guard"], "excluded">, "refuse" | "warn" | "allow"> & {
     sensitive: "warn" | "allow";
-    excluded: "omit" | "warn";
+    excluded: "omit" | "warn" | "allow";
   }
 >;
-export type Intent = "deploy" | "promote" | "change" | "rollback" | "retry" | "stop";
+/** `change` concerns files that the user names one by one, `put_tree` a patch that adds a directory, and `mount` a commit. */
+export type ChangeIntent = "change" | "put_tree" | "mount";
+export type Intent = "deploy" | "promote" | ChangeIntent | "rollback" | "retry" | "stop";
 
 // biome-ignore format: a table
 export const GUARDS: Readonly<Record<Intent, GuardRules>> = {
-  deploy:   { empty: "refuse", sensitive: "warn", excluded: "omit", deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "allow" },
-  promote:  { empty: "refuse", sensitive: "warn", excluded: "omit", deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
-  change:   { empty: "refuse", sensitive: "warn", excluded: "omit", deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
-  rollback: { empty: "warn",   sensitive: "warn", excluded: "warn", deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "warn" },
-  retry:    { empty: "warn",   sensitive: "warn", excluded: "warn", deleted: "refuse", revoked: "refuse", unverified: "allow",  stale: "warn" },
-  stop:     { empty: "warn",   sensitive: "warn", excluded: "warn", deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
+  deploy:   { empty: "refuse", sensitive: "warn",  excluded: "omit",  deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "allow" },
+  promote:  { empty: "refuse", sensitive: "warn",  excluded: "omit",  deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
+  change:   { empty: "allow",  sensitive: "allow", excluded: "allow", deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
+  put_tree: { empty: "allow",  sensitive: "warn",  excluded: "omit",  deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
+  mount:    { empty: "refuse", sensitive: "warn",  excluded: "allow", deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "allow" },
+  rollback: { empty: "warn",   sensitive: "warn",  excluded: "warn",  deleted: "allow",  revoked: "refuse", unverified: "refuse", stale: "warn" },
+  retry:    { empty: "warn",   sensitive: "warn",  excluded: "warn",  deleted: "refuse", revoked: "refuse", unverified: "allow",  stale: "warn" },
+  stop:     { empty: "warn",   sensitive: "warn",  excluded: "warn",  deleted: "refuse", revoked: "refuse", unverified: "refuse", stale: "warn" },
 };
 
 /** Returns the guards that a stored version trips. */

@@ -1,7 +1,7 @@
 /**
  * The read-modify-write loop of `ciruela edit`, `put-file` and `patch`.
  *
- *   read -> prepare -> replace -> made | failed | superseded (-> read, with --redo)
+ *   read -> check the base -> prepare -> check the files -> replace -> made | failed | superseded (-> read, with --redo)
  *
  * A change is redone only if it is known to be missing from the winning version, so that it is never applied twice.
  */
@@ -11,7 +11,8 @@ import type { IndexBody } from "../../core/index/builder.ts";
 import { adoptWrittenFiles } from "../../core/index/retain-manifest.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import { PUSHED_BLOCK_BYTES_MAX } from "../../core/wire/limits.ts";
-import type { ListedVersion } from "../survey/history-page.ts";
+import type { ChangeIntent } from "../deployment/guards.ts";
+import { type ChangeRefusal, checkChangedFiles, filePathsOf, findRefusedBase } from "./change-guards.ts";
 import { type BaseReadOptions, type BaseVersion, type FailedRead, readNextBase } from "./read-base.ts";
 import {
   type ReplaceResult,
@@ -20,11 +21,12 @@ import {
   replacedVersionOf,
   replaceVersion,
 } from "./replace.ts";
-import { findRefusedBase } from "./revoked-base.ts";
 import { currentTime, type UpdateRoutine, remainingTime, outsideDeadline } from "./routine.ts";
 
 export type ChangeSettings = ReplaceSettings &
   BaseReadOptions & {
+    /** Selects the guards. The default is `change`. With `put_tree`, the caller applies `screeningOf` to its directories. */
+    readonly intent?: Exclude<ChangeIntent, "mount"> | undefined;
     /** How many times the change may be reapplied on top of a competing version. */
     readonly redo: number;
     /** If set, no redo starts after this time, counted from the first read. */
@@ -40,7 +42,8 @@ export type ChangeSettings = ReplaceSettings &
 
 /** The result of preparing a change. `Exit` is the caller's own reason for ending without an upload. */
 export type PreparedChange<Exit> =
-  | { readonly kind: "ready"; readonly source: ReplaceSource }
+  /** `written` has the paths of the files that the source adds to its `base`, or replaces. */
+  | { readonly kind: "ready"; readonly source: ReplaceSource; readonly written?: readonly ByteString[] }
   /** The base version must be read again, because the preparation was interrupted. */
   | { readonly kind: "retry" }
   | { readonly kind: "exit"; readonly exit: Exit };
@@ -68,8 +71,7 @@ export type ChangeResult<Exit> =
   | { readonly kind: "unreadable"; readonly error: FailedRead }
   /** The current version is not the one that `oldImage` names. */
   | { readonly kind: "mismatch"; readonly current: ImageId }
-  /** The key of the current version has been revoked, and `oldImage` does not name that version. */
-  | { readonly kind: "revoked"; readonly base: ListedVersion }
+  | { readonly kind: "refused"; readonly refusal: ChangeRefusal }
   | { readonly kind: "exit"; readonly exit: Exit }
   | { readonly kind: "uploaded"; readonly base: ImageId; readonly result: ReplaceResult };
 
@@ -86,6 +88,7 @@ export function* applyChange<Exit>(
     start + (settings.redoMs ?? Infinity),
   ];
   let { entryPoints } = settings;
+  const { intent = "change" } = settings;
   function* remaining(): UpdateRoutine<ChangeSettings> {
     return {
       ...settings,
@@ -103,11 +106,16 @@ export function* applyChange<Exit>(
     if (!base.ok) return { kind: "unreadable", error: base };
     const { image } = base.index;
     if (!image.startsWith(settings.oldImage ?? "")) return { kind: "mismatch", current: image };
-    const revoked = yield* findRefusedBase(settings.path, base, settings.oldImage);
-    if (revoked !== null) return { kind: "revoked", base: revoked };
+    const refusedBase = yield* findRefusedBase(intent, settings.path, base, settings.oldImage);
+    if (refusedBase !== null) return { kind: "refused", refusal: refusedBase };
     const prepared: PreparedChange<Exit> = yield* outsideDeadline(command, strategy.prepare(base, previous));
     if (prepared.kind === "exit") return prepared;
     if (prepared.kind === "retry") continue;
+    const refusal = yield* checkChangedFiles(intent, base.index, {
+      remaining: () => [...(prepared.written ?? []), ...filePathsOf(prepared.source.base ?? base.index)],
+      isScreened: intent === "put_tree",
+    });
+    if (refusal !== null) return { kind: "refused", refusal };
     const replaced = { ...replacedVersionOf(base), tree: base.index };
     const options = { redosLeft, ...(isExclusive ? { isExclusive } : {}) };
     const result: ReplaceResult = yield* replaceVersion(

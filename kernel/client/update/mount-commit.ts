@@ -2,7 +2,7 @@
  * Replaces the version on the servers with a mount's changed tree. If the servers no longer have the mounted version,
  * the changes are first merged with the newer one.
  *
- *   logged -> replace -> made | failed | superseded (-> merge and retry, with --redo) | conflict
+ *   guards -> logged -> replace -> made | failed | superseded (-> merge and retry, with --redo) | conflict
  *
  * Every attempt is logged before it starts. If its outcome is unknown, the next commit merges with whatever the servers
  * have by then.
@@ -15,8 +15,15 @@ import { isSameTree } from "../../core/index/trees/same-tree.ts";
 import { mergeTrees, type SentTree } from "../../core/index/trees/three-way-merge.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import { mergeReleaseHistories } from "../survey/release-history.ts";
-import type { ListedVersion, SurveyedServer } from "../survey/survey.ts";
+import type { SurveyedServer } from "../survey/survey.ts";
 import { isServedByMajority, serversThatReplaced, wasServedByMajority } from "../upload/replace-outcome.ts";
+import {
+  type ChangeRefusal,
+  checkChangedFiles,
+  filePathsOf,
+  findRefusedBase,
+  type RefusedBase,
+} from "./change-guards.ts";
 import { type BaseVersion, isRollingOut, type UpdateTarget } from "./read-base.ts";
 import {
   type ReplacedVersion,
@@ -24,7 +31,6 @@ import {
   type ReplaceOptions,
   type ReplaceResult,
 } from "./replace.ts";
-import { findRefusedBase } from "./revoked-base.ts";
 import { SURVEY_TIMEOUT_MS } from "./unguarded-race.ts";
 import { notify, runTask, sleep, type UpdateRoutine, currentTime, remainingTime } from "./routine.ts";
 
@@ -63,7 +69,10 @@ export type MountChanges<Sealed extends SealedTree> = {
   /** The earlier commits of changes to the mounted version, newest first. */
   readonly earlier: readonly EarlierCommit[];
   seal(tree: IndexBody): UpdateRoutine<Sealed>;
-  readonly log: CommitLog;
+  /** Examines the files that differ from the mounted version. */
+  warnAboutSecrets(): UpdateRoutine<void>;
+  /** Starts the log of this commit, which may evict the record of an earlier one. */
+  beginLog(): CommitLog;
   /** The timestamp of the mounted version, or 0 if it is not known. */
   readonly mountedAt: number;
   /** Returns a random ID of 32 hex digits. */
@@ -86,6 +95,7 @@ type CommitSettings = {
   readonly deadlineMs: number;
   /** The ID of the only image that may be replaced (`--old-image`), or a prefix of it. */
   readonly oldImage?: string | null;
+  readonly allowEmpty?: boolean;
 };
 
 /** What the voters or a survey reveal about the versions of the path. */
@@ -94,7 +104,7 @@ export type VersionQueries = {
   wasMade(attempt: LoggedAttempt): UpdateRoutine<boolean | null>;
   surveyMounted(image: ImageId): UpdateRoutine<MountedStanding>;
   /** See `findRefusedBase`. */
-  findRefused(base: BaseVersion, named: string | null): UpdateRoutine<ListedVersion | null>;
+  findRefused(base: BaseVersion, named: string | null): UpdateRoutine<RefusedBase | null>;
   /** Returns true if one of these images reached enough servers and was not rolled back. */
   wasCommitted(images: readonly ImageId[]): UpdateRoutine<boolean>;
   /**
@@ -127,7 +137,7 @@ export type MountCommitResult<Failure> =
   | { readonly kind: "superseded"; readonly by: ImageId }
   /** The current version is not the one that `oldImage` names. */
   | { readonly kind: "mismatch"; readonly current: ImageId }
-  | { readonly kind: "revoked"; readonly base: ListedVersion }
+  | { readonly kind: "refused"; readonly refusal: ChangeRefusal }
   | { readonly kind: "conflict"; readonly paths: readonly ByteString[] }
   /** The current version has another hash algorithm or block size. */
   | { readonly kind: "unsupported" }
@@ -139,11 +149,15 @@ const LAGGING_READS_MAX = 10;
 const LAGGING_READ_DELAY_MS = 500;
 
 export function* commitMountChanges<Sealed extends SealedTree, Failure>(
-  { entryPoints, redo, deadlineMs, oldImage = null }: CommitSettings,
+  { entryPoints, redo, deadlineMs, oldImage = null, allowEmpty }: CommitSettings,
   changes: MountChanges<Sealed>,
   cluster: CommitCluster<Sealed, Failure>,
 ): UpdateRoutine<MountCommitResult<Failure>> {
-  const { mounted, changed, log } = changes;
+  const { mounted, changed, warnAboutSecrets } = changes;
+  const files = { remaining: () => filePathsOf(changed.tree), warnAboutSecrets };
+  const refusal = yield* checkChangedFiles("mount", mounted, files, allowEmpty);
+  if (refusal !== null) return { kind: "refused", refusal };
+  const log = changes.beginLog();
   let { earlier } = changes;
   const ownImages = new Set([mounted.image, ...earlier.flatMap(({ images }) => images)]);
   // If at least half of the servers already have another version, a lagging server would still accept our upload, and
@@ -180,8 +194,8 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       if (!index.image.startsWith(oldImage ?? "")) return { kind: "mismatch", current: index.image };
       const isRival = !ownImages.has(index.image);
       if (isRival && redo <= 0) return { kind: "superseded", by: index.image };
-      const revoked = yield* cluster.findRefused(current, oldImage);
-      if (revoked !== null) return { kind: "revoked", base: revoked };
+      const refusedBase = yield* cluster.findRefused(current, oldImage);
+      if (refusedBase !== null) return { kind: "refused", refusal: refusedBase };
       if (isRival && redosLeft === redo) yield* notify({ kind: "merging", winner: index.image });
       if (index.hashName !== changed.tree.hashName || index.blockBytes !== changed.tree.blockBytes)
         return { kind: "unsupported" };
@@ -289,7 +303,7 @@ export function createVersionQueries({
         needsCheck: isSuspect || isRollingOut(servers, image),
       };
     },
-    findRefused: (base, named) => findRefusedBase(path, base, named),
+    findRefused: (base, named) => findRefusedBase("mount", path, base, named),
     *wasCommitted(images) {
       const servers = yield* survey();
       const { versions } = mergeReleaseHistories(servers.filter(({ answered }) => answered));

@@ -171,7 +171,8 @@ function* changeThroughMount(run: ChangeRun): UpdateRoutine<Change["ending"]> {
           yield* sleep(0);
           return merged;
         },
-        log,
+        warnAboutSecrets: () => sleep(0),
+        beginLog: () => log,
         mountedAt: mounted.origin.timestamp ?? 0,
         newAttemptId: () => toHex(Uint8Array.from({ length: 16 }, () => nextUint32(ids))),
       },

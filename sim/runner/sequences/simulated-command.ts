@@ -91,7 +91,7 @@ export function startCommand(
         },
       );
       if (change.kind === "unreadable") return change.error.code === "nothing_there" ? 66 : 75;
-      return change.kind === "revoked"
+      return change.kind === "refused"
         ? 65
         : change.kind === "uploaded" && change.result.outcome.kind === "made"
           ? 0

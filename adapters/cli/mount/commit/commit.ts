@@ -3,13 +3,11 @@
  * blocks are read and sent.
  */
 import { join } from "node:path";
-import { GUARDS } from "../../../../kernel/client/deployment/guards.ts";
 import { blocksOf } from "../../../../kernel/core/index/builder.ts";
 import { BLOCKS_MAX, ENTRIES_MAX } from "../../../../kernel/core/index/limits.ts";
 import { BLOCK_BYTES } from "../../../../kernel/core/index/packed.ts";
 import { isSameTree } from "../../../../kernel/core/index/trees/same-tree.ts";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
-import { SOURCE_EMPTY } from "../../../../kernel/client/upload/uploader.ts";
 import { serialiseTree } from "../../../client/local/local-index.ts";
 import { isWriteError, runWithCleanup } from "../../../client/local/temporary-directory.ts";
 import { SYSEXIT_BY_REASON, SYSEXIT } from "../../session/exit-status.ts";
@@ -24,7 +22,6 @@ import { computeChangedTree } from "../../../mount/commit/changed-tree.ts";
 import { withVersionReads } from "../../../mount/commit/block-sources.ts";
 import type { Draft } from "../../../mount/commit/draft.ts";
 import { cacheUploadedBlocks } from "../../../mount/commit/cache-uploaded-blocks.ts";
-import { detectEmptiedTree, emptiedTreeMessage } from "../../../mount/commit/empty-tree-guard.ts";
 import {
   type CommitOutcome,
   failCommit,
@@ -69,13 +66,6 @@ export async function commitChanges(
   if (!fitsInIndex(draft, index.blockBytes)) {
     const message = `${quoted(directory)}: ${formatReasonText(SOURCE_REASONS.index_too_large)}`;
     return fail({ code: "index_too_large", message, status: SYSEXIT.data });
-  }
-  const loss =
-    options.allowEmpty || GUARDS.change.empty !== "refuse" ? null : detectEmptiedTree(index, draft);
-  if (loss !== null) {
-    const remedy = `add --allow-empty to upload it anyway, or run \`ciruela mount discard\` to restore the files`;
-    const message = `${emptiedTreeMessage(directory, options.path, loss)}: nothing was uploaded; ${remedy}`;
-    return failCommit(reporter, SOURCE_EMPTY, message, SYSEXIT.data);
   }
   const completed = join(changes, COMPLETED_BLOCKS_FILE);
   const attempt = async (): Promise<CommitOutcome> => {

@@ -2,21 +2,24 @@
 import { randomBytes } from "node:crypto";
 import { commitMountChanges, type MountCommitResult } from "../../../../kernel/client/update/mount-commit.ts";
 import type { UpdateNotice } from "../../../../kernel/client/update/routine.ts";
+import { SOURCE_EMPTY } from "../../../../kernel/client/upload/uploader.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { IndexBody } from "../../../../kernel/core/index/builder.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
 import { type SerialisedIndex, serialiseTree } from "../../../client/local/local-index.ts";
 import { describeRefusedBase } from "../../../client/trust/check-base-signer.ts";
+import { describeEmptiedTree } from "../../../client/update/change-refusals.ts";
 import { entryPointsOf } from "../../../client/update/cluster-tasks.ts";
 import { locally, runUpdateRoutine } from "../../../client/update/run-routine.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import { READ_REASONS, formatReasonText } from "../../../client/report/reason-codes.ts";
 import { printable, quoted, textOfPath, truncatedList } from "../../../client/report/text-formatting.ts";
-import type { Reporter } from "../../../client/report/reporter.ts";
+import { printWarning, type Reporter, type Warning } from "../../../client/report/reporter.ts";
 import type { ChangedTree } from "../../../mount/commit/changed-tree.ts";
 import { localRangesIn, withMovedBlocks } from "../../../mount/commit/block-sources.ts";
 import type { Draft } from "../../../mount/commit/draft.ts";
+import { findSensitiveChanges } from "../../../mount/commit/sensitive-changes.ts";
 import type { UploadLog } from "../../../mount/commit/upload-log.ts";
 import type { CommitError, CommitOptions, CommitServers, Replacement } from "./cluster-operations.ts";
 import type { VersionReader } from "../../../client/blocks/version-reader.ts";
@@ -44,11 +47,15 @@ export type CommitSource = {
  * The outcome of a commit. `made` means that the servers have the changes as `image`. Otherwise the changes remain
  * local.
  */
-export type CommitOutcome =
+export type CommitOutcome = {
+  /** The warnings about secrets, which have already been printed. */
+  readonly warnings?: readonly Warning[];
+} & (
   | { readonly kind: "made"; readonly status: 0; readonly image: ImageId }
   /** There was nothing to upload. */
   | { readonly kind: "unchanged"; readonly status: 0; readonly image?: never }
-  | { readonly kind: "failed"; readonly status: number; readonly image?: never };
+  | { readonly kind: "failed"; readonly status: number; readonly image?: never }
+);
 
 export async function runCommit(
   options: CommitOptions,
@@ -57,7 +64,8 @@ export async function runCommit(
   servers: CommitServers,
   reporter: Reporter,
 ): Promise<CommitOutcome> {
-  const { redo, oldImage, path } = options;
+  const { redo, oldImage, allowEmpty, path } = options;
+  const { directory, draft } = source;
   const mounted = source.version.index;
   const replacementOf = (tree: IndexBody, printed: SerialisedIndex): Replacement => ({
     tree,
@@ -72,9 +80,10 @@ export async function runCommit(
       reporter.note("no more than half of the servers have the changes: uploading them again");
     else servers.performers.notify?.(notice);
   };
+  let warnings: readonly Warning[] = [];
   const earlier = await source.uploadLog.read(mounted.image);
   const routine = commitMountChanges(
-    { entryPoints: entryPointsOf(options), redo, oldImage, deadlineMs: options.deadlineMs },
+    { entryPoints: entryPointsOf(options), redo, oldImage, allowEmpty, deadlineMs: options.deadlineMs },
     {
       mounted,
       changed: replacementOf(changed.tree, changed.printed),
@@ -82,12 +91,17 @@ export async function runCommit(
       mountedAt: source.version.origin.timestamp ?? 0,
       newAttemptId: () => randomBytes(16).toString("hex"),
       seal: (tree) => locally(async () => replacementOf(tree, await serialiseTree(tree))),
-      log: source.uploadLog.begin(mounted.image, changed.printed),
+      warnAboutSecrets: () =>
+        locally(async () => {
+          warnings = findSensitiveChanges({ directory, path }, draft, changed);
+          for (const warning of warnings) printWarning(reporter, warning);
+        }),
+      beginLog: () => source.uploadLog.begin(mounted.image, changed.printed),
     },
     servers,
   );
   const result = await runUpdateRoutine(routine, { ...servers.performers, notify });
-  return reportResult(result, options, source, reporter);
+  return { ...(await reportResult(result, options, source, reporter)), warnings };
 }
 
 async function reportResult(
@@ -112,8 +126,14 @@ async function reportResult(
       const message = `${printable(path)}: the current version is ${result.current}, but --old-image expects ${options.oldImage}; ${keptMessage}`;
       return failCommit(reporter, "superseded", message, SYSEXIT.again, { winner: result.current });
     }
-    case "revoked": {
-      const { code, message } = await describeRefusedBase(path, result.base, "run `ciruela mount commit`");
+    case "refused": {
+      const { refusal } = result;
+      if (refusal.guard === "empty") {
+        const remedy = `add --allow-empty to upload it anyway, or run \`ciruela mount discard\` to restore the files`;
+        const message = `${describeEmptiedTree(quoted(directory), path, refusal)}: nothing was uploaded; ${remedy}`;
+        return failCommit(reporter, SOURCE_EMPTY, message, SYSEXIT.data);
+      }
+      const { code, message } = await describeRefusedBase(path, refusal.base, "run `ciruela mount commit`");
       return failCommit(reporter, code, `${message}; ${keptMessage}`, SYSEXIT.data);
     }
     case "conflict": {

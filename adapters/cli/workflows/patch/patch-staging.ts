@@ -53,6 +53,8 @@ export type ExpandedPatch = {
   readonly pipes: ReadonlyMap<number, Uint8Array>;
   /** An entry that was removed while its directory was being read, if any. */
   readonly vanished: Buffer | null;
+  /** True if a change puts a local directory. */
+  readonly hasDirectory: boolean;
 };
 
 type ExpansionState = {
@@ -104,7 +106,8 @@ export async function expandPatch(
     }
     while (changeOf.length < edits.length) changeOf.push(at);
   }
-  return okResult({ ...expansion, changeOf });
+  const hasDirectory = [...expansion.entries.values()].some(({ stats }) => stats.isDirectory());
+  return okResult({ ...expansion, changeOf, hasDirectory });
 }
 
 /**

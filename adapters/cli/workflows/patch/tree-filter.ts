@@ -1,9 +1,10 @@
 /**
  * Applies exclusions to the directories of `ciruela patch --put`, which the client walks itself rather than through the
- * kernel's scan. The rules and the warnings are those of `sync`.
+ * kernel's scan. The rules and the warnings are those of `sync`, and the guards decide which of them apply.
  */
 import { lstatSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
+import { screeningOf } from "../../../../kernel/client/update/change-guards.ts";
 import { type ByteString, byteString } from "../../../../kernel/core/base/text.ts";
 import { createExclusions, IGNORE_FILE_NAME } from "../../../../kernel/storage/source/exclusions.ts";
 import type { TreeEntry } from "../../../../kernel/storage/source/link-resolution.ts";
@@ -39,7 +40,8 @@ export type TreeFilterFactory = (root: Buffer, destination: ByteString) => TreeF
 const SLASH = Buffer.from("/");
 
 export function createTreeFilters(options: ExclusionOptions, reporter: Reporter): TreeFilterFactory {
-  const report = createExclusionReporter(options, reporter);
+  const { omitsExcluded, warnsAboutSecrets } = screeningOf("put_tree");
+  const report = createExclusionReporter(options, reporter, warnsAboutSecrets);
   return (root, destination) => {
     const source = root.toString();
     const rules = loadExclusionRules(source, options);
@@ -69,7 +71,7 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
           const stats = lstatSync(file, { throwIfNoEntry: false });
           const [name, isDirectory] = [byteString(bytes), stats?.isDirectory() === true];
           const path = (prefix + name) as ByteString;
-          if (filter?.(name, isDirectory) === "excluded") {
+          if (omitsExcluded && filter?.(name, isDirectory) === "excluded") {
             excluded.push(isDirectory ? (`${path}/` as ByteString) : path);
             return false;
           }

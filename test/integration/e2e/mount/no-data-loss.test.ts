@@ -95,6 +95,34 @@ describe.runIf(canMount)("writable mount", () => {
     await until("the servers have the change", () => !existsSync(served("/b/c", 2)));
   });
 
+  test("warns about the secrets that a commit adds, also if `umount` deploys them in the background", async () => {
+    await upload({ a: "1", "old/.env": "A=1\n" });
+    await mounts.mount(mountName, "--write");
+    mkdirSync(at("/plugin/.git"), { recursive: true });
+    writeFileSync(at("/plugin/.git/HEAD"), "ref: refs/heads/main\n");
+    writeFileSync(at("/plugin/deploy"), readFileSync(rig.keyFile));
+    const committed = await runMountCommand("commit");
+    expect(committed).toContain(`warning: publishing Git data: "${at("/plugin/.git")}"; if this is not`);
+    expect(committed).toContain(`warning: publishing a private key: "${at("/plugin/deploy")}"; if`);
+    expect(committed).not.toContain(".env");
+    writeFileSync(at("/.env"), "B=2\n");
+    const folder = (await mounts.listed()).find(({ directory }) => directory === at())?.folder;
+    execFileSync("umount", [at()]);
+    await until("the background upload has ended", async () => !(await isListed()));
+    const message = `publishing environment settings: "${at("/.env")}"; if`;
+    expect(textOf(`${folder}/log`)).toContain(message);
+    const { stdout } = await mounts.control("end", mountName, "--json");
+    expect(JSON.parse(stdout.split("\n")[0] ?? "")).toMatchObject({
+      type: "warning",
+      reason: "sensitive_file",
+      message: expect.stringContaining(message),
+    });
+    await mounts.mount(mountName, "--write");
+    writeFileSync(at("/a"), "2");
+    expect(await runMountCommand("end")).not.toContain("publishing");
+    await until("the state directory is gone", () => !existsSync(`${folder}`));
+  });
+
   test("a mount can commit further changes after an interrupted commit whose upload had already reached the servers", {
     tags: "extended",
   }, async () => {

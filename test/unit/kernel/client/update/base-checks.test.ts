@@ -59,7 +59,7 @@ function run(
   };
   for (;;) {
     const next = routine.next(now as MonoMs);
-    if (next.done === true) return next.value.kind;
+    if (next.done === true) return next.value.refusal?.guard ?? next.value.kind;
     const step = next.value;
     if (step.kind === "wait") now = step.until;
     if (step.kind !== "start") continue;
@@ -88,7 +88,8 @@ function commit(oldImage: string | null, deadlines: number[] = []): UpdateRoutin
       changed,
       earlier: [],
       seal: () => constant(changed),
-      log,
+      warnAboutSecrets: () => constant(undefined),
+      beginLog: () => log,
       mountedAt: 1,
       newAttemptId: () => "",
     },

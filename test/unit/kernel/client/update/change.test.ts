@@ -196,7 +196,8 @@ test.each([
       mountedAt: EARLIER,
       seal: (tree) => constant({ tree, image: IMAGE }),
       newAttemptId: () => "",
-      log: { add: () => trace.push("add"), drop: () => trace.push("drop") },
+      warnAboutSecrets: () => constant(undefined),
+      beginLog: () => ({ add: () => trace.push("add"), drop: () => trace.push("drop") }),
     };
     const cluster = {
       surveyMounted: () => constant({ aheadServers }),

@@ -1,0 +1,128 @@
+/**
+ * Applies the guards (`../deployment/guards.ts`) to a change of single files: `put-file`, `edit`, `patch` and a mount's commit.
+ *
+ * A change signs every file of its base again, so the content of a revoked key or of a failed rollout would go to every
+ * server. The user overrides that refusal by naming the version. Deploying the same files with an accepted key clears a
+ * revocation, but an earlier rollback to them does not. A server that does not report revocations never causes a refusal.
+ */
+import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
+import { assert } from "../../core/base/assert.ts";
+import type { ByteString } from "../../core/base/text.ts";
+import { pathOf } from "../../core/index/accessors.ts";
+import type { IndexBody } from "../../core/index/builder.ts";
+import { KIND_DIRECTORY } from "../../core/index/packed.ts";
+import type { VPath } from "../../core/model/ids.ts";
+import { type ChangeIntent, findVersionFaults, GUARDS } from "../deployment/guards.ts";
+import { isAuthorUnknown, type ListedVersion, parseListedVersions } from "../survey/history-page.ts";
+import { isHistoryIncomplete, mergeReleaseHistories } from "../survey/release-history.ts";
+import type { SurveyedServer } from "../survey/state.ts";
+import { type BaseVersion, ROLLOUT_SURVEY_MS } from "./read-base.ts";
+import { runTask, type UpdateRoutine, notify } from "./routine.ts";
+
+/** The number of files that a version had `before`, and of the `hidden` ones that remain, as after `rm -rf ./site/*`. */
+export type EmptiedTree = { readonly before: number; readonly hidden: number };
+
+export type RefusedBase = {
+  readonly guard: "revoked" | "unverified" | "deleted" | "stale";
+  readonly base: ListedVersion;
+};
+export type ChangeRefusal = RefusedBase | ({ readonly guard: "empty" } & EmptiedTree);
+
+/** What a command must do with the local files that it adds. */
+export type Screening = { readonly omitsExcluded: boolean; readonly warnsAboutSecrets: boolean };
+
+export function screeningOf(intent: ChangeIntent): Screening {
+  const { excluded, sensitive } = GUARDS[intent];
+  return { omitsExcluded: excluded === "omit", warnsAboutSecrets: sensitive === "warn" };
+}
+
+/** The files of a change. */
+export type ChangedFiles = {
+  /** Returns the paths of all files and links after the change. */
+  remaining(): Iterable<ByteString>;
+  /** True if the command has applied `screeningOf` while it collected the files. */
+  readonly isScreened?: boolean;
+  /** Examines the files that the change adds or rewrites. */
+  warnAboutSecrets?(): UpdateRoutine<void>;
+};
+
+export function* checkChangedFiles(
+  intent: ChangeIntent,
+  before: IndexBody,
+  files: ChangedFiles,
+  allowEmpty = false,
+): UpdateRoutine<ChangeRefusal | null> {
+  const emptied = allowEmpty ? null : findRefusedEmptying(intent, before, files.remaining);
+  if (emptied !== null) return { guard: "empty", ...emptied };
+  if (files.isScreened === true) return null;
+  const { omitsExcluded, warnsAboutSecrets } = screeningOf(intent);
+  assert(!omitsExcluded, "a command omits excluded files while it collects them");
+  if (!warnsAboutSecrets) return null;
+  assert(
+    files.warnAboutSecrets !== undefined,
+    "a command that must warn about secrets can examine its files",
+  );
+  yield* files.warnAboutSecrets();
+  return null;
+}
+
+/**
+ * Returns the file counts if a change would remove every file, and needs the user's consent for that. It is often an
+ * accident: the user ran `rm -rf ./site`, taking a mount for a disposable copy.
+ */
+export function findRefusedEmptying(
+  intent: ChangeIntent,
+  tree: IndexBody,
+  remaining: ChangedFiles["remaining"],
+): EmptiedTree | null {
+  if (GUARDS[intent].empty === "allow") return null;
+  let hidden = 0;
+  for (const path of remaining()) {
+    if (!isHidden(path)) return null;
+    hidden += 1;
+  }
+  const before = [...filePathsOf(tree)];
+  return before.length === 0 || (hidden > 0 && before.every(isHidden))
+    ? null
+    : { before: before.length, hidden };
+}
+
+function isHidden(path: ByteString): boolean {
+  return path.includes("/.");
+}
+
+export function* filePathsOf(tree: IndexBody): Iterable<ByteString> {
+  for (let entry = 0; entry < tree.entryCount; entry++)
+    if (tree.kinds[entry] !== KIND_DIRECTORY) yield pathOf(tree, entry);
+}
+
+/** Queries the server that sent the base of a change, and the others if needed. */
+export function* findRefusedBase(
+  intent: ChangeIntent,
+  path: VPath,
+  { index, origin, entryPoints }: BaseVersion,
+  named: string | null,
+): UpdateRoutine<RefusedBase | null> {
+  if (origin.isOwn === true || (named !== null && index.image.startsWith(named))) return null;
+  const page = yield* runTask("page", { address: origin.address, target: historyPagePath(path) });
+  const listed = parseListedVersions(page ?? {}, path).find(({ image }) => image === index.image);
+  if (listed === undefined) return null;
+  const rules = GUARDS[intent];
+  const judge = (base: ListedVersion, servers: readonly SurveyedServer[]): RefusedBase | null => {
+    const silent = servers.filter(({ answered }) => !answered).length;
+    const isStale = isHistoryIncomplete(servers.length - silent, silent);
+    const faults = [...findVersionFaults(base, servers), ...(isStale ? (["stale"] as const) : [])];
+    const guard = faults.find((each) => rules[each] === "refuse");
+    return guard === undefined ? null : { guard, base };
+  };
+  // Only the other servers can tell whether a rollout has passed.
+  const refusal = judge({ ...listed, isUnverified: false }, []);
+  if (refusal !== null) return refusal;
+  const { expires } = listed.annotations ?? {};
+  if (expires !== undefined) yield* notify({ kind: "expiry_cancelled", expires });
+  const needsAllServers = rules.deleted === "refuse" || rules.stale === "refuse";
+  if (listed.isUnverified !== true && !isAuthorUnknown(listed) && !needsAllServers) return null;
+  const servers = yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS });
+  const { versions } = mergeReleaseHistories(servers);
+  return judge(versions.find(({ image }) => image === index.image) ?? listed, servers);
+}
