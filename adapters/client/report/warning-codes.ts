@@ -121,7 +121,7 @@ export const WARNING_REASONS = {
     "finish the build before the upload starts",
   ],
   sensitive_file: [
-    "the source or the restored version includes `.git`, a `.env` file, a private key or a misnamed `.ciruelaignore`",
+    "the source, a mount's changes or the restored version include `.git`, a `.env` file, a private key or a misnamed `.ciruelaignore`",
     "exclude it, or add a negated pattern such as `!.env` if it is meant to be published",
   ],
   excluded_file: [
