@@ -10,7 +10,7 @@ import { findCommandName, loadCommand } from "./command-list.ts";
 import type { CommandContext } from "./command.ts";
 import { EXIT, EXIT_BY_ERROR, SYSEXIT, SYSEXIT_BY_ERROR, type ErrorClass } from "./session/exit-status.ts";
 import { createOutput } from "./output/sync-writer.ts";
-import type { Reporter } from "../client/report/reporter.ts";
+import type { Reporter, Warning } from "../client/report/reporter.ts";
 import { ConnectionDiagnostics } from "../client/connection/diagnostics.ts";
 import { classifyError } from "../client/report/classify-error.ts";
 import { onTerminationSignal } from "./session/signals.ts";
@@ -67,7 +67,7 @@ async function parseAndRun(args: readonly string[]): Promise<number> {
       ? await parseCommandLine(args, version, environment)
       : errorResult("usage", unreadable);
   if (!line.ok) return reportUsageError(args, line);
-  if (!("text" in line.value)) return executeCommand(line.value);
+  if (!("text" in line.value)) return executeWithTarget(line.value, args);
   (line.value.kind === "text" ? stdout : stderr).write(line.value.text);
   return EXIT.ok;
 }
@@ -90,7 +90,24 @@ async function reportUsageError(
   return printResult(reporter, exits[code]);
 }
 
-async function executeCommand(parsed: CommandInvocation): Promise<number> {
+/** Runs the command, once it is clear which target of the project file it means. */
+async function executeWithTarget(parsed: CommandInvocation, args: readonly string[]): Promise<number> {
+  const { project, json = false } = parsed;
+  if (project?.nearerTargets === undefined) return executeCommand(parsed, null);
+  const { decideTarget } = await import("./project/ambiguous-target.ts");
+  const { choicePromptOf } = await import("./session/editor-and-prompts.ts");
+  const decision = await decideTarget(parsed, args, choicePromptOf({ json }));
+  if (decision === null) return executeCommand(parsed, null);
+  // The background process of a mount parses the command line again, and inherits the decision.
+  process.env["CIRUELA_TARGET"] = decision.kind === "chosen" ? decision.name : project.name;
+  if (decision.kind === "chosen") return parseAndRun(args);
+  if (decision.kind === "warned") return executeCommand(parsed, decision.message);
+  const { exits = SYSEXIT_BY_ERROR, uploads = false } = await loadCommand(parsed.kind);
+  const reporter = await createReporter({ json, progressMs: 0 }, uploads);
+  return printResult(reporter, reporter.fail("ambiguous_target", decision.message, exits.usage));
+}
+
+async function executeCommand(parsed: CommandInvocation, targetWarning: string | null): Promise<number> {
   const { ClusterAccess } = await import("../client/connection/cluster-access.ts");
   const { ClientPool } = await import("../client/connection/client-pool.ts");
   // Loading the program takes long on a busy machine, and must not cost a deployment its place in the order.
@@ -102,10 +119,12 @@ async function executeCommand(parsed: CommandInvocation): Promise<number> {
   const reporter = usesConciseFormat(invocation)
     ? await createConciseReporter(invocation)
     : await createReporter(invocation, uploads, invocation.access.diagnostics);
-  for (const message of invocation.repeatedOptions ?? []) {
-    const { printWarning } = await import("../client/report/reporter.ts");
-    printWarning(reporter, { reason: "repeated_option", message });
-  }
+  const warnings = [
+    ...(invocation.repeatedOptions ?? []).map((message): Warning => ({ reason: "repeated_option", message })),
+    ...(targetWarning === null ? [] : [{ reason: "ambiguous_target", message: targetWarning } as const]),
+  ];
+  for (const warning of warnings)
+    (await import("../client/report/reporter.ts")).printWarning(reporter, warning);
   behaviour.reportsUploads = uploads;
   let signalStatus: number | null = null;
   onTerminationSignal((signal, status) => {

@@ -39,6 +39,7 @@ export type CommandInvocation = Omit<GlobalOptions, "access"> & {
   readonly kind: string;
   readonly json?: boolean;
   readonly progressMs?: number | null;
+  readonly project?: SelectedTarget | undefined;
   /** Warnings about option values that a later value replaced. */
   readonly repeatedOptions?: readonly string[];
 };

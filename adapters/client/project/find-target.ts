@@ -20,6 +20,7 @@ import { tryOr } from "../../process/io/os-error.ts";
 import { homeDirectoryOf } from "../../process/user-directories.ts";
 import { quoted } from "../report/text-formatting.ts";
 import { workingDirectory } from "../local/working-directory.ts";
+import { findNearerTargets } from "./nearer-targets.ts";
 import { listNames, parseProjectFile, type Project, SOURCE_OUTSIDE_REMEDY } from "./project-file.ts";
 import { PROJECT_FILE_NAME, type SelectedTarget, type Target } from "./target.ts";
 
@@ -65,7 +66,11 @@ function parseTarget(
   const parsed = parseProjectFile(file, bytes);
   if (parsed.project === null) return projectError(parsed.problems);
   const target = selectTarget(parsed.project, name, file);
-  return target.ok ? resolvePaths(target.value, parsed.project, { file, directory, cwd }) : target;
+  if (!target.ok) return target;
+  const resolved = resolvePaths(target.value, parsed.project, { file, directory, cwd });
+  const nearerTargets =
+    name === null ? findNearerTargets(parsed.project.targets, target.value, directory, cwd) : [];
+  return resolved.ok && nearerTargets.length > 0 ? okResult({ ...resolved.value, nearerTargets }) : resolved;
 }
 
 export function findTargetFromWorkingDirectory(name: string | null): ReturnType<typeof findTarget> {

@@ -44,6 +44,8 @@ export type Target = {
 export type SelectedTarget = Target & {
   /** The destination in the file, even if `--dir` or `--all` overrides it. */
   readonly ownDestination?: VPath | null;
+  /** Set if this is only the default target, and the working directory is in the part of these others. */
+  readonly nearerTargets?: readonly Target[];
   /** The project file. */
   readonly file: string;
   /** The directory that contains the project file. */

@@ -359,6 +359,10 @@ export const COMMAND_REASONS = {
     "ciruela.yaml is invalid, or does not have the target or setting that the command needs",
     "fix the line given in the message",
   ],
+  ambiguous_target: [
+    "the command would change the default target, but runs in the directory of another target; without `on-ambiguity: refuse`, this is a warning",
+    "add `--target NAME`",
+  ],
   keys: ["a key cannot be read or cannot sign", "fix the problem described in the message"],
   source: ["a local file or directory cannot be read", "fix the problem described in the message"],
   remote: [

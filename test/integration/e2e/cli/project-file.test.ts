@@ -1,6 +1,6 @@
 /** Runs `ciruela init`, and commands without a host, against a closed cluster: directly and through an HTTP proxy. */
 import { spawn } from "node:child_process";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
@@ -207,6 +207,40 @@ test("history does not count a host that is down and in no peers.txt", { tags: "
     retired,
   ]);
   expect(stdout, stderr).toContain("on 3 of 3 servers");
+});
+
+test("a change in the directory of another target refuses, asks in a terminal, or warns without the setting", async () => {
+  const sites = writeFileTree(rig.path("sites"), {
+    "www/dist/index.html": "www",
+    "docs/dist/index.html": "docs",
+  });
+  const [docs, file] = [join(sites, "docs"), join(sites, "ciruela.yaml")];
+  const common = ["-i", rig.keyFile, `${rig.addressOf(OPEN_SERVER)}:${rig.port}`];
+  for (const name of ["www", "docs"])
+    await run(["init", "--target", name, "-s", `${name}/dist`, "-d", `/site/${name}`, ...common], {}, sites);
+  const deployed = () => ["docs", "www"].filter((name) => existsSync(join(rig.rootOf(OPEN_SERVER), name)));
+
+  const refused = await run(["sync", "--json"], {}, docs);
+  expect(parseJsonResult(refused)).toMatchObject({ status: 2, reason: "ambiguous_target" });
+  expect(deployed()).toEqual([]);
+
+  const terminal = spawn("script", ["-qec", rig.commandLine(["sync"]), "/dev/null"], {
+    cwd: docs,
+    env: rig.environment(),
+  });
+  terminal.stdin.write("1\n");
+  expect(await collectOutput(terminal)).toMatchObject({
+    status: 0,
+    stdout: expect.stringContaining("1. docs: /site/docs"),
+  });
+  expect(deployed()).toEqual(["docs"]);
+
+  writeFileSync(file, readFileSync(file, "utf8").replaceAll(/.*on-ambiguity.*\n/g, ""));
+  expect(await run(["sync"], {}, docs)).toMatchObject({
+    status: 0,
+    stderr: expect.stringContaining("warning: this directory belongs to the target docs"),
+  });
+  expect(deployed()).toEqual(["docs", "www"]);
 });
 
 test("sync succeeds and names the first host of the target when that server is down", {
