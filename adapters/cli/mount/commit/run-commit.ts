@@ -48,7 +48,7 @@ export type CommitSource = {
  * local.
  */
 export type CommitOutcome = {
-  /** The warnings about secrets, which have already been printed. */
+  /** The warnings about the secrets that were deployed, which have already been printed. */
   readonly warnings?: readonly Warning[];
 } & (
   | { readonly kind: "made"; readonly status: 0; readonly image: ImageId }
@@ -101,7 +101,8 @@ export async function runCommit(
     servers,
   );
   const result = await runUpdateRoutine(routine, { ...servers.performers, notify });
-  return { ...(await reportResult(result, options, source, reporter)), warnings };
+  const outcome = await reportResult(result, options, source, reporter);
+  return outcome.kind === "made" ? { ...outcome, warnings } : outcome;
 }
 
 async function reportResult(
