@@ -59,6 +59,10 @@ const OPTIONS = {
   git: flag("--no-git", "do not record the Git commit of the project"),
   withoutMajority: WITHOUT_MAJORITY_OPTION,
   canary: CANARY_OPTION,
+  rollbackOnFailure: flag(
+    "--rollback-on-failure",
+    "if a hook fails or a server rejects the version, return to the previous one wherever it went live",
+  ),
   trustedKeys: trustedKeysOption(
     "with --canary or --retain, require the current version to be signed by a key in FILE",
   ),
@@ -81,6 +85,7 @@ export default defineCommand({
     "--identity",
     "--confirm",
     "--canary",
+    "--rollback-on-failure",
     "--dry-run",
   ],
   examples: [
@@ -97,6 +102,7 @@ export default defineCommand({
     "Without HOST and SRC:DEST, the client deploys the source of a target in ciruela.yaml to its destination, as --replace does. `ciruela init` creates that file. To deploy another SRC:DEST to the hosts of a target, add --target.",
     "One HOST is enough, because the servers replicate the version among themselves. If you name several hosts without -m, the client treats each host as a separate cluster and uploads to each one. To name several servers of the same cluster, in case one is down, add -m.",
     "The optional OLD_ID in --replace is the full image ID of the version that you expect to replace, as printed by `ciruela status --plain`. With OLD_ID, the upload is a compare-and-swap that needs a majority of the directory's voters. See docs/guarantees.md.",
+    "With --rollback-on-failure, the client undoes only its own deployment, and only while that is the newest. A server that is merely down or slow is no reason for a rollback. The command still exits with status 3.",
     "With --dry-run, the client warns if the destination, your keys, --confirm or the state of the servers would make the deployment fail, or if the --canary rollout could not start. These warnings do not change the exit status. A dry run cannot tell whether the upload fits in the free bytes and inodes of each server.",
   ],
   statuses: {

@@ -1,19 +1,28 @@
 /** Runs `promote`, `rollback` or `release`, prints the plan of a dry run, and returns the exit status. */
+import { recordFieldOf } from "../../../kernel/boundary/status/record-pages.ts";
 import type { DeploymentOutcome } from "../../../kernel/client/deployment/outcome.ts";
+import type { RollbackAmbiguity } from "../../../kernel/client/deployment/release/ambiguity.ts";
 import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { deploymentExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
 import type { DeploymentCommand } from "../../client/deployment/command.ts";
 import { deploy } from "../../client/deployment/deploy.ts";
-import { describeRelease } from "../../client/deployment/notices.ts";
+import { describeRelease, printReleaseLabels } from "../../client/deployment/notices.ts";
+import {
+  describeAmbiguity,
+  describeChoices,
+  reportNotLive,
+} from "../../client/deployment/rollback-messages.ts";
 import { changeTotalsOf } from "../../client/read/version-diff.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { describeDryRun, describeDerivedImage } from "../../client/report/operation-messages.ts";
 import { type Reporter, displayId } from "../../client/report/reporter.ts";
 import { printable } from "../../client/report/text-formatting.ts";
+import { entryPointsOf } from "../../client/update/cluster-tasks.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { ClusterOptions } from "../args/options.ts";
 import { printEntryChanges, formatChangeTotals } from "../output/entry-changes.ts";
+import { choicePromptOf } from "../session/editor-and-prompts.ts";
 import { EXIT, planExitStatusOf } from "../session/exit-status.ts";
 
 type PathCommand = Extract<DeploymentCommand, { path: VPath }> & ClusterOptions;
@@ -38,6 +47,15 @@ export async function runPathCommand(
       );
       return EXIT.ok;
     }
+    case "not_live": {
+      const { name, current } = outcome;
+      const line = reportNotLive(reporter, path, outcome);
+      if (reporter.terminal !== undefined) reporter.terminal.conclude([line]);
+      else reporter.note(line, jsonObject("not_live", { path, from: name, image: current?.image ?? null }));
+      return EXIT.ok;
+    }
+    case "ambiguous":
+      return resolveAmbiguity(command, outcome.ambiguity, reporter, keys);
     case "release_planned":
       return previewRelease(command, outcome, keys.length, reporter);
     case "build_planned":
@@ -46,6 +64,47 @@ export async function runPathCommand(
     default:
       return unreachable(outcome);
   }
+}
+
+/** Runs the command that the user chooses, or else prints the command for each choice. */
+async function resolveAmbiguity(
+  command: PathCommand,
+  ambiguity: RollbackAmbiguity,
+  reporter: Reporter,
+  keys: readonly SigningKey[],
+): Promise<number> {
+  const { path } = command;
+  const choices = describeChoices({ ...command, entryPoints: entryPointsOf(command) }, path, ambiguity);
+  const cause = `${printable(path)}: ${describeAmbiguity(ambiguity)}`;
+  const prompt = choicePromptOf(command);
+  if (prompt === undefined) {
+    const lines = choices.map((each) => `${each.effect}: ${each.command ?? "no command is needed"}`);
+    for (const line of lines) reporter.note(line);
+    const remedy = command.json ? lines.join("; ") : "run one of the commands above";
+    return reporter.fail(
+      "ambiguous_rollback",
+      `${cause}, so this rollback is ambiguous, and nothing was changed: ${remedy}`,
+      EXIT.upload,
+      {
+        path,
+        choices: choices.flatMap((each) => each.command ?? []),
+      },
+    );
+  }
+  reporter.terminal?.clearProgress();
+  const position = await prompt(
+    `${cause}. What do you want to do?`,
+    choices.map(({ effect }) => effect),
+  );
+  const chosen = position === null ? undefined : ambiguity.choices[position];
+  if (chosen === undefined)
+    return reporter.fail("ambiguous_rollback", `${printable(path)}: nothing was changed`, EXIT.upload, {
+      path,
+    });
+  if (chosen.command !== null)
+    return runPathCommand({ ...command, to: null, ...chosen.command }, reporter, keys);
+  reporter.note("Nothing was changed.");
+  return EXIT.ok;
 }
 
 async function previewRelease(
@@ -71,9 +130,15 @@ async function previewRelease(
     totals = from === undefined ? null : formatChangeTotals(changeTotalsOf(changes.value));
   }
   const { message, operation } = describeRelease(path, plan);
-  const object = jsonObject("dry_run of rollback", { path, image: target.image, old_image: plan.from });
-  if (reporter.terminal === undefined)
+  const object = jsonObject("dry_run of rollback", {
+    path,
+    image: target.image,
+    old_image: plan.from,
+    ...recordFieldOf(target.annotations ?? null),
+  });
+  if (reporter.terminal === undefined) {
+    printReleaseLabels(reporter, path, plan);
     reporter.note(`${message}${totals === null ? "" : `: ${totals}`}; nothing was changed`, object);
-  else reporter.terminal.conclude([describeDryRun(operation, totals, Date.now())]);
+  } else reporter.terminal.conclude([describeDryRun(operation, totals, Date.now())]);
   return EXIT.ok;
 }

@@ -113,6 +113,7 @@ const RULES = {
     allowEmpty: BOOLEAN,
     cache: BOOLEAN,
     git: BOOLEAN,
+    rollbackOnFailure: BOOLEAN,
   } satisfies Record<keyof api.DeployOptions, Rule>,
   promote: {
     ...DEPLOYMENT,
@@ -125,7 +126,7 @@ const RULES = {
   update: { ...WRITE, oldImage: VERSION, withoutMajority: BOOLEAN, binary: BOOLEAN },
   patch: { ...WRITE, dryRun: BOOLEAN, oldImage: VERSION, withoutMajority: BOOLEAN },
   "current.read": { binary: BOOLEAN },
-  rollback: { ...WRITE, dryRun: BOOLEAN, to: VERSION },
+  rollback: { ...WRITE, dryRun: BOOLEAN, from: VERSION, to: VERSION },
   stopRollout: { ...WRITE, dryRun: BOOLEAN },
   retryRollout: { ...WRITE, dryRun: BOOLEAN, to: VERSION, canary: DEPLOYMENT.canary },
   get: { ...CALL, version: VERSION },

@@ -198,6 +198,11 @@ export interface DeployOptions extends DryRunOptions, WriteOptions, ExpiryOption
   readonly allowEmpty?: boolean | undefined;
   /** Set it to false to read every file of `directory`, even if its size and timestamps are unchanged. */
   readonly cache?: boolean | undefined;
+  /**
+   * If a hook fails or a server rejects the version, returns to the previous one wherever it went live, unless a later deployment has
+   * replaced it. The call still rejects.
+   */
+  readonly rollbackOnFailure?: boolean | undefined;
   /** Lets a compare-and-swap proceed without a majority of the voters. It can then erase a concurrent change, or be erased by one. */
   readonly withoutMajority?: boolean | undefined;
 }
@@ -217,6 +222,11 @@ export interface RetryOptions extends DryRunOptions, WriteOptions, Pick<DeployOp
 }
 
 export interface RollbackOptions extends DryRunOptions, WriteOptions {
+  /**
+   * The image ID or commit that must not be live. If it is not, the call changes nothing, and its `image` is the live version, or empty
+   * if the path has none.
+   */
+  readonly from?: string | undefined;
   /** The image ID or ID prefix of the version to restore. */
   readonly to?: string | undefined;
 }
@@ -479,4 +489,6 @@ export class CiruelaError extends Error {
   readonly outcome: Outcome;
   /** If the servers rejected a version for want of an approval, the image IDs to pass to `approve`. */
   readonly imagesToApprove?: readonly string[];
+  /** Set if `rollbackOnFailure` has returned every responding server to the previous version. */
+  readonly rolledBack?: true;
 }

@@ -20,6 +20,7 @@ const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["--executable", "executable"],
   ["--expires", "expiresMs"],
   ["--file", "file"],
+  ["--from", "from"],
   ["--if-exists", "ifExists"],
   ["--old-image", "oldImage"],
   ["--proxy", "proxy"],
@@ -41,6 +42,7 @@ export class CiruelaError extends Error implements api.CiruelaError {
   readonly code: string;
   readonly outcome: api.Outcome;
   declare readonly imagesToApprove?: readonly string[];
+  declare readonly rolledBack?: true;
 
   constructor(
     code: string,

@@ -4,6 +4,7 @@ import type {
   DeploymentOptions,
   ReleaseIntent,
 } from "../../../kernel/client/deployment/request.ts";
+import type { RollbackAmbiguity } from "../../../kernel/client/deployment/release/ambiguity.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type VPath, parseImageId } from "../../../kernel/core/model/ids.ts";
@@ -11,6 +12,7 @@ import { isConfirmedNewest } from "../../../kernel/client/update/read-base.ts";
 import type { DeploymentCommand } from "../deployment/command.ts";
 import { deploy } from "../deployment/deploy.ts";
 import { withGitMetadata } from "../deployment/deployment-record.ts";
+import { describeAmbiguity, describeChoices, reportNotLive } from "../deployment/rollback-messages.ts";
 import { canaryStepsOf } from "../input/canary-steps.ts";
 import { changeFile } from "../update/change-file.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
@@ -20,7 +22,7 @@ import { Call } from "./call.ts";
 import { CiruelaError, unwrap } from "./error.ts";
 import { decodeContent, patternsArgument, usageError, encodeContent } from "./arguments.ts";
 import { createAssetMatcher } from "../../../kernel/client/deployment/retain/retain-plan.ts";
-import { previewPlan, previewSource, unchanged } from "./dry-runs.ts";
+import { previewOf, previewPlan, previewSource, unchanged } from "./dry-runs.ts";
 import { withStagedFiles } from "./staged-files.ts";
 import type * as api from "./declarations.d.ts";
 
@@ -42,6 +44,7 @@ export async function deploySource(
     ...(isStaged && isUnrelatedToTarget(call, path, content, options) && { retention: null }),
     record: unwrap(await withGitMetadata(call.uploadSettings, options.git !== false && !isStaged)),
     isStaged,
+    rollbackOnFailure: options.rollbackOnFailure === true,
     cache: cache && !isStaged,
     exclude: patternsArgument(options.exclude),
     executable: [...(project?.executable ?? []), ...patternsArgument(options.executable)],
@@ -120,10 +123,32 @@ async function runCommand(call: Call, path: VPath, command: DeploymentCommand): 
     ),
   );
   if (outcome.kind === "unchanged" && command.dryRun !== true) return unchanged(path, outcome.image);
+  if (outcome.kind === "ambiguous") throw ambiguityError(call, path, outcome.ambiguity);
+  if (outcome.kind === "not_live") {
+    reportNotLive(call.reporter, path, outcome);
+    const image = outcome.current?.image ?? null;
+    return {
+      ...unchanged(path, image ?? ""),
+      ...(command.dryRun === true && { preview: previewOf(image, []) }),
+    };
+  }
   if (outcome.kind !== "uploaded") return previewPlan(call, path, command, outcome);
+  if (outcome.isUndone === true)
+    throw Object.assign(await call.uploadError("not_applied"), { rolledBack: true });
   if (!outcome.succeeded)
     throw await call.uploadError(outcome.isUnswitched === true ? "not_applied" : undefined);
   return call.deployment(path);
+}
+
+function ambiguityError({ settings }: Call, path: VPath, ambiguity: RollbackAmbiguity): CiruelaError {
+  const choices = describeChoices(settings, path, ambiguity).map(
+    ({ effect, options: [flag, id], command }) => {
+      const call = flag === undefined ? "stopRollout" : `rollback with { ${flag.slice(2)}: "${id}" }`;
+      return `${effect}: ${command === null ? "no call is needed" : call}`;
+    },
+  );
+  const cause = `${path}: ${describeAmbiguity(ambiguity)}, so this rollback is ambiguous, and nothing was changed`;
+  return new CiruelaError("ambiguous_rollback", [cause, ...choices].join("\n"));
 }
 
 export async function updateFile(
@@ -177,7 +202,7 @@ export async function releaseVersion(
   call: Call,
   intent: ReleaseIntent,
   path: VPath,
-  { to, canary, dryRun = false }: api.RetryOptions,
+  { from, to, canary, dryRun = false }: api.RetryOptions & api.RollbackOptions,
 ): Promise<api.Deployment> {
   return runCommand(call, path, {
     ...call.uploadSettings,
@@ -185,6 +210,8 @@ export async function releaseVersion(
     path,
     dryRun,
     to: to?.toLowerCase() ?? null,
+    faulty: from?.toLowerCase() ?? null,
+    refusesAmbiguity: call.settings.project?.["on-ambiguity"] === "refuse",
     canary: canary === undefined ? null : canaryStepsOf(canary),
   });
 }

@@ -10,6 +10,7 @@ import type { SkipCause } from "../../../kernel/client/survey/release-plan.ts";
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { pluralise } from "../../plural.ts";
 import { formatSignedBy, asDeployed } from "../read/version-history.ts";
 import { jsonObject } from "../report/json-schema.ts";
@@ -20,15 +21,17 @@ import { printRetainNotice, formatFileSample } from "../report/notices/retain-me
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
 import { describeCancellation, type ReleaseOperation } from "../report/operation-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
-import { displayId, type Warning, printWarning } from "../report/reporter.ts";
+import { displayId, type Reporter, type Warning, printWarning } from "../report/reporter.ts";
 import { printable, shortId, shellQuote } from "../report/text-formatting.ts";
+import { describeAnnotations } from "../report/version-label.ts";
 import { checkBaseSigner } from "../trust/check-base-signer.ts";
 import { describeSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf } from "../trust/trusted-keys.ts";
 import type { PlaceContext } from "./command.ts";
+import { reportUndo, warnAboutAmbiguity } from "./rollback-messages.ts";
 import { announceRollout, formatCanarySteps } from "./rollout-messages.ts";
 
-export const SKIP_CAUSES: Readonly<Record<SkipCause, string>> = {
+export const SKIP_CAUSES: Readonly<Record<SkipCause | "faulty" | "rolled_back", string>> = {
   deleted: "it was deleted before the path was used again",
   rejected: "a `check` hook rejected it",
   cancelled: "it was cancelled or failed its canary rollout",
@@ -36,6 +39,8 @@ export const SKIP_CAUSES: Readonly<Record<SkipCause, string>> = {
   revoked: "the servers no longer accept its key",
   after_failed: "its `after` hook failed",
   untrusted: "no key in --trusted-keys signed it",
+  faulty: "--from names it too",
+  rolled_back: "it has been rolled back",
 };
 
 const RESTORE_OBSTACLES: Readonly<Record<RestoreObstacle, string>> = {
@@ -74,14 +79,18 @@ export function printNotice(
         omitted.length === 0
           ? ""
           : `, without the ${pluralise(omitted.length, "file")} that it retains from other builds`;
+      const label = describeAnnotations(version.annotations);
+      const suffix = label !== null && reporter.terminal ? ` (${label})` : "";
       return reporter.note(
-        `Promoting ${id(version.image)} from ${from} to ${name}, ${printable(formatSignedBy(version))}${without}.`,
+        `Promoting ${id(version.image)}${suffix} from ${from} to ${name}, ${printable(formatSignedBy(version))}${without}.`,
       );
     }
     case "releasing": {
       command.onRelease?.();
       const { message, operation } = describeRelease(path, notice.plan);
-      return reporter.terminal === undefined ? reporter.note(message) : reporter.terminal.begin(operation);
+      if (reporter.terminal !== undefined) return reporter.terminal.begin(operation);
+      reporter.note(message);
+      return printReleaseLabels(reporter, path, notice.plan);
     }
     case "version_skipped": {
       const { image, cause } = notice;
@@ -102,6 +111,10 @@ export function printNotice(
         `warning: ${from} was deployed to ${name} both before and after ${to}, so this rollback restores ${to}; to go further back, use --to with an ID from \`ciruela history\``,
       );
     }
+    case "ambiguous_rollback":
+      return warnAboutAmbiguity(context, notice.ambiguity);
+    case "undo_ended":
+      return reportUndo(context, notice.image, notice.result);
     case "rollback_completed":
       return reporter.note(
         `note: this completes the rollback to ${id(notice.image)}; to deploy the reverted version again, add --to ${id(notice.reverted)}`,
@@ -195,6 +208,19 @@ export function reportSigner(
   );
 }
 
+/** The plain format names the commits and messages of a plan's versions in lines of their own. */
+export function printReleaseLabels(
+  reporter: Reporter,
+  path: VPath,
+  { history, from, target }: ReleasePlan,
+): void {
+  for (const version of new Set([history.versions.find(({ image }) => image === from), target])) {
+    const label = describeAnnotations(version?.annotations);
+    if (version !== undefined && label !== null)
+      reporter.note(`${printable(path)}: ${version.image} is ${label}`);
+  }
+}
+
 /** Describes a plan, as a message for the plain format and as structured data for the concise format. */
 export function describeRelease(
   path: VPath,
@@ -202,12 +228,22 @@ export function describeRelease(
 ): { readonly message: string; readonly operation: ReleaseOperation } {
   const [shown, replaced] = [asDeployed(target), history.versions.find(({ image }) => image === from)];
   const back = `back to ${shown.image}, ${formatSignedBy(shown)}`;
-  const deployed = { path, target: target.source ?? target, from: replaced?.source?.image ?? from };
+  const deployed = {
+    path,
+    target: target.source ?? target,
+    from: replaced?.source?.image ?? from,
+    fromLabel: describeAnnotations(replaced?.annotations),
+  };
+  // Leaving the interim image of `retain` for its own build changes no page either.
+  const keepsFiles =
+    target.isPresent || (replaced !== undefined && releaseIdOf(replaced) === releaseIdOf(target));
   const redeploy = { kind: "redeploy", ...deployed } as const;
   const stop = { kind: "stop", ...deployed } as const;
   const rollback = [
     `from ${from}, ${replaced ? formatSignedBy(replaced) : "which is still being deployed"}, ${back}${target.isPresent ? `; ${describeCancellation(from)}` : ""}`,
-    { kind: "rollback", ...deployed, isReversible, isTargetLive: target.isPresent },
+    keepsFiles
+      ? ({ kind: "cancel", ...deployed } as const)
+      : ({ kind: "rollback", ...deployed, isReversible } as const),
   ] as const;
   const texts: Readonly<Record<ReleasePlan["action"], readonly [string, ReleaseOperation]>> = {
     replace: rollback,

@@ -2,8 +2,8 @@
 import type { Finding, FindingOf } from "../../../kernel/client/deployment/guards.ts";
 import type { VersionHistory } from "../../../kernel/client/deployment/history.ts";
 import type { DeploymentRefusal } from "../../../kernel/client/deployment/outcome.ts";
+import { findSkippedVersionsAvoiding } from "../../../kernel/client/deployment/release/plan-rollback.ts";
 import { filesOf } from "../../../kernel/client/deployment/retain/retain-plan.ts";
-import { findSkippedVersions } from "../../../kernel/client/survey/release-plan.ts";
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import { type ErrorResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { pluralise } from "../../plural.ts";
@@ -22,10 +22,11 @@ import { formatServerNames } from "../report/notices/server-descriptions.ts";
 import { formatUploadName } from "../report/notices/upload-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { displayId, type Reporter } from "../report/reporter.ts";
-import { printable, shellQuote, quoted } from "../report/text-formatting.ts";
+import { printable, shellQuote, shortId, quoted } from "../report/text-formatting.ts";
 import { formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import type { PlaceContext } from "./command.ts";
 import { reportSigner, describeFinding, SKIP_CAUSES } from "./notices.ts";
+import { nameOf } from "./rollback-messages.ts";
 import { explainUnmatchedName } from "./rollout-messages.ts";
 
 type Refused = ErrorResult<ClientErrorCode>;
@@ -132,8 +133,31 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
     case "no_rollback_target":
       return (
         incompleteHistoryError(settings, refusal.history) ??
-        errorResult("no_such_version", noTargetMessage(settings, refusal.history, reporter))
+        errorResult("no_such_version", noTargetMessage(settings, refusal, reporter))
       );
+    case "target_is_faulty":
+      return fail("usage", `--from and --to both name ${id(refusal.image)}`);
+    case "faulty_unknown": {
+      const live = refusal.history.versions.find(({ isPresent }) => isPresent);
+      const state =
+        live === undefined ? "the path has no live version" : `the live version is ${nameOf(live)}`;
+      const isUnlabelled = live !== undefined && !live.annotations?.meta?.["commit"];
+      return missing(
+        refusal.history,
+        `no version has the ID or commit ${refusal.name}, so nothing was changed; ${state}${isUnlabelled ? ", which records no commit" : ""}: take an ID from \`ciruela history\``,
+      );
+    }
+    case "faulty_unconfirmed": {
+      const { name, holders, silent } = refusal;
+      const causes = [
+        ...(holders.length === 0 ? [] : [`it is live on ${formatServerNames(holders)}`]),
+        ...(silent.length === 0 ? [] : [`${formatServerNames(silent)} did not respond`]),
+      ];
+      return fail(
+        "servers_silent",
+        `too few servers show that ${shortId(name)} is not live, because ${causes.join(", and ") || "--confirm exceeds their number"}: repeat the command later, or lower --confirm`,
+      );
+    }
     default:
       return describeHistoryRefusal({ ...settings, selector }, refusal, trust, reporter);
   }
@@ -179,10 +203,10 @@ export function describeFileLoss(
  */
 function noTargetMessage(
   command: PlaceContext["settings"],
-  state: VersionHistory,
+  { history, avoided = new Set() }: Extract<DeploymentRefusal, { kind: "no_rollback_target" }>,
   reporter: Reporter,
 ): string {
-  const skipped = findSkippedVersions(state, null);
+  const skipped = findSkippedVersionsAvoiding(history, avoided, null);
   const suggested = skipped.find(({ cause }) => cause === "after_failed") ?? skipped[0];
   if (suggested === undefined)
     return noSuchVersionError(

@@ -1,4 +1,5 @@
 /** The host of one deployment: performs the tasks of the kernel's routine, and passes its notices to the reporter. */
+import { LOG_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { GUARDS } from "../../../kernel/client/deployment/guards.ts";
 import type { Place, RetainResult } from "../../../kernel/client/deployment/outcome.ts";
@@ -12,11 +13,13 @@ import { type SigningKey, AgentRefused } from "../../crypto/ssh-keys/private-key
 import type { Storage } from "../../runtime/ports.ts";
 import type { VersionReader } from "../blocks/version-reader.ts";
 import { withVersionAsSource } from "../blocks/version-storage.ts";
+import { createStatusClient } from "../connection/status-client.ts";
 import { precompose } from "../local/precompose.ts";
 import { excludingStorage, destinationRulesOf } from "../local/source-exclusions.ts";
 import { surveyWithRetry } from "../read/read-image.ts";
 import { warnAboutSensitiveFiles } from "../read/sensitive-version.ts";
 import { readVersionIndex } from "../read/version-history.ts";
+import { createLogClient } from "../records/record-tasks.ts";
 import { describeRetainFailure } from "../report/notices/retain-messages.ts";
 import { formatUploadName } from "../report/notices/upload-messages.ts";
 import type { ReportOf } from "../report/report-types.ts";
@@ -171,6 +174,7 @@ export class DeploymentSession {
 
   #performersAt({ settings, steps, replace }: PlaceSession): StepPerformers {
     const { path, access } = settings;
+    const isSync = this.#command.intent === "deploy";
     const uploadSilently = uploadPerformer(settings, { keys: this.#keys, progressMs: settings.deadlineMs });
     return {
       ...replace.performers,
@@ -181,11 +185,16 @@ export class DeploymentSession {
           access,
           deadlineMs: Math.min(access.withTunnelTime(from.deadlineMs), settings.deadlineMs),
         }),
+      page: ({ address, target }) =>
+        (target.startsWith(LOG_ROUTE) ? createLogClient(access) : createStatusClient(access)).get(
+          address,
+          target,
+        ),
       index: ({ version, deadlineMs, last }) =>
         readVersionIndex({ ...settings, last, deadlineMs: access.withTunnelTime(deadlineMs) }, version),
       upload(request, stop) {
         const { role } = request.job;
-        if (role === "finalise")
+        if (role === "finalise" || (role === "cancel" && isSync))
           return uploadSilently(request, stop).catch((error: unknown) =>
             error instanceof AgentRefused
               ? { succeeded: false, sourceFailed: false, index: null }

@@ -34,11 +34,16 @@ export type RecordCommand = Pick<ReadSettings, "access" | "features" | "entryPoi
 /** `code` is a reason code of the client or of a server. */
 export type RecordError = ErrorResult<ClientErrorCode>;
 
+/** Returns a client for the pages of a log, which can be large. */
+export function createLogClient(access: RecordCommand["access"]): ReturnType<typeof createStatusClient> {
+  return createStatusClient(access, { pageMs: LOG_PAGE_TIMEOUT_MS, bytesMax: LIST_PAGE_BYTES_MAX });
+}
+
 export async function runRecordRoutine<Value>(
   { path, access, features }: RecordCommand,
   routine: UpdateRoutine<Value>,
 ): Promise<Value | { readonly kind: "may_not_read" }> {
-  const { get } = createStatusClient(access, { pageMs: LOG_PAGE_TIMEOUT_MS, bytesMax: LIST_PAGE_BYTES_MAX });
+  const { get } = createLogClient(access);
   let isDenied = false;
   const result = await runUpdateRoutine(routine, {
     signal: access.signal,

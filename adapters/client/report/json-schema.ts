@@ -176,6 +176,7 @@ export const JSON_SCHEMAS = {
     "path?": "string",
     "host?": "string",
     "winner?": "string",
+    "choices?": "string[]",
   },
   warning: {
     reason: "string",
@@ -355,8 +356,10 @@ export const JSON_SCHEMAS = {
     "message?": "string",
   },
   retained: { cluster: "string", path: "string", added: "string[]", dropped: "string[]", total: "number" },
+  rolled_back: { ...UPLOAD_FIELDS, old_image: "string" },
+  not_live: { path: "string", from: "string", image: "string or null" },
   excluded: { source: "string", path: "string" },
-  "dry_run of rollback": { path: "string", image: "string", old_image: "string" },
+  "dry_run of rollback": { path: "string", image: "string", old_image: "string", ...RECORD_FIELDS },
   "dry_run of delete": { path: "string", image: "string" },
   "dry_run of patch": { image: "string", old_image: "string", bytes: "number" },
 } as const;

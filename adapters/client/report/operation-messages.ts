@@ -4,28 +4,32 @@
  */
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import type { Annotations } from "../../../kernel/core/model/record.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { printable, shortId } from "./text-formatting.ts";
 import { keyName, relativeTime } from "./format.ts";
+import { describeAnnotations } from "./version-label.ts";
 
 export type SignedVersion = {
   readonly image: ImageId;
   readonly timestamp: number;
   readonly key: PublicKey | null;
   readonly comment: string | null;
+  readonly annotations?: Annotations;
 };
 
+/** The version that an operation leaves, with its commit and message. */
+type LeftVersion = { readonly from: ImageId; readonly fromLabel?: string | null };
+
 /** A rollback, stop or redeployment. `target` is the version that the path serves afterwards. */
-export type ReleaseOperation = { readonly path: VPath; readonly target: SignedVersion } & (
-  | {
-      readonly kind: "rollback";
-      readonly from: ImageId;
-      /** True if a second rollback without `--to` would undo this one. */
-      readonly isReversible: boolean;
-      /** True if `from` has not gone live, so that the rollback only cancels it. */
-      readonly isTargetLive: boolean;
-    }
-  | { readonly kind: "stop"; readonly from: ImageId }
+export type ReleaseOperation = {
+  readonly path: VPath;
+  readonly target: SignedVersion;
+} & /** `isReversible` is true if a second rollback without `--to` would undo this one. */
+(
+  | (LeftVersion & { readonly kind: "rollback"; readonly isReversible: boolean })
+  /** `cancel` is a rollback from a version that has not gone live, so that the same files stay. */
+  | (LeftVersion & { readonly kind: "stop" | "cancel" })
   | { readonly kind: "redeploy" }
 );
 
@@ -51,12 +55,8 @@ export function describeDerivedImage(shown: string, live: string): string {
 
 /** Returns follow-up advice to print before the success message. */
 export function followUpAdvice(operation: ReleaseOperation): readonly string[] {
-  if (operation.kind !== "rollback") return [];
-  if (operation.isTargetLive) return [`Note: ${describeCancellation(shortId(operation.from))}.`];
-  if (!operation.isReversible) return [];
-  return [
-    `Note: a second rollback would restore ${shortId(operation.from)}. To go further back, use --to with an ID from \`ciruela history\`.`,
-  ];
+  if (operation.kind !== "rollback" || !operation.isReversible) return [];
+  return [`Note: to undo this rollback, use --to ${shortId(operation.from)}.`];
 }
 
 export function describeCancellation(pending: string): string {
@@ -67,21 +67,33 @@ function phrasesOf(
   operation: ReleaseOperation,
   nowMs: number,
 ): Readonly<Record<"verb" | "doing" | "done", string>> {
-  const { image, timestamp, key, comment } = operation.target;
+  const { image, timestamp, key, comment, annotations } = operation.target;
   const [path, id] = [printable(operation.path), shortId(image)];
-  const target = `${id} (deployed ${relativeTime(timestamp, nowMs)} by ${keyName(key, comment)})`;
+  const label = describeAnnotations(annotations);
+  const from =
+    "from" in operation
+      ? `${shortId(operation.from)}${operation.fromLabel ? ` (${operation.fromLabel})` : ""}`
+      : "";
+  const target = `${id} (${label === null ? "" : `${label}, `}deployed ${relativeTime(timestamp, nowMs)} by ${keyName(key, comment)})`;
   switch (operation.kind) {
     case "rollback": {
-      const change = `${path} from ${shortId(operation.from)} to ${target}`;
+      const change = `${path} from ${from} to ${target}`;
       return {
         verb: `roll back ${change}`,
         doing: `Rolling back ${change}`,
         done: `Rolled back ${path} to ${id}`,
       };
     }
+    case "cancel": {
+      const deployment = operation.from === image ? "the unfinished deployment" : `the deployment of ${from}`;
+      return {
+        verb: `cancel ${deployment} and keep ${path} at ${target}`,
+        doing: `Cancelling ${deployment} and keeping ${path} at ${target}`,
+        done: `Cancelled ${deployment}; ${path} stays at ${id}`,
+      };
+    }
     case "stop": {
-      const rollout =
-        operation.from === image ? "the unfinished deployment" : `the rollout of ${shortId(operation.from)}`;
+      const rollout = operation.from === image ? "the unfinished deployment" : `the rollout of ${from}`;
       return {
         verb: `stop ${rollout} and keep ${path} at ${target}`,
         doing: `Stopping ${rollout} and keeping ${path} at ${target}`,

@@ -359,6 +359,10 @@ export const COMMAND_REASONS = {
     "ciruela.yaml is invalid, or does not have the target or setting that the command needs",
     "fix the line given in the message",
   ],
+  ambiguous_rollback: [
+    "a `rollback` without `--from` or `--to` follows a rollback, or a deployment that is not live; without `on-ambiguity: refuse`, this is a warning",
+    "name the faulty version with `--from`, or the one to restore with `--to`",
+  ],
   ambiguous_target: [
     "the command would change the default target, but runs in the directory of another target; without `on-ambiguity: refuse`, this is a warning",
     "add `--target NAME`",
@@ -424,7 +428,7 @@ export const COMMAND_REASONS = {
     "`history --all --verify`: an entry has an invalid signature, or none by a key in `--trusted-keys`",
     "treat the marked entries as forged, or add the missing key to the file",
   ],
-  ambiguous: ["the prefix matches more than one image ID", "use a longer prefix"],
+  ambiguous: ["the prefix matches more than one image ID or commit", "use a longer prefix"],
   other_cluster: [
     "`audit`: the version on the `--against` cluster cannot be read",
     "see the message for the cause",

@@ -172,6 +172,18 @@ export const WARNING_REASONS = {
     "a server is missing a recent rollback or does not respond, so `rollback` repeats it instead of undoing it",
     "to change the version, name it with `--to`",
   ],
+  version_unknown: [
+    "`rollback --from` names a full ID or commit that no server has received, so it is not live",
+    "no action is needed if its deployment failed before the upload; otherwise check the name and the path",
+  ],
+  still_served: [
+    "the version that `rollback --from` names is still live on servers that `--confirm` does not require",
+    "find the cause with `ciruela status`, or add `--confirm all`",
+  ],
+  not_rolled_back: [
+    "`--rollback-on-failure` has left a failed deployment live on some servers",
+    "see the message for the cause; `ciruela rollback --from` rolls the version back in any case",
+  ],
   permanent_replaced: [
     "a version that expires replaces a permanent one, so the servers will remove the path",
     "if that is a mistake, deploy without `--expires`, or run `ciruela rollback` until seven days after the expiry",

@@ -65,7 +65,7 @@ export function* observePaths(
 ): UpdateRoutine<ReadonlyMap<Place, PathView>> {
   const views = new Map<Place, PathView>();
   const groupOf = ({ cluster, path }: Place): string =>
-    `${cluster.name} ${run.request.canary ? path : keyOf(path)}`;
+    `${cluster.name} ${run.request.canary || run.request.rollbackOnFailure ? path : keyOf(path)}`;
   const firsts = new Map(places.toReversed().map((place) => [groupOf(place), place]));
   function* observe(place: Place): UpdateRoutine<void> {
     const shared = views.get(firsts.get(groupOf(place)) ?? place);

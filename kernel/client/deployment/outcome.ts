@@ -14,6 +14,8 @@ import type { UploadsResult } from "../update/routine.ts";
 import type { ClusterJob, UploadJob } from "../upload/state.ts";
 import type { Finding } from "./guards.ts";
 import type { HistoryRefusal, SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
+import type { RollbackAmbiguity } from "./release/ambiguity.ts";
+import type { UndoResult } from "./release/undo-failure.ts";
 import type { PlanNotice } from "./retain/retain-base.ts";
 
 /** A path in one cluster. */
@@ -92,7 +94,17 @@ export type DeploymentRefusal =
   | { readonly kind: "canary_unmatched"; readonly name: string; readonly view: PathView }
   | { readonly kind: "overtaken" | "canary_clusters" | "nothing_to_retry" }
   | { readonly kind: "nothing_to_stop"; readonly image: ImageId | null }
-  | { readonly kind: "no_live_version" | "no_rollback_target"; readonly history: VersionHistory }
+  | { readonly kind: "no_live_version"; readonly history: VersionHistory }
+  /** `avoided` are the images that `--from` has named. */
+  | {
+      readonly kind: "no_rollback_target";
+      readonly history: VersionHistory;
+      readonly avoided?: ReadonlySet<ImageId>;
+    }
+  | { readonly kind: "target_is_faulty"; readonly image: ImageId }
+  | { readonly kind: "faulty_unknown"; readonly name: string; readonly history: VersionHistory }
+  /** Too few servers show that the version named by `--from` is not live. */
+  | ({ readonly kind: "faulty_unconfirmed" } & Pick<NotLiveOutcome, "name" | "holders" | "silent">)
   | {
       readonly kind: "no_stop_target" | "not_kept" | "still_deploying";
       readonly image: ImageId;
@@ -110,7 +122,14 @@ export type DeploymentNotice =
   | { readonly kind: "rollout"; readonly rollout: RolloutPlan; readonly view: PathView }
   | { readonly kind: "promoting"; readonly version: HistoryVersion; readonly omitted: readonly ByteString[] }
   | { readonly kind: "releasing"; readonly plan: ReleasePlan }
-  | { readonly kind: "version_skipped"; readonly image: ImageId; readonly cause: SkipCause }
+  | {
+      readonly kind: "version_skipped";
+      readonly image: ImageId;
+      readonly cause: SkipCause | "faulty" | "rolled_back";
+    }
+  | { readonly kind: "ambiguous_rollback"; readonly ambiguity: RollbackAmbiguity }
+  /** The result of `--rollback-on-failure` for a failed upload of `image`. */
+  | { readonly kind: "undo_ended"; readonly image: ImageId; readonly result: UndoResult }
   | { readonly kind: "rollback_repeated" | "rollback_undone" | "steps_skipped"; readonly plan: ReleasePlan }
   | { readonly kind: "rollback_completed"; readonly image: ImageId; readonly reverted: ImageId }
   | { readonly kind: "expiry_inherited"; readonly expires: number }
@@ -124,6 +143,8 @@ export type UploadsOutcome = UploadsResult & {
   readonly kind: "uploaded";
   /** True if a deployment with `retain` has failed before its last step, whatever became of its interim image. */
   readonly isUnswitched?: boolean;
+  /** True if `--rollback-on-failure` has undone every failed upload on every responding server. */
+  readonly isUndone?: boolean;
 };
 export type RefusedOutcome = {
   readonly kind: "refused";
@@ -131,8 +152,19 @@ export type RefusedOutcome = {
   readonly refusal: DeploymentRefusal;
 };
 
+/** The version that `rollback --from` names is not live, except on `holders`, which `confirm` does not require. */
+export type NotLiveOutcome = {
+  readonly kind: "not_live";
+  readonly name: string;
+  /** False if the cluster has no trace of the version. */
+  readonly isKnown: boolean;
+  readonly current: HistoryVersion | null;
+} & Readonly<Record<"holders" | "silent", readonly SurveyedServer[]>>;
+
 export type DeploymentOutcome =
   | UploadsOutcome
+  | NotLiveOutcome
+  | { readonly kind: "ambiguous"; readonly ambiguity: RollbackAmbiguity }
   | RefusedOutcome
   /** Every server already serves the target. */
   | { readonly kind: "unchanged"; readonly image: ImageId }

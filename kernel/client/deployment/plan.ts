@@ -14,13 +14,25 @@ import type { SurveyedServer } from "../survey/state.ts";
 import type { UploadMode } from "../upload/state.ts";
 import { type Finding, examineVersion } from "./guards.ts";
 import { type VersionHistory, type HistoryVersion, findRelease, findVersion } from "./history.ts";
-import type { DeploymentNotice, DeploymentRefusal, PathView, RolloutPlan } from "./outcome.ts";
-import { planReturn } from "./release/plan-rollback.ts";
+import type {
+  DeploymentNotice,
+  DeploymentRefusal,
+  NotLiveOutcome,
+  PathView,
+  RolloutPlan,
+} from "./outcome.ts";
+import type { FaultyVersion } from "./release/faulty-version.ts";
+import { planReturn, planRollbackFrom } from "./release/plan-rollback.ts";
 import { planStop } from "./release/plan-stop.ts";
 import { expiryNoticesOf, type PlannedRelease, type ReleaseRequest } from "./release/planned-release.ts";
 
 /** @param now the current time in Unix milliseconds */
-export function planRelease(request: ReleaseRequest, history: VersionHistory, now: number): PlannedRelease {
+export function planRelease(
+  request: ReleaseRequest,
+  history: VersionHistory,
+  faulty: FaultyVersion | null,
+  now: number,
+): PlannedRelease | NotLiveOutcome {
   const { intent, to } = request;
   if (intent === "retry" && history.arriving !== null)
     return { kind: "still_deploying", image: history.arriving.image, history };
@@ -28,7 +40,9 @@ export function planRelease(request: ReleaseRequest, history: VersionHistory, no
   if (named !== null && "kind" in named) return named;
   switch (intent) {
     case "rollback":
-      return planReturn(request, history, named, now);
+      return faulty === null
+        ? planReturn(request, history, named, now)
+        : planRollbackFrom(request, history, { faulty, named }, now);
     case "retry":
       return planRepetition(request, history, named, now);
     case "stop":

@@ -27,7 +27,13 @@ export type DeploymentContent =
       readonly from: Place;
       readonly version: string | null;
     })
-  | { readonly intent: ReleaseIntent; readonly path: VPath; readonly to: string | null };
+  | {
+      readonly intent: ReleaseIntent;
+      readonly path: VPath;
+      readonly to: string | null;
+      /** For `rollback`, the image ID or commit that must not be live. */
+      readonly faulty?: string | null;
+    };
 export type ReleaseIntent = "rollback" | "retry" | "stop";
 
 export type DeploymentOptions = Pick<
@@ -44,6 +50,9 @@ export type DeploymentOptions = Pick<
   readonly allowOlderServers?: boolean;
   readonly withoutMajority?: boolean;
   readonly dryRun?: boolean;
+  readonly rollbackOnFailure?: boolean;
+  /** If true, an ambiguous rollback returns its possible meanings instead of acting on one. */
+  readonly refusesAmbiguity?: boolean;
 };
 
 export type DeploymentRequest = DeploymentOptions &

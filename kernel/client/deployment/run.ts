@@ -2,7 +2,7 @@
  * The deployment routine: the one place that sequences `sync`, `upload`, `promote`, `rollback` and `release`, for the command
  * line, the library and the simulator.
  *
- *   observe -> plan -> check the guards -> upload, in two steps with `retain` -> finalise a rollout
+ *   observe -> plan -> check the guards -> upload, in two steps with `retain` -> finalise a rollout, or undo a failure
  *
  * A command has one deadline, one view of each path and one place in the order, however many versions it signs. It signs
  * nothing until every path has passed its guards. A plain `sync` observes nothing, and is a single upload.
@@ -64,6 +64,7 @@ import { readMissingBase } from "./retain/missing-base.ts";
 import { preparedTreeOf, filesOf } from "./retain/retain-plan.ts";
 import { deployWithRetention } from "./retain/two-steps.ts";
 import { runRelease } from "./release/run-release.ts";
+import { undoFailedDeployment } from "./release/undo-failure.ts";
 import { uploadJobs, concludeSteps } from "./upload-steps.ts";
 
 const SOURCE_READ_TIMEOUT_MS = 60_000;
@@ -133,7 +134,9 @@ function* deployDirectories(
       // The prefetch may be waiting for a server that is down.
       if (isScanned && only && prefetch && planned.views.get(only)?.silent.length === 0)
         yield* awaitTask(prefetch);
-      return isScanned ? yield* deployBuilds(run, targets, planned, builds) : { ...result, kind: "uploaded" };
+      const outcome = isScanned ? yield* deployBuilds(run, targets, planned, builds) : result;
+      const isUndone = run.request.rollbackOnFailure === true && (yield* undoFailures(run, planned, outcome));
+      return { ...outcome, kind: "uploaded", ...(isUndone && { isUndone }) };
     }
     const { source } = empty.job;
     for (const target of targets.filter(
@@ -144,6 +147,29 @@ function* deployDirectories(
     }
     guarded.delete(source);
   }
+}
+
+/** Returns true if uploads have failed, and all of them have been rolled back. */
+function* undoFailures(
+  run: DeploymentRun,
+  { views }: PlannedTargets,
+  { transfers }: UploadsResult,
+): UpdateRoutine<boolean> {
+  const failures = [...views].flatMap(([{ path, cluster }, before]) => {
+    const transfer = transfers.find(
+      (each) => each.job.path === path && each.cluster.job.name === cluster.name,
+    );
+    return transfer === undefined || transfer.finished?.ok === true
+      ? []
+      : { path, cluster, transfer, before };
+  });
+  const undone = yield* atPlaces(failures, function* (place): UpdateRoutine<boolean> {
+    const result = yield* undoFailedDeployment(run, place, place.transfer, place.before);
+    const image = place.transfer.source.index?.image;
+    if (image !== undefined) run.host.notify(place, { kind: "undo_ended", image, result });
+    return result.kind === "undone" && result.holders.length === 0;
+  });
+  return undone.length > 0 && undone.every(Boolean);
 }
 
 /** Observes the targets if the request depends on their state, and plans the job of each. */
@@ -161,10 +187,11 @@ function* planTargets(
     now,
     intent,
     withoutMajority,
+    rollbackOnFailure,
   } = run.request;
   const views = yield* observePaths(
     run,
-    canary || expiresMs !== null || retention || intent === "promote" ? targets : [],
+    canary || expiresMs !== null || retention || rollbackOnFailure || intent === "promote" ? targets : [],
   );
   const jobs: UploadJob[] = [];
   let expires = 0;

@@ -1,8 +1,29 @@
-/** Plans `rollback`: chooses the version to restore, and how to sign it. */
-import { chooseRollbackTarget, findSkippedVersions, planRollback } from "../../survey/release-plan.ts";
+/**
+ * Plans `rollback`: chooses the version to restore, and how to sign it.
+ *
+ * `--to` names the version that must be live, and `--from` one that must not be. Both are idempotent. Without either, the command
+ * leaves the newest version, whichever that is, and `ambiguity.ts` decides whether the user can have meant something else.
+ */
+import type { ImageId } from "../../../core/model/ids.ts";
+import { newestReleaseIn, servedImageOf } from "../../survey/release-history.ts";
+import {
+  chooseReturnTarget,
+  chooseRollbackTarget,
+  findSkippedVersions,
+  isInRollout,
+  planRollback,
+  roleOfNewest,
+} from "../../survey/release-plan.ts";
+import type { SurveyedServer } from "../../survey/state.ts";
 import { filterTrustedVersions, type HistoryVersion, type VersionHistory } from "../history.ts";
-import type { DeploymentNotice } from "../outcome.ts";
+import type { DeploymentNotice, NotLiveOutcome, ReleasePlan } from "../outcome.ts";
+import type { FaultyVersion } from "./faulty-version.ts";
+import { planStop } from "./plan-stop.ts";
 import { expiryNoticesOf, type PlannedRelease, type ReleaseRequest } from "./planned-release.ts";
+
+/** The length of a SHA-1 commit. Shorter names are typed by people, and an unknown one is probably a mistake. */
+const FULL_NAME_DIGITS = 40;
+const IMAGE_ID_DIGITS = 64;
 
 export function planReturn(
   request: ReleaseRequest,
@@ -10,33 +31,157 @@ export function planReturn(
   named: HistoryVersion | null,
   now: number,
 ): PlannedRelease {
-  const { versions, arriving, behind, silent } = history;
-  const target = named ?? chooseRollbackTarget(history, filterTrustedVersions(versions, request), now);
+  const target =
+    named ?? chooseRollbackTarget(history, filterTrustedVersions(history.versions, request), now);
   if (target === null) return { kind: "no_rollback_target", history };
+  const { plan, warnings, isUndone, isHealthy } = planReturnTo(history, target, now);
+  if (named !== null) return { plan, warnings };
+  const isReversible = plan.action === "replace" && history.silent.length === 0 && isHealthy && !isUndone;
+  return {
+    plan: { ...plan, isReversible },
+    warnings: [
+      ...findSkippedVersions(history, target).map((each) => ({ kind: "version_skipped", ...each }) as const),
+      ...warnings,
+      ...(plan.action === "repeat" ? [{ kind: "rollback_repeated", plan } as const] : []),
+      ...(isUndone ? [{ kind: "rollback_undone", plan } as const] : []),
+    ],
+  };
+}
+
+/** Plans `rollback --from`. */
+export function planRollbackFrom(
+  request: ReleaseRequest,
+  history: VersionHistory,
+  { faulty, named }: { readonly faulty: FaultyVersion; readonly named: HistoryVersion | null },
+  now: number,
+): PlannedRelease | NotLiveOutcome {
+  const { name, images } = faulty;
+  const { versions, responding, silent } = history;
+  const [newest, current] = [newestReleaseIn(history), versions.find(({ isPresent }) => isPresent)];
+  if (named !== null && images.has(named.image)) return { kind: "target_is_faulty", image: named.image };
+  if (images.size === 0) {
+    const mayBeLiveCommit =
+      name.length < IMAGE_ID_DIGITS && current !== undefined && !current.annotations?.meta?.["commit"];
+    if (name.length >= FULL_NAME_DIGITS && faulty.mayBePending) return planStop(history, now);
+    if (name.length < FULL_NAME_DIGITS || mayBeLiveCommit) return { kind: "faulty_unknown", name, history };
+  }
+  const holders = responding.filter((server) => hasAny(server, images));
+  const isFaulty = (version: { readonly image: ImageId } | null | undefined): boolean =>
+    version != null && images.has(version.image);
+  // A rollout that fails returns to the version that the other servers are serving.
+  if (isFaulty(newest) || isFaulty(current) || (isInRollout(history) && holders.length > 0)) {
+    const trusted = filterTrustedVersions(versions, request);
+    const target = named ?? chooseTargetAvoiding(history, images, trusted);
+    if (target === null)
+      return isFaulty(newest) && (current === undefined || current.isUnverified)
+        ? planStop(history, now)
+        : { kind: "no_rollback_target", history, avoided: images };
+    const { plan, warnings } = planReturnTo(history, target, now);
+    const skipped = named === null ? findSkippedVersionsAvoiding(history, images, target) : [];
+    return {
+      plan,
+      warnings: [...skipped.map((each) => ({ kind: "version_skipped", ...each }) as const), ...warnings],
+    };
+  }
+  if (isConfirmed(request, responding.length - holders.length, history))
+    return { kind: "not_live", name, isKnown: images.size > 0, current: current ?? null, holders, silent };
+  if (holders.length === 0 || current === undefined)
+    return { kind: "faulty_unconfirmed", name, holders, silent };
+  // The servers that are behind get the current version again.
+  const { plan, warnings } = planReturnTo(history, current, now);
+  return { plan: { ...plan, outdated: [...new Set([...holders, ...plan.outdated])] }, warnings };
+}
+
+/** Returns the version to which `--from` returns: neither one of `faulty`, nor one that an earlier rollback has left. */
+export function chooseTargetAvoiding(
+  history: VersionHistory,
+  faulty: ReadonlySet<ImageId>,
+  trusted: readonly HistoryVersion[] = history.versions,
+): HistoryVersion | null {
+  const newest = newestReleaseIn(history);
+  if (newest === null) return null;
+  const isRolledBack = rolledBackTestOf(history, faulty);
+  const choose = (versions: readonly HistoryVersion[]): HistoryVersion | null =>
+    chooseReturnTarget(
+      history,
+      "rollback",
+      newest,
+      versions.filter((each) => !faulty.has(each.image) && !isRolledBack(each)),
+    );
+  const current = history.versions.find(({ isPresent }) => isPresent);
+  // If the faulty version is only arriving, the live one stays, whatever its health.
+  if (current !== undefined && !faulty.has(current.image) && !current.isUnverified) return current;
+  // An ineligible version makes the refusal name its key.
+  return choose(trusted.filter(({ isRevoked }) => !isRevoked)) ?? choose(history.versions);
+}
+
+export function findSkippedVersionsAvoiding(
+  history: VersionHistory,
+  faulty: ReadonlySet<ImageId>,
+  target: HistoryVersion | null,
+): readonly Omit<Extract<DeploymentNotice, { kind: "version_skipped" }>, "kind">[] {
+  const isRolledBack = rolledBackTestOf(history, faulty);
+  return findSkippedVersions(history, target).flatMap((skipped) => {
+    const version = history.versions.find(({ image }) => image === skipped.image);
+    if (faulty.has(skipped.image)) return version?.isPresent ? [] : { ...skipped, cause: "faulty" as const };
+    const isLeft = skipped.cause === "untrusted" && version !== undefined && isRolledBack(version);
+    return isLeft ? { ...skipped, cause: "rolled_back" as const } : skipped;
+  });
+}
+
+/** If a faulty version is live because it was restored, every release that was introduced after it has been rolled back. */
+function rolledBackTestOf(
+  history: VersionHistory,
+  faulty: ReadonlySet<ImageId>,
+): (version: HistoryVersion) => boolean {
+  const served = history.versions.filter(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified);
+  const [latest, previous] = served;
+  if (latest === undefined || !faulty.has(latest.image)) return () => false;
+  const role = roleOfNewest(history, latest);
+  if (role !== "restore" && role !== "cancel" && role !== "assets") return () => false;
+  // If no server knows when the restored version was introduced, only the one that it replaced is known to be rolled back.
+  if (latest.first === null) return (version) => role === "restore" && version === previous;
+  const introducedAt = latest.first.timestamp;
+  return (version) => (version.first ?? version).timestamp > introducedAt;
+}
+
+function hasAny(server: SurveyedServer, images: ReadonlySet<ImageId>): boolean {
+  return [servedImageOf(server), ...server.holdings.map(({ image }) => image)].some(
+    (image) => image !== null && images.has(image),
+  );
+}
+
+/** Without `confirm`, the rule is that of a rollback: every running server, if that is more than half. */
+function isConfirmed(
+  { confirm }: ReleaseRequest,
+  servers: number,
+  { responding, silent }: VersionHistory,
+): boolean {
+  const total = responding.length + silent.length;
+  if (typeof confirm === "number") return servers >= confirm;
+  if (confirm === "all") return servers === total;
+  return 2 * servers > total && (confirm === "majority" || servers === responding.length);
+}
+
+function planReturnTo(
+  history: VersionHistory,
+  target: HistoryVersion,
+  now: number,
+): Extract<PlannedRelease, { plan: ReleasePlan }> & Readonly<Record<"isUndone" | "isHealthy", boolean>> {
+  const { versions, arriving, behind, silent } = history;
   const { kind: action, from, job } = planRollback(history, target, now);
   const replaced =
     action === "restore" || action === "repeat"
       ? undefined
       : versions.find(({ image }) => image === from.image);
   const downloading = arriving?.image === from.image ? arriving.servers : [];
-  // A version that was first deployed before the target has undone it, either as a rollback or as a new upload.
-  const isUndone = (replaced?.first?.timestamp ?? Infinity) < target.timestamp;
-  const isHealthy = replaced?.afterFailed === false && !replaced.isRevoked;
-  const isReversible =
-    named === null && action === "replace" && silent.length === 0 && isHealthy && !isUndone;
-  const plan = {
-    action,
-    history,
-    target,
-    from: from.image,
-    job,
-    isReversible,
-    outdated: [...downloading, ...behind, ...silent],
+  const outdated = [...downloading, ...behind, ...silent];
+  const plan = { action, history, target, from: from.image, job, isReversible: false, outdated };
+  return {
+    plan,
+    warnings: action === "repeat" && downloading.length > 0 ? [] : expiryNoticesOf(plan, now),
+    // A version that was first deployed before the target has undone it, either as a rollback or as a new upload.
+    isUndone: (replaced?.first?.timestamp ?? Infinity) < target.timestamp,
+    isHealthy: replaced?.afterFailed === false && !replaced.isRevoked,
   };
-  const skipped = named === null ? findSkippedVersions(history, target) : [];
-  const warnings: DeploymentNotice[] = skipped.map((each) => ({ kind: "version_skipped", ...each }));
-  if (action !== "repeat" || downloading.length === 0) warnings.push(...expiryNoticesOf(plan, now));
-  if (named === null && action === "repeat") warnings.push({ kind: "rollback_repeated", plan });
-  if (named === null && isUndone) warnings.push({ kind: "rollback_undone", plan });
-  return { plan, warnings };
 }

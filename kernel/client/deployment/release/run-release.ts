@@ -9,32 +9,42 @@ import type { RootName } from "../../../storage/io/syscall-types.ts";
 import { type UpdateRoutine, remainingTime, startTask, runTask, awaitTask } from "../../update/routine.ts";
 import { checkFindings, checkSigner, checkStoredFiles, checkRollout } from "../checks.ts";
 import { examineVersion } from "../guards.ts";
-import { filterTrustedVersions } from "../history.ts";
+import { filterTrustedVersions, type HistoryRefusal, type VersionHistory } from "../history.ts";
 import { observeHistory, findPrecedingTimestamp, knownServersOf } from "../observe.ts";
 import { type DeploymentOutcome, refuse, type RestoreObstacle, type Place } from "../outcome.ts";
 import { planRelease } from "../plan.ts";
 import { awaitPrefetched, prefetchPreviousIndex } from "../prefetch.ts";
-import { type DeploymentRun, type DeploymentRequest, type ReleaseIntent, wallTime } from "../request.ts";
+import { type DeploymentRun, wallTime } from "../request.ts";
 import { classifyRestore, planRetainedRollback } from "../retain/retain-base.ts";
 import { filesOf } from "../retain/retain-plan.ts";
 import { ROLLBACK_WAIT_MS, deployWithRetention } from "../retain/two-steps.ts";
 import { uploadJobs, concludeSteps } from "../upload-steps.ts";
+import { findAmbiguity } from "./ambiguity.ts";
+import { identifyFaultyVersion } from "./faulty-version.ts";
+import type { ReleaseRequest } from "./planned-release.ts";
 
 /** The check of a target's files must not hold up an emergency. */
 const CHECK_TIMEOUT_MS = 3_000;
 
 export function* runRelease(
   run: DeploymentRun,
-  request: Extract<DeploymentRequest, { intent: ReleaseIntent }>,
+  request: ReleaseRequest,
   place: Place,
 ): UpdateRoutine<DeploymentOutcome> {
   const { host } = run;
   const timeoutMs = Math.min(CHECK_TIMEOUT_MS, (yield* remainingTime(run.deadline)) / 2);
   const prefetch = yield* prefetchPreviousIndex(place, timeoutMs);
   const { view, history } = yield* observeHistory(run, place);
-  const planned = "kind" in history ? history : planRelease(request, history, yield* wallTime(run));
-  if ("kind" in planned) return refuse(place, planned);
-  const { plan, warnings } = planned;
+  const planned = yield* resolvePlan(run, request, place, history);
+  if ("kind" in planned) return planned.kind === "not_live" ? planned : refuse(place, planned);
+  const { plan } = planned;
+  const isPlain = request.intent === "rollback" && request.to === null && !request.faulty;
+  const ambiguity = isPlain ? findAmbiguity(plan) : null;
+  if (ambiguity !== null && request.refusesAmbiguity === true) return { kind: "ambiguous", ambiguity };
+  const warnings = [
+    ...planned.warnings,
+    ...(ambiguity ? [{ kind: "ambiguous_rollback", ambiguity } as const] : []),
+  ];
   const { target } = plan;
   if (plan.action === "repeat" && plan.outdated.length === 0)
     return { kind: "unchanged", image: target.image };
@@ -106,4 +116,25 @@ export function* runRelease(
   return yield* ended.kind === "resign_instead"
     ? resign("assets_failed", { oldImage: null, newest: ended.newest })
     : concludeSteps(run, place, ended);
+}
+
+function* resolvePlan(
+  run: DeploymentRun,
+  request: ReleaseRequest,
+  place: Place,
+  observed: VersionHistory | HistoryRefusal,
+): UpdateRoutine<ReturnType<typeof planRelease>> {
+  const name = request.faulty ?? null;
+  // A path without any version has no faulty one either.
+  const isEmpty =
+    name !== null &&
+    "kind" in observed &&
+    observed.kind === "no_history" &&
+    observed.history.historyServerCount > 0;
+  const history = isEmpty ? observed.history : observed;
+  if ("kind" in history) return history;
+  const faulty = name === null ? null : yield* identifyFaultyVersion(place, history, name);
+  return faulty !== null && "kind" in faulty
+    ? faulty
+    : planRelease(request, history, faulty, yield* wallTime(run));
 }

@@ -1,0 +1,99 @@
+/**
+ * Decides whether a `rollback` without `--from` or `--to` has one meaning, and lists the meanings otherwise.
+ *
+ * Its user wants to undo the last deployment. That is clear if the last thing that happened to the path is a deployment that went
+ * live, or a removal. After a rollback or a failed deployment, the live version is probably the good one.
+ */
+import type { ImageId } from "../../../core/model/ids.ts";
+import { compareVersions } from "../../../reconciliation/version.ts";
+import { latestDeletionOf, newestReleaseIn } from "../../survey/release-history.ts";
+import { findVersionRolledBackBy, roleOfNewest } from "../../survey/release-plan.ts";
+import type { HistoryVersion, VersionHistory } from "../history.ts";
+import type { ReleasePlan } from "../outcome.ts";
+import { imagesOf } from "./faulty-version.ts";
+import { chooseTargetAvoiding } from "./plan-rollback.ts";
+
+export type RollbackAmbiguity = LastEvent & {
+  readonly plan: ReleasePlan;
+  /** The first choice keeps the live version. */
+  readonly choices: readonly RollbackChoice[];
+};
+
+type LastEvent = {
+  readonly cause: "rolled_back" | "never_live" | "uploading";
+  /** The version that was rolled back, has failed or is arriving. Null if it is unknown. */
+  readonly other: ImageId | null;
+};
+
+export type RollbackChoice = {
+  /** The version that is live afterwards, or null if the path stays without one. */
+  readonly result: HistoryVersion | null;
+  /** The command that states this meaning, or null if none is needed. */
+  readonly command: {
+    readonly intent: "rollback" | "stop";
+    readonly faulty?: ImageId;
+    readonly to?: ImageId;
+  } | null;
+};
+
+export function findAmbiguity(plan: ReleasePlan): RollbackAmbiguity | null {
+  const { history, target, action } = plan;
+  const current = history.versions.find(({ isPresent }) => isPresent) ?? null;
+  // Repeating an unfinished rollback changes no version.
+  const event = action === "repeat" ? null : findLastEvent(plan, current);
+  if (event === null) return null;
+  const { other } = event;
+  const isBetweenSteps = other === null && current !== null && roleOfNewest(history, current) === "assets";
+  const leave = (faulty: ImageId): RollbackChoice["command"] => ({ intent: "rollback", faulty });
+  const kept = current?.isUnverified && other ? chooseTargetAvoiding(history, new Set([other])) : current;
+  const choices: RollbackChoice[] = [
+    { result: kept, command: isBetweenSteps ? { intent: "stop" } : other && leave(other) },
+  ];
+  const earlier = current && chooseTargetAvoiding(history, new Set(imagesOf(current)));
+  if (current && earlier && earlier !== kept)
+    choices.push({ result: earlier, command: leave(current.image) });
+  if (choices.every(({ result }) => result !== target))
+    choices.push({ result: target, command: { intent: "rollback", to: target.image } });
+  return { ...event, plan, choices };
+}
+
+function findLastEvent({ history, target }: ReleasePlan, current: HistoryVersion | null): LastEvent | null {
+  const newest = newestReleaseIn(history);
+  if (newest !== null && newest.image !== current?.image) return { cause: "uploading", other: newest.image };
+  const failed = findFailedDeployment(history, current);
+  if (failed !== null) return { cause: "never_live", other: failed };
+  if (current === null) return null;
+  const role = roleOfNewest(history, current);
+  if (role === "cancel" || role === "assets")
+    return { cause: "never_live", other: findCancelledVersion(history, current) };
+  const isUndone = (current.first?.timestamp ?? 0) < target.timestamp;
+  return role === "restore" ? { cause: "rolled_back", other: isUndone ? target.image : null } : null;
+}
+
+/** Returns the image of a deployment that was rejected or aborted since the live version was signed, or the path was removed. */
+function findFailedDeployment(
+  { versions, refused, responding }: VersionHistory,
+  current: HistoryVersion | null,
+): ImageId | null {
+  const since = Math.max(
+    current?.timestamp ?? 0,
+    latestDeletionOf(responding),
+    ...responding.flatMap(({ rules, missing }) => [rules?.removedUntil ?? 0, missing?.timestamp ?? 0]),
+  );
+  const attempts = [
+    ...versions.filter(({ isTakenBack }) => isTakenBack),
+    ...[refused, ...responding.map(({ lastAccepted }) => lastAccepted)].flatMap((each) => each ?? []),
+  ];
+  const [last] = attempts
+    .filter(({ image, timestamp }) => timestamp > since && image !== current?.image)
+    .toSorted((a, b) => compareVersions(b, a));
+  return last?.image ?? null;
+}
+
+function findCancelledVersion(history: VersionHistory, current: HistoryVersion): ImageId | null {
+  const isCancellation = roleOfNewest(history, current) === "cancel";
+  const [, next] = history.versions;
+  const cancelled =
+    findVersionRolledBackBy(history, current) ?? (isCancellation && next?.isTakenBack ? next : null);
+  return cancelled?.image ?? null;
+}
