@@ -21,7 +21,8 @@ import { COMMAND_REASONS, formatReasonText } from "../report/reason-codes.ts";
 import { describeRemoval } from "../report/notices/record-messages.ts";
 import { noteRelayedResponses } from "../report/notices/relayed-responses.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
-import { printable, quoted } from "../report/text-formatting.ts";
+import { describeAnnotations } from "../report/version-label.ts";
+import { printable, quoted, shortId } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { isReadAccessDenied, withDenials } from "../connection/access-denials.ts";
 import { type ReadSource, surveyCluster, surveyWithRetry, readImage } from "./read-image.ts";
@@ -72,7 +73,7 @@ export async function describeHistoryRefusal(
     return historyError(source, "not_signed", explainUntrustedVersion(refusal.newest, trust));
   if (refusal.kind !== "no_history")
     return refusal.kind === "ambiguous"
-      ? historyError(source, "ambiguous", `${quoted(refusal.prefix)} matches more than one image ID`)
+      ? ambiguousVersionError(refusal.history, refusal.prefix, source, reporter)
       : unlistedVersionError(refusal.history, refusal.prefix, source, reporter);
   const { history, servers } = refusal;
   if (isReadAccessDenied(withDenials(servers))) return historyError(source, "may_not_read");
@@ -128,6 +129,35 @@ export async function findVersionByPrefix(
   return "kind" in found ? describeHistoryRefusal(source, found, NO_TRUST, reporter) : okResult(found);
 }
 
+/** Prints the versions between which the user must choose, with their commits and messages. */
+function noteCandidates(
+  { versions }: VersionHistory,
+  candidates: readonly HistoryVersion[],
+  intro: string,
+  reporter: Reporter,
+): void {
+  const images = versions.flatMap(({ image, aliases = [] }) => [image, ...aliases]);
+  for (const { image, source, annotations } of candidates) {
+    const label = describeAnnotations(annotations);
+    reporter.note(
+      `note: ${intro} ${shortId(source?.image ?? image, images)}${label === null ? "" : `, ${label}`}`,
+    );
+  }
+}
+
+function ambiguousVersionError(
+  history: VersionHistory,
+  prefix: string,
+  source: HistorySource,
+  reporter: Reporter,
+): HistoryError {
+  const matches = history.versions.filter(({ image, aliases = [] }) =>
+    [image, ...aliases].some((id) => id.startsWith(prefix)),
+  );
+  noteCandidates(history, matches, `${quoted(prefix)} matches`, reporter);
+  return historyError(source, "ambiguous", `${quoted(prefix)} matches more than one image ID`);
+}
+
 /** The error names a path that has the version, if there is one. */
 async function unlistedVersionError(
   all: VersionHistory,
@@ -136,6 +166,8 @@ async function unlistedVersionError(
   reporter: Reporter,
 ): Promise<HistoryError> {
   const { path, access } = source;
+  const builds = all.versions.filter(({ annotations }) => annotations?.meta?.["commit"]?.startsWith(text));
+  noteCandidates(all, builds, `${quoted(text)} is a commit, which was deployed as`, reporter);
   const entryPoints = readableAddressesOf(all.responding);
   const servers = await surveyCluster(null, { access, entryPoints, deadlineMs: OTHER_PATHS_TIMEOUT_MS });
   const elsewhere = servers
