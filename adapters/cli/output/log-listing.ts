@@ -3,10 +3,9 @@ import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-k
 import { listServers } from "../../client/records/change-records.ts";
 import { type ListedEvent, listLog } from "../../client/records/read-log.ts";
 import type { RecordCommand } from "../../client/records/record-tasks.ts";
-import { joinWithAnd, keyName, renderTable } from "../../client/report/format.ts";
+import { joinWithAnd, keyName } from "../../client/report/format.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import {
-  annotationCellsOf,
   formatAnnotations,
   formatUtcTime,
   recordJsonOf,
@@ -18,8 +17,26 @@ import { pluralise } from "../../plural.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { failWithReason } from "./failures.ts";
 import { failRecordCommand } from "./record-results.ts";
+import { type Cell, fitTable, type Reduction } from "./terminal/fitted-table.ts";
+import { ageCellOf, annotationCellsOf, COMMIT_WIDTH } from "./terminal/version-cells.ts";
 
-const HEADERS = ["TIME", "ACTION", "PATH", "VERSION", "BY", "SIGNATURE", "COMMIT", "MESSAGE"];
+const HEADERS = ["TIME", "ACTION", "PATH", "VERSION", "BY", "SIGNATURE", "COMMIT", "MESSAGE"] as const;
+const REDUCTIONS: readonly Reduction<(typeof HEADERS)[number]>[] = [
+  ["MESSAGE", "abbreviate"],
+  ["MESSAGE", 50],
+  ["PATH", "abbreviate"],
+  ["BY", "abbreviate"],
+  ["BY", 20],
+  ["COMMIT", COMMIT_WIDTH],
+  ["MESSAGE", 30],
+  ["TIME", "abbreviate"],
+  ["BY", 12],
+  ["MESSAGE", 12],
+  ["PATH", 16],
+  ["BY", 10],
+  ["MESSAGE", "omit"],
+  ["COMMIT", "omit"],
+];
 
 export async function printLog(
   command: RecordCommand & { readonly verify: boolean },
@@ -40,14 +57,7 @@ export async function printLog(
     );
   const { terminal } = reporter;
   if (terminal === undefined) for (const event of events) printEvent(event, reporter);
-  else
-    terminal.conclude(
-      renderTable(
-        HEADERS,
-        events.map((event) => rowOf(event, path)),
-        terminal.columns(),
-      ),
-    );
+  else terminal.conclude(renderLog(events, path, Date.now(), terminal.columns()));
   const failed = events.filter(({ verdict }) => verdict === "invalid" || verdict === "untrusted");
   const total = events.length === 1 ? "1 entry" : `${events.length} entries`;
   if (failed.length > 0)
@@ -70,20 +80,34 @@ export async function printLog(
   return SYSEXIT.ok;
 }
 
+/** Renders the entries of the log of `path`, which may be a base directory. */
+export function renderLog(
+  events: readonly ListedEvent[],
+  path: string,
+  nowMs: number,
+  terminalColumns: number,
+): readonly string[] {
+  const rows = events.map((event) => rowOf(event, path, nowMs));
+  const { lines, hints } = fitTable(HEADERS, rows, REDUCTIONS, terminalColumns);
+  return hints.length === 0 ? lines : [...lines, "", ...hints];
+}
+
 function namesOf({ signers }: ListedEvent): string {
   return joinWithAnd(
     signers.map(({ key, comment, isRevoked }) => keyName(key, comment) + (isRevoked ? " (revoked)" : "")),
   );
 }
 
-function rowOf(event: ListedEvent, listedPath: string): readonly string[] {
-  const { time, action, path, image, verdict, annotations } = event;
+function rowOf(event: ListedEvent, listedPath: string, nowMs: number): readonly Cell[] {
+  const { time, action, path, image, signers, verdict, annotations } = event;
+  const inner = path.startsWith(`${listedPath}/`) ? path.slice(listedPath.length + 1) : path;
+  const names = joinWithAnd(signers.map(({ key, comment }) => keyName(key, comment)));
   return [
-    formatUtcTime(time),
+    [formatUtcTime(time), ageCellOf(time, nowMs)[1]],
     printable(action),
-    path === listedPath ? "" : printable(path),
+    path === listedPath ? "" : [printable(path), printable(inner)],
     shortId(image ?? ""),
-    namesOf(event),
+    [namesOf(event), signers.some(({ isRevoked }) => isRevoked) ? `revoked: ${names}` : names],
     verdict ?? "",
     ...annotationCellsOf(annotations),
   ];

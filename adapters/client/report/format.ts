@@ -8,7 +8,7 @@ const LISTED_NAMES_MAX = 5;
 const KEY_NAME_LENGTH_MAX = 40;
 /** Length of `SHA256:` plus eight characters, which is enough to find the key in the output of `ssh-keygen -l`. */
 const SHORT_FINGERPRINT_LENGTH = 15;
-const COLUMN_GAP = "  ";
+export const COLUMN_GAP = "  ";
 
 /** Joins names into a phrase such as "web1 and web2" or "web1, web2, web3, web4 and 12 more". */
 export function joinNames(names: readonly string[], max = LISTED_NAMES_MAX): string {

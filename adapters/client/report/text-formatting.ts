@@ -90,13 +90,17 @@ export function formatClock(ms: number): string {
 
 /** Matches East Asian wide characters and emoji, which occupy two terminal columns (Unicode Standard Annex 11). */
 const WIDE_PATTERN =
-  /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]/u;
+  /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]|(?!\p{RI})\p{EPres}/u;
+/** Matches the parts of an emoji after its first character: a skin tone, or a joined emoji. */
+const EMOJI_TAIL_PATTERN = /(?<=\p{EBase})\p{EMod}|\u200d.[\ufe0f\p{EMod}]?/gu;
+/** Matches a narrow symbol that a variation selector turns into an emoji. */
+const SELECTED_EMOJI_PATTERN = /\p{ExtPict}\ufe0f/gu;
 const ZERO_WIDTH_PATTERN = /\p{Mn}/u;
 
 /** Returns the number of terminal columns that the text occupies. Combining marks and joined emoji add none. */
 export function displayWidthOf(text: string): number {
   let width = 0;
-  for (const character of text.replace(/\u200d./gu, ""))
+  for (const character of text.replace(EMOJI_TAIL_PATTERN, "").replace(SELECTED_EMOJI_PATTERN, "  "))
     width += WIDE_PATTERN.test(character) ? 2 : ZERO_WIDTH_PATTERN.test(character) ? 0 : 1;
   return width;
 }

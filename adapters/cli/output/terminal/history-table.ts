@@ -3,15 +3,36 @@ import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../../plural.ts";
 import { formatBytes, printable, shortId } from "../../../client/report/text-formatting.ts";
 import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
-import { relativeTime, renderTable } from "../../../client/report/format.ts";
+import { joinNames, keyName, relativeTime } from "../../../client/report/format.ts";
 import { describeDerivedImage } from "../../../client/report/operation-messages.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
 import { describeUnresponsiveServers, type SurveyedServer } from "../../../client/report/server-state.ts";
 import type { VersionEntry } from "../../../client/read/list-versions.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
-import { annotationCellsOf } from "../../../client/report/notices/record-messages.ts";
+import { type Cell, fitTable, type Reduction } from "./fitted-table.ts";
+import { ageCellOf, annotationCellsOf, COMMIT_WIDTH } from "./version-cells.ts";
 
-const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES", "COMMIT", "MESSAGE"];
+const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES", "COMMIT", "MESSAGE"] as const;
+/** A person chooses a release by its commit and its message, so those give way last. */
+const REDUCTIONS: readonly Reduction<(typeof HEADERS)[number]>[] = [
+  ["MESSAGE", "abbreviate"],
+  ["MESSAGE", 50],
+  ["CHANGES", "abbreviate"],
+  ["DEPLOYED", "abbreviate"],
+  ["SERVERS", "abbreviate"],
+  ["STATE", "abbreviate"],
+  ["BY", "abbreviate"],
+  ["BY", 20],
+  ["COMMIT", COMMIT_WIDTH],
+  ["MESSAGE", 30],
+  ["CHANGES", "omit"],
+  ["BY", 12],
+  ["MESSAGE", 16],
+  ["SERVERS", "omit"],
+  ["BY", 10],
+  ["MESSAGE", 10],
+];
+const CHANGE_SIGNS = { added: "+", changed: "~", removed: "-" } as const;
 
 export type HistoryView = {
   readonly path: VPath;
@@ -29,12 +50,15 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
   const path = printable(view.path);
   const idOf = (entry: VersionEntry): ImageId => (entry.source ?? entry).image;
   const images = entries.map(idOf);
-  const rows = entries.map((entry) => [
+  const current = entries.find(({ isPresent }) => isPresent);
+  // The last line has the count of the current version, so a column that repeats it can go.
+  const isCountRepeated = entries.every(({ servers }) => servers[0] === current?.servers[0]);
+  const rows = entries.map((entry): readonly Cell[] => [
     shortId(idOf(entry), images),
     stateOf(entry),
-    relativeTime(entry.timestamp, nowMs),
-    formatSignerNames(entry),
-    entry.servers.join(" of "),
+    ageCellOf(entry.timestamp, nowMs),
+    [formatSignerNames(entry), abbreviateSigners(entry)],
+    [entry.servers.join(" of "), isCountRepeated ? "" : entry.servers.join(" of ")],
     describeChanges(entry),
     ...annotationCellsOf(entry.annotations),
   ]);
@@ -49,9 +73,9 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
   const revocations = [...new Set(revokedKeys.map(({ key }) => printFingerprint(key)))].map(
     (fingerprint) => `The servers no longer accept the key ${fingerprint}.`,
   );
-  const current = entries.find(({ isPresent }) => isPresent);
+  const { lines, hints } = fitTable(HEADERS, rows, REDUCTIONS, terminalColumns);
   return [
-    ...(rows.length === 0 ? [] : [...renderTable(HEADERS, rows, terminalColumns), ""]),
+    ...(rows.length === 0 ? [] : [...lines, "", ...hints]),
     ...redeployed,
     ...revocations,
     ...describeUnresponsiveServers(silent, createServerNames(silent), nowMs),
@@ -65,17 +89,30 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
   ];
 }
 
-function stateOf({ isPresent, isTakenBack, wasRejected, isUnverified, afterFailed }: VersionEntry): string {
+function stateOf({ isPresent, isTakenBack, wasRejected, isUnverified, afterFailed }: VersionEntry): Cell {
   if (isTakenBack) return wasRejected ? "rejected" : "reverted";
   const state = `${isPresent ? "current" : "kept"}${isUnverified ? ", unverified" : ""}`;
-  return afterFailed ? `${state}, hook failed` : state;
+  if (!afterFailed) return [state, state.replace("kept, ", "")];
+  return [`${state}, hook failed`, isPresent ? "current, hook failed" : "hook failed"];
 }
 
-function describeChanges({ changes }: VersionEntry): string {
+/** The lines below the table have the fingerprints of revoked keys. */
+function abbreviateSigners(entry: VersionEntry): string {
+  const { signers, isRevoked } = entry.revokedAuthor ?? entry;
+  const names = signers.map(({ key, comment }) => keyName(key, comment)).toSorted();
+  const mark = isRevoked || signers.some((each) => each.isRevoked) ? "revoked: " : "";
+  return mark + (joinNames(names) || keyName(null, null));
+}
+
+function describeChanges({ changes }: VersionEntry): Cell {
   if (changes === null) return "";
-  const counts = (["added", "changed", "removed", "retained"] as const).flatMap((kind) =>
-    (changes[kind] ?? 0) === 0 ? [] : `${changes[kind]} ${kind}`,
+  const kinds = (["added", "changed", "removed", "retained"] as const).filter(
+    (kind) => (changes[kind] ?? 0) > 0,
   );
-  if (counts.length === 0) return "none";
-  return counts.join(", ") + (changes.bytes === 0 ? "" : ` (${formatBytes(changes.bytes)})`);
+  if (kinds.length === 0) return "none";
+  const size = changes.bytes === 0 ? "" : ` (${formatBytes(changes.bytes)})`;
+  const signed = kinds.flatMap((kind) =>
+    kind === "retained" ? [] : `${CHANGE_SIGNS[kind]}${changes[kind]}`,
+  );
+  return [kinds.map((kind) => `${changes[kind]} ${kind}`).join(", ") + size, signed.join(" ") || "none"];
 }

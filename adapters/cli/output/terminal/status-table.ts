@@ -11,13 +11,7 @@ import {
 } from "../../../client/report/notices/missed-removals.ts";
 import { findStalledDownloads, hasDamagedCopy, isDamagedImage } from "../notices/stalled-downloads.ts";
 import { printable, shortId } from "../../../client/report/text-formatting.ts";
-import {
-  compareNames,
-  groupBy,
-  joinNames,
-  relativeTime,
-  renderTable,
-} from "../../../client/report/format.ts";
+import { compareNames, groupBy, joinNames } from "../../../client/report/format.ts";
 import { describeRevertedRollout, findRevertedRollout, type RevertedRollout } from "./reverted-rollout.ts";
 import { createServerNames, type ServerNames } from "../../../client/report/server-names.ts";
 import {
@@ -27,9 +21,18 @@ import {
   describeUnusualOutage,
   withSubject,
 } from "../../../client/report/server-state.ts";
-import { annotationCellsOf, describeRemoval } from "../../../client/report/notices/record-messages.ts";
+import { describeRemoval } from "../../../client/report/notices/record-messages.ts";
+import { type Cell, fitTable, type Reduction } from "./fitted-table.ts";
+import { ageCellOf, annotationCellsOf, COMMIT_WIDTH } from "./version-cells.ts";
 
-const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "COMMIT", "STATE", "MESSAGE"];
+const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "COMMIT", "STATE", "MESSAGE"] as const;
+/** The state and the signer, which may be revoked, are never truncated. */
+const REDUCTIONS: readonly Reduction<(typeof HEADERS)[number]>[] = [
+  ["DEPLOYED", "abbreviate"],
+  ["MESSAGE", "abbreviate"],
+  ["COMMIT", COMMIT_WIDTH],
+  ["MESSAGE", 10],
+];
 const PROBLEMS_MAX = 10;
 /** The time in which a server normally removes an expired path. */
 const EXPIRY_DELAY_MS = 10_000;
@@ -66,7 +69,7 @@ export type StatusView = ClusterDetails & {
 
 type ImageReplica = ServerHolding & { readonly server: SurveyedServer };
 type PathStatus = {
-  readonly rows: readonly (readonly string[])[];
+  readonly rows: readonly (readonly Cell[])[];
   readonly outdated: readonly SurveyedServer[];
 };
 
@@ -91,6 +94,7 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
       ...statusOfPath(each, group, servers, { ...view, reverted }, names),
     }));
   const rows = paths.flatMap((each) => each.rows);
+  const { lines, hints } = fitTable(HEADERS, rows, REDUCTIONS, terminalColumns);
   const removed = new Set(missedRemovals.map((each) => each.path));
   const warnings = [
     ...describeMissedRemovals(missedRemovals, view.servers),
@@ -121,7 +125,7 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
   return [
     `Cluster: ${reachable}${mode === null ? "" : `, ${ENCRYPTION[mode]}`}`,
     "",
-    ...(rows.length === 0 ? [] : [...renderTable(HEADERS, rows, terminalColumns), ""]),
+    ...(rows.length === 0 ? [] : [...lines, "", ...hints]),
     ...describeRelays(servers, names),
     ...findings,
     ...summary,
@@ -195,7 +199,7 @@ function statusOfPath(
     return [
       printable(path),
       shortId(source ?? image, images),
-      signedMs === 0 ? "not signed" : relativeTime(deployedMs, nowMs),
+      signedMs === 0 ? "not signed" : ageCellOf(deployedMs, nowMs),
       signers.get(signerKey({ path, image })) ?? "",
       `${live.length} of ${expected.length}`,
       commit,

@@ -8,9 +8,6 @@ import type { ReadSettings } from "../../settings.ts";
 import type { NestedJsonFields } from "../json-schema.ts";
 import { printable, quoted, shellQuote } from "../text-formatting.ts";
 
-const SHORT_COMMIT_LENGTH = 10;
-const SHORT_MESSAGE_LENGTH_MAX = 72;
-
 /** Returns the field `record` of a JSON object. It is absent if there are no annotations. */
 export function recordJsonOf(annotations: Annotations | null | undefined): {
   readonly record?: NestedJsonFields<"record">;
@@ -24,25 +21,6 @@ export function formatAnnotations(annotations: Annotations | null | undefined): 
   return [...Object.entries(meta), ...Object.entries(named)]
     .flatMap(([key, value]) => (value === null ? [] : formatPair(key, value)))
     .join(" ");
-}
-
-/** Returns the cells `COMMIT` and `MESSAGE` of a table. The second has the first line of the message, and the other annotations. */
-export function annotationCellsOf(
-  annotations: Annotations | null | undefined,
-): readonly [commit: string, message: string] {
-  const { message = "", meta: { commit = "", dirty, ...meta } = {}, expires } = annotations ?? {};
-  const [subject = ""] = message.trim().split(/\r?\n/, 1);
-  const start = subject.slice(0, SHORT_MESSAGE_LENGTH_MAX).replace(/\p{Surrogate}$/u, "");
-  const shown = start === message.trim() ? start : `${start}...`;
-  const others = Object.entries(meta).map(([key, value]) => formatPair(key, value));
-  if (expires !== undefined) others.push(`expires ${formatUtcTime(expires)}`);
-  const short = /^[0-9a-f]{40,}$/.test(commit) ? commit.slice(0, SHORT_COMMIT_LENGTH) : printable(commit);
-  return [
-    short + (commit !== "" && dirty === "true" ? " (dirty)" : ""),
-    [printable(shown), others.length === 0 ? "" : `[${others.join(", ")}]`]
-      .filter((text) => text !== "")
-      .join(" "),
-  ];
 }
 
 /** Returns how a path without a live version was removed, such as `was deleted at TIME`, or null if no server reports that. */
@@ -59,7 +37,7 @@ export function formatUtcTime(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 }
 
-function formatPair(key: string, value: string): string {
+export function formatPair(key: string, value: string): string {
   return `${key}=${/^[\w.:/@+-]+$/.test(value) ? printable(value) : quoted(value)}`;
 }
 

@@ -1,0 +1,38 @@
+/** The cells that describe a version in the tables of `history`, `history --all` and `status`. */
+import type { Annotations } from "../../../../kernel/core/model/record.ts";
+import { relativeTime } from "../../../client/report/format.ts";
+import { formatPair, formatUtcTime } from "../../../client/report/notices/record-messages.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
+import type { Cell } from "./fitted-table.ts";
+
+const COMMIT_DIGITS = 7;
+/** The width of an abbreviated commit with `-dirty`. Other values of `commit` are truncated to it. */
+export const COMMIT_WIDTH = 13;
+
+/** Returns an age such as "3 minutes ago", which is abbreviated to "3m ago". */
+export function ageCellOf(timeMs: number, nowMs: number): readonly [full: string, short: string] {
+  const age = relativeTime(timeMs, nowMs);
+  return [age, age.replace(/(\d) (\w)\w+/, "$1$2")];
+}
+
+/** Returns the cells `COMMIT` and `MESSAGE`. The second has the first line of the message, and the other annotations. */
+export function annotationCellsOf(
+  annotations: Annotations | null | undefined,
+): readonly [commit: string, message: Cell] {
+  const { message = "", meta: { commit = "", dirty, ...meta } = {}, expires } = annotations ?? {};
+  const [firstLine = "", ...otherLines] = message.trim().split(/\r?\n/);
+  const subject = printable(firstLine) + (otherLines.length > 0 ? "..." : "");
+  const pairs = Object.entries(meta).map(([key, value]) => formatPair(key, value));
+  const expiry = expires === undefined ? [] : [`expires ${formatUtcTime(expires)}`];
+  const bracketed = (parts: readonly string[]): string => (parts.length === 0 ? "" : `[${parts.join(", ")}]`);
+  const joined = (...parts: readonly string[]): string => parts.filter((part) => part !== "").join(" ");
+  const short = /^[0-9a-f]{8,}$/i.test(commit) ? commit.slice(0, COMMIT_DIGITS) : printable(commit);
+  const expiryDay = expiry.map((text) => text.replace(/ \S+ UTC$/, ""));
+  return [
+    short + (commit !== "" && dirty === "true" ? "-dirty" : ""),
+    [
+      joined(subject, bracketed([...pairs, ...expiry])),
+      joined(bracketed(expiryDay), subject, bracketed(pairs)),
+    ],
+  ];
+}
