@@ -44,7 +44,7 @@ export function describeAmbiguity({ cause, other, plan: { history } }: RollbackA
         ? "a rollback has restored the live version"
         : `${name} has already been rolled back`;
     case "never_live":
-      return `the last deployment${name === null ? "" : `, ${name},`} is not live, because it failed or was cancelled`;
+      return `the last deployment${name === null ? "" : `, ${name},`} has failed or was cancelled`;
     case "uploading":
       return `${name} is still being deployed, and is not live`;
     default:

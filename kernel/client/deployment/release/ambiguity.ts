@@ -5,13 +5,12 @@
  * live, or a removal. After a rollback or a failed deployment, the live version is probably the good one.
  */
 import type { ImageId } from "../../../core/model/ids.ts";
-import { compareVersions } from "../../../reconciliation/version.ts";
-import { latestDeletionOf, newestReleaseIn } from "../../survey/release-history.ts";
+import { newestReleaseIn } from "../../survey/release-history.ts";
 import { findVersionRolledBackBy, roleOfNewest } from "../../survey/release-plan.ts";
 import type { HistoryVersion, VersionHistory } from "../history.ts";
 import type { ReleasePlan } from "../outcome.ts";
 import { imagesOf } from "./faulty-version.ts";
-import { chooseTargetAvoiding } from "./plan-rollback.ts";
+import { chooseTargetAvoiding, findFailedDeployment } from "./plan-rollback.ts";
 
 export type RollbackAmbiguity = LastEvent & {
   readonly plan: ReleasePlan;
@@ -60,34 +59,14 @@ export function findAmbiguity(plan: ReleasePlan): RollbackAmbiguity | null {
 function findLastEvent({ history, target }: ReleasePlan, current: HistoryVersion | null): LastEvent | null {
   const newest = newestReleaseIn(history);
   if (newest !== null && newest.image !== current?.image) return { cause: "uploading", other: newest.image };
-  const failed = findFailedDeployment(history, current);
-  if (failed !== null) return { cause: "never_live", other: failed };
+  const failed = findFailedDeployment(history);
+  if (failed !== null) return { cause: "never_live", other: failed.image };
   if (current === null) return null;
   const role = roleOfNewest(history, current);
   if (role === "cancel" || role === "assets")
     return { cause: "never_live", other: findCancelledVersion(history, current) };
   const isUndone = (current.first?.timestamp ?? 0) < target.timestamp;
   return role === "restore" ? { cause: "rolled_back", other: isUndone ? target.image : null } : null;
-}
-
-/** Returns the image of a deployment that was rejected or aborted since the live version was signed, or the path was removed. */
-function findFailedDeployment(
-  { versions, refused, responding }: VersionHistory,
-  current: HistoryVersion | null,
-): ImageId | null {
-  const since = Math.max(
-    current?.timestamp ?? 0,
-    latestDeletionOf(responding),
-    ...responding.flatMap(({ rules, missing }) => [rules?.removedUntil ?? 0, missing?.timestamp ?? 0]),
-  );
-  const attempts = [
-    ...versions.filter(({ isTakenBack }) => isTakenBack),
-    ...[refused, ...responding.map(({ lastAccepted }) => lastAccepted)].flatMap((each) => each ?? []),
-  ];
-  const [last] = attempts
-    .filter(({ image, timestamp }) => timestamp > since && image !== current?.image)
-    .toSorted((a, b) => compareVersions(b, a));
-  return last?.image ?? null;
 }
 
 function findCancelledVersion(history: VersionHistory, current: HistoryVersion): ImageId | null {

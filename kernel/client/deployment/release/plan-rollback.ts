@@ -5,12 +5,14 @@
  * leaves the newest version, whichever that is, and `ambiguity.ts` decides whether the user can have meant something else.
  */
 import type { ImageId } from "../../../core/model/ids.ts";
-import { newestReleaseIn, servedImageOf } from "../../survey/release-history.ts";
+import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
+import { latestDeletionOf, newestReleaseIn, servedImageOf } from "../../survey/release-history.ts";
 import {
   chooseReturnTarget,
   chooseRollbackTarget,
   findSkippedVersions,
   isInRollout,
+  planCancellation,
   planRollback,
   roleOfNewest,
 } from "../../survey/release-plan.ts";
@@ -83,6 +85,13 @@ export function planRollbackFrom(
       warnings: [...skipped.map((each) => ({ kind: "version_skipped", ...each }) as const), ...warnings],
     };
   }
+  const failed = findFailedDeployment(history);
+  // A server that does not respond may have completed the version, and would spread it when it returns.
+  if (failed !== null && isFaulty(failed) && silent.length > 0 && current?.isUnverified === false) {
+    const job = planCancellation(history, failed, current.image, now);
+    const plan = { history, target: current, from: failed.image, job, isReversible: false, outdated: silent };
+    return { plan: { ...plan, action: "cancel" }, warnings: [] };
+  }
   if (isConfirmed(request, responding.length - holders.length, history))
     return { kind: "not_live", name, isKnown: images.size > 0, current: current ?? null, holders, silent };
   if (holders.length === 0 || current === undefined)
@@ -143,6 +152,22 @@ function rolledBackTestOf(
   if (latest.first === null) return (version) => role === "restore" && version === previous;
   const introducedAt = latest.first.timestamp;
   return (version) => (version.first ?? version).timestamp > introducedAt;
+}
+
+/** Returns the deployment that was rejected or aborted since the live version was signed, or the path was removed. */
+export function findFailedDeployment({ versions, refused, responding }: VersionHistory): VersionRank | null {
+  const current = versions.find(({ isPresent }) => isPresent);
+  const since = Math.max(
+    current?.timestamp ?? 0,
+    latestDeletionOf(responding),
+    ...responding.flatMap(({ rules, missing }) => [rules?.removedUntil ?? 0, missing?.timestamp ?? 0]),
+  );
+  const attempts = [
+    ...versions.filter(({ isTakenBack }) => isTakenBack),
+    ...[refused, ...responding.map(({ lastAccepted }) => lastAccepted)].flatMap((each) => each ?? []),
+  ];
+  const later = attempts.filter(({ image, timestamp }) => timestamp > since && image !== current?.image);
+  return later.toSorted((a, b) => compareVersions(b, a))[0] ?? null;
 }
 
 function hasAny(server: SurveyedServer, images: ReadonlySet<ImageId>): boolean {

@@ -66,7 +66,11 @@ export function* undoFailedDeployment(
   const { view, history } = yield* observeHistory(run, place);
   if (view.responding.length === 0) return { kind: "unreachable" };
   if ("kind" in history) return { kind: view.responding.some(isServed) ? "no_target" : "not_live" };
-  const newest = newestReleaseIn(history);
+  const listed = newestReleaseIn(history);
+  // The version may be live only on a server that has stopped responding since its receipt.
+  const isHidden =
+    view.silent.length > 0 && transfer.receipts.size > 0 && (listed?.timestamp ?? 0) < signedAt;
+  const newest = isHidden ? { image, timestamp: signedAt } : listed;
   if (newest?.image !== image || isSuperseded(history, image, signedAt)) return { kind: "not_live" };
   if (wasLive(before, history, image)) return { kind: "was_live" };
   const target = chooseReturnTarget(history, "stop", newest);
