@@ -1,10 +1,9 @@
 /** Tests that the errors about a version's ID name the candidates by commit and message. */
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
+import { ClusterAccess } from "../../../../../adapters/client/connection/cluster-access.ts";
 import { describeHistoryRefusal } from "../../../../../adapters/client/read/version-history.ts";
 import { NO_TRUST } from "../../../../../adapters/client/trust/trusted-keys.ts";
 import { stubReporter } from "../../cli/output/report-fixtures.ts";
-
-vi.mock("../../../../../adapters/client/read/read-image.ts", () => ({ surveyCluster: async () => [] }));
 
 const versions = [
   {
@@ -32,7 +31,7 @@ test.each([
 ])("the refusal %s of the prefix %s lists its candidates", async (kind, prefix, code, expected) => {
   const notes: string[] = [];
   const error = await describeHistoryRefusal(
-    { path: "/site/current" },
+    { path: "/site/current", access: new ClusterAccess(1) }, // No server is listed, so none is contacted.
     { kind, prefix, history: { versions, responding: [], silent: [], historyServerCount: 1 } },
     NO_TRUST,
     stubReporter({ note: (line) => notes.push(line) }),
