@@ -9,6 +9,7 @@
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
 # Variable CIRUELA_PACKAGE_SHA256: the tarball's checksum from sha256sum. It is verified because the client has access to the deploy key.
+# Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own commit and fails.
 # With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add --confirm all to require every server.
 name: deploy
 on:
@@ -56,7 +57,17 @@ jobs:
         env:
           CIRUELA_PACKAGE: ${{ vars.CIRUELA_PACKAGE }}
           CIRUELA_PACKAGE_SHA256: ${{ vars.CIRUELA_PACKAGE_SHA256 }}
-      - run: ciruela sync --target production --concise
+      - run: ciruela sync --target production --rollback-on-failure --concise
         env:
+          CIRUELA_KEY: ${{ secrets.CIRUELA_KEY }}
+          CIRUELA_CLUSTER: ${{ vars.CIRUELA_CLUSTER }}
+      # Replace curl with your own test. --from changes nothing if another commit is live by then.
+      - if: vars.SITE_URL != ''
+        run: |
+          curl --fail --silent --show-error --retry 3 --output /dev/null "$SITE_URL" && exit
+          ciruela rollback --target production --from "$GITHUB_SHA" --concise
+          exit 1
+        env:
+          SITE_URL: ${{ vars.SITE_URL }}
           CIRUELA_KEY: ${{ secrets.CIRUELA_KEY }}
           CIRUELA_CLUSTER: ${{ vars.CIRUELA_CLUSTER }}

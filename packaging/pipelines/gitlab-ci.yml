@@ -10,6 +10,7 @@
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
 # Variable CIRUELA_PACKAGE_SHA256: the tarball's checksum from sha256sum. It is verified because the client has access to the deploy key.
+# Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own commit and fails.
 # With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add --confirm all to require every server.
 
 # The build runs the scripts of every dependency, so it is a separate job, outside the environment that has the deploy key.
@@ -39,4 +40,10 @@ deploy:
     - curl --fail --silent --show-error --location --output /tmp/ciruela.tgz "$CIRUELA_PACKAGE"
     - echo "$CIRUELA_PACKAGE_SHA256  /tmp/ciruela.tgz" | sha256sum --check --strict
     - npm install --global --ignore-scripts /tmp/ciruela.tgz
-    - ciruela sync --target production --concise
+    - ciruela sync --target production --rollback-on-failure --concise
+    # Replace curl with your own test. --from changes nothing if another commit is live by then.
+    - |
+      if [ -n "$SITE_URL" ] && ! curl --fail --silent --show-error --retry 3 --output /dev/null "$SITE_URL"; then
+        ciruela rollback --target production --from "$CI_COMMIT_SHA" --concise
+        exit 1
+      fi

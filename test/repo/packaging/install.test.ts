@@ -24,7 +24,7 @@ function installScripts(): readonly (readonly [name: string, script: string])[] 
   const gitlab = parse(read("packaging/pipelines/gitlab-ci.yml")) as { deploy: { script: string[] } };
   return [
     ["GitHub", github.jobs.deploy.steps.find(({ run }) => run?.includes("npm install"))?.run ?? ""],
-    ["GitLab", gitlab.deploy.script.slice(0, -1).join("\n")],
+    ["GitLab", gitlab.deploy.script.slice(0, -2).join("\n")],
   ];
 }
 
@@ -43,6 +43,22 @@ test.each(installScripts())(
     expect(run(right)).toMatchObject({ status: 0, stdout: expect.stringContaining("installed package") });
     for (const wrong of ["0".repeat(64), ""])
       expect(run(wrong)).toMatchObject({ status: 1, stdout: expect.not.stringContaining("installed") });
+  },
+);
+
+test.each([
+  ["GitHub", parse(read("packaging/pipelines/github.yml")).jobs.deploy.steps.at(-1).run],
+  ["GitLab", parse(read("packaging/pipelines/gitlab-ci.yml")).deploy.script.at(-1)],
+])(
+  "the %s CI example rolls back its own commit, and fails, only if the site does not respond",
+  (_, script) => {
+    const run = (curlStatus: number) =>
+      spawnSync("bash", ["-ec", `curl() { return ${curlStatus}; }; ciruela() { echo "$@"; }\n${script}`], {
+        encoding: "utf8",
+        env: { ...process.env, SITE_URL: "site", GITHUB_SHA: "1a2b", CI_COMMIT_SHA: "1a2b" },
+      });
+    expect(run(0)).toMatchObject({ status: 0, stdout: "" });
+    expect(run(22)).toMatchObject({ status: 1, stdout: expect.stringMatching(/^rollback .*--from 1a2b /) });
   },
 );
 
