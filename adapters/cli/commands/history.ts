@@ -56,7 +56,7 @@ export default defineCommand({
     "ciruela history -d /site/current --json web1",
   ],
   remarks: [
-    "Versions are listed newest first. Each line of the output describes one version: when it was signed and by which key, what changed since the previous version, and how many servers have it.",
+    "Versions are listed newest first. Each line of the output describes one version: when it was signed and by which key, what changed since the previous version, and how many servers have it. A terminal gets a table that fits its width; use `--plain` for the full details.",
     "The `keep-versions` setting in server.yaml controls how many earlier versions a server keeps, and `keep-log` how many entries its log has. docs/reference/records.md explains what the log proves.",
   ],
   statuses: VERSION_STATUSES,
