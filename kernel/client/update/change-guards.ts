@@ -39,11 +39,11 @@ export function screeningOf(intent: ChangeIntent): Screening {
 /** The files of a change. */
 export type ChangedFiles = {
   /** Returns the paths of all files and links after the change. */
-  remaining(): Iterable<ByteString>;
+  readonly remaining: () => Iterable<ByteString>;
   /** True if the command has applied `screeningOf` while it collected the files. */
   readonly isScreened?: boolean;
   /** Examines the files that the change adds or rewrites. */
-  warnAboutSecrets?(): UpdateRoutine<void>;
+  readonly warnAboutSecrets?: () => UpdateRoutine<void>;
 };
 
 export function* checkChangedFiles(

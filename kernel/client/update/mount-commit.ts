@@ -70,7 +70,7 @@ export type MountChanges<Sealed extends SealedTree> = {
   readonly earlier: readonly EarlierCommit[];
   seal(tree: IndexBody): UpdateRoutine<Sealed>;
   /** Examines the files that differ from the mounted version. */
-  warnAboutSecrets(): UpdateRoutine<void>;
+  readonly warnAboutSecrets: () => UpdateRoutine<void>;
   /** Starts the log of this commit, which may evict the record of an earlier one. */
   beginLog(): CommitLog;
   /** The timestamp of the mounted version, or 0 if it is not known. */

@@ -110,7 +110,7 @@ test.each(
 )("%s treats the guard %s as '%s'", async (intent, guard, cell) => {
   const situation = SITUATIONS[guard];
   const observed = intent === "mount" ? commit(situation) : await change(intent, situation);
-  expect(observed).toBe(cell === "refuse" ? `refuse ${guard}` : cell);
+  expect(observed).toBe(cell === "refuse" ? `refuse ${String(guard)}` : cell);
 });
 
 test("a mount commits an empty tree with --allow-empty", () => {
