@@ -54,6 +54,7 @@ import { createTreeFilters, type TreeFilterFactory } from "../workflows/patch/tr
 import { warnAboutUnmarkedPrograms } from "../../client/local/unmarked-programs.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
 import { findFile } from "../../../kernel/core/index/accessors.ts";
+import { recordIndex } from "../../../kernel/client/deployment/build-ids.ts";
 import { parseDestination } from "../../client/input/paths.ts";
 import { printDifferences } from "../output/entry-changes.ts";
 import { replaceExitStatusOf, failWithReason } from "../output/failures.ts";
@@ -238,6 +239,7 @@ async function loadChanges({ changes, changesFile }: PatchCommand): Promise<read
 function printPlan({ index, patchedIndex, stagedBytes }: PatchPlan, reporter: Reporter): number {
   printDifferences(differencesBetween(index, patchedIndex), reporter);
   if (reporter.terminal !== undefined) {
+    for (const each of [index, patchedIndex]) recordIndex(reporter.terminal.builds, each);
     const change = `from ${shortId(index.image)} to ${shortId(patchedIndex.image)}`;
     const size = `${formatBytes(stagedBytes)} of local files`;
     reporter.terminal.conclude([

@@ -110,7 +110,7 @@ export default defineCommand({
       warnAboutStalledDownloads(servers, reporter);
       warnAboutRevokedVersions(revoked, reporter);
     } else {
-      const details = await fetchClusterDetails(servers, command.access);
+      const details = await fetchClusterDetails(servers, command.access, reporter.terminal.builds);
       const facts = { ...details, servers, missedRemovals, path: command.path, nowMs: Date.now() };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }

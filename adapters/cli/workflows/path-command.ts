@@ -15,7 +15,7 @@ import {
 } from "../../client/deployment/rollback-messages.ts";
 import { changeTotalsOf } from "../../client/read/version-diff.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
-import { describeDryRun, describeDerivedImage } from "../../client/report/operation-messages.ts";
+import { describeDryRun } from "../../client/report/operation-messages.ts";
 import { type Reporter, displayId } from "../../client/report/reporter.ts";
 import { printable } from "../../client/report/text-formatting.ts";
 import { entryPointsOf } from "../../client/update/cluster-tasks.ts";
@@ -40,10 +40,8 @@ export async function runPathCommand(
     case "uploaded":
       return deploymentExitStatusOf(command.intent, outcome);
     case "unchanged": {
-      const named = (reporter.terminal && "to" in command && command.to) || outcome.image;
-      const shown = outcome.image.startsWith(named) ? outcome.image : named;
       reporter.note(
-        `${printable(path)}: ${displayId(reporter, shown)}${describeDerivedImage(shown, outcome.image)} is already the current version: nothing to do`,
+        `${printable(path)}: ${displayId(reporter, outcome.image)} is already the current version: nothing to do`,
       );
       return EXIT.ok;
     }

@@ -19,7 +19,11 @@ import { formatUtcTime } from "../report/notices/record-messages.ts";
 import { noteRelayedResponses } from "../report/notices/relayed-responses.ts";
 import { printRetainNotice, formatFileSample } from "../report/notices/retain-messages.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
-import { describeCancellation, type ReleaseOperation } from "../report/operation-messages.ts";
+import {
+  describeCancellation,
+  type ReleaseOperation,
+  describeSuccess,
+} from "../report/operation-messages.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { displayId, type Reporter, type Warning, printWarning } from "../report/reporter.ts";
 import { printable, shortId, shellQuote } from "../report/text-formatting.ts";
@@ -57,8 +61,6 @@ export function printNotice(
   const { command, reporter, where } = context;
   const [{ path }, name] = [where, printable(where.path)];
   const id = (image: string): string => displayId(reporter, image);
-  const shownImage = ({ history }: ReleasePlan, image: string): string =>
-    (reporter.terminal && history.versions.find((each) => each.image === image)?.source?.image) ?? image;
   const warn = (reason: Warning["reason"], text: string, image?: string): void =>
     printWarning(reporter, { reason, message: `${name}: ${text}`, path, ...(image && { image }) });
   switch (notice.kind) {
@@ -89,6 +91,7 @@ export function printNotice(
       command.onRelease?.();
       const { message, operation } = describeRelease(path, notice.plan);
       if (reporter.terminal !== undefined) return reporter.terminal.begin(operation);
+      if (operation.kind !== "redeploy") reporter.concludePlain?.(`${describeSuccess(operation)}.`);
       reporter.note(message);
       return printReleaseLabels(reporter, path, notice.plan);
     }
@@ -101,11 +104,11 @@ export function printNotice(
     }
     case "rollback_repeated": {
       const { outdated, target } = notice.plan;
-      const text = `the client cannot confirm that the last rollback has reached ${formatServerNames(outdated)}, so this command repeats it, and ${id(shownImage(notice.plan, target.image))} stays live; to change the version, use --to with an ID from \`ciruela history\``;
+      const text = `the client cannot confirm that the last rollback has reached ${formatServerNames(outdated)}, so this command repeats it, and ${id(target.image)} stays live; to change the version, use --to with an ID from \`ciruela history\``;
       return warn(notice.kind, text, target.image);
     }
     case "rollback_undone": {
-      const from = shortId(shownImage(notice.plan, notice.plan.from));
+      const from = shortId(notice.plan.from);
       const to = shortId(asDeployed(notice.plan.target).image);
       return reporter.note(
         `warning: ${from} was deployed to ${name} both before and after ${to}, so this rollback restores ${to}; to go further back, use --to with an ID from \`ciruela history\``,

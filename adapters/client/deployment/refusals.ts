@@ -114,7 +114,7 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
     case "not_kept":
       return missing(
         refusal.history,
-        `a \`check\` hook rejected ${id(refusal.image)}, and no server has kept it: deploy it again with \`ciruela sync\``,
+        `a \`check\` hook rejected ${reporter.terminal === undefined ? refusal.image : "the last deployment"}, and no server has kept it: deploy it again with \`ciruela sync\``,
       );
     case "no_stop_target": {
       const cause = refusal.history.responding.some(({ rules }) => rules?.deletedAt ?? rules?.removedUntil)
@@ -176,8 +176,8 @@ function describeGuard(context: PlaceContext, finding: Finding): Refused {
   const remedy = finding.isFallback
     ? `a failed canary rollout would restore this version, so deploy without --canary or roll back first, or check the files and use \`ciruela sync --canary\` with --replace SRC:DEST:${image}`
     : intent === "promote"
-      ? `check its files, and name it with --version ${image}`
-      : `deploy a trusted copy with \`ciruela sync\`, or check the files and run \`ciruela ${intent === "retry" ? "release retry" : "rollback"}\` with --to ${image}`;
+      ? `check its files, and name it with --version ${displayId(context.reporter, image)}`
+      : `deploy a trusted copy with \`ciruela sync\`, or check the files and run \`ciruela ${intent === "retry" ? "release retry" : "rollback"}\` with --to ${displayId(context.reporter, image)}`;
   if (finding.guard === "revoked")
     return errorResult(code, formatRevokedRefusal(path, image, finding.version, remedy));
   return errorResult(

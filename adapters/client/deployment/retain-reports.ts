@@ -37,6 +37,8 @@ export function createStepReporter(
   let latest: Partial<typeof earlier> = {};
   let [isRolledBack, hasInterim] = [false, false];
   const warnings = new Set<string>();
+  // The concise format names builds, so it has no other ID to explain.
+  const namesImages = reporter.terminal === undefined;
 
   function withTotals(report: UploaderReport): UploaderReport {
     if (report.type === "scanned") return { ...report, ...scanned(), image: report.image };
@@ -82,13 +84,13 @@ export function createStepReporter(
     },
     reveal() {
       const note = `note: ${printable(path)}: the first step has added the new assets to the previous version, which therefore has a new ID`;
-      if (withheld === null) return hasInterim ? reporter.note(note) : undefined;
+      if (withheld === null) return hasInterim && namesImages ? reporter.note(note) : undefined;
       for (const each of withheld) reporter.report(each);
       const isRejected = withheld.some((each) => "hooks" in each && each.hooks?.check === "refused");
       // A policy rejects the deployment as a whole, before any step has begun.
       const isForbidden = withheld.some((each) => each.type === "rejected" && isPolicyReason(each.reason));
       withheld = null;
-      if (!isForbidden) reporter.note(formatInterimFailure(path, isRejected));
+      if (!isForbidden && namesImages) reporter.note(formatInterimFailure(path, isRejected));
     },
   };
 }

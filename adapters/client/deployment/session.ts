@@ -2,13 +2,14 @@
 import { LOG_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { GUARDS } from "../../../kernel/client/deployment/guards.ts";
-import type { Place, RetainResult } from "../../../kernel/client/deployment/outcome.ts";
+import type { Place, DeploymentNotice } from "../../../kernel/client/deployment/outcome.ts";
 import type { DeploymentRequest, DeploymentHost } from "../../../kernel/client/deployment/request.ts";
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import { SOURCE_EMPTY, type ClusterJob } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type ExclusionRules, createExclusionTest } from "../../../kernel/storage/source/exclusions.ts";
+import { buildIdOfTree } from "../../../kernel/client/deployment/build-ids.ts";
 import { type SigningKey, AgentRefused } from "../../crypto/ssh-keys/private-keys.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import type { VersionReader } from "../blocks/version-reader.ts";
@@ -20,7 +21,7 @@ import { surveyWithRetry } from "../read/read-image.ts";
 import { warnAboutSensitiveFiles } from "../read/sensitive-version.ts";
 import { readVersionIndex } from "../read/version-history.ts";
 import { createLogClient } from "../records/record-tasks.ts";
-import { describeRetainFailure } from "../report/notices/retain-messages.ts";
+import { describeRetainFailure, describeUndeployedBuild } from "../report/notices/retain-messages.ts";
 import { formatUploadName } from "../report/notices/upload-messages.ts";
 import type { ReportOf } from "../report/report-types.ts";
 import type { Reporter } from "../report/reporter.ts";
@@ -35,6 +36,8 @@ import { inheritRecord } from "./deployment-record.ts";
 import { printNotice, reportSigner } from "./notices.ts";
 import { describeFileLoss } from "./refusals.ts";
 import { type StepReporter, createStepReporter } from "./retain-reports.ts";
+import { indexObserverOf, observeBuilds } from "../update/observe-builds.ts";
+import { uploadKeyOf } from "../report/upload-state.ts";
 
 type PlaceSession = PlaceContext & {
   trust: TrustPolicy;
@@ -153,7 +156,9 @@ export class DeploymentSession {
       signal,
       branch: async ({ place, routine }, stop) => {
         const performers = this.#performersAt(await this.contextOf(place));
-        return runUpdateRoutine(routine, { ...performers, signal: stop }).then(() => null);
+        return runUpdateRoutine(routine, { ...observeBuilds(this.#reporter, performers), signal: stop }).then(
+          () => null,
+        );
       },
       uploads: ({ jobs, ...rules }) => {
         const report = (each: UploaderReport): void => {
@@ -166,7 +171,7 @@ export class DeploymentSession {
           this.#reporter.progressMs,
           this.#keys,
           report,
-          { storage: this.storage },
+          { storage: this.storage, onIndex: indexObserverOf(this.#reporter) },
         );
       },
     };
@@ -215,7 +220,7 @@ export class DeploymentSession {
     return {
       notify: (place, notice) => {
         const context = this.#sessionAt(place);
-        if (notice.kind === "steps_ended") reportSteps(context, notice.ended);
+        if (notice.kind === "steps_ended") reportSteps(context, notice);
         else printNotice(context, notice);
       },
       identify: (place, signings) =>
@@ -250,15 +255,27 @@ export class DeploymentSession {
   }
 }
 
-function reportSteps(context: PlaceSession, ended: Exclude<RetainResult, { kind: "resign_instead" }>): void {
+function reportSteps(
+  context: PlaceSession,
+  { ended, build }: Extract<DeploymentNotice, { kind: "steps_ended" }>,
+): void {
   const { reporter, where, steps, replace, settings } = context;
   if (ended.kind === "untrusted")
     return reporter.error("not_signed", reportSigner(context, ended.version) ?? "", where);
   if (ended.kind !== "uploaded")
     return reporter.error(
-      ...describeRetainFailure(formatUploadName(where), ended, settings.access.diagnostics),
+      ...(reporter.terminal === undefined
+        ? describeRetainFailure(formatUploadName(where), ended, settings.access.diagnostics)
+        : describeUndeployedBuild(
+            buildIdOfTree(build),
+            reporter.terminal.labelOf(where),
+            ended,
+            settings.access.diagnostics,
+          )),
       where,
     );
   if (ended.step === "interim" || ended.result.outcome.kind !== "made") steps.reveal();
   replace.reportResult(ended.result, null);
+  const upload = reporter.uploads?.get(uploadKeyOf(where));
+  if (ended.step === "interim" && upload !== undefined) upload.assetsOf = buildIdOfTree(build);
 }

@@ -16,6 +16,7 @@ import { readableAddressesOf } from "../../../kernel/client/survey/survey.ts";
 import { isHistoryIncomplete, mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
 import { classifyFailedRead } from "../../../kernel/client/survey/retry-rules.ts";
 import type { ReadTarget } from "../../../kernel/client/read/reader.ts";
+import { recordSurvey } from "../../../kernel/client/deployment/build-ids.ts";
 import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { COMMAND_REASONS, formatReasonText } from "../report/reason-codes.ts";
 import { describeRemoval } from "../report/notices/record-messages.ts";
@@ -58,6 +59,7 @@ export async function fetchVersionHistory(
   const { responding } = splitServers(servers);
   noteRelayedResponses(responding, reporter);
   const releases = mergeReleaseHistories(responding);
+  if (reporter.terminal !== undefined) recordSurvey(reporter.terminal.builds, servers);
   const signers = await Promise.all(signingsOf(releases.versions).map((each) => identifySigner(each, trust)));
   const history = buildHistory(servers, releases, signers, trust.mustBeSigned);
   return "kind" in history ? describeHistoryRefusal(source, history, trust, reporter) : okResult(history);

@@ -25,8 +25,7 @@ type LeftVersion = { readonly from: ImageId; readonly fromLabel?: string | null 
 export type ReleaseOperation = {
   readonly path: VPath;
   readonly target: SignedVersion;
-} & /** `isReversible` is true if a second rollback without `--to` would undo this one. */
-(
+} /** `isReversible` is true if a second rollback without `--to` would undo this one. */ & (
   | (LeftVersion & { readonly kind: "rollback"; readonly isReversible: boolean })
   /** `cancel` is a rollback from a version that has not gone live, so that the same files stay. */
   | (LeftVersion & { readonly kind: "stop" | "cancel" })
@@ -44,13 +43,8 @@ export function describeDryRun(operation: ReleaseOperation, changes: string | nu
 }
 
 /** Returns the start of the success message, such as "Rolled back /site/current to 19076ed6". */
-export function describeSuccess(operation: ReleaseOperation, deployed: ImageId): string {
-  return phrasesOf(operation, 0).done + describeDerivedImage(operation.target.image, deployed);
-}
-
-/** Returns the text that follows the ID or prefix `shown`, if its build is live as another image. */
-export function describeDerivedImage(shown: string, live: string): string {
-  return live.startsWith(shown) ? "" : ` (served as ${shortId(live)})`;
+export function describeSuccess(operation: ReleaseOperation): string {
+  return phrasesOf(operation, 0).done;
 }
 
 /** Returns follow-up advice to print before the success message. */

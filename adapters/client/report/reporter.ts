@@ -6,6 +6,7 @@
  *   JSON (`json/json-reporter.ts`)       with `--json`: one object per line on stdout
  */
 import type { UploaderReport, UploadSubject } from "../../../kernel/boundary/upload-events.ts";
+import type { BuildIds } from "../../../kernel/client/deployment/build-ids.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { type JsonObject, type JsonFields, jsonObject } from "./json-schema.ts";
 import type { ClientErrorCode } from "./reason-codes.ts";
@@ -21,6 +22,8 @@ export type ErrorDetails = Omit<JsonFields<"error">, "reason" | "message">;
 
 /** Methods that only the concise terminal format supports. */
 export type TerminalReporterMethods = {
+  /** The builds of the images that the command has seen. This format names a version by the ID of its build. */
+  readonly builds: BuildIds;
   /** Returns the current width of the terminal. */
   columns(): number;
   /** Returns the display name of a path, prefixed with its cluster if the command addresses several clusters. */
@@ -44,6 +47,8 @@ export type Reporter = {
   /** The uploads reported so far, to which `surveyFailedUploads` adds the final state of the servers. */
   readonly uploads?: OutputState["uploads"];
   readonly interimPaths?: OutputState["interimPaths"];
+  /** Sets the last line that the plain format prints if the command succeeds. */
+  readonly concludePlain?: (line: string) => void;
   /** The interval between progress reports. */
   readonly progressMs: number;
   /** Prints the user's public keys, given in key file format, and any warnings about the files that they came from. */
@@ -77,8 +82,8 @@ export type Reporter = {
 };
 
 /**
- * Returns an image ID for display, abbreviated in the concise format. Every option that selects a version accepts the
- * short form.
+ * Returns an image ID for display. The concise format abbreviates it, and prints the ID of its build instead. Every
+ * option that selects a version accepts both.
  */
 export function displayId(reporter: Reporter, image: string): string {
   return reporter.terminal === undefined ? image : shortId(image);

@@ -105,13 +105,16 @@ export function serverCount(upload: UploadStatus): number {
   return Math.max(upload.finished?.known ?? 0, surveyed.length, holderCount(upload) + members.length);
 }
 
+export function uploadKeyOf({ cluster, path }: Omit<UploadSubject, "image">): string {
+  return `${cluster}\n${path}`;
+}
+
 function getOrCreateUpload(state: OutputState, subject: UploadSubject): UploadStatus {
-  const { cluster, path, image } = subject;
-  const name = `${cluster}\n${path}`;
+  const name = uploadKeyOf(subject);
   const existing = state.uploads.get(name);
-  if (existing?.image === image) return existing; // A different image means that `--redo` started a new upload.
+  if (existing?.image === subject.image) return existing; // A different image means that `--redo` started a new upload.
   const upload: UploadStatus = {
-    ...createUploadRecord(subject, state.sizes.get(image)),
+    ...createUploadRecord(subject, state.sizes.get(subject.image)),
     denial: null,
     diagnostics: state.diagnostics,
   };

@@ -25,6 +25,7 @@ import type { UploadSettings } from "../settings.ts";
 import { formatDeployedThenReplaced, formatSuperseded } from "../report/notices/upload-messages.ts";
 import { entryPointsOf, queryPerformers, uploadPerformer, type UploadTaskOptions } from "./cluster-tasks.ts";
 import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
+import { indexObserverOf, observeBuilds } from "./observe-builds.ts";
 
 type ReplaceCommand = UploadSettings & { readonly path: VPath };
 
@@ -66,7 +67,11 @@ export function createReplaceSession(
   // With several clusters, no winner is determined, so each cluster's `finished` report is printed immediately.
   const withholdsFinished = command.clusters.length === 1;
   let latest = { state: createOutputState(), startedAt: 0 };
-  const upload = uploadPerformer(command, { ...options, progressMs: reporter.progressMs });
+  const upload = uploadPerformer(command, {
+    ...options,
+    progressMs: reporter.progressMs,
+    onIndex: indexObserverOf(reporter),
+  });
 
   function reportFinished({ outcome, finished }: ReplaceResult): void {
     if (!withholdsFinished) return;
@@ -77,7 +82,7 @@ export function createReplaceSession(
 
   return {
     performers: {
-      ...queryPerformers(command, trust),
+      ...observeBuilds(reporter, queryPerformers(command, trust)),
       upload(request, stop) {
         latest = { state: createOutputState(), startedAt: performance.now() };
         const onReport = (report: UploaderReport): void => {
@@ -94,17 +99,20 @@ export function createReplaceSession(
             `warning: ${printable(path)}: no more than half of the servers have the change, so the others could still erase it: waiting for them; start the missing servers, remove them from peers.txt, or use --confirm N`,
           );
         if (notice.kind === "awaiting_version")
-          reporter.note(formatWaitingForNewerVersion(path, notice.image));
+          reporter.note(formatWaitingForNewerVersion(path, displayId(reporter, notice.image)));
         if (notice.kind === "expiry_cancelled") printExpiryWarning(reporter, path, notice);
-        if (notice.kind === "awaiting_rollout") reporter.note(formatWaitingForRollout(path, notice.image));
+        if (notice.kind === "awaiting_rollout")
+          reporter.note(formatWaitingForRollout(path, displayId(reporter, notice.image)));
       },
     },
     reportFinished,
     reportResult(result, base) {
       const { outcome, winner, image, blockedBy } = result;
       reportFinished(result);
-      if (blockedBy !== null) reporter.error("arriving", formatNewerVersionConflict(path, blockedBy));
-      if (winner !== null && !("by" in outcome)) reporter.note(formatDeployedThenReplaced(path, winner));
+      if (blockedBy !== null)
+        reporter.error("arriving", formatNewerVersionConflict(path, displayId(reporter, blockedBy)));
+      if (winner !== null && !("by" in outcome))
+        reporter.note(formatDeployedThenReplaced(path, displayId(reporter, winner)));
       if (outcome.kind === "made" && image === base)
         reporter.note("warning: nothing was changed: the result is identical to the current version");
     },

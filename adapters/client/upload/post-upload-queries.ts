@@ -13,6 +13,7 @@ import { createStatusClient } from "../connection/status-client.ts";
 import type { UploadSettings } from "../settings.ts";
 import { ClusterAccess } from "../connection/cluster-access.ts";
 import { runUpdateRoutine } from "../update/run-routine.ts";
+import { observeBuilds } from "../update/observe-builds.ts";
 
 /**
  * Timeout for host name lookups. It is short because names are only cosmetic, and behind a bastion these requests never
@@ -22,17 +23,20 @@ const HOSTNAME_TIMEOUT_MS = 1_000;
 
 /** Runs the kernel's `surveyFailures` for the uploads that have been reported so far. */
 export async function surveyFailedUploads(
-  { uploads }: Reporter,
+  reporter: Reporter,
   { access, clusters = [] }: Pick<UploadSettings, "access"> & Partial<Pick<UploadSettings, "clusters">>,
 ): Promise<void> {
-  await runUpdateRoutine(surveyFailures([...(uploads?.values() ?? [])], clusters), {
+  await runUpdateRoutine(surveyFailures([...(reporter.uploads?.values() ?? [])], clusters), {
     signal: access.signal,
     branch: ({ place, routine }, signal) =>
-      runUpdateRoutine(routine, {
-        signal,
-        survey: ({ entryPoints, deadlineMs }) =>
-          surveyCluster(place.path, { access, entryPoints, deadlineMs: access.withTunnelTime(deadlineMs) }),
-      }).then(() => null),
+      runUpdateRoutine(
+        routine,
+        observeBuilds(reporter, {
+          signal,
+          survey: ({ entryPoints, deadlineMs }) =>
+            surveyCluster(place.path, { access, entryPoints, deadlineMs: access.withTunnelTime(deadlineMs) }),
+        }),
+      ).then(() => null),
   });
 }
 

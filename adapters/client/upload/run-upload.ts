@@ -14,6 +14,7 @@ import {
   wakeAt,
 } from "../../../kernel/client/upload/uploader.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
+import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { now } from "../../runtime/clock.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
@@ -29,6 +30,8 @@ const STATUS_TIMEOUT_MS = 2_000; // Time limit for status queries during an uplo
 
 export type UploadRunResult = Omit<UploadsResult, "transfers">;
 export type UploadOverrides = {
+  /** Receives the index of each image before it is uploaded. */
+  readonly onIndex?: (index: PackedIndex) => void;
   /** How many servers receive the upload from the client. With one, the index is sent once and passed on by servers. */
   readonly connections?: number;
   /** Wraps the storage port, to apply exclusions or to supply files that are not on the local disk. */
@@ -136,6 +139,9 @@ async function runUploader(
       keys,
       stop: overrides.stop,
       report(event) {
+        if (event.type === "scanned")
+          for (const { source } of state.transfers)
+            if (source.index?.image === event.image) overrides.onIndex?.(source.index);
         // A file name that is not UTF-8 is rejected because servers cannot handle it, so do not count it as a failure
         // to read the source.
         if (event.type === "error" && event.code !== NON_UTF8_NAME_CODE) sourceFailed = true;

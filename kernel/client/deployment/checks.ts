@@ -112,7 +112,8 @@ export function* checkRollout(
   if (canary.before !== null) {
     const [signer = UNKNOWN_SIGNER] = yield* run.host.identify(place, fallback ? [fallback] : []);
     const version = { ...signer, image: canary.before };
-    const isNamed = named !== null && canary.before.startsWith(named);
+    const isNamed =
+      named !== null && [canary.before, fallback?.release?.id].some((id) => id?.startsWith(named));
     const faults = fallback === undefined || isNamed ? [] : findVersionFaults(fallback, view.responding);
     const findings = faults.map((guard) => ({ guard, version, isFallback: true }) as const);
     const refusal = checkFindings(run, place, findings, "deploy") ?? checkSigner(run, place, version, true);

@@ -6,6 +6,7 @@ import type { ListedSigning } from "../survey/history-page.ts";
 import type { ClusterVersion, ClusterReleases } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/state.ts";
 import { readableAddressesOf } from "../survey/survey.ts";
+import { releaseIdOf } from "../../core/model/release.ts";
 
 export type NamedKey = {
   readonly key: PublicKey;
@@ -135,18 +136,24 @@ export function filterTrustedVersions(
   );
 }
 
-/** Finds the one release that has an image whose ID starts with `prefix`. */
+/** Finds the one release whose own ID, or that of one of its images, starts with `prefix`. */
 export function findRelease(history: VersionHistory, prefix: string): HistoryVersion | HistoryRefusal {
-  const [one, other] = history.versions.filter(({ image, aliases = [] }) =>
-    [image, ...aliases].some((id) => id.startsWith(prefix)),
-  );
-  return one === undefined || other !== undefined
-    ? { kind: other ? "ambiguous" : "not_listed", prefix, history }
-    : one;
+  const byImage = history.versions.filter((each) => hasImage(each, prefix));
+  const builds = history.versions.filter((each) => releaseIdOf(each).startsWith(prefix));
+  // A release has several entries while servers serve different images of it, or if a revoked key has derived one.
+  const one = byImage[0] ?? builds.find(({ isRevoked }) => !isRevoked) ?? builds[0];
+  if (one === undefined) return { kind: "not_listed", prefix, history };
+  const isAmbiguous = byImage.length > 1 || builds.some((each) => releaseIdOf(each) !== releaseIdOf(one));
+  return isAmbiguous ? { kind: "ambiguous", prefix, history } : one;
 }
 
-/** Like `findRelease`, but returns the author's own image if `prefix` names that one. */
+/** Like `findRelease`, but returns the author's own image unless `prefix` names a derived one. */
 export function findVersion(history: VersionHistory, prefix: string): HistoryVersion | HistoryRefusal {
   const found = findRelease(history, prefix);
-  return !("kind" in found) && found.source?.image.startsWith(prefix) === true ? found.source : found;
+  if ("kind" in found || found.source === undefined) return found;
+  return found.source.image.startsWith(prefix) || !hasImage(found, prefix) ? found.source : found;
+}
+
+function hasImage({ image, aliases = [] }: HistoryVersion, prefix: string): boolean {
+  return [image, ...aliases].some((id) => id.startsWith(prefix));
 }

@@ -136,7 +136,11 @@ export type DeploymentNotice =
   /** The target is signed again as it was kept, although the current version has other retained files. */
   | { readonly kind: "restored_as_kept"; readonly cause: RestoreObstacle }
   /** The steps of `retain` have ended, and the reports that were withheld can be shown. */
-  | { readonly kind: "steps_ended"; readonly ended: Exclude<RetainResult, { kind: "resign_instead" }> }
+  | {
+      readonly kind: "steps_ended";
+      readonly ended: Exclude<RetainResult, { kind: "resign_instead" }>;
+      readonly build: IndexBody;
+    }
   | { readonly kind: "retained_files_removed" | "current_unusable" | "not_finalised" };
 
 export type UploadsOutcome = UploadsResult & {

@@ -257,7 +257,7 @@ function* deployBuilds(
     };
     const ended = yield* deployWithRetention(run, settings);
     assert(ended.kind !== "resign_instead", "only a kept version can be signed again");
-    return yield* concludeSteps(run, place, ended);
+    return yield* concludeSteps(run, place, ended, build);
   });
   return {
     kind: "uploaded",

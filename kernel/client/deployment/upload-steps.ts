@@ -7,6 +7,7 @@ import { finalisationJobsOf, finaliseRollout } from "./finalise-canary.ts";
 import { atPlaces } from "./observe.ts";
 import type { UploadsOutcome, Place, RetainResult, PathView } from "./outcome.ts";
 import type { DeploymentRun } from "./request.ts";
+import type { IndexBody } from "../../core/index/builder.ts";
 
 export function* uploadJobs(
   run: DeploymentRun,
@@ -41,8 +42,9 @@ export function* concludeSteps(
   run: DeploymentRun,
   place: Place,
   ended: Exclude<RetainResult, { kind: "resign_instead" }>,
+  build: IndexBody,
 ): UpdateRoutine<UploadsOutcome> {
-  run.host.notify(place, { kind: "steps_ended", ended });
+  run.host.notify(place, { kind: "steps_ended", ended, build });
   const { sourceFailed = false, transfers = [], outcome } = ended.kind === "uploaded" ? ended.result : {};
   const isUnswitched = ended.kind !== "uploaded" || ended.step === "interim";
   yield* finalise(run, transfers);

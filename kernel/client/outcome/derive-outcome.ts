@@ -15,8 +15,12 @@ import { isConflict } from "../upload/replace-outcome.ts";
 import { CANARY_FAILED, hookFailuresOf, rejectionsOf, REMOVED, SUPERSEDED, TAKEN_BACK } from "./failures.ts";
 import { isSameServer, type NamedServer, serverAt } from "./server-identity.ts";
 import { holderCount, type UploadRecord } from "./upload-record.ts";
+import { buildIdOf, type BuildIds } from "../deployment/build-ids.ts";
 
 export type Outcome = {
+  /** The version that the outcome concerns, and the one that a failed canary restores. */
+  readonly image: ImageId;
+  readonly fallback: ImageId | null;
   readonly state:
     | "deployed"
     | "skipped"
@@ -27,6 +31,8 @@ export type Outcome = {
     | "not_deployed";
   /** The live image of each server. Servers whose state is unknown are absent. */
   readonly live: readonly { readonly server: NamedServer; readonly image: ImageId | null }[];
+  /** The servers that serve the upload. */
+  readonly serving: readonly NamedServer[];
   /** True if a server that does not serve the version yet may activate it without another command. */
   readonly mayGoLive: boolean;
   /** The servers that are known to keep trying. */
@@ -41,13 +47,17 @@ export function deriveOutcome(upload: UploadRecord): Outcome {
   const { image, finished, holders, survey } = upload;
   const receipts = holders.map((server) => ({ server, image }));
   const change = finished?.outcome?.kind;
+  const fallback = finished?.offer?.canary?.retreat?.image ?? null;
   if (finished?.ok === true) {
     const isHeld = holderCount(upload) > 0;
     const state = isHeld || change === "made" ? "deployed" : "skipped";
     const mayGoLive = isHeld && upload.missing.length > 0;
     return {
+      image,
+      fallback,
       state,
       live: receipts,
+      serving: holders,
       mayGoLive,
       retrying: [],
       arriving: null,
@@ -96,10 +106,13 @@ export function deriveOutcome(upload: UploadRecord): Outcome {
 
   const state = ending ?? (isLive ? "partial" : mayGoLive ? "pending" : "not_deployed");
   const arriving = newer.find((each) => each.isArriving && each.image !== image)?.image ?? null;
-  const hasSuccessor = newer.length > 0 || (finished?.offer?.canary?.retreat?.image ?? image) !== image;
+  const hasSuccessor = newer.length > 0 || (fallback ?? image) !== image;
   return {
+    image,
+    fallback,
     state,
     live,
+    serving: live.flatMap((each) => (each.image === image ? each.server : [])),
     mayGoLive,
     retrying: isOver || mayResume || finished?.why === "canary_left" ? [] : retrying,
     arriving,
@@ -108,6 +121,50 @@ export function deriveOutcome(upload: UploadRecord): Outcome {
       (hasSuccessor || isRemoved) &&
       (isLive || (ending === "cancelled" && arriving !== null)),
   };
+}
+
+/**
+ * Returns the outcome as people see it, with the IDs of builds in place of images. If the upload only added the assets of
+ * a build, it describes that build, which no server has received.
+ */
+export function deriveBuildOutcome(upload: UploadRecord, builds: BuildIds): Outcome {
+  const outcome = deriveOutcome(upload);
+  const idOf = (image: ImageId | null): ImageId | null => image && buildIdOf(builds, image);
+  const live = outcome.live.map(({ server, image }) => ({ server, image: idOf(image) }));
+  const arriving = idOf(outcome.arriving);
+  const named = {
+    ...outcome,
+    image: buildIdOf(builds, outcome.image),
+    fallback: idOf(outcome.fallback),
+    live,
+    arriving: live.every(({ image }) => image === arriving) ? null : arriving,
+  };
+  if (upload.assetsOf === undefined) return named;
+  const state = hasEnded(outcome) ? outcome.state : "not_deployed";
+  return { ...named, image: upload.assetsOf, state, serving: [], mayGoLive: false, retrying: [] };
+}
+
+/**
+ * Returns true while the outcome is about to change by itself: the servers are reverting, or one has rejected the version
+ * and others have yet to run their `check` hook, which usually agrees.
+ */
+export function isSettling(upload: UploadRecord): boolean {
+  const outcome = deriveOutcome(upload);
+  const isChecking = ({ holdings }: SurveyedServer): boolean =>
+    holdings.some(
+      ({ image, state, hasSource, hold }) =>
+        image === upload.image &&
+        state === "downloading" &&
+        hasSource !== false &&
+        (hold?.waitsFor.length ?? 0) === 0,
+    );
+  const isRejected = hookFailuresOf(upload).some(({ event }) => event === "check");
+  return outcome.isReverting || (isRejected && !hasEnded(outcome) && upload.survey.some(isChecking));
+}
+
+/** Returns the reason codes with which servers merely report a cancellation, whatever its cause. */
+export function consequencesOf({ state }: Outcome): readonly string[] {
+  return state === "cancelled" ? [CANARY_FAILED, TAKEN_BACK, ...SUPERSEDED] : [];
 }
 
 export function hasEnded({ state }: Outcome): boolean {

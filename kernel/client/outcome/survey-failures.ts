@@ -5,7 +5,7 @@
 import { atPlaces } from "../deployment/observe.ts";
 import { currentTime, runTask, sleep, type UpdateRoutine } from "../update/routine.ts";
 import type { ClusterJob } from "../upload/state.ts";
-import { deriveOutcome } from "./derive-outcome.ts";
+import { isSettling } from "./derive-outcome.ts";
 import type { UploadRecord } from "./upload-record.ts";
 
 const SURVEY_DEADLINE_MS = 5_000;
@@ -14,7 +14,7 @@ const SURVEYS_MAX = 8;
 const SETTLE_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 250;
 
-/** Records the final state of the servers in each failed upload. It waits briefly for a rollback that is in progress. */
+/** Records the final state of the servers in each failed upload. It waits briefly for a rollback or a `check` hook that is in progress. */
 export function* surveyFailures(
   uploads: readonly UploadRecord[],
   clusters: readonly ClusterJob[],
@@ -27,7 +27,7 @@ export function* surveyFailures(
   yield* atPlaces(places.slice(0, SURVEYS_MAX), function* ({ upload, cluster: { entryPoints } }) {
     for (;;) {
       upload.survey = yield* runTask("survey", { entryPoints, deadlineMs: SURVEY_DEADLINE_MS });
-      if (!deriveOutcome(upload).isReverting || (yield* currentTime()) >= deadline) return;
+      if (!isSettling(upload) || (yield* currentTime()) >= deadline) return;
       yield* sleep(POLL_INTERVAL_MS);
     }
   });

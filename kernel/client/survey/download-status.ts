@@ -56,6 +56,8 @@ const download = object({
    * The version served during the download, or null if there is none. Absent if the server does not report it (0.6.12).
    */
   committed: (value) => (value === null ? null : orElse(signedState, undefined)(value)),
+  /** The ID of the image's release. Absent without a manifest, before the index has arrived, and on older servers. */
+  release: orElse(imageId, undefined),
   /** True unless the server reports that no client or peer can supply the missing blocks. */
   hasSource: (value) => value !== false,
   /** Why the commit is being delayed. Null if the download is still running, or the server gives no reason. */

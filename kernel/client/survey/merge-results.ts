@@ -326,6 +326,8 @@ function holdingsOf(
         image,
         since: newestSignatureTime(entry),
         state: activeDownload === null ? "complete" : "downloading",
+        ...(activeDownload?.image === image &&
+          activeDownload.release && { release: { id: activeDownload.release } }),
         ...(activeDownload?.hold ? { hold: activeDownload.hold } : {}),
         ...(activeDownload?.hasSource === false && activeDownload.hold === null ? { hasSource: false } : {}),
       });

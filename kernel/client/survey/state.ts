@@ -40,6 +40,8 @@ export type ServerHolding = {
   /** Time of the image's newest signature in RFC 3339, or an empty string if it has none. */
   readonly since: string;
   readonly state: "complete" | "downloading";
+  /** The release of a download, if the server reports one. */
+  readonly release?: { readonly id: ImageId };
   /** Why a fully downloaded image has not been committed yet. */
   readonly hold?: CommitHold;
   /** False if the server reports that no client or peer can supply the missing blocks. */

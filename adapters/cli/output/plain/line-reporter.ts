@@ -22,7 +22,12 @@ import {
   describeTraffic,
 } from "./messages.ts";
 import { formatOutcomeLines } from "./outcome-lines.ts";
-import { type CommandError, isAuthenticationError, splitHostError } from "../terminal/command-summary.ts";
+import {
+  type CommandError,
+  isAuthenticationError,
+  splitHostError,
+  followsFromAuthentication,
+} from "../terminal/command-summary.ts";
 import { UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
 import { type Reporter, withFail } from "../../../client/report/reporter.ts";
 import {
@@ -43,6 +48,7 @@ import {
 } from "../../../client/report/notices/upload-warnings.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";
 import { describeApproval } from "../../../client/report/notices/record-messages.ts";
+import { EXIT } from "../../session/exit-status.ts";
 
 export type LineReporterOptions = ReporterOptions & {
   readonly stderr: Output;
@@ -58,6 +64,7 @@ export function createLineReporter(options: LineReporterOptions): Reporter {
   const errors: CommandError[] = [];
   let publicKeys: readonly string[] | null = null;
   let isInterrupted = false;
+  let conclusion: string | null = null;
   const print = (...lines: readonly string[]): void => {
     for (const line of lines) stderr.write(`${escapeForTerminal(line)}\n`);
   };
@@ -67,13 +74,9 @@ export function createLineReporter(options: LineReporterOptions): Reporter {
   }
 
   /** Returns true if an error only follows from a failed authentication, which the outcome line will name. */
-  function isConsequence({ reason, message }: CommandError): boolean {
-    const reference = diagnostics.authFailureAdvice();
-    if (!isUploadCommand || publicKeys === null || state.uploads.size > 0 || reference === null) return false;
-    const isKeyRefused = errors.some((each) => each.reason === "key_not_allowed");
-    // `edit` and `put-file` report every read error as `remote`, with the code in the message.
-    const isReadDenied = reason === "may_not_read" || message.includes(": may_not_read: ");
-    return message.includes(reference) || (isReadDenied && isKeyRefused);
+  function isConsequence(error: CommandError): boolean {
+    if (!isUploadCommand || publicKeys === null || state.uploads.size > 0) return false;
+    return followsFromAuthentication(error, errors, diagnostics.authFailureAdvice());
   }
 
   function printHookFailure(report: ReportOf<"received" | "aborted">): void {
@@ -85,6 +88,9 @@ export function createLineReporter(options: LineReporterOptions): Reporter {
     progressMs,
     uploads: state.uploads,
     interimPaths: state.interimPaths,
+    concludePlain(line) {
+      conclusion = line;
+    },
     keys(keys, warnings) {
       publicKeys = keys;
       print(...formatKeyLines(version, keys, warnings));
@@ -174,6 +180,7 @@ export function createLineReporter(options: LineReporterOptions): Reporter {
       const uploads = [...state.uploads.values()];
       const isDeployment = isUploadCommand && publicKeys !== null;
       print(...formatOutcomeLines({ status, uploads, errors, diagnostics, isInterrupted, isDeployment }));
+      if (status === EXIT.ok && conclusion !== null) print(conclusion);
     },
   });
 }

@@ -64,8 +64,7 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
   const details = [...successes, ...failures].flatMap((summary) => summary.details);
   const outcomes = [
     ...successes.map(({ outcome }) => outcome),
-    ...(status === EXIT.ok ? [] : errors.map((message) => `Error: ${message}`)),
-    ...(status === EXIT.ok ? [] : describeDeniedUploads(run)),
+    ...(status === EXIT.ok ? [] : describeErrors(run, errors)),
     ...failures.map(({ outcome }) => outcome),
   ];
   const { interimPaths = [] } = run;
@@ -86,16 +85,18 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
   ];
 }
 
-/** Names what was not deployed because authentication failed, which the authentication errors themselves do not. */
-function describeDeniedUploads(run: CommandOutcome): readonly string[] {
+/** An authentication error does not say what was not deployed, so the first one gains that. */
+function describeErrors(run: CommandOutcome, messages: readonly string[]): readonly string[] {
   const { uploads, errors, contextOf } = run;
-  if (uploads.length === 0)
-    return run.isDeployment && !run.isInterrupted && errors.some(isAuthenticationError)
-      ? ["Error: nothing was deployed."]
-      : [];
-  return uploads
-    .filter(isAuthenticationFailure)
-    .map((upload) => `Error: nothing was deployed to ${contextOf(upload).label}.`);
+  const denied = uploads.filter(isAuthenticationFailure).map((upload) => contextOf(upload).label);
+  const isAllDenied =
+    uploads.length === 0 && run.isDeployment && !run.isInterrupted && errors.some(isAuthenticationError);
+  if (denied.length === 0 && !isAllDenied) return messages.map((message) => `Error: ${message}`);
+  const [first = run.diagnostics.describeAuthFailure(), ...others] = messages;
+  const headline = `nothing was deployed${isAllDenied ? "" : ` to ${joinNames(denied)}`}`;
+  return [...others, first === null ? `${headline}.` : `${headline}: ${first}`].map(
+    (message) => `Error: ${message}`,
+  );
 }
 
 export function hasConflictError(errors: readonly CommandError[]): boolean {
@@ -115,6 +116,20 @@ export function isAuthenticationError({ reason }: CommandError): boolean {
   return AUTHENTICATION_ERRORS.includes(reason);
 }
 
+/** @param reference the advice with which other errors refer to a failed authentication, if there was one */
+export function followsFromAuthentication(
+  { reason, message }: CommandError,
+  errors: readonly CommandError[],
+  reference: string | null,
+): boolean {
+  if (reference === null) return false;
+  // `edit` and `put-file` report every read error as `remote`, with the code in the message.
+  const isReadDenied = reason === "may_not_read" || message.includes(": may_not_read: ");
+  return (
+    message.includes(reference) || (isReadDenied && errors.some((each) => each.reason === "key_not_allowed"))
+  );
+}
+
 function isAuthenticationFailure({ finished, accepted, denial }: UploadStatus): boolean {
   return finished?.why === "unreachable" && accepted.length === 0 && denial !== null;
 }
@@ -131,7 +146,7 @@ function mergeErrors({ errors, diagnostics }: CommandOutcome): readonly string[]
   );
   const reference = refusals.length === 0 ? null : diagnostics.authFailureAdvice();
   const others = errors.filter(
-    (error) => !isAuthenticationError(error) && (reference === null || !error.message.includes(reference)),
+    (error) => !isAuthenticationError(error) && !followsFromAuthentication(error, errors, reference),
   );
   return [...merged, ...new Set(others.map(({ message }) => message))];
 }

@@ -4,11 +4,11 @@ import { pluralise } from "../../../plural.ts";
 import { formatBytes, printable, shortId } from "../../../client/report/text-formatting.ts";
 import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
 import { joinNames, keyName, relativeTime } from "../../../client/report/format.ts";
-import { describeDerivedImage } from "../../../client/report/operation-messages.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
 import { describeUnresponsiveServers, type SurveyedServer } from "../../../client/report/server-state.ts";
 import type { VersionEntry } from "../../../client/read/list-versions.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
+import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
 import { type Cell, fitTable, type Reduction } from "./fitted-table.ts";
 import { ageCellOf, annotationCellsOf, COMMIT_WIDTH } from "./version-cells.ts";
 
@@ -48,13 +48,12 @@ export type HistoryView = {
 export function renderHistory(view: HistoryView, terminalColumns: number): readonly string[] {
   const { entries, arriving, silent, removal = null, nowMs } = view;
   const path = printable(view.path);
-  const idOf = (entry: VersionEntry): ImageId => (entry.source ?? entry).image;
-  const images = entries.map(idOf);
+  const images = entries.map(releaseIdOf);
   const current = entries.find(({ isPresent }) => isPresent);
   // The last line has the count of the current version, so a column that repeats it can go.
   const isCountRepeated = entries.every(({ servers }) => servers[0] === current?.servers[0]);
   const rows = entries.map((entry): readonly Cell[] => [
-    shortId(idOf(entry), images),
+    shortId(releaseIdOf(entry), images),
     stateOf(entry),
     ageCellOf(entry.timestamp, nowMs),
     [formatSignerNames(entry), abbreviateSigners(entry)],
@@ -62,10 +61,10 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
     describeChanges(entry),
     ...annotationCellsOf(entry.annotations),
   ]);
-  const redeployed = entries.flatMap(({ image, original, isPresent, key, source }) =>
+  const redeployed = entries.flatMap(({ original, isPresent, key, ...entry }) =>
     original === null || (!isPresent && original.key === key)
       ? []
-      : `${shortId(source?.image ?? image, images)} was first deployed ${relativeTime(original.timestamp, nowMs)} by ${formatSignerNames(original)}.`,
+      : `${shortId(releaseIdOf(entry), images)} was first deployed ${relativeTime(original.timestamp, nowMs)} by ${formatSignerNames(original)}.`,
   );
   const revokedKeys = entries.flatMap((each) =>
     (each.revokedAuthor ?? each).signers.filter(({ isRevoked }) => isRevoked),
@@ -85,7 +84,7 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
       ? removal === null
         ? `None of the listed versions is live at ${path}.`
         : `${path} ${removal}`
-      : `${path} is serving ${shortId(idOf(current), images)}${describeDerivedImage(idOf(current), current.image)} on ${current.servers[0]} of ${pluralise(current.servers[1], "server")}.`,
+      : `${path} is serving ${shortId(releaseIdOf(current), images)} on ${current.servers[0]} of ${pluralise(current.servers[1], "server")}.`,
   ];
 }
 

@@ -4,6 +4,7 @@ import { keyOf, type VPath, levelOf } from "../../../../kernel/core/model/ids.ts
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { isRefusedDeletion, problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
+import { buildIdOf, type BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../../plural.ts";
 import {
   describeMissedRemovals,
@@ -53,8 +54,7 @@ export type ClusterDetails = {
   readonly signers: ReadonlyMap<string, string>;
   /** The message and the metadata of each version that has any, with the same keys. */
   readonly annotations?: ReadonlyMap<string, Annotations>;
-  /** For each derived image, the ID under which its build was deployed, with the same keys. */
-  readonly sources?: ReadonlyMap<string, string | undefined>;
+  readonly builds?: BuildIds;
   /** The base directories that each server is configured for, keyed by machine ID. */
   readonly configured: ReadonlyMap<string, ReadonlySet<string>>;
 };
@@ -154,7 +154,7 @@ function statusOfPath(
   {
     signers,
     annotations,
-    sources,
+    builds,
     configured,
     nowMs,
     reverted,
@@ -165,15 +165,18 @@ function statusOfPath(
   const expected = servers.filter(
     (server) => holders.has(server) || configured.get(server.machine ?? "")?.has(keyOf(path)) !== false,
   );
-  const versions = [...groupBy(copies, ({ image }) => image)]
-    .map(([image, group]) => ({
-      image,
-      group,
-      signedMs: group.reduce((newest, { since }) => Math.max(newest, Date.parse(since) || 0), 0),
-    }))
+  const signedMsOf = ({ since }: ImageReplica): number => Date.parse(since) || 0;
+  const versions = [...groupBy(copies, ({ image }) => buildIdOf(builds, image))]
+    .map(([build, replicas]) => {
+      // A server that serves a build may be downloading another image of it.
+      const serving = new Set(replicas.flatMap(({ state, server }) => (state === "complete" ? server : [])));
+      const group = replicas.filter(({ state, server }) => state === "complete" || !serving.has(server));
+      const newest = group.reduce((a, b) => (signedMsOf(b) > signedMsOf(a) ? b : a));
+      return { build, group, image: newest.image, signedMs: signedMsOf(newest) };
+    })
     .toSorted((a, b) => b.signedMs - a.signedMs || compareNames(b.image, a.image));
-  const images = versions.map(({ image }) => image);
-  const rows = versions.map(({ image, group, signedMs }) => {
+  const ids = versions.map(({ build }) => build);
+  const rows = versions.map(({ build, image, group, signedMs }) => {
     const isLive = ({ state, server }: ImageReplica): boolean =>
       state === "complete" && !hasDamagedCopy(server, path);
     const live = group.filter(isLive);
@@ -186,9 +189,7 @@ function statusOfPath(
       },
     );
     const listOf = (some: readonly ImageReplica[]): string => names.list(some.map(({ server }) => server));
-    const source = sources?.get(signerKey({ path, image }));
     const states = [
-      ...(source === undefined ? [] : [`served as ${shortId(image, images)}`]),
       ...(versions.length > 1 && live.length > 0 ? [`live on ${listOf(live)}`] : []),
       ...[...pending].map(([state, some]) => `${listOf(some)}: ${state}`),
     ];
@@ -198,7 +199,7 @@ function statusOfPath(
     const [commit, message] = annotationCellsOf(annotations?.get(signerKey({ path, image })));
     return [
       printable(path),
-      shortId(source ?? image, images),
+      shortId(build, ids),
       signedMs === 0 ? "not signed" : ageCellOf(deployedMs, nowMs),
       signers.get(signerKey({ path, image })) ?? "",
       `${live.length} of ${expected.length}`,

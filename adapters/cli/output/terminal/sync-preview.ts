@@ -1,6 +1,7 @@
 /** The concise output of `ciruela sync --dry-run` for one upload to one cluster. */
 import { servedImageOf } from "../../../../kernel/client/survey/release-history.ts";
 import type { ImageId } from "../../../../kernel/core/model/ids.ts";
+import { buildIdOf, type BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../../plural.ts";
 import { formatBytes, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
 import { alignColumns, compareNames, groupBy } from "../../../client/report/format.ts";
@@ -11,7 +12,9 @@ import { describeDenial } from "../../../client/connection/diagnostics.ts";
 export type SyncPreview = {
   readonly source: string;
   readonly label: string;
+  /** The ID of the build. */
   readonly image: ImageId;
+  readonly builds: BuildIds;
   readonly files: number;
   readonly bytes: number;
   /** The total size of the blocks that the current version does not have. */
@@ -31,7 +34,7 @@ export function renderSyncPreview(preview: SyncPreview): readonly string[] {
   const { source, label, image, files, bytes, newBytes, needsAllowEmpty, servers } = preview;
   const { obstacle, changeLines, totals } = preview;
   const names = createServerNames(servers);
-  const rows = [...groupBy(servers, (server) => stateOf(server, image))]
+  const rows = [...groupBy(servers, (server) => stateOf(server, preview))]
     .map(([state, group]) => [names.list(group), state])
     .toSorted(([a = ""], [b = ""]) => compareNames(a, b));
   const upload = newBytes === 0 ? "nothing new to upload" : `${formatBytes(newBytes)} to upload`;
@@ -48,13 +51,14 @@ export function renderSyncPreview(preview: SyncPreview): readonly string[] {
   ];
 }
 
-function stateOf(server: SurveyedServer, image: ImageId): string {
+function stateOf(server: SurveyedServer, { image, builds }: SyncPreview): string {
   if (!server.answered) return server.denial === null ? "unreachable" : describeDenial(server.denial);
   if (server.isConfigured === false) return "not configured for this path";
   const live = servedImageOf(server);
   if (live === null)
     return server.missing
-      ? `serving ${shortId(server.missing.image, [image])} with missing files`
+      ? `serving ${shortId(buildIdOf(builds, server.missing.image), [image])} with missing files`
       : "no version yet";
-  return live === image ? "already serving this version" : `serving ${shortId(live, [image])}`;
+  const build = buildIdOf(builds, live);
+  return build === image ? "already serving this version" : `serving ${shortId(build, [image])}`;
 }

@@ -10,7 +10,7 @@
  * contain remote text.
  */
 import type { UploaderReport, ServerName } from "../../../../kernel/boundary/upload-events.ts";
-import { isOutcomeUnknown } from "../../../../kernel/client/outcome/upload-record.ts";
+import type { BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../../plural.ts";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
 import {
@@ -22,7 +22,6 @@ import {
 import { createLiveRegion } from "../live-region.ts";
 import type { Output, ReporterOptions } from "../sync-writer.ts";
 import { GREEN, colourise, RED, type Screen, YELLOW } from "../plain/progress-view.ts";
-import { UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
 import { NO_KEY_WARNING } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
 import { type Reporter, withFail } from "../../../client/report/reporter.ts";
@@ -47,6 +46,7 @@ import {
   isWarningReport,
 } from "../../../client/report/notices/upload-warnings.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";
+import { withBuildIds } from "./build-names.ts";
 
 const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
   [/^Error:/, RED],
@@ -78,6 +78,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
   const region = createLiveRegion(options.stderr);
   const [stdout, stderr] = [region.above(options.stdout), region.above(options.stderr)];
   const errors: CommandError[] = [];
+  const builds: BuildIds = new Map();
   let publicKeys: readonly string[] = [];
   let signedBy = "";
   let operation: ReleaseOperation | null = null;
@@ -94,7 +95,9 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
         line,
       );
     if (lines.length > 0)
-      output.write(lines.map((line) => `${highlight(escapeForTerminal(line))}\n`).join(""));
+      output.write(
+        lines.map((line) => `${highlight(escapeForTerminal(withBuildIds(line, builds)))}\n`).join(""),
+      );
   }
 
   /** Prints a note. A leading "warning:" or "note:", which is lower case in plain output, is capitalised. */
@@ -120,7 +123,6 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
     else if (report.type === "error")
       errors.push({ reason: report.code, message: formatSourceError(report) });
     else if (isWarningReport(report) && isNewWarning(state, report)) note(formatWarningLine(report));
-    else if (report.type === "finished" && isOutcomeUnknown(report)) note(`note: ${UNKNOWN_OUTCOME_TEXT}`);
     else if (report.type === "membership")
       note(`note: ${formatMembershipChange(report, createServerNames([]).of(report.server))}`);
     else if (report.type === "waiting" && report.shortfall !== null)
@@ -143,7 +145,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
 
   function contextOf(upload: UploadStatus): UploadContext {
     const isBrief = state.uploads.size > 1;
-    return { label: labelOfUpload(upload), operation, ownNames, publicKeys, isBrief, nowMs: now() };
+    return { label: labelOfUpload(upload), operation, builds, ownNames, publicKeys, isBrief, nowMs: now() };
   }
 
   return withFail({
@@ -151,6 +153,7 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
     uploads: state.uploads,
     interimPaths: state.interimPaths,
     terminal: {
+      builds,
       columns: () => screen().columns,
       labelOf: labelOfUpload,
       clearProgress: () => region.erase(),

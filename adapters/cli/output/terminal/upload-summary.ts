@@ -10,7 +10,13 @@ import {
   serverAt,
 } from "../../../../kernel/client/outcome/server-identity.ts";
 import { hookFailuresOf, rejectionsOf } from "../../../../kernel/client/outcome/failures.ts";
-import { deriveOutcome, hasEnded } from "../../../../kernel/client/outcome/derive-outcome.ts";
+import {
+  deriveOutcome,
+  hasEnded,
+  deriveBuildOutcome,
+  consequencesOf,
+} from "../../../../kernel/client/outcome/derive-outcome.ts";
+import type { BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../../plural.ts";
 import { outstandingServersOf, type UploadStatus } from "../../../client/report/upload-state.ts";
 import { describeUncheckedServers, describeTraffic } from "../plain/messages.ts";
@@ -37,6 +43,7 @@ import {
   type SurveyedServer,
   describeUnusualOutage,
 } from "../../../client/report/server-state.ts";
+import { describeFailure } from "./failure-line.ts";
 
 /** Maximum number of servers listed one per row. In a larger cluster, servers in the same state share a row. */
 export const SERVER_ROWS_MAX = 10;
@@ -46,6 +53,7 @@ export type UploadContext = {
   /** The destination path, prefixed with the cluster name if the command addresses several clusters. */
   readonly label: string;
   readonly operation: ReleaseOperation | null;
+  readonly builds: BuildIds;
   /**
    * Host names looked up after a successful upload, because the upload itself may have identified a server only by its
    * address.
@@ -67,14 +75,17 @@ export function summariseUpload(upload: UploadStatus, context: UploadContext): U
   const { finished } = upload;
   const { operation, label, publicKeys } = context;
   const names = serverNamesOf(upload, context.ownNames);
-  const outcome = deriveOutcome(upload);
+  const outcome = deriveBuildOutcome(upload, context.builds);
   const line = describeOutcome(upload, label, outcome);
   if (finished?.ok === true && holderCount(upload) === 0)
     return {
       details: [],
       outcome: outcome.state === "skipped" ? line.replace(/\.$/, " (--append-weak).") : line,
     };
-  const details = [serverRows(upload, context, names), ...describeFailureCauses(upload, names, publicKeys)];
+  const details = [
+    serverRows(upload, context, names),
+    ...describeFailureCauses(upload, names, publicKeys, consequencesOf(outcome)),
+  ];
   if (finished === null) return { details, outcome: describeInterruption(upload, context, names) };
   if (!finished.ok) {
     const advice =
@@ -83,7 +94,7 @@ export function summariseUpload(upload: UploadStatus, context: UploadContext): U
         : finished.why === "unreachable"
           ? adviseOtherHosts(upload)
           : describeUnreportedServers(upload, names);
-    return { details: [...details, advice], outcome: `Error: ${line}` };
+    return { details: [...details, advice], outcome: describeFailure(upload, label, outcome) };
   }
   // For a rollback or redeployment, omit the note that servers did not run a `check` hook, because they ran the hook
   // when the version first arrived.
@@ -194,7 +205,7 @@ function describeDeployment(upload: UploadStatus, elapsedMs: number, context: Up
   const { label, operation } = context;
   const id = shortId(upload.image);
   const result = `on ${coverageOf(upload)} in ${formatDuration(elapsedMs)}`;
-  if (operation !== null) return `${describeSuccess(operation, upload.image)} ${result}.`;
+  if (operation !== null) return `${describeSuccess(operation)} ${result}.`;
   const sent = upload.bytes === 0 ? "nothing new to upload" : `${formatBytes(upload.bytes)} uploaded`;
   return `Deployed ${id} to ${label} ${result} (${describeTraffic(upload) ?? sent}).`;
 }

@@ -8,7 +8,6 @@ import {
   type ListedVersion,
   type SurveyedServer,
   parseListedVersions,
-  foldReleases,
 } from "../../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import {
@@ -24,6 +23,7 @@ import {
 import { parseServerSetup } from "../../../../kernel/boundary/status/server-status.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
+import { recordSurvey, type BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
 import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
 import { groupBy } from "../../../client/report/format.ts";
 import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
@@ -49,6 +49,7 @@ const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
 export async function fetchClusterDetails(
   servers: readonly SurveyedServer[],
   access: ClusterAccess,
+  builds: BuildIds,
 ): Promise<ClusterDetails> {
   const pages = createStatusClient(access);
   const direct = servers.filter(({ answered, relayedBy }) => answered && relayedBy === undefined);
@@ -57,11 +58,13 @@ export async function fetchClusterDetails(
     fetchLiveVersions(servers, pages, SIGNERS_MAX),
     fetchConfigured(direct[0], pages),
   ]);
+  for (const { image, release } of versions) if (release !== undefined) builds.set(image, release.id);
+  recordSurvey(builds, servers);
   return {
     mode,
     signers: await nameSigners(versions),
     annotations: annotationsByVersion(versions),
-    sources: new Map(versions.map((version) => [signerKey(version), version.source?.image])),
+    builds,
     configured,
   };
 }
@@ -140,7 +143,7 @@ export async function fetchLiveVersionFacts(
   return { annotations: annotationsByVersion(versions), revoked: await Promise.all(revoked) };
 }
 
-type LiveVersion = ListedVersion & { readonly path: VPath; readonly source: ListedVersion | undefined };
+type LiveVersion = ListedVersion & { readonly path: VPath };
 
 /** Returns the history entries of up to `limit` live versions, newest first. */
 async function fetchLiveVersions(
@@ -164,11 +167,7 @@ async function fetchLiveVersions(
     )) {
       const history = await historyAt(server, path, pages);
       const listed = history.find((each) => each.image === image);
-      // A server that has joined since the deployment has only the derived image.
-      const known = [...history, ...group.flatMap((copy) => copy.server.versions ?? [])];
-      const releases = foldReleases(known.map((each) => ({ ...each, shownBy: 0 })));
-      const source = releases.find((each) => each.image === image)?.source;
-      if (listed !== undefined) found = [{ ...listed, path, source }];
+      if (listed !== undefined) found = [{ ...listed, path }];
       if (listed === undefined || listed.isRevoked || !isAuthorUnknown(listed)) break;
     }
     return found;

@@ -8,6 +8,7 @@ import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../../kernel/
 import { hashOfBlock, kindOf, locateBlock } from "../../../../kernel/core/index/accessors.ts";
 import { type ClusterJob, SOURCE_EMPTY } from "../../../../kernel/client/upload/uploader.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
+import { buildIdOf, recordIndex, recordSurvey } from "../../../../kernel/client/deployment/build-ids.ts";
 import type { DeploymentCommand } from "../../../client/deployment/command.ts";
 import { DeploymentSession } from "../../../client/deployment/session.ts";
 import { formatUtcTime } from "../../../client/report/notices/record-messages.ts";
@@ -159,7 +160,18 @@ async function previewUpload(
   if (reporter.terminal !== undefined) {
     const label = reporter.terminal.labelOf({ cluster: name, path });
     const sizes = { files: counts.files, bytes: build.totalBytes, newBytes };
-    const preview = { ...sizes, source, label, image: index.image, needsAllowEmpty, servers };
+    const { builds } = reporter.terminal;
+    recordIndex(builds, index);
+    recordSurvey(builds, servers);
+    const preview = {
+      ...sizes,
+      source,
+      label,
+      image: buildIdOf(builds, index.image),
+      builds,
+      needsAllowEmpty,
+      servers,
+    };
     if (hasResponded)
       reporter.terminal.conclude(
         renderSyncPreview({ ...preview, obstacle: failureText ?? obstacle, changeLines, totals }),

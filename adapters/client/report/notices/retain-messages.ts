@@ -3,7 +3,7 @@ import type { RetainNotice, RetainResult } from "../../../../kernel/client/deplo
 import type { UnusableCause } from "../../../../kernel/client/deployment/retain/retain-base.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { ByteString } from "../../../../kernel/core/base/text.ts";
-import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import type { VPath, ImageId } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import type { ConnectionDiagnostics } from "../../connection/diagnostics.ts";
 import { formatReadError } from "../../read/read-errors.ts";
@@ -12,6 +12,7 @@ import type { ClientErrorCode } from "../reason-codes.ts";
 import { printWarning, type Reporter, displayId } from "../reporter.ts";
 import { printable, quoted, textOfPath, shortId } from "../text-formatting.ts";
 import { formatServerNames } from "./server-descriptions.ts";
+import { createServerNames } from "../server-names.ts";
 
 const NAMES_MAX = 3;
 const SINGLE_STEP_REMEDY = "to deploy in one step and retain nothing, add --drop-retained";
@@ -102,9 +103,54 @@ export function formatInterimFailure(path: VPath, isRejectedByCheck: boolean): s
   return `note: ${printable(path)}: the first step failed, which adds the new assets to the current version, so no server has switched to the new pages; \`release retry\` cannot complete it, so deploy again${advice}`;
 }
 
+type RetainFailure = Exclude<RetainResult, { kind: "uploaded" | "untrusted" | "resign_instead" }>;
+
+/** Like `describeRetainFailure`, for the concise format, in which a deployment has one step and one ID. */
+export function describeUndeployedBuild(
+  build: ImageId,
+  path: string,
+  result: RetainFailure,
+  diagnostics: ConnectionDiagnostics,
+): readonly [code: ClientErrorCode, message: string] {
+  const headline = `${shortId(build)} was not deployed to ${path}`;
+  const [code, message] = describeRetainFailure(headline, result, diagnostics);
+  const servers = "servers" in result ? result.servers : [];
+  const names = createServerNames(servers).list(servers);
+  const unchanged = "The live version has not changed.";
+  switch (result.kind) {
+    case "overtaken":
+      return [
+        code,
+        `${headline}: a command that started later has changed the path${result.current === null ? "" : ` to ${shortId(result.current)}`}. Deploy again only if this build should replace that.`,
+      ];
+    case "mismatch":
+      return [
+        code,
+        `${headline}: the live image is ${result.current ?? "missing"}, and not the expected one.`,
+      ];
+    case "unreadable":
+      // A key that may deploy may also read, so a deployment in one step would be refused too.
+      return [code, code === "may_not_read" ? formatReadError(headline, result.error, diagnostics) : message];
+    case "rejected":
+      return [
+        code,
+        `${headline}: the check hook failed on ${names}. ${unchanged} Run \`ciruela status\` to see the hook's output.`,
+      ];
+    case "deadline":
+      return [
+        code,
+        servers.length === 0
+          ? `${headline}: the deadline passed, because the upload was slow or other deployments kept changing the path. Deploy again.`
+          : `${headline}: the deadline passed before ${names} had the new assets. ${unchanged} Fix or stop that server, or use --confirm majority with an --early-timeout that is shorter than the deadline.`,
+      ];
+    default:
+      return unreachable(result);
+  }
+}
+
 export function describeRetainFailure(
   name: string,
-  result: Exclude<RetainResult, { kind: "uploaded" | "untrusted" | "resign_instead" }>,
+  result: RetainFailure,
   diagnostics: ConnectionDiagnostics,
 ): readonly [code: ClientErrorCode, message: string] {
   switch (result.kind) {

@@ -1,13 +1,7 @@
 /** Names the cause of a failed upload in one phrase, without the rejections that are only its consequences. */
 import { blocksDownloads } from "../../../../kernel/boundary/status/server-status.ts";
-import {
-  CANARY_FAILED,
-  hookFailuresOf,
-  SUPERSEDED,
-  TAKEN_BACK,
-  unexplainedRejectionsOf,
-} from "../../../../kernel/client/outcome/failures.ts";
-import type { Outcome } from "../../../../kernel/client/outcome/derive-outcome.ts";
+import { hookFailuresOf, unexplainedRejectionsOf } from "../../../../kernel/client/outcome/failures.ts";
+import { type Outcome, consequencesOf } from "../../../../kernel/client/outcome/derive-outcome.ts";
 import { formatServerName } from "../notices/server-descriptions.ts";
 import { formatFirstListHint } from "../notices/voter-messages.ts";
 import { UPLOAD_OUTCOME_TEXTS, uploadReasonMeaningOf } from "../reason-codes.ts";
@@ -17,15 +11,15 @@ import { printable } from "../text-formatting.ts";
 import { outstandingServersOf, type UploadStatus } from "../upload-state.ts";
 import { describeHookFailure } from "./failure-causes.ts";
 
-export function describeCause(upload: UploadStatus, { state }: Outcome): string {
+export const UNEXPLAINED_CANCELLATION = "it was stopped, or it failed on a canary server";
+
+export function describeCause(upload: UploadStatus, outcome: Outcome): string {
+  const { state } = outcome;
   const why = upload.finished?.why ?? "rejected";
-  const rejections = describeRejections(
-    upload,
-    state === "cancelled" ? [CANARY_FAILED, TAKEN_BACK, ...SUPERSEDED] : [],
-  );
+  const rejections = describeRejections(upload, consequencesOf(outcome));
   const causes = rejections.length > 0 ? rejections : describeProblems(upload);
   if (state === "superseded") return rejections.join("; ") || "the servers accepted a newer version";
-  if (state === "cancelled") return causes.join("; ") || "it was stopped, or it failed on a canary server";
+  if (state === "cancelled") return causes.join("; ") || UNEXPLAINED_CANCELLATION;
   const proxyFailure = upload.diagnostics.describeProxyFailure();
   const proxy = proxyFailure === null ? "" : `: ${proxyFailure}`;
   const wasAccepted = upload.accepted.length > 0;

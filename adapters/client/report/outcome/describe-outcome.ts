@@ -11,14 +11,18 @@ import { serverCount, type UploadStatus } from "../upload-state.ts";
 import { describeCause } from "./describe-cause.ts";
 
 /** @param path the destination as it is displayed */
-export function describeOutcome(upload: UploadStatus, path: string, outcome = deriveOutcome(upload)): string {
-  const { state, live, mayGoLive, retrying, arriving } = outcome;
-  const id = shortId(upload.image);
+export function describeOutcome(
+  upload: UploadStatus,
+  path: string,
+  outcome = deriveOutcome(upload),
+  cause = describeCause(upload, outcome),
+): string {
+  const { state, live, serving, mayGoLive, retrying, arriving } = outcome;
+  const id = shortId(outcome.image);
   if (state === "skipped") return `Skipped ${id}: ${path} already has another version.`;
   if (state === "deployed")
     return `Deployed ${id} to ${path}${holderCount(upload) > 0 ? ` on ${coverageOf(upload)}` : ", and a later version has replaced it"}.`;
   const names = serverNamesOf(upload);
-  const serving = live.flatMap(({ server, image }) => (image === upload.image ? server : []));
   const where =
     serving.length === 0
       ? coverageOf(upload)
@@ -41,7 +45,7 @@ export function describeOutcome(upload: UploadStatus, path: string, outcome = de
     superseded: `${id} was superseded at ${path}`,
     not_deployed: `${id} was not deployed to ${path}`,
   }[state];
-  const sentences = [`${headline}: ${describeCause(upload, outcome)}.`];
+  const sentences = [`${headline}: ${cause}.`];
   if (state === "partial" ? serving.length < live.length : upload.survey.length > 0)
     sentences.push(describeLiveVersions(upload, path, outcome, names));
   if (arriving !== null) sentences.push(`${shortId(arriving)} is being deployed.`);
@@ -59,7 +63,7 @@ export function coverageOf(upload: UploadStatus, count = holderCount(upload)): s
 function describeLiveVersions(
   upload: UploadStatus,
   path: string,
-  { live, state }: Outcome,
+  { live, state, fallback, serving, image: own }: Outcome,
   names: ServerNames,
 ): string {
   if (upload.survey.every(({ isConfigured }) => isConfigured === false))
@@ -86,8 +90,7 @@ function describeLiveVersions(
   // The servers may not have noticed the damage yet. A rollback relies on a kept copy instead of the live one.
   const hasNoSource = rejectionsOf(upload).some(({ reason }) => reason === "cluster_abort_no_file_source");
   if (hasNoSource && upload.finished?.isSignedAgain !== true)
-    return `${path} is at ${shortId(image, [upload.image])}${scope}, whose files may be damaged or missing.`;
-  const previous = upload.finished?.offer?.canary?.retreat?.image ?? image;
-  const isUnchanged = state !== "superseded" && image === previous && image !== upload.image;
-  return `${path} is ${isUnchanged ? "still " : ""}serving ${shortId(image, [upload.image])}${scope}.`;
+    return `${path} is at ${shortId(image, [own])}${scope}, whose files may be damaged or missing.`;
+  const isUnchanged = state !== "superseded" && image === (fallback ?? image) && serving.length === 0;
+  return `${path} is ${isUnchanged ? "still " : ""}serving ${shortId(image, [own])}${scope}.`;
 }

@@ -27,8 +27,9 @@ export function describeFailureCauses(
   upload: UploadStatus,
   names: ServerNames,
   publicKeys: readonly string[],
+  ignored: readonly string[] = [],
 ): readonly (readonly string[])[] {
-  const rejections = unexplainedRejectionsOf(upload);
+  const rejections = unexplainedRejectionsOf(upload).filter(({ reason }) => !ignored.includes(reason));
   const byReason = [...groupBy(rejections, ({ reason }) => reason)].toSorted(([a], [b]) =>
     compareNames(a, b),
   );

@@ -115,7 +115,7 @@ export function* runRelease(
   });
   return yield* ended.kind === "resign_instead"
     ? resign("assets_failed", { oldImage: null, newest: ended.newest })
-    : concludeSteps(run, place, ended);
+    : concludeSteps(run, place, ended, kept.index);
 }
 
 function* resolvePlan(

@@ -7,10 +7,13 @@
 import type { VPath } from "../../model/ids.ts";
 import { encodeCbor } from "../cbor/codec.ts";
 import { advisory, type Decoded, decodeFile, orElse, orNull, struct, validItemsOf } from "../cbor/schema.ts";
-import { image, text, unsigned } from "../cbor/value-codecs.ts";
+import { image, marker, text, unsigned } from "../cbor/value-codecs.ts";
 
-/** A version on which a hook failed. `why` is the message for the operator, which older releases did not store. */
-const failure = struct({ timestamp: unsigned, image, why: advisory(text) });
+/**
+ * A version on which a hook failed. Older releases store neither `why`, the message for the operator, nor `derived`, which
+ * marks a rejected image that a client has derived with `retain`.
+ */
+const failure = struct({ timestamp: unsigned, image, why: advisory(text), derived: marker });
 export type HookFailureRecord = Decoded<typeof failure>;
 /**
  * A version whose `after` hook is pending. `old` is the image it replaced, or an earlier one if that image's hook never

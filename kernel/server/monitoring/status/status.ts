@@ -14,7 +14,7 @@ import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts"
 import { diagnosticsPage } from "./diagnostics.ts";
 import { caughtUp, caughtUpWith, type Health, liveness, readiness } from "./health.ts";
 import { metricsOf } from "./metrics.ts";
-import { type Download, progressMask } from "../../../block-scheduling/download-state.ts";
+import { type Download, progressMask, incomingVersionOf } from "../../../block-scheduling/download-state.ts";
 import { recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import { countServers, lastSeenAtAddress, peersOf } from "../../../gossip/peer-table.ts";
 import { historyPage, signaturesOf } from "./history-endpoint.ts";
@@ -242,7 +242,8 @@ function downloadingPage(node: NodeState): Json {
 function downloadToJson(node: NodeState, download: Download): Json {
   const committed = heldVersionToJson(node, download.path);
   const fields = { ...progressOf(node, download), committed, has_source: download.sourceLostSince === null };
-  return { ...fields, ...commitDelayFieldsOf(node, download) };
+  const { release } = incomingVersionOf(download);
+  return { ...fields, ...commitDelayFieldsOf(node, download), ...(release && { release: release.id }) };
 }
 
 /** Adds a path's entries in `/list-dir/` and `/downloading/` to its history, so that a survey needs neither page. */

@@ -79,7 +79,8 @@ export function finishCheckHook(node: NodeState, download: Download, outcome: Ho
   const reason = kind === "failed" ? CHECK_FAILED : checkRejectionReason(download);
   storeHookReport(node, path, pending, { ...EMPTY_HOOK_REPORT, check: "refused", how, output }, reason);
   logEvent(node, "hook_failed", { hook: "check", path, image, how, output });
-  const refused = { timestamp, image, why: describeHookOutcome(outcome) };
+  const derived = download.release?.isDerived === true && ({ derived: true } as const);
+  const refused = { timestamp, image, why: describeHookOutcome(outcome), ...derived };
   updateHookProblem(node, path, refused);
   // The hook did not run to completion. That may be transient, so the version is retried when a peer offers it again.
   if (kind === "failed") return abortCheckedDownload(node, download, reason);

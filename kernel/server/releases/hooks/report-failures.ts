@@ -59,8 +59,11 @@ function checkRejectedMessage(refused: HookFailureRecord): string {
   return describeFailure("the `check` hook rejected", refused);
 }
 
-function describeFailure(what: string, { image, why }: HookFailureRecord): string {
+function describeFailure(what: string, { image, why, derived }: HookFailureRecord): string {
   const detail = why === undefined ? "" : `: ${why}`;
+  // No user has seen the ID of a derived image, and no server keeps one for a retry.
+  if (derived === true)
+    return `${what} a deployment with \`retain\`${detail}; fix the cause, and deploy again`;
   return `${what} ${image.slice(0, 8)}${detail}; deploy a corrected version, or fix the server and run \`ciruela release retry\``;
 }
 

@@ -38,6 +38,8 @@ function surveyed(number: number, held: readonly (typeof OLD)[], more: object = 
   } as unknown as SurveyedServer;
 }
 
+const CHECK_HISTORY = " Check `ciruela history` before you run the command again.";
+
 test.each([
   {
     name: "a read-only disk, on which the server keeps trying",
@@ -52,6 +54,7 @@ test.each([
     survey: [surveyed(1, [RESTORED], { versions: [{ ...OURS, afterFailed: true }] }), surveyed(2, [], DOWN)],
     state: "cancelled",
     line: "the rollout of abababab to /site/current was cancelled: the after hook failed on web1 (see the server's log). /site/current is still serving cdcdcdcd on 1 of 2 servers.",
+    remedy: " Fix the cause and run the command again.",
   },
   {
     name: "a canary's disk error that did not reach the client",
@@ -69,6 +72,7 @@ test.each([
     survey: [surveyed(1, [OURS]), surveyed(2, [OURS], { versions: [{ ...OURS, afterFailed: true }] })],
     state: "partial",
     line: "abababab was deployed to /site/current on 2 of 2 servers (web1 and web2), but the deployment failed: the after hook failed on web2 (see the server's log).",
+    remedy: " Fix the cause and run the command again.",
   },
   {
     name: "a source that cannot supply a block",
@@ -131,6 +135,7 @@ test.each([
     survey: [surveyed(1, [NEWER]), surveyed(2, [OLD, NEWER])],
     state: "superseded",
     line: "abababab was superseded at /site/current: the servers accepted a newer version. /site/current is serving efefefef on web1, and cdcdcdcd on web2. efefefef is being deployed.",
+    remedy: CHECK_HISTORY,
   },
   {
     name: "a superseded image that another command deploys again",
@@ -152,8 +157,9 @@ test.each([
     survey: [surveyed(1, [OLD], { refused: OURS }), surveyed(2, [], DOWN)],
     state: "not_deployed",
     line: "abababab was not deployed to /site/current: the check hook failed on web1 (see the server's log). /site/current is still serving cdcdcdcd on 1 of 2 servers.",
+    remedy: " Fix the cause and run the command again.",
   },
-])("every format states the outcome of $name", ({ abort, report, survey, state, line }) => {
+])("every format states the outcome of $name", ({ abort, report, survey, state, line, remedy = "" }) => {
   const [plain, concise, json] = [createLineReporter, createTerminalReporter, createJsonReporter].map(
     (create) => {
       const output = captureOutput();
@@ -186,7 +192,7 @@ test.each([
       return output.text.trimEnd().split("\n").at(-1);
     },
   );
-  expect([plain, concise]).toEqual([`error: ${line}`, `Error: ${line}`]);
+  expect([plain, concise]).toEqual([`error: ${line}`, `Error: ${line}${remedy}`]);
   expect(JSON.parse(json ?? "")).toMatchObject({
     uploads: [{ state, summary: line, may_go_live: line.includes("may still go live") }],
   });

@@ -215,7 +215,7 @@ test("the terminal output escapes a rejecting hook's output, and names no live v
     "The check hook failed on web1 (exit code 1):
         \\u001b[2Jbad
         Deployed ok
-    Error: abababab was not deployed to /site/current: the check hook failed on web1 (exit code 1).
+    Error: abababab was not deployed to /site/current: the check hook failed on web1 (exit code 1). Fix the cause and run the command again.
     "
   `);
 });
@@ -517,9 +517,11 @@ test("reports a missing key once on a closed cluster, and that nothing was deplo
       finishedReport({ why: "unreachable", accepted: [] }),
     ]),
   ).toMatch(
-    /^Warning: no private key was found, .*\nError: \S+: the cluster is closed and requires a key\nError: nothing was deployed to \/site\/current\.\n$/,
+    /^Warning: no private key was found, .*\nError: nothing was deployed to \/site\/current: \S+: the cluster is closed and requires a key\n$/,
   );
-  expect(await deploy([])).toMatch(/requires a key\nError: nothing was deployed\.\n$/);
+  expect(await deploy([])).toMatch(
+    /^Warning: .*\nError: nothing was deployed: \S+: the cluster is closed and requires a key\n$/,
+  );
   // A command that only reads prints no warning, so its error keeps the advice.
   expect(await screenAfter(77, (reporter) => reporter.error("key_not_allowed", message))).toBe(
     `Error: ${message}\n`,

@@ -1,0 +1,39 @@
+/**
+ * Maps images to the IDs of their builds, which are the IDs that people see.
+ *
+ * With `retain`, one build is live as several images, which also differ between paths and over time. Its ID is that of its
+ * release (`core/model/release.ts`): the hash of its own files. It is therefore the same in a dry run, after a promotion
+ * and after a rollback, and equals the image ID without `retain`. For a listed version, use `releaseIdOf`.
+ */
+import type { IndexBody } from "../../core/index/builder.ts";
+import type { PackedIndex } from "../../core/index/packed.ts";
+import { ownTreeOf, readManifest } from "../../core/index/retain-manifest.ts";
+import type { ImageId } from "../../core/model/ids.ts";
+import type { SurveyedServer } from "../survey/state.ts";
+import { imageIdOf } from "./retain/retain-plan.ts";
+
+/** What one command has learnt, by image ID. An index is hashed only if its build's ID is needed. */
+export type BuildIds = Map<string, ImageId | PackedIndex>;
+
+export function buildIdOfTree(tree: IndexBody): ImageId {
+  return imageIdOf(ownTreeOf(tree));
+}
+
+export function recordIndex(builds: BuildIds, index: PackedIndex): void {
+  if (!builds.has(index.image) && readManifest(index) !== null) builds.set(index.image, index);
+}
+
+export function recordSurvey(builds: BuildIds, servers: readonly SurveyedServer[]): void {
+  for (const { versions, missing, holdings } of servers)
+    for (const { image, release } of [...(versions ?? []), ...(missing ? [missing] : []), ...holdings])
+      if (release !== undefined) builds.set(image, release.id);
+}
+
+/** Returns the image's own ID if its build is unknown, as with servers that do not report releases. */
+export function buildIdOf<Id extends string>(builds: BuildIds | undefined, image: Id): Id | ImageId {
+  const known = builds?.get(image) ?? image;
+  if (typeof known === "string") return known;
+  const id = buildIdOfTree(known);
+  builds?.set(image, id);
+  return id;
+}
