@@ -106,7 +106,7 @@ describe.runIf(canMount)("writable mount", () => {
     expect(committed).toContain(`warning: publishing a private key: "${at("/plugin/deploy")}"; if`);
     expect(committed).not.toContain(".env");
     writeFileSync(at("/.env"), "B=2\n");
-    const folder = (await mounts.listed()).find(({ directory }) => directory === at())?.folder;
+    const folder = String((await mounts.listed()).find(({ directory }) => directory === at())?.folder);
     execFileSync("umount", [at()]);
     await until("the background upload has ended", async () => !(await isListed()));
     const message = `publishing environment settings: "${at("/.env")}"; if`;
@@ -120,7 +120,7 @@ describe.runIf(canMount)("writable mount", () => {
     await mounts.mount(mountName, "--write");
     writeFileSync(at("/a"), "2");
     expect(await runMountCommand("end")).not.toContain("publishing");
-    await until("the state directory is gone", () => !existsSync(`${folder}`));
+    await until("the state directory is gone", () => !existsSync(folder));
   });
 
   test("a mount can commit further changes after an interrupted commit whose upload had already reached the servers", {
