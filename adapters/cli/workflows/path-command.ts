@@ -1,7 +1,6 @@
 /** Runs `promote`, `rollback` or `release`, prints the plan of a dry run, and returns the exit status. */
 import { recordFieldOf } from "../../../kernel/boundary/status/record-pages.ts";
-import type { DeploymentOutcome } from "../../../kernel/client/deployment/outcome.ts";
-import type { RollbackAmbiguity } from "../../../kernel/client/deployment/release/ambiguity.ts";
+import type { DeploymentOutcome, RollbackAmbiguity } from "../../../kernel/client/deployment/outcome.ts";
 import { assert, unreachable } from "../../../kernel/core/base/assert.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { deploymentExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";

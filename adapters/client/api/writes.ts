@@ -4,7 +4,7 @@ import type {
   DeploymentOptions,
   ReleaseIntent,
 } from "../../../kernel/client/deployment/request.ts";
-import type { RollbackAmbiguity } from "../../../kernel/client/deployment/release/ambiguity.ts";
+import type { RollbackAmbiguity } from "../../../kernel/client/deployment/outcome.ts";
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type VPath, parseImageId } from "../../../kernel/core/model/ids.ts";

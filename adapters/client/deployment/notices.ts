@@ -6,6 +6,7 @@ import type {
   DeploymentNotice,
   ReleasePlan,
 } from "../../../kernel/client/deployment/outcome.ts";
+import { findAmbiguity } from "../../../kernel/client/deployment/release/ambiguity.ts";
 import type { SkipCause } from "../../../kernel/client/survey/release-plan.ts";
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
@@ -108,6 +109,8 @@ export function printNotice(
       return warn(notice.kind, text, target.image);
     }
     case "rollback_undone": {
+      // The warning about the ambiguity says the same, but the plain format keeps this line for scripts.
+      if (reporter.terminal !== undefined && findAmbiguity(notice.plan) !== null) return;
       const from = shortId(notice.plan.from);
       const to = shortId(asDeployed(notice.plan.target).image);
       return reporter.note(

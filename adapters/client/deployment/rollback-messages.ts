@@ -1,13 +1,14 @@
 /** The messages about the intent of a rollback: `--from`, an ambiguous command, and `sync --rollback-on-failure`. */
 import type { HistoryVersion, VersionHistory } from "../../../kernel/client/deployment/history.ts";
-import type { NotLiveOutcome } from "../../../kernel/client/deployment/outcome.ts";
 import type {
+  NotLiveOutcome,
   RollbackAmbiguity,
   RollbackChoice,
-} from "../../../kernel/client/deployment/release/ambiguity.ts";
-import type { UndoResult } from "../../../kernel/client/deployment/release/undo-failure.ts";
+  UndoResult,
+} from "../../../kernel/client/deployment/outcome.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
+import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { type ClusterSelection, formatPathCommand } from "../report/notices/record-messages.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
@@ -19,11 +20,7 @@ import type { PlaceContext } from "./command.ts";
 /** Names a release for a person, such as `19076ed6 (commit 1a2b3c4 "Fix the menu")`. */
 export function nameOf(version: HistoryVersion): string {
   const label = describeAnnotations(version.annotations);
-  return `${shortId(shownImageOf(version))}${label === null ? "" : ` (${label})`}`;
-}
-
-function shownImageOf(version: HistoryVersion): ImageId {
-  return (version.source ?? version).image;
+  return `${shortId(releaseIdOf(version))}${label === null ? "" : ` (${label})`}`;
 }
 
 function findListed({ versions }: VersionHistory, image: ImageId): HistoryVersion | undefined {
@@ -46,7 +43,7 @@ export function describeAmbiguity({ cause, other, plan: { history } }: RollbackA
     case "never_live":
       return `the last deployment${name === null ? "" : `, ${name},`} has failed or was cancelled`;
     case "uploading":
-      return `${name} is still being deployed, and is not live`;
+      return `${name ?? "a new version"} is still being deployed, and is not live`;
     default:
       return unreachable(cause);
   }
@@ -65,7 +62,7 @@ export function describeChoices(
 ): readonly DescribedChoice[] {
   const idOf = (image: ImageId): string => {
     const version = findListed(history, image);
-    return shortId(version === undefined ? image : shownImageOf(version));
+    return shortId(version === undefined ? image : releaseIdOf(version));
   };
   function effectOf({ result, command }: RollbackChoice, at: number): string {
     if (result === null) return "Leave the path without a version";

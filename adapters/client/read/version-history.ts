@@ -7,10 +7,12 @@ import {
   type HistoryRefusal,
   type HistoryVersion,
   findVersion,
+  hasCommit,
   type SignatureInfo,
 } from "../../../kernel/client/deployment/history.ts";
 import { splitServers } from "../../../kernel/client/records/commands.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { type ErrorResult, type Result, okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { readableAddressesOf } from "../../../kernel/client/survey/survey.ts";
 import { isHistoryIncomplete, mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
@@ -132,31 +134,26 @@ export async function findVersionByPrefix(
 }
 
 /** Prints the versions between which the user must choose, with their commits and messages. */
-function noteCandidates(
-  { versions }: VersionHistory,
-  candidates: readonly HistoryVersion[],
-  intro: string,
-  reporter: Reporter,
-): void {
-  const images = versions.flatMap(({ image, aliases = [] }) => [image, ...aliases]);
-  for (const { image, source, annotations } of candidates) {
-    const label = describeAnnotations(annotations);
-    reporter.note(
-      `note: ${intro} ${shortId(source?.image ?? image, images)}${label === null ? "" : `, ${label}`}`,
-    );
-  }
-}
-
 function ambiguousVersionError(
-  history: VersionHistory,
+  { versions }: VersionHistory,
   prefix: string,
   source: HistorySource,
   reporter: Reporter,
 ): HistoryError {
-  const matches = history.versions.filter(({ image, aliases = [] }) =>
-    [image, ...aliases].some((id) => id.startsWith(prefix)),
-  );
-  noteCandidates(history, matches, `${quoted(prefix)} matches`, reporter);
+  const imagesOf = (each: HistoryVersion): readonly string[] => [
+    releaseIdOf(each),
+    each.image,
+    ...(each.aliases ?? []),
+  ];
+  const isMatch = (each: HistoryVersion): boolean =>
+    hasCommit(each, prefix) || imagesOf(each).some((id) => id.startsWith(prefix));
+  for (const version of versions.filter(isMatch)) {
+    const [id, label] = [
+      shortId(releaseIdOf(version), versions.flatMap(imagesOf)),
+      describeAnnotations(version.annotations),
+    ];
+    reporter.note(`note: ${quoted(prefix)} matches ${id}${label === null ? "" : `, ${label}`}`);
+  }
   return historyError(source, "ambiguous", `${quoted(prefix)} matches more than one image ID`);
 }
 
@@ -168,8 +165,6 @@ async function unlistedVersionError(
   reporter: Reporter,
 ): Promise<HistoryError> {
   const { path, access } = source;
-  const builds = all.versions.filter(({ annotations }) => annotations?.meta?.["commit"]?.startsWith(text));
-  noteCandidates(all, builds, `${quoted(text)} is a commit, which was deployed as`, reporter);
   const entryPoints = readableAddressesOf(all.responding);
   const servers = await surveyCluster(null, { access, entryPoints, deadlineMs: OTHER_PATHS_TIMEOUT_MS });
   const elsewhere = servers

@@ -21,11 +21,11 @@ export type SignedVersion = {
 /** The version that an operation leaves, with its commit and message. */
 type LeftVersion = { readonly from: ImageId; readonly fromLabel?: string | null };
 
-/** A rollback, stop or redeployment. `target` is the version that the path serves afterwards. */
-export type ReleaseOperation = {
-  readonly path: VPath;
-  readonly target: SignedVersion;
-} /** `isReversible` is true if a second rollback without `--to` would undo this one. */ & (
+/**
+ * A rollback, stop or redeployment. `target` is the version that the path serves afterwards, and `isReversible` is true if
+ * `from` was healthy, so that the user may want it back.
+ */
+export type ReleaseOperation = { readonly path: VPath; readonly target: SignedVersion } & (
   | (LeftVersion & { readonly kind: "rollback"; readonly isReversible: boolean })
   /** `cancel` is a rollback from a version that has not gone live, so that the same files stay. */
   | (LeftVersion & { readonly kind: "stop" | "cancel" })

@@ -17,7 +17,7 @@ export function describeAnnotations({ message, meta }: Annotations = {}): string
 }
 
 function shorten(text: string): string {
-  const characters = [...text];
+  const characters = Array.from(new Intl.Segmenter().segment(text), ({ segment }) => segment);
   return printable(
     characters.length > SUBJECT_CHARACTERS_MAX
       ? `${characters.slice(0, SUBJECT_CHARACTERS_MAX - 3).join("")}...`

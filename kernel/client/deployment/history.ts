@@ -136,13 +136,13 @@ export function filterTrustedVersions(
   );
 }
 
-/** Finds the one release whose own ID, or that of one of its images, starts with `prefix`. */
+/** Finds the one release whose own ID, or that of one of its images, or else its commit, starts with `prefix`. */
 export function findRelease(history: VersionHistory, prefix: string): HistoryVersion | HistoryRefusal {
   const byImage = history.versions.filter((each) => hasImage(each, prefix));
   const builds = history.versions.filter((each) => releaseIdOf(each).startsWith(prefix));
   // A release has several entries while servers serve different images of it, or if a revoked key has derived one.
   const one = byImage[0] ?? builds.find(({ isRevoked }) => !isRevoked) ?? builds[0];
-  if (one === undefined) return { kind: "not_listed", prefix, history };
+  if (one === undefined) return findByCommit(history, prefix);
   const isAmbiguous = byImage.length > 1 || builds.some((each) => releaseIdOf(each) !== releaseIdOf(one));
   return isAmbiguous ? { kind: "ambiguous", prefix, history } : one;
 }
@@ -152,6 +152,16 @@ export function findVersion(history: VersionHistory, prefix: string): HistoryVer
   const found = findRelease(history, prefix);
   if ("kind" in found || found.source === undefined) return found;
   return found.source.image.startsWith(prefix) || !hasImage(found, prefix) ? found.source : found;
+}
+
+function findByCommit(history: VersionHistory, prefix: string): HistoryVersion | HistoryRefusal {
+  const [one, other] = history.versions.filter((each) => hasCommit(each, prefix));
+  if (one !== undefined && other === undefined) return one;
+  return { kind: one === undefined ? "not_listed" : "ambiguous", prefix, history };
+}
+
+export function hasCommit({ annotations }: HistoryVersion, prefix: string): boolean {
+  return annotations?.meta?.["commit"]?.toLowerCase().startsWith(prefix) === true;
 }
 
 function hasImage({ image, aliases = [] }: HistoryVersion, prefix: string): boolean {

@@ -14,8 +14,6 @@ import type { UploadsResult } from "../update/routine.ts";
 import type { ClusterJob, UploadJob } from "../upload/state.ts";
 import type { Finding } from "./guards.ts";
 import type { HistoryRefusal, SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
-import type { RollbackAmbiguity } from "./release/ambiguity.ts";
-import type { UndoResult } from "./release/undo-failure.ts";
 import type { PlanNotice } from "./retain/retain-base.ts";
 
 /** A path in one cluster. */
@@ -42,6 +40,39 @@ export type ReleasePlan = {
   readonly isReversible: boolean;
   readonly job: ResignJob;
 };
+
+export type RollbackAmbiguity = LastEvent & {
+  readonly plan: ReleasePlan;
+  /** The first choice keeps the live version. */
+  readonly choices: readonly RollbackChoice[];
+};
+
+export type LastEvent = {
+  readonly cause: "rolled_back" | "never_live" | "uploading";
+  /** The version that was rolled back, has failed or is arriving. Null if it is unknown. */
+  readonly other: ImageId | null;
+};
+
+export type RollbackChoice = {
+  /** The version that is live afterwards, or null if the path stays without one. */
+  readonly result: HistoryVersion | null;
+  /** The command that states this meaning, or null if none is needed. */
+  readonly command: {
+    readonly intent: "rollback" | "stop";
+    readonly faulty?: ImageId;
+    readonly to?: ImageId;
+  } | null;
+};
+
+/** The result of `--rollback-on-failure`. */
+export type UndoResult =
+  /** `holders` are the responding servers that still serve the failed version. */
+  | { readonly kind: "undone"; readonly target: HistoryVersion; readonly holders: readonly SurveyedServer[] }
+  /** The version is live nowhere, or another command has replaced or cancelled it. */
+  | { readonly kind: "not_live" }
+  /** The deployment has only missed servers, or its files were live before it. */
+  | { readonly kind: "not_rejected" | "was_live" }
+  | { readonly kind: "no_target" | "unreachable" };
 
 export type RolloutPlan = {
   readonly groups: readonly (readonly SurveyedServer[])[];

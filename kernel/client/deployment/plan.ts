@@ -30,8 +30,8 @@ import { expiryNoticesOf, type PlannedRelease, type ReleaseRequest } from "./rel
 export function planRelease(
   request: ReleaseRequest,
   history: VersionHistory,
-  faulty: FaultyVersion | null,
   now: number,
+  faulty: FaultyVersion | null = null,
 ): PlannedRelease | NotLiveOutcome {
   const { intent, to } = request;
   if (intent === "retry" && history.arriving !== null)

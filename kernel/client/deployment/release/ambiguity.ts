@@ -8,32 +8,9 @@ import type { ImageId } from "../../../core/model/ids.ts";
 import { newestReleaseIn } from "../../survey/release-history.ts";
 import { findVersionRolledBackBy, roleOfNewest } from "../../survey/release-plan.ts";
 import type { HistoryVersion, VersionHistory } from "../history.ts";
-import type { ReleasePlan } from "../outcome.ts";
-import { imagesOf } from "./faulty-version.ts";
+import type { LastEvent, ReleasePlan, RollbackAmbiguity, RollbackChoice } from "../outcome.ts";
+import { buildsOf, imagesOfBuild } from "./faulty-version.ts";
 import { chooseTargetAvoiding, findFailedDeployment } from "./plan-rollback.ts";
-
-export type RollbackAmbiguity = LastEvent & {
-  readonly plan: ReleasePlan;
-  /** The first choice keeps the live version. */
-  readonly choices: readonly RollbackChoice[];
-};
-
-type LastEvent = {
-  readonly cause: "rolled_back" | "never_live" | "uploading";
-  /** The version that was rolled back, has failed or is arriving. Null if it is unknown. */
-  readonly other: ImageId | null;
-};
-
-export type RollbackChoice = {
-  /** The version that is live afterwards, or null if the path stays without one. */
-  readonly result: HistoryVersion | null;
-  /** The command that states this meaning, or null if none is needed. */
-  readonly command: {
-    readonly intent: "rollback" | "stop";
-    readonly faulty?: ImageId;
-    readonly to?: ImageId;
-  } | null;
-};
 
 export function findAmbiguity(plan: ReleasePlan): RollbackAmbiguity | null {
   const { history, target, action } = plan;
@@ -41,19 +18,24 @@ export function findAmbiguity(plan: ReleasePlan): RollbackAmbiguity | null {
   // Repeating an unfinished rollback changes no version.
   const event = action === "repeat" ? null : findLastEvent(plan, current);
   if (event === null) return null;
-  const { other } = event;
-  const isBetweenSteps = other === null && current !== null && roleOfNewest(history, current) === "assets";
+  const builds = buildsOf(history);
+  const liveImages = new Set(current ? imagesOfBuild(builds, current.image) : []);
+  // A deployment with `retain` starts with an image of the live build, and `--from` would take that for the live version.
+  const other = event.other !== null && liveImages.has(event.other) ? null : event.other;
+  const isBetweenSteps =
+    other === null &&
+    (event.cause === "uploading" || (current !== null && roleOfNewest(history, current) === "assets"));
   const leave = (faulty: ImageId): RollbackChoice["command"] => ({ intent: "rollback", faulty });
   const kept = current?.isUnverified && other ? chooseTargetAvoiding(history, new Set([other])) : current;
   const choices: RollbackChoice[] = [
     { result: kept, command: isBetweenSteps ? { intent: "stop" } : other && leave(other) },
   ];
-  const earlier = current && chooseTargetAvoiding(history, new Set(imagesOf(current)));
+  const earlier = current && chooseTargetAvoiding(history, liveImages);
   if (current && earlier && earlier !== kept)
     choices.push({ result: earlier, command: leave(current.image) });
   if (choices.every(({ result }) => result !== target))
     choices.push({ result: target, command: { intent: "rollback", to: target.image } });
-  return { ...event, plan, choices };
+  return { cause: event.cause, other, plan, choices };
 }
 
 function findLastEvent({ history, target }: ReleasePlan, current: HistoryVersion | null): LastEvent | null {

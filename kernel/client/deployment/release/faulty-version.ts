@@ -11,7 +11,8 @@ import { entriesAt } from "../../../reconciliation/record-log.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import { readLog } from "../../records/read-log.ts";
 import type { UpdateRoutine } from "../../update/routine.ts";
-import type { HistoryRefusal, HistoryVersion, VersionHistory } from "../history.ts";
+import { buildIdOf, type BuildIds, recordSurvey } from "../build-ids.ts";
+import type { HistoryRefusal, VersionHistory } from "../history.ts";
 import { fallbacksOf } from "../observe.ts";
 import type { Place } from "../outcome.ts";
 
@@ -32,14 +33,17 @@ export function* identifyFaultyVersion(
   name: string,
 ): UpdateRoutine<FaultyVersion | HistoryRefusal> {
   const { versions, arriving, refused } = history;
+  const builds = buildsOf(history);
+  const buildOf = (image: ImageId): ImageId => buildIdOf(builds, image);
   const candidates: Candidate[] = [
-    ...versions.flatMap((version) =>
-      imagesOf(version).map((image) => ({ image, commit: version.annotations?.meta?.["commit"] })),
+    ...versions.flatMap(({ image, aliases = [], annotations }) =>
+      [image, ...aliases].map((each) => ({ image: each, commit: annotations?.meta?.["commit"] })),
     ),
     ...[arriving, refused].flatMap((each) => each ?? []),
   ];
-  const isNamed = ({ image, commit }: Candidate): boolean =>
-    image.startsWith(name) || commit?.toLowerCase().startsWith(name) === true;
+  const hasId = ({ image }: Candidate): boolean => image.startsWith(name) || buildOf(image).startsWith(name);
+  const isNamed = (each: Candidate): boolean =>
+    hasId(each) || each.commit?.toLowerCase().startsWith(name) === true;
   let hasPendingAssets = false;
   if (!candidates.some(isNamed) || (arriving !== null && !isNamed(arriving))) {
     const merged = yield* readLog(path, fallbacksOf(history));
@@ -61,19 +65,22 @@ export function* identifyFaultyVersion(
     }
   }
   const matches = candidates.filter(isNamed);
-  const releaseOf = (image: ImageId): readonly ImageId[] =>
-    versions.map(imagesOf).find((images) => images.includes(image)) ?? [image];
   const meanings = new Set(
-    matches.map(({ image, commit }) =>
-      image.startsWith(name) ? releaseOf(image)[0] : commit?.toLowerCase(),
-    ),
+    matches.map((each) => (hasId(each) ? buildOf(each.image) : each.commit?.toLowerCase())),
   );
   if (meanings.size > 1) return { kind: "ambiguous", prefix: name, history };
-  const images = new Set(matches.flatMap(({ image }) => releaseOf(image)));
+  const images = new Set(matches.flatMap(({ image }) => imagesOfBuild(builds, image)));
   return { name, images, mayBePending: images.size === 0 && hasPendingAssets };
 }
 
-/** Returns every ID by which a user may know a release. */
-export function imagesOf({ image, aliases = [], release }: HistoryVersion): readonly ImageId[] {
-  return [image, ...aliases, ...(release ? [release.id] : [])];
+export function buildsOf({ responding }: VersionHistory): BuildIds {
+  const builds: BuildIds = new Map();
+  recordSurvey(builds, responding);
+  return builds;
+}
+
+/** Returns every known image with the same build as this one. */
+export function imagesOfBuild(builds: BuildIds, image: ImageId): readonly ImageId[] {
+  const build = buildIdOf(builds, image);
+  return [build, ...([...builds.keys()] as ImageId[]).filter((each) => builds.get(each) === build)];
 }

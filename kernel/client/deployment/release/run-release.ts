@@ -136,5 +136,5 @@ function* resolvePlan(
   const faulty = name === null ? null : yield* identifyFaultyVersion(place, history, name);
   return faulty !== null && "kind" in faulty
     ? faulty
-    : planRelease(request, history, faulty, yield* wallTime(run));
+    : planRelease(request, history, yield* wallTime(run), faulty);
 }

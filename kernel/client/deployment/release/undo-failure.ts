@@ -15,19 +15,10 @@ import { currentTime, runTask, sleep, type UpdateRoutine } from "../../update/ro
 import { isConflict } from "../../upload/replace-outcome.ts";
 import type { UploadTransfer } from "../../upload/state.ts";
 import { checkSigner } from "../checks.ts";
-import type { HistoryVersion, VersionHistory } from "../history.ts";
+import type { VersionHistory } from "../history.ts";
 import { fallbacksOf, knownServersOf, observeHistory, observePath } from "../observe.ts";
-import type { PathView, Place } from "../outcome.ts";
+import type { PathView, Place, UndoResult } from "../outcome.ts";
 import { type DeploymentRun, wallTime } from "../request.ts";
-
-export type UndoResult =
-  /** `holders` are the responding servers that still serve the failed version. */
-  | { readonly kind: "undone"; readonly target: HistoryVersion; readonly holders: readonly SurveyedServer[] }
-  /** The version is live nowhere, or another command has replaced or cancelled it. */
-  | { readonly kind: "not_live" }
-  /** The deployment has only missed servers, or its files were live before it. */
-  | { readonly kind: "not_rejected" | "was_live" }
-  | { readonly kind: "no_target" | "unreachable" };
 
 /** The rollback has its own time, because the deployment may have used up the deadline. */
 const UNDO_MS_MIN = 30_000;

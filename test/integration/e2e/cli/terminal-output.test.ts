@@ -281,12 +281,16 @@ test(
       n1  live
       n2  live
       n3  live
-    Note: a second rollback would restore 2bb8d80b. To go further back, use --to with an ID from \`ciruela history\`.
+    Note: to undo this rollback, use --to 2bb8d80b.
     Rolled back /site/current to b26a36c8 on 3 of 3 servers in TIME.
     "
   `);
-    expect(await rollback("--dry-run")).toMatchInlineSnapshot(`
-    "Warning: b26a36c8 was deployed to /site/current both before and after 2bb8d80b, so this rollback restores 2bb8d80b; to go further back, use --to with an ID from \`ciruela history\`
+    const piped = await run(
+      "pipe",
+      rig.signed("rollback", "-d", PATH, "--dry-run", "--concise", rig.addressOf(1)),
+    );
+    expect(piped.text).toMatchInlineSnapshot(`
+    "
     content  /page  5 B -> 5 B
     Dry run: would roll back /site/current from b26a36c8 to 2bb8d80b (deployed AGE by key): 0 added, 1 changed, 0 removed, 5 B. Nothing was changed.
     "
@@ -294,7 +298,7 @@ test(
     expect(await rollback("--to", older)).toBe(
       `${PATH}: ${older} is already the current version: nothing to do\n`,
     );
-    // The same warning must be true when an upload, not a rollback, brought the version back.
+    // If an upload has brought the version back, the rollback is not ambiguous, and only warns.
     await deploy("newer");
     expect(await rollback("--dry-run")).toMatch(
       /^Warning: 2bb8d80b was deployed to \/site\/current both before and after b26a36c8, so /,

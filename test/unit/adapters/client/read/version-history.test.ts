@@ -21,12 +21,7 @@ test.each([
     "ambiguous",
     ['"abcd" matches abcd1000, commit 3f9c3f9 "Fix the menu"', '"abcd" matches abcd2000'],
   ],
-  [
-    "not_listed",
-    "3f9c",
-    "no_such_version",
-    ['"3f9c" is a commit, which was deployed as abcd1000, commit 3f9c3f9 "Fix the menu"'],
-  ],
+  ["ambiguous", "3f9c", "ambiguous", ['"3f9c" matches abcd1000, commit 3f9c3f9 "Fix the menu"']],
   ["not_listed", "9999", "no_such_version", []],
 ])("the refusal %s of the prefix %s lists its candidates", async (kind, prefix, code, expected) => {
   const notes: string[] = [];

@@ -1,0 +1,122 @@
+/** Tests what `rollback --from` plans, and which choices a plain `rollback` offers, for each state of a path. */
+import { expect, test } from "vitest";
+import { buildHistory, findRelease, signingsOf } from "../../../../../kernel/client/deployment/history.ts";
+import { planRelease } from "../../../../../kernel/client/deployment/plan.ts";
+import { findAmbiguity } from "../../../../../kernel/client/deployment/release/ambiguity.ts";
+import { identifyFaultyVersion } from "../../../../../kernel/client/deployment/release/faulty-version.ts";
+import { mergeReleaseHistories } from "../../../../../kernel/client/survey/release-history.ts";
+import { serverOf, versionOf } from "../update/scripted-routine.ts";
+
+const live = (image, timestamp, facts) => versionOf(image, { timestamp, isRevoked: false, ...facts });
+const kept = (image, timestamp, facts) => live(image, timestamp, { isPresent: false, ...facts });
+const has = (versions, facts) => serverOf(1, null, { versions, ...facts });
+const fetching = (image, ms, facts) => ({
+  holdings: [{ image, state: "downloading", since: new Date(ms).toISOString(), ...facts }],
+});
+const built = (commit) => ({ annotations: { meta: { commit } } });
+const [A, B, C, DOWN] = [kept("a", 10), kept("b", 20), kept("c", 30), has(null, { answered: false })];
+const B_LIVE = live("b", 20, built("22"));
+const HEALTHY = has([A, B_LIVE]);
+const ROLLED_BACK = has([A, live("b", 41, { first: B, role: "restore" }), C]);
+const REJECTED = has([A, B_LIVE], { refused: { image: "c", timestamp: 30 } });
+const ABORTED = has([A, B_LIVE], { lastAccepted: { image: "c", timestamp: 30 } });
+const UPLOADING = has([A, B_LIVE], fetching("c", 30));
+const CANCELLED = has([A, live("b", 31, { first: B, role: "cancel" }), C]);
+const CANARY = has([A, B, live("c", 30, { isUnverified: true })]);
+const INTERIM = { release: { id: "b", isDerived: true } };
+const FULL = "f".repeat(40);
+
+function historyOf(servers) {
+  const releases = mergeReleaseHistories(servers.filter(({ answered }) => answered));
+  const signers = signingsOf(releases.versions).map(() => ({ trust: "trusted" }));
+  return buildHistory(servers, releases, signers, false);
+}
+
+/** Runs the lookup against servers whose log cannot be read. */
+function identify(history, name) {
+  const routine = identifyFaultyVersion({ path: "/site/a" }, history, name);
+  for (let step = routine.next(0); ; step = routine.next(0)) {
+    if (step.done) return step.value;
+    if (step.value.kind === "start") step.value.task.result = [];
+  }
+}
+
+test.each([
+  ["b", "replace b>a", [HEALTHY]],
+  ["22", "replace b>a", [HEALTHY]],
+  ["22", "replace b>a faulty", [has([A, kept("c", 14, built("22")), B_LIVE])]],
+  ["2", "ambiguous", [has([kept("a", 10, built("21")), B_LIVE])]],
+  ["a", "not_live", [HEALTHY]],
+  ["c", "not_live", [ROLLED_BACK]],
+  ["b", "replace b>a rolled_back", [ROLLED_BACK]],
+  ["b", "no_rollback_target", [has([live("b", 41, { first: B, role: "restore" }), C])]],
+  ["b", "replace b>a rolled_back", [has([A, live("b", 41, { role: "restore" }), C])]],
+  ["b", "replace b>a cancelled", [CANCELLED]],
+  ["c", "not_live", [REJECTED]],
+  ["c", "cancel c>b", [REJECTED, REJECTED, DOWN]],
+  ["c", "cancel c>b", [UPLOADING]],
+  ["d", "cancel c>b", [has([A, B_LIVE], fetching("c", 30, { release: { id: "d" } }))]],
+  ["b", "replace c>a", [UPLOADING]],
+  ["c", "cancel c>b", [CANARY, HEALTHY]],
+  ["b", "replace c>a faulty", [CANARY, HEALTHY]],
+  ["b", "replace i>a", [has([A, B, live("i", 25, { role: "assets", ...INTERIM })])]],
+  ["a", "not_live", [HEALTHY, HEALTHY, DOWN]],
+  ["a", "faulty_unconfirmed", [HEALTHY, DOWN]],
+  ["a 1", "not_live", [HEALTHY, DOWN]],
+  ["a all", "faulty_unconfirmed", [HEALTHY, HEALTHY, DOWN]],
+  ["a", "repeat b>b", [HEALTHY, HEALTHY, has([live("a", 10)])]],
+  ["a majority", "not_live", [HEALTHY, HEALTHY, has([live("a", 10)])]],
+  ["f", "faulty_unknown", [HEALTHY]],
+  [FULL, "not_live", [HEALTHY]],
+  [FULL, "faulty_unknown", [has([A, live("b", 20)])]],
+])("rollback --from %s plans '%s' (%#)", (command, expected, servers) => {
+  const [name, confirm = null] = command.split(" ");
+  const history = historyOf(servers);
+  const faulty = identify(history, name);
+  const request = { intent: "rollback", to: null, confirm: Number(confirm) || confirm };
+  const { kind, plan, warnings } = "kind" in faulty ? faulty : planRelease(request, history, 50, faulty);
+  const words = plan && [
+    plan.action,
+    `${plan.from}>${plan.target.image}`,
+    ...warnings.map(({ cause }) => cause),
+  ];
+  expect(kind ?? words.join(" ")).toBe(expected);
+});
+
+test("--from and --to choose both ends, and must differ", () => {
+  const history = historyOf([has([A, B, live("c", 30)])]);
+  const plan = (to) => planRelease({ intent: "rollback", to }, history, 50, identify(history, "c"));
+  expect([plan("a").plan.target.image, plan("c").kind]).toEqual(["a", "target_is_faulty"]);
+});
+
+test("--to accepts a commit that names one version", () => {
+  const history = historyOf([has([kept("a", 10, built("21")), B_LIVE])]);
+  expect([findRelease(history, "21").image, findRelease(history, "2").kind]).toEqual(["a", "ambiguous"]);
+});
+
+test.each([
+  ["a deployment", null, [HEALTHY]],
+  ["a deployment of earlier files", null, [has([A, live("b", 40, { first: B }), C])]],
+  ["a retry", null, [has([A, live("b", 41, { first: B, role: "retry" })])]],
+  ["a rejection and a deployment", null, [has([A, { ...C, isTakenBack: true }, live("b", 40)])]],
+  ["the switch of a canary", null, [CANARY, HEALTHY]],
+  ["a rollback that a server has missed", null, [ROLLED_BACK, DOWN]],
+  ["a deletion", null, [has([A, B], { rules: { deletedAt: 25, deletions: [25] } })]],
+  ["a rollback", "rolled_back: b from c, a from b, c to c", [ROLLED_BACK]],
+  ["a rejection", "never_live: b from c, a from b", [REJECTED]],
+  ["an aborted upload", "never_live: b from c, a from b", [ABORTED]],
+  ["a cancellation", "never_live: b from c, a from b", [CANCELLED]],
+  ["the start of an upload", "uploading: b from c, a from b", [UPLOADING]],
+  [
+    "the first step of retain",
+    "never_live: i stop, a from i",
+    [has([A, B, live("i", 25, { role: "assets", ...INTERIM })])],
+  ],
+  ["the start of that step", "uploading: b stop, a from b", [has([A, B_LIVE], fetching("i", 25, INTERIM))]],
+])("a plain rollback after %s has the ambiguity %s", (_, expected, servers) => {
+  const ambiguity = findAmbiguity(planRelease({ intent: "rollback", to: null }, historyOf(servers), 50).plan);
+  const choices = ambiguity?.choices.map(({ result, command: { intent, faulty, to } }) =>
+    [result.image, faulty ? `from ${faulty}` : to ? `to ${to}` : intent].join(" "),
+  );
+  expect(ambiguity && `${ambiguity.cause}: ${choices.join(", ")}`).toBe(expected);
+});
