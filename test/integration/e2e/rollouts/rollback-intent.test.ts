@@ -122,7 +122,7 @@ test("the library takes the same intents, and a script without the setting keeps
   });
   await cluster.deploy("/site/a", { files: { page: "good" } });
   const faulty = await cluster.deploy("/site/a", { files: { page: "faulty" } });
-  const failing = cluster.deploy("/site/a", { files: { page: "unhealthy 2" }, rollbackOnFailure: true });
+  const failing = cluster.deploy("/site/a", { files: { page: "unhealthy 2" } }, { rollbackOnFailure: true });
   await expect(failing).rejects.toMatchObject({ outcome: "not_applied", rolledBack: true });
   const rollBack = () => cluster.rollback("/site/a", { from: faulty.image });
   expect([await rollBack(), await rollBack()]).toMatchObject([{ deployed: true }, { deployed: false }]);
