@@ -205,7 +205,7 @@ export class DeploymentSession {
               ? { succeeded: false, sourceFailed: false, index: null }
               : Promise.reject(error),
           );
-        steps.begin(role === "assets" ? "interim" : "next");
+        steps.begin(role === "assets" || role === "cancel" ? "interim" : "next");
         return replace.performers.upload(request, stop);
       },
     };

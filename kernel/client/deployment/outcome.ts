@@ -89,6 +89,8 @@ export type RetainNotice =
   | PlanNotice
   /** The current version is damaged, so the pages and their assets are deployed together. */
   | { readonly kind: "interim_skipped" }
+  /** The deployment replaces the unfinished rollout of this image, and cancels it first. */
+  | { readonly kind: "rollout_cancelled"; readonly image: ImageId }
   | { readonly kind: "awaiting_servers" | "servers_skipped"; readonly servers: readonly SurveyedServer[] }
   /** The files that have left the build and stay, those that are no longer served, and the number of all retained files. */
   | ({ readonly kind: "retained"; readonly total: number } & Readonly<

@@ -33,6 +33,8 @@ export type BaseReadOptions = {
   readonly readMs?: number;
   /** How long to wait for a newer version before returning the current one. The default is the deadline. */
   readonly waitMs?: number;
+  /** If false, the read returns at once if the server lists a canary plan. The caller then deals with that rollout. */
+  readonly awaitsRollout?: boolean;
   /** When the user made the call, if it has since waited for other changes of the path. */
   readonly calledAt?: number | undefined;
 };
@@ -63,6 +65,7 @@ export function* readBaseVersion(
     wanted = { kind: "index" },
     readMs = READ_TIMEOUT_MS,
     waitMs = target.deadlineMs,
+    awaitsRollout = true,
     calledAt,
   }: BaseReadOptions = {},
 ): UpdateRoutine<BaseVersion | FailedRead> {
@@ -98,15 +101,17 @@ export function* readBaseVersion(
     const { arriving } = origin;
     const waitedMs = (yield* currentTime()) - startedAt;
     const notice: UpdateNotice | null =
-      arriving?.hasSource === true
-        ? { kind: "awaiting_version", image: arriving.image }
-        : origin.hasCanaryPlan === true &&
-            isRollingOut(
-              yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS }),
-              index.image,
-            )
-          ? { kind: "awaiting_rollout", image: index.image }
-          : null;
+      origin.hasCanaryPlan === true && !awaitsRollout
+        ? null
+        : arriving?.hasSource === true
+          ? { kind: "awaiting_version", image: arriving.image }
+          : origin.hasCanaryPlan === true &&
+              isRollingOut(
+                yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS }),
+                index.image,
+              )
+            ? { kind: "awaiting_rollout", image: index.image }
+            : null;
     if (notice?.kind === "awaiting_rollout" && waitedMs >= waitMs && waitMs > 0)
       return { ok: false, code: "deadline", detail: `the canary rollout of ${index.image} has not ended` };
     // With voters, any server can take over the change if the one that has the version fails.

@@ -179,13 +179,14 @@ export function* replaceVersion(
 export function* replaceAnyVersion(
   { path, entryPoints, deadlineMs }: ReplaceSettings,
   source: Omit<UploadJob, "path" | "mode" | "oldImage">,
+  rules: UploadRequest["rules"] = {},
 ): UpdateRoutine<ReplaceResult> {
   let finished = null as FinishedReport | null;
   const refusals: string[] = [];
   const { succeeded, sourceFailed, index, transfers } = yield* runTask("upload", {
     job: { ...source, path, mode: "replace", oldImage: null },
     entryPoints,
-    rules: { deadlineMs },
+    rules: { deadlineMs, ...rules },
     onReport(report) {
       if (report.type === "finished") finished = report;
       if (report.type === "rejected" || report.type === "aborted") refusals.push(report.reason);

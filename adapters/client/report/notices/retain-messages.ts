@@ -58,6 +58,10 @@ export function printRetainNotice(
         "not_retained",
         "the new assets cannot be deployed first, because no server has an intact copy of the current version: deploying them together with the pages and the retained files",
       );
+    case "rollout_cancelled":
+      return reporter.note(
+        `note: ${path}: cancelling the unfinished rollout of ${displayId(reporter, notice.image)}, which this deployment replaces`,
+      );
     case "servers_skipped":
       return warn(
         "not_retained",

@@ -1,4 +1,7 @@
 /** The state of a deployment with `retain` (`two-steps.ts`), and the reads and uploads that its steps consist of. */
+import { findLeaf } from "../../../core/index/accessors.ts";
+import { readManifest } from "../../../core/index/retain-manifest.ts";
+import { isConflict } from "../../upload/replace-outcome.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
 import type { ImageId, MonoMs } from "../../../core/model/ids.ts";
 import { annotationsOf } from "../../../core/model/record.ts";
@@ -98,6 +101,7 @@ export function* observe(
     {
       ...target,
       entryPoints,
+      awaitsRollout: run.settings.isDerived,
       ...(run.settings.isDerived && { waitMs: Math.min(ROLLBACK_WAIT_MS, target.deadlineMs) }),
     },
     run.superseded,
@@ -116,7 +120,8 @@ export function* observe(
   // The read may have waited for a download or a rollout, and the survey then describes an earlier state.
   const isCurrent = (server: SurveyedServer): boolean =>
     base.ok && servedImageOf(server) === base.index.image && server.versions?.[0]?.isUnverified !== true;
-  const isFresh = base.ok ? servers.length > 0 && servers.every(isCurrent) : !isAbsent(base);
+  const isHeld = base.ok && base.origin.hasCanaryPlan === true && base.origin.arriving !== null;
+  const isFresh = base.ok ? servers.length > 0 && servers.every(isCurrent) && !isHeld : !isAbsent(base);
   return { base, servers: isFresh ? servers : relevant(yield* runTask("survey", request)) };
 }
 
@@ -135,7 +140,7 @@ export function* targetOf(
 }
 
 /** The interim image waits only for reachable servers. The user's own rules still decide whether the command succeeds. */
-function interimRulesOf({ command, settings, view }: Deployment): NonNullable<UploadRequest["rules"]> {
+export function interimRulesOf({ command, settings, view }: Deployment): NonNullable<UploadRequest["rules"]> {
   if (settings.isDerived) return ROLLBACK_INTERIM_RULES;
   if (view === undefined || view.silent.length === 0) return {};
   const { confirm, earlyHosts, earlyShare } = command.request;
@@ -150,14 +155,45 @@ function interimRulesOf({ command, settings, view }: Deployment): NonNullable<Up
     : {};
 }
 
-/** @param isFallback true if `replaced` has the build's assets, so that a failed canary rollout must restore it */
+/** Uploads the next image. `fallback` is as in `upload`. */
+export function* switchServers(
+  run: Deployment,
+  next: IndexBody,
+  base: BaseVersion,
+  replaced: ReplacedVersion,
+  fallback?: Fallback,
+): UpdateRoutine<Progress> {
+  const result = yield* upload(run, "next", next, replaced, fallback);
+  // A version that was rolled back has not lost a race, and must not be deployed again.
+  const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
+  if (result.outcome.kind === "made") notifyOnce(run, retainedNoticeOf(run.original ?? base.index, next));
+  return hasLostRace ? redo(run, base) : { kind: "uploaded", step: "next", result };
+}
+
+export function retainedNoticeOf(original: IndexBody, next: IndexBody): RetainNotice {
+  const [before, after] = [readManifest(original)?.files, [...(readManifest(next)?.files.keys() ?? [])]];
+  const added = after.filter((path) => before?.has(path) !== true);
+  const dropped = [...(before?.keys() ?? [])].filter((path) => findLeaf(next, path) < 0);
+  return { kind: "retained", added, dropped, total: after.length };
+}
+
+export function redo(run: Deployment, superseded: BaseVersion): Progress {
+  run.redosLeft -= 1;
+  run.interim = null;
+  run.superseded = superseded;
+  return { kind: "again", servers: [] };
+}
+
+type Fallback = Partial<Omit<NonNullable<UploadJob["canary"]>, "steps">>;
+
+/** @param fallback overrides the version that a failed rollout restores. By default it is `replaced`, which has the build's assets. */
 export function* upload(
   run: Deployment,
   step: RetainStep,
   tree: IndexBody,
   replaced: Omit<ReplacedVersion, "image"> &
     Pick<UploadJob, "nextImage"> & { readonly image: ImageId | null },
-  isFallback = true,
+  fallback: Fallback = { before: replaced.image, beforeExpires: run.baseExpiry },
 ): UpdateRoutine<ReplaceResult> {
   const { settings, redosLeft } = run;
   const { job } = settings;
@@ -188,9 +224,7 @@ export function* upload(
           role: job.role ?? (settings.isDerived ? "restore" : "deploy"),
           inheritedExpiry: job.inheritedExpiry,
           isExclusive: job.oldImage !== null && job.isExclusive === true,
-          ...(canary && {
-            canary: isFallback ? { ...canary, before: image, beforeExpires: run.baseExpiry } : canary,
-          }),
+          ...(canary && { canary: { ...canary, ...fallback } }),
         } as const);
   const order =
     run.precededBy === null
@@ -210,6 +244,20 @@ export function* upload(
   run.signedAt = Math.max(run.signedAt, result.transfers?.[0]?.signed?.timestamp ?? 0);
   run.approved.add(result.image);
   return result;
+}
+
+/**
+ * Returns true if a timestamp belongs to a command that started later than ours.
+ *
+ * @param mayBeTie true if that command also has several signatures, each of which adds a few milliseconds
+ */
+export function isLaterCommand(
+  { command, precededBy }: Deployment,
+  timestamp: number,
+  mayBeTie: boolean,
+): boolean {
+  const place = Math.max(command.request.startedAt, (precededBy ?? 0) + ORDER_GAP_MS);
+  return timestamp > place + (mayBeTie ? ORDER_GAP_MS / 2 : 0);
 }
 
 export function notifyOnce({ notified, command, settings }: Deployment, notice: RetainNotice): void {

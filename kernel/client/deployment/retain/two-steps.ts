@@ -7,15 +7,12 @@
  *
  * Both uploads are conditional changes, so a deployment builds on one that started earlier. Each step is decided from what
  * the servers serve, so the same command also completes the work of a client that died between the steps.
+ * A running rollout is cancelled first (`replace-rollout.ts`).
  *
  * Both are also dated at the start of the command. Timestamps therefore order deployments as they do without `retain`, and
  * a deployment that finds a later one fails as superseded.
  */
-import { findLeaf } from "../../../core/index/accessors.ts";
-import type { IndexBody } from "../../../core/index/builder.ts";
 import { ownTreeOf, readManifest } from "../../../core/index/retain-manifest.ts";
-import { isSameTree } from "../../../core/index/trees/same-tree.ts";
-import { ORDER_GAP_MS } from "../../../reconciliation/version-role.ts";
 import { inheritedExpiryOf } from "../../survey/expiry-plan.ts";
 import { servedImageOf, mergeReleaseHistories, type ClusterVersion } from "../../survey/release-history.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
@@ -27,22 +24,28 @@ import {
   isRollingOut,
   newestTimestampOf,
 } from "../../update/read-base.ts";
-import { type ReplacedVersion, replacedVersionOf, type ReplaceResult } from "../../update/replace.ts";
+import { replacedVersionOf, type ReplaceResult } from "../../update/replace.ts";
 import { checkSigner } from "../checks.ts";
 import { UNKNOWN_SIGNER } from "../history.ts";
 import { findPrecedingTimestamp } from "../observe.ts";
-import type { RetainNotice, RetainResult } from "../outcome.ts";
+import type { RetainResult } from "../outcome.ts";
 import { type DeploymentRun, wallTime } from "../request.ts";
 import { hasRejectedRelease, planRetainedImages, requiresApproval } from "./retain-base.ts";
 import {
   type Deployment,
+  isLaterCommand,
   notifyOnce,
+  redo,
+  retainedNoticeOf,
+  switchServers,
   observe,
   type Progress,
   type RetainSettings,
   targetOf,
   upload,
 } from "./step-io.ts";
+import { findRunningRollout } from "../../survey/running-rollout.ts";
+import { replaceRollout } from "./replace-rollout.ts";
 import { type MissingBase, readMissingBase } from "./missing-base.ts";
 import { imageIdOf, type RetainPlan } from "./retain-plan.ts";
 import { currentTime, sleep, type UpdateRoutine, remainingTime } from "../../update/routine.ts";
@@ -120,21 +123,31 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   if (oldImage !== null && current !== oldImage && !approved.has(current))
     return { kind: "mismatch", current };
   run.precededBy ??= base.ok ? newestTimestampOf(base.origin) : null;
+  const rollout = findRunningRollout(servers);
+  if (rollout !== null) {
+    const progress = yield* replaceRollout(run, rollout, base.ok ? base : null, servers);
+    if (progress !== null) return progress;
+    const missing = yield* readMissingBase(run.command, servers);
+    if (missing !== null) return yield* replaceMissingVersion(run, missing);
+    notifyOnce(run, { kind: "base_unusable", cause: "unverified", image: rollout.image });
+    return yield* replaceEverything(run);
+  }
   if (!base.ok) return yield* deployFirstVersion(run, servers, isBeingRestored(base));
   const { image } = base.index;
   const now = yield* wallTime(run.command);
   run.baseExpiry = inheritedExpiryOf("assets", servers, image, now);
   const { plan, notices, cause } = planRetainedImages(settings, build, base, servers, now);
-  const isInRollout = cause === "unverified" && isRollingOut(servers, image);
-  const isOurBuild = plan.isSameBuild || (isInRollout && isSameTree(ownTreeOf(base.index), build));
-  if (!isOurBuild && isOvertaken(run, base, servers, plan)) {
+  if (!plan.isSameBuild && isOvertaken(run, base, servers, plan)) {
     // The role of the signature decides, and is unknown if another job has signed between the read and the survey.
     const isListed = listedSignatureOf(base, servers) !== undefined;
     return !isListed && run.rereadsLeft-- > 0
       ? { kind: "wait", servers: [] }
       : { kind: "overtaken", current };
   }
-  if (isInRollout) return { kind: "wait", servers: [] };
+  // The rollout's files are still being uploaded, or its canaries have passed and the other servers are switching.
+  const { hasCanaryPlan, arriving } = base.origin;
+  if (hasCanaryPlan && !settings.isDerived && (arriving?.hasSource === true || isRollingOut(servers, image)))
+    return { kind: "wait", servers: [] };
   if (cause === null && !approved.has(image)) {
     const version = { ...(yield* run.command.host.identifyBase(settings.place, base)), image };
     if (checkSigner(run.command, settings.place, version) !== null) return { kind: "untrusted", version };
@@ -146,10 +159,10 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   if (missing !== null) return yield* replaceMissingVersion(run, missing);
   if (cause !== null) return yield* replaceEverything(run);
   const replaced = replacedVersionOf(base);
-  if (plan.isSameBuild) return yield* switchServers(run, plan, base, replaced);
+  if (plan.isSameBuild) return yield* switchServers(run, plan.next, base, replaced);
   if (run.damaged === image) {
     notifyOnce(run, { kind: "interim_skipped" });
-    return yield* switchServers(run, plan, base, replaced);
+    return yield* switchServers(run, plan.next, base, replaced);
   }
 
   const outdated = servers.filter((server) => hasRejectedRelease(server, servers, image));
@@ -161,7 +174,7 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   if (plan.addsAssets || (run.interim === null && (plan.interim !== null || lagging.length > 0)))
     return yield* publishAssets(run, plan, base, serving);
   return (
-    (yield* awaitLaggingServers(run, base, lagging)) ?? (yield* switchServers(run, plan, base, replaced))
+    (yield* awaitLaggingServers(run, base, lagging)) ?? (yield* switchServers(run, plan.next, base, replaced))
   );
 }
 
@@ -180,9 +193,8 @@ function isOvertaken(
   if (run.approved.has(index.image) && timestamp <= run.signedAt) return false;
   // The other job may have the same build. If not, it still builds on ours, because our next timestamp is a tie with its own.
   if (role === "assets" && plan.interim === null) return false;
-  const place = Math.max(run.command.request.startedAt, (run.precededBy ?? 0) + ORDER_GAP_MS);
   const mayBeTie = readManifest(index) !== null && role !== "cancel" && role !== "restore";
-  return timestamp > place + (mayBeTie ? ORDER_GAP_MS / 2 : 0);
+  return isLaterCommand(run, timestamp, mayBeTie);
 }
 
 function listedSignatureOf(
@@ -252,7 +264,7 @@ function* publishAssets(
     return { kind: "again", servers: unconfirmed };
   }
   const newest = finished?.offer?.timestamp ?? replaced.newest ?? 0;
-  return yield* switchServers(run, plan, base, { ...replaced, image, newest });
+  return yield* switchServers(run, plan.next, base, { ...replaced, image, newest });
 }
 
 /** Decides about the servers that do not serve the build's assets yet. Returns null if the others may switch. */
@@ -291,27 +303,6 @@ function laggingWaitMsOf({ settings, command }: Deployment): number {
   return confirm === null || confirm === "all" ? Infinity : earlyMs;
 }
 
-function* switchServers(
-  run: Deployment,
-  plan: RetainPlan,
-  base: BaseVersion,
-  replaced: ReplacedVersion,
-): UpdateRoutine<Progress> {
-  const result = yield* upload(run, "next", plan.next, replaced);
-  // A version that was rolled back has not lost a race, and must not be deployed again.
-  const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
-  if (result.outcome.kind === "made")
-    notifyOnce(run, retainedNoticeOf(run.original ?? base.index, plan.next));
-  return hasLostRace ? redo(run, base) : { kind: "uploaded", step: "next", result };
-}
-
-function retainedNoticeOf(original: IndexBody, next: IndexBody): RetainNotice {
-  const [before, after] = [readManifest(original)?.files, [...(readManifest(next)?.files.keys() ?? [])]];
-  const added = after.filter((path) => before?.has(path) !== true);
-  const dropped = [...(before?.keys() ?? [])].filter((path) => findLeaf(next, path) < 0);
-  return { kind: "retained", added, dropped, total: after.length };
-}
-
 function hasNoSource({ refusals }: ReplaceResult): boolean {
   return refusals.length > 0 && refusals.every((each) => each === "cluster_abort_no_file_source");
 }
@@ -339,7 +330,7 @@ function* replaceMissingVersion(run: Deployment, missing: MissingBase): UpdateRo
     if (plan.addsAssets) notifyOnce(run, { kind: "interim_skipped" });
     const { entryPoints } = yield* targetOf(run);
     const replaced = { image: settings.job.oldImage, arriving: null, newest: version.timestamp, entryPoints };
-    const result = yield* upload(run, "next", plan.next, replaced, false);
+    const result = yield* upload(run, "next", plan.next, replaced, {});
     const isMade = result.outcome.kind === "made";
     if (isMade) notifyOnce(run, retainedNoticeOf(read.index, plan.next));
     if (isMade || !hasNoSource(result)) return { kind: "uploaded", step: "next", result };
@@ -355,12 +346,5 @@ function* replaceEverything(run: Deployment): UpdateRoutine<RetainResult> {
   const { plan, notices } = planRetainedImages(settings, build, null, [], 0);
   for (const notice of notices) notifyOnce(run, notice);
   const replaced = { image: settings.job.oldImage, arriving: null, entryPoints };
-  return { kind: "uploaded", step: "next", result: yield* upload(run, "next", plan.next, replaced, false) };
-}
-
-function redo(run: Deployment, superseded: BaseVersion): Progress {
-  run.redosLeft -= 1;
-  run.interim = null;
-  run.superseded = superseded;
-  return { kind: "again", servers: [] };
+  return { kind: "uploaded", step: "next", result: yield* upload(run, "next", plan.next, replaced, {}) };
 }

@@ -1,0 +1,102 @@
+/**
+ * Lets a deployment with `retain` replace a canary rollout that is running or stuck, as a plain deployment does.
+ *
+ *   another build -> cancel it as `release stop` does -> both steps, on top of the last verified version
+ *   the same build -> sign its image again, so that our steps apply and both commands report the result
+ *
+ * The interim image skips the canaries, so it must never be built on the rollout's version. The version that the
+ * cancellation restores is that rollout's own interim image, so pages from its canaries keep their assets.
+ */
+import type { IndexBody } from "../../../core/index/builder.ts";
+import { ownTreeOf, readManifest } from "../../../core/index/retain-manifest.ts";
+import { isSameTree } from "../../../core/index/trees/same-tree.ts";
+import { annotationsOf } from "../../../core/model/record.ts";
+import type { VersionRank } from "../../../reconciliation/version.ts";
+import type { RootName } from "../../../storage/io/syscall-types.ts";
+import { mergeReleaseHistories } from "../../survey/release-history.ts";
+import { planCancellation, planRolloutFallback } from "../../survey/release-plan.ts";
+import type { SurveyedServer } from "../../survey/survey.ts";
+import type { BaseVersion } from "../../update/read-base.ts";
+import { replaceAnyVersion, replacedVersionOf } from "../../update/replace.ts";
+import type { UpdateRoutine } from "../../update/routine.ts";
+import { isConflict } from "../../upload/replace-outcome.ts";
+import { checkSigner } from "../checks.ts";
+import { UNKNOWN_SIGNER } from "../history.ts";
+import { knownServersOf } from "../observe.ts";
+import { wallTime } from "../request.ts";
+import { planRetainedImages } from "./retain-base.ts";
+import { imageIdOf } from "./retain-plan.ts";
+import {
+  type Deployment,
+  interimRulesOf,
+  isLaterCommand,
+  notifyOnce,
+  type Progress,
+  switchServers,
+  targetOf,
+} from "./step-io.ts";
+
+/** Takes the next step against a running rollout. Returns null if there is no verified version that we may sign again. */
+export function* replaceRollout(
+  run: Deployment,
+  rollout: VersionRank,
+  base: BaseVersion | null,
+  servers: readonly SurveyedServer[],
+): UpdateRoutine<Progress | null> {
+  const { command, settings } = run;
+  const now = yield* wallTime(command);
+  const same = base && findOwnImage(run, rollout, base, servers, now);
+  const isLater = isLaterCommand(run, rollout.timestamp, true);
+  if (isLater && same === null) return { kind: "overtaken", current: rollout.image };
+  // A rollback cancels a rollout itself, and a user who has named another version expects that one to stay.
+  if (isLater || settings.isDerived || (settings.job.oldImage ?? rollout.image) !== rollout.image)
+    return { kind: "wait", servers: [] };
+
+  const releases = mergeReleaseHistories(servers);
+  const fallback = planRolloutFallback(servers, now);
+  const listed = releases.versions.find(({ image }) => image === fallback.before);
+  if (listed === undefined || listed.isRevoked) return null;
+  const { image } = listed;
+  if (!run.approved.has(image)) {
+    const [signer = UNKNOWN_SIGNER] = yield* command.host.identify(settings.place, [listed]);
+    const version = { ...signer, image };
+    if (checkSigner(command, settings.place, version) !== null) return { kind: "untrusted", version };
+    run.approved.add(image);
+  }
+  if (base !== null && same !== null) {
+    const replaced = { ...replacedVersionOf(base), image: rollout.image, arriving: null, isStuck: false };
+    return yield* switchServers(run, same, base, replaced, fallback);
+  }
+
+  notifyOnce(run, { kind: "rollout_cancelled", image: rollout.image });
+  const job = {
+    ...planCancellation(releases, rollout, image, now),
+    ...(run.view && knownServersOf(run.view)),
+    source: "" as RootName,
+    known: image,
+    startedAt: command.request.startedAt,
+    record: annotationsOf({ environment: settings.job.record?.environment }),
+  };
+  const result = yield* replaceAnyVersion(yield* targetOf(run), job, interimRulesOf(run));
+  run.signedAt = Math.max(run.signedAt, job.signedAt ?? 0);
+  if (result.outcome.kind === "made" || (result.finished?.holders?.length ?? 0) > 0)
+    return { kind: "again", servers: [] };
+  // The rollout may have finished or been replaced in the meantime.
+  const hasLostRace = result.refusals.length > 0 && result.refusals.every(isConflict);
+  return hasLostRace ? { kind: "wait", servers: [] } : { kind: "uploaded", step: "interim", result };
+}
+
+/** Returns the rollout's image if it has our build, and its first step has therefore deployed our assets. */
+function findOwnImage(
+  { settings, build }: Deployment,
+  rollout: VersionRank,
+  base: BaseVersion,
+  servers: readonly SurveyedServer[],
+  now: number,
+): IndexBody | null {
+  const { index } = base;
+  if (index.image === rollout.image)
+    return readManifest(index) !== null && isSameTree(ownTreeOf(index), build) ? index : null;
+  const { plan } = planRetainedImages(settings, build, base, servers, now);
+  return !plan.addsAssets && imageIdOf(plan.next) === rollout.image ? plan.next : null;
+}
