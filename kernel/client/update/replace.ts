@@ -24,7 +24,7 @@ import {
   awaitTask,
   currentTime,
   hasEnded,
-  runTask,
+  stopUpload,
   startTask,
   type UpdateRoutine,
   waitUntil,
@@ -62,7 +62,11 @@ export type ReplaceOptions = Pick<
   readonly rules?: UploadRequest["rules"];
   /** Called if the upload proceeds without a reservation. */
   readonly onUnguarded?: () => void;
+  readonly watcher?: UploadWatcher | undefined;
 };
+
+/** Runs beside an upload until `isOver`. If it returns true earlier, the upload is stopped, and has no outcome. */
+export type UploadWatcher = (isOver: () => boolean) => UpdateRoutine<boolean>;
 
 /** The version that an upload replaces. */
 export type ReplacedVersion = {
@@ -119,7 +123,7 @@ export function* replaceVersion(
   settings: ReplaceSettings,
   source: ReplaceSource,
   replaced: ReplacedVersion,
-  { redosLeft, rules, onUnguarded, ...condition }: ReplaceOptions,
+  { redosLeft, rules, onUnguarded, watcher, ...condition }: ReplaceOptions,
 ): UpdateRoutine<ReplaceResult> {
   const { path, deadlineMs, hasOtherClusters } = settings;
   const { image: oldImage, newest, entryPoints, arriving, peers } = replaced;
@@ -145,7 +149,9 @@ export function* replaceVersion(
     },
   });
   const isRacing = (): boolean => attempt.unguarded !== null && !hasOtherClusters;
-  yield* waitUntil(() => hasEnded(upload) || isRacing());
+  const isOver = (): boolean => hasEnded(upload) || isRacing();
+  if (watcher !== undefined && (yield* watcher(isOver)) && !isOver()) yield* stopUpload(upload);
+  yield* waitUntil(isOver);
   const race = { ...settings, entryPoints, attempt, upload, before: replaced.tree, deadline };
   const raced = isRacing() ? yield* awaitRaceResult(race) : null;
   const uploaded = yield* awaitTask(upload);
@@ -179,11 +185,11 @@ export function* replaceVersion(
 export function* replaceAnyVersion(
   { path, entryPoints, deadlineMs }: ReplaceSettings,
   source: Omit<UploadJob, "path" | "mode" | "oldImage">,
-  rules: UploadRequest["rules"] = {},
+  { rules, watcher }: Pick<ReplaceOptions, "rules" | "watcher"> = {},
 ): UpdateRoutine<ReplaceResult> {
   let finished = null as FinishedReport | null;
   const refusals: string[] = [];
-  const { succeeded, sourceFailed, index, transfers } = yield* runTask("upload", {
+  const upload = yield* startTask("upload", {
     job: { ...source, path, mode: "replace", oldImage: null },
     entryPoints,
     rules: { deadlineMs, ...rules },
@@ -192,6 +198,8 @@ export function* replaceAnyVersion(
       if (report.type === "rejected" || report.type === "aborted") refusals.push(report.reason);
     },
   });
+  if (watcher !== undefined && (yield* watcher(() => hasEnded(upload)))) yield* stopUpload(upload);
+  const { succeeded, sourceFailed, index, transfers } = yield* awaitTask(upload);
   const outcome = { kind: succeeded ? "made" : "failed" } as const;
   return {
     outcome,

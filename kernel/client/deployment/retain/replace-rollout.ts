@@ -10,15 +10,17 @@
 import type { IndexBody } from "../../../core/index/builder.ts";
 import { ownTreeOf, readManifest } from "../../../core/index/retain-manifest.ts";
 import { isSameTree } from "../../../core/index/trees/same-tree.ts";
+import type { ImageId } from "../../../core/model/ids.ts";
+import { splitServers } from "../../records/commands.ts";
 import { annotationsOf } from "../../../core/model/record.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
-import { mergeReleaseHistories } from "../../survey/release-history.ts";
+import { mergeReleaseHistories, servedImageOf } from "../../survey/release-history.ts";
 import { planCancellation, planRolloutFallback } from "../../survey/release-plan.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import type { BaseVersion } from "../../update/read-base.ts";
-import { replaceAnyVersion, replacedVersionOf } from "../../update/replace.ts";
-import type { UpdateRoutine } from "../../update/routine.ts";
+import { replaceAnyVersion, replacedVersionOf, type UploadWatcher } from "../../update/replace.ts";
+import { currentTime, runTask, type UpdateRoutine, waitUntil } from "../../update/routine.ts";
 import { isConflict } from "../../upload/replace-outcome.ts";
 import { checkSigner } from "../checks.ts";
 import { UNKNOWN_SIGNER } from "../history.ts";
@@ -32,9 +34,13 @@ import {
   isLaterCommand,
   notifyOnce,
   type Progress,
+  surveyRequestOf,
   switchServers,
   targetOf,
 } from "./step-io.ts";
+
+const POLL_MS = 250;
+const POLL_MS_MAX = 5_000;
 
 /** Takes the next step against a running rollout. Returns null if there is no verified version that we may sign again. */
 export function* replaceRollout(
@@ -77,13 +83,42 @@ export function* replaceRollout(
     startedAt: command.request.startedAt,
     record: annotationsOf({ environment: settings.job.record?.environment }),
   };
-  const result = yield* replaceAnyVersion(yield* targetOf(run), job, interimRulesOf(run));
+  const watch = watchUntilServed(run, image);
+  const options = { rules: interimRulesOf(run), watcher: watch.watcher };
+  const result = yield* replaceAnyVersion(yield* targetOf(run), job, options);
+  run.hasCancelled = true;
   run.signedAt = Math.max(run.signedAt, job.signedAt ?? 0);
-  if (result.outcome.kind === "made" || (result.finished?.holders?.length ?? 0) > 0)
+  if (watch.isServed || result.outcome.kind === "made" || (result.finished?.holders?.length ?? 0) > 0)
     return { kind: "again", servers: [] };
   // The rollout may have finished or been replaced in the meantime.
   const hasLostRace = result.refusals.length > 0 && result.refusals.every(isConflict);
   return hasLostRace ? { kind: "wait", servers: [] } : { kind: "uploaded", step: "interim", result };
+}
+
+/**
+ * Ends an upload once every reachable server serves its image. A canary sends no receipt until the `after` hook of the
+ * replaced rollout has ended, and that hook may be the reason for which the rollout was stuck.
+ */
+export function watchUntilServed(
+  run: Deployment,
+  image: ImageId,
+): { readonly watcher: UploadWatcher; readonly isServed: boolean } {
+  const watch = { watcher, isServed: false };
+  function* watcher(isOver: () => boolean): UpdateRoutine<boolean> {
+    for (let pollMs = POLL_MS; !watch.isServed; pollMs = Math.min(1.5 * pollMs, POLL_MS_MAX)) {
+      yield* waitUntil(isOver, (yield* currentTime()) + pollMs);
+      if (isOver()) break;
+      const { responding } = splitServers(
+        yield* runTask("survey", surveyRequestOf(run, yield* targetOf(run))),
+      );
+      watch.isServed =
+        responding.length > 0 &&
+        responding.every((server) => servedImageOf(server) === image) &&
+        mergeReleaseHistories(responding).arriving === null;
+    }
+    return watch.isServed;
+  }
+  return watch;
 }
 
 /** Returns the rollout's image if it has our build, and its first step has therefore deployed our assets. */

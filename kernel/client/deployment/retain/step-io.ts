@@ -14,6 +14,7 @@ import type { UploadJob } from "../../upload/uploader.ts";
 import { type BaseVersion, type FailedRead, isAbsent, readNextBase } from "../../update/read-base.ts";
 import {
   type ReplacedVersion,
+  type ReplaceOptions,
   type ReplaceResult,
   type ReplaceSettings,
   replaceAnyVersion,
@@ -30,6 +31,7 @@ import {
   runTask,
   startTask,
   type UpdateRoutine,
+  type UpdateTasks,
   remainingTime,
   type UploadRequest,
 } from "../../update/routine.ts";
@@ -78,6 +80,8 @@ export type Deployment = {
   superseded: BaseVersion | null;
   /** A base with a file that no server could supply for the interim image. The next image may not need that file. */
   damaged: ImageId | null;
+  /** True once we have cancelled another deployment's rollout. */
+  hasCancelled: boolean;
 };
 
 /** The result of one round. `again` reads the base at once, and `wait` after a pause. */
@@ -90,9 +94,8 @@ export function* observe(
   run: Deployment,
 ): UpdateRoutine<{ readonly base: BaseVersion | FailedRead; readonly servers: readonly SurveyedServer[] }> {
   const target = yield* targetOf(run);
-  const { peers = [], down = [] } = run.view ? knownServersOf(run.view) : {};
-  const entryPoints = [...new Set([...target.entryPoints, ...peers])];
-  const request = { entryPoints, down, deadlineMs: Math.min(ROLLOUT_SURVEY_TIMEOUT_MS, target.deadlineMs) };
+  const request = surveyRequestOf(run, target);
+  const { entryPoints } = request;
   const isRecent =
     run.view?.isComplete === true && (yield* currentTime()) - run.view.observedAt < VIEW_AGE_MS_MAX;
   // The history pages suffice if every server has one, and serves the base. That halves the requests.
@@ -123,6 +126,15 @@ export function* observe(
   const isHeld = base.ok && base.origin.hasCanaryPlan === true && base.origin.arriving !== null;
   const isFresh = base.ok ? servers.length > 0 && servers.every(isCurrent) && !isHeld : !isAbsent(base);
   return { base, servers: isFresh ? servers : relevant(yield* runTask("survey", request)) };
+}
+
+export function surveyRequestOf(
+  { view }: Deployment,
+  target: ReplaceSettings,
+): UpdateTasks["survey"]["request"] {
+  const { peers = [], down = [] } = view ? knownServersOf(view) : {};
+  const entryPoints = [...new Set([...target.entryPoints, ...peers])];
+  return { entryPoints, down, deadlineMs: Math.min(ROLLOUT_SURVEY_TIMEOUT_MS, target.deadlineMs) };
 }
 
 /** Returns the hosts and the time for the next step. It avoids the hosts that the user has named if one may be down. */
@@ -192,7 +204,8 @@ export function* upload(
   step: RetainStep,
   tree: IndexBody,
   replaced: Omit<ReplacedVersion, "image"> &
-    Pick<UploadJob, "nextImage"> & { readonly image: ImageId | null },
+    Pick<UploadJob, "nextImage"> &
+    Pick<ReplaceOptions, "watcher"> & { readonly image: ImageId | null },
   fallback: Fallback = { before: replaced.image, beforeExpires: run.baseExpiry },
 ): UpdateRoutine<ReplaceResult> {
   const { settings, redosLeft } = run;
@@ -239,7 +252,7 @@ export function* upload(
           { ...target, mustConfirm },
           source,
           { ...replaced, ...order, image },
-          { ...fields, rules, redosLeft },
+          { ...fields, rules, redosLeft, watcher: replaced.watcher },
         );
   run.signedAt = Math.max(run.signedAt, result.transfers?.[0]?.signed?.timestamp ?? 0);
   run.approved.add(result.image);

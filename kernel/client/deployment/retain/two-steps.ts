@@ -45,7 +45,7 @@ import {
   upload,
 } from "./step-io.ts";
 import { findRunningRollout } from "../../survey/running-rollout.ts";
-import { replaceRollout } from "./replace-rollout.ts";
+import { replaceRollout, watchUntilServed } from "./replace-rollout.ts";
 import { type MissingBase, readMissingBase } from "./missing-base.ts";
 import { imageIdOf, type RetainPlan } from "./retain-plan.ts";
 import { currentTime, sleep, type UpdateRoutine, remainingTime } from "../../update/routine.ts";
@@ -84,6 +84,7 @@ export function* deployWithRetention(
     interim: null,
     superseded: null,
     damaged: null,
+    hasCancelled: false,
   };
   const ended = yield* runSteps(run);
   const isFinal =
@@ -246,7 +247,10 @@ function* publishAssets(
 ): UpdateRoutine<Progress> {
   const replaced = replacedVersionOf(base);
   const nextImage = requiresApproval(serving) ? { nextImage: imageIdOf(plan.next) } : {};
-  const result = yield* upload(run, "interim", plan.interim ?? base.index, { ...replaced, ...nextImage });
+  const tree = plan.interim ?? base.index;
+  const watch = run.hasCancelled ? watchUntilServed(run, imageIdOf(tree)) : null;
+  const result = yield* upload(run, "interim", tree, { ...replaced, ...nextImage, watcher: watch?.watcher });
+  if (watch?.isServed === true) return { kind: "again", servers: [] };
   const { outcome, image, finished } = result;
   if (outcome.kind === "redo") return redo(run, base);
   const holders = new Set(finished?.holders?.map(({ machine }) => machine));
