@@ -6,6 +6,7 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { deploymentExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
 import type { DeploymentCommand } from "../../client/deployment/command.ts";
 import { deploy } from "../../client/deployment/deploy.ts";
+import { reportHalt } from "../../client/deployment/halt-messages.ts";
 import { describeRelease, printReleaseLabels } from "../../client/deployment/notices.ts";
 import {
   describeAmbiguity,
@@ -51,6 +52,9 @@ export async function runPathCommand(
       else reporter.note(line, jsonObject("not_live", { path, from: name, image: current?.image ?? null }));
       return EXIT.ok;
     }
+    case "halted":
+      reportHalt(reporter, path, outcome, command.dryRun === true);
+      return EXIT.ok;
     case "ambiguous":
       return resolveAmbiguity(command, outcome.ambiguity, reporter, keys);
     case "release_planned":

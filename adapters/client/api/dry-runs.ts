@@ -81,7 +81,7 @@ export async function previewPlan(
   call: Call,
   path: VPath,
   command: DeploymentCommand,
-  planned: Exclude<DeploymentOutcome, { kind: "uploaded" | "refused" | "ambiguous" | "not_live" }>,
+  planned: Exclude<DeploymentOutcome, { kind: "uploaded" | "refused" | "ambiguous" | "not_live" | "halted" }>,
 ): Promise<api.Deployment> {
   if (planned.kind === "unchanged")
     return { ...unchanged(path, planned.image), preview: previewOf(planned.image, []) };

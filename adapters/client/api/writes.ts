@@ -10,6 +10,7 @@ import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type VPath, parseImageId } from "../../../kernel/core/model/ids.ts";
 import { isConfirmedNewest } from "../../../kernel/client/update/read-base.ts";
 import type { DeploymentCommand } from "../deployment/command.ts";
+import { reportHalt } from "../deployment/halt-messages.ts";
 import { deploy } from "../deployment/deploy.ts";
 import { withGitMetadata } from "../deployment/deployment-record.ts";
 import { describeAmbiguity, describeChoices, reportNotLive } from "../deployment/rollback-messages.ts";
@@ -124,6 +125,11 @@ async function runCommand(call: Call, path: VPath, command: DeploymentCommand): 
   );
   if (outcome.kind === "unchanged" && command.dryRun !== true) return unchanged(path, outcome.image);
   if (outcome.kind === "ambiguous") throw ambiguityError(call, path, outcome.ambiguity);
+  if (outcome.kind === "halted") {
+    const { image } = outcome;
+    reportHalt(call.reporter, path, outcome, command.dryRun === true);
+    return { ...unchanged(path, image), ...(command.dryRun === true && { preview: previewOf(image, []) }) };
+  }
   if (outcome.kind === "not_live") {
     reportNotLive(call.reporter, path, outcome);
     const image = outcome.current?.image ?? null;

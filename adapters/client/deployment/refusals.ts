@@ -25,6 +25,7 @@ import { displayId, type Reporter } from "../report/reporter.ts";
 import { printable, shellQuote, shortId, quoted } from "../report/text-formatting.ts";
 import { formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import type { PlaceContext } from "./command.ts";
+import { describeHolders, HALT_REMEDY } from "./halt-messages.ts";
 import { reportSigner, describeFinding, SKIP_CAUSES } from "./notices.ts";
 import { nameOf } from "./rollback-messages.ts";
 import { explainUnmatchedName } from "./rollout-messages.ts";
@@ -105,6 +106,23 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
       return fail(
         "nothing_open",
         `there is nothing to stop, because every reachable server is serving ${refusal.image === null ? "nothing" : id(refusal.image)}; use \`ciruela rollback\` to return to the previous version`,
+      );
+    case "halt_unsupported":
+      return fail(
+        "older_servers",
+        `the rollout of ${id(refusal.image)} continues, because it has no earlier version to return to, and the servers are too old to halt it: ${HALT_REMEDY}`,
+      );
+    case "halt_rejected":
+      return describeRecordFailure(settings, refusal.failure, "");
+    case "halt_too_late":
+      return fail(
+        "no_such_version",
+        `the rollout of ${id(refusal.image)} passed before it could be stopped, and there is no earlier version to return to: ${HALT_REMEDY}`,
+      );
+    case "halt_incomplete":
+      return fail(
+        "no_such_version",
+        `the rollout of ${id(refusal.halted.image)} was stopped, but ${describeHolders(refusal.halted)}`,
       );
     case "still_deploying":
       return fail(

@@ -20,7 +20,7 @@ import { excludingStorage, destinationRulesOf } from "../local/source-exclusions
 import { surveyWithRetry } from "../read/read-image.ts";
 import { warnAboutSensitiveFiles } from "../read/sensitive-version.ts";
 import { readVersionIndex } from "../read/version-history.ts";
-import { createLogClient } from "../records/record-tasks.ts";
+import { createLogClient, recordSettingsOf, submitPerformer } from "../records/record-tasks.ts";
 import { describeRetainFailure, describeUndeployedBuild } from "../report/notices/retain-messages.ts";
 import { formatUploadName } from "../report/notices/upload-messages.ts";
 import type { ReportOf } from "../report/report-types.ts";
@@ -197,6 +197,7 @@ export class DeploymentSession {
         ),
       index: ({ version, deadlineMs, last }) =>
         readVersionIndex({ ...settings, last, deadlineMs: access.withTunnelTime(deadlineMs) }, version),
+      submit: submitPerformer(settings),
       upload(request, stop) {
         const { role } = request.job;
         if (role === "finalise" || (role === "cancel" && isSync))
@@ -230,6 +231,8 @@ export class DeploymentSession {
           lookUpSigner(trustScopeOf(settings, place.path), index.image, origin, trust),
         ),
       inheritRecord: (version) => at(this.#origin as Place, (context) => inheritRecord(context, version)),
+      signRecord: (place, payload) =>
+        recordSettingsOf(this.#sessionAt(place).settings, this.#keys).sign(payload),
       open: (place, { image, sources }, { text }) =>
         at(place, async ({ settings }) => {
           const { openVersion } = await import("../blocks/open-version.ts");

@@ -20,7 +20,7 @@ import { type ClientErrorCode, explainUploadReason } from "../report/reason-code
 import { createServerNames } from "../report/server-names.ts";
 import { printable } from "../report/text-formatting.ts";
 import type { ReadSettings } from "../settings.ts";
-import { locally, runUpdateRoutine } from "../update/run-routine.ts";
+import { locally, runUpdateRoutine, type StepPerformers } from "../update/run-routine.ts";
 
 /** A full log is several megabytes long. */
 const LOG_PAGE_TIMEOUT_MS = 30_000;
@@ -57,14 +57,21 @@ export async function runRecordRoutine<Value>(
       return servers;
     },
     page: ({ address, target }) => get(address, target),
-    async submit(submission) {
-      const { runClientMachine } = await import("../connection/client-driver.ts");
-      const submitter = createSubmitter(submission, features, access.withTunnelTime(SUBMIT_TIMEOUT_MS));
-      await runClientMachine(submitter, { access, features });
-      return submitter.result();
-    },
+    submit: submitPerformer({ access, features }),
   });
   return isDenied ? { kind: "may_not_read" } : result;
+}
+
+export function submitPerformer({
+  access,
+  features,
+}: Pick<RecordCommand, "access" | "features">): NonNullable<StepPerformers["submit"]> {
+  return async (submission) => {
+    const { runClientMachine } = await import("../connection/client-driver.ts");
+    const submitter = createSubmitter(submission, features, access.withTunnelTime(SUBMIT_TIMEOUT_MS));
+    await runClientMachine(submitter, { access, features });
+    return submitter.result();
+  };
 }
 
 export function recordSettingsOf(

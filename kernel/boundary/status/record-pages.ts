@@ -91,6 +91,8 @@ const pathRules = object({
   mayExpire: (value: unknown) => (typeof value === "boolean" ? value : null),
   /** With `auto-clean`, the age after which the server may remove the path. */
   keepRecentMs: orNull(number),
+  /** When a rollback or `release stop` cancelled a version. Absent once a later version is live. */
+  cancelledAt: orElse(time, undefined),
 });
 /** The removal times, signature threshold and older peers that a `/history/PATH/` page reports. */
 export type PathRules = Decoded<typeof pathRules>;

@@ -120,7 +120,7 @@ export function knownServersOf(view: PathServers): Required<Pick<UploadJob, "pee
 }
 
 /**
- * Returns the latest timestamp of any version or removal of the path, which the command must exceed. Returns null if that was
+ * Returns the latest timestamp of any version, removal or cancellation of the path, which the command must exceed. Returns null if that was
  * signed after the command had started, because the command has then been superseded while it was stalled.
  */
 export function findPrecedingTimestamp(
@@ -154,7 +154,7 @@ export function findPrecedingTimestamp(
 }
 
 function removalTimeOf({ rules }: SurveyedServer): number {
-  return Math.max(rules?.deletedAt ?? 0, rules?.removedUntil ?? 0);
+  return Math.max(rules?.deletedAt ?? 0, rules?.removedUntil ?? 0, rules?.cancelledAt ?? 0);
 }
 
 /** Runs a routine at each place, a few at a time. The tasks of each routine concern its own place. */

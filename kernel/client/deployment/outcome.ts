@@ -126,6 +126,11 @@ export type DeploymentRefusal =
   | { readonly kind: "canary_unsupported"; readonly servers: readonly SurveyedServer[] }
   | { readonly kind: "canary_unmatched"; readonly name: string; readonly view: PathView }
   | { readonly kind: "overtaken" | "canary_clusters" | "nothing_to_retry" }
+  /** A first rollout continues, because the servers ignore or refuse the record that halts it, or it has already passed. */
+  | { readonly kind: "halt_unsupported" | "halt_too_late"; readonly image: ImageId }
+  | { readonly kind: "halt_rejected"; readonly failure: RecordFailure }
+  /** `rollback --from` has halted a first rollout, but its version stays live on servers that `confirm` requires. */
+  | { readonly kind: "halt_incomplete"; readonly halted: HaltedOutcome }
   | { readonly kind: "nothing_to_stop"; readonly image: ImageId | null }
   | { readonly kind: "no_live_version"; readonly history: VersionHistory }
   /** `avoided` are the images that `--from` has named. */
@@ -198,7 +203,14 @@ export type NotLiveOutcome = {
   readonly current: HistoryVersion | null;
 } & Readonly<Record<"holders" | "silent", readonly SurveyedServer[]>>;
 
+/** A path's first rollout has been halted, or would be in a dry run. `holders` keep serving its image. */
+export type HaltedOutcome = { readonly kind: "halted"; readonly image: ImageId } & Pick<
+  NotLiveOutcome,
+  "holders" | "silent"
+>;
+
 export type DeploymentOutcome =
+  | HaltedOutcome
   | UploadsOutcome
   | NotLiveOutcome
   | { readonly kind: "ambiguous"; readonly ambiguity: RollbackAmbiguity }

@@ -4,7 +4,7 @@ import type { ByteString } from "../../core/base/text.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import type { RetainPolicy } from "../../core/index/retain-manifest.ts";
 import type { VPath, MonoMs } from "../../core/model/ids.ts";
-import type { DeploymentFields, Annotations } from "../../core/model/record.ts";
+import type { DeploymentFields, Annotations, SignedPayload } from "../../core/model/record.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
 import type { ReadResult } from "../read/state.ts";
 import type { CanaryStep } from "../survey/canary-groups.ts";
@@ -75,6 +75,8 @@ export type DeploymentHost = {
   identifyBase(place: Place, base: ReadVersion): UpdateRoutine<VersionSigner>;
   /** Returns the record for promoting a version, with the annotations that its author has signed. */
   inheritRecord(version: HistoryVersion): UpdateRoutine<Result<Annotations, string>>;
+  /** Signs a record with each of the user's keys. */
+  signRecord(place: Place, payload: Uint8Array): UpdateRoutine<readonly SignedPayload[]>;
   /** Returns a source from which uploads can read the files of a stored version. */
   open(place: Place, version: HistoryVersion, read: ReadVersion): UpdateRoutine<RootName>;
   /** Examines the files in `tree` of a stored version, and warns about keys and other secrets. */

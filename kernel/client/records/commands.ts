@@ -140,7 +140,7 @@ export function* approveImages(
     expires: time + validMs,
     ...(image && { image }),
   }));
-  return findOlderServers(servers, true) ?? (yield* publish(settings, servers, statements));
+  return findOlderServers(servers, true) ?? (yield* publishRecords(settings, servers, statements));
 }
 
 export type DeleteSettings = RecordSettings & {
@@ -197,7 +197,7 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
   const time = nextUploadTimestamp(Math.floor(startedAt), finalTimestampOf(newest ?? { timestamp: 0 }));
   if (time > startedAt + FUTURE_TOLERANCE_MS) return { kind: "slow_clock", behindMs: time - startedAt };
   if (!(yield* settings.confirm(image, servers))) return { kind: "declined" };
-  const outcome = yield* publish(settings, servers, [{ kind: RECORD_KINDS.delete, time }]);
+  const outcome = yield* publishRecords(settings, servers, [{ kind: RECORD_KINDS.delete, time }]);
   if (outcome.kind !== "stored") return outcome;
 
   const deadline = (yield* currentTime()) + settings.deadlineMs;
@@ -231,8 +231,9 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
   }
 }
 
-function* publish(
-  settings: RecordSettings,
+/** Signs the statements, and submits them to every reachable server. */
+export function* publishRecords(
+  settings: Pick<RecordSettings, "path" | "annotations" | "sign">,
   { responding, silent }: PathServers,
   statements: readonly Omit<Statement, "path">[],
 ): UpdateRoutine<RecordOutcome | RecordFailure> {

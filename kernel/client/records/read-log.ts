@@ -104,7 +104,12 @@ function eventsIn(log: RecordLog, entry: LogEntry): readonly LogEvent[] {
     };
     if (kind === RECORD_KINDS.deploy || kind === RECORD_KINDS.confirm) return [];
     if (kind !== RECORD_KINDS.version || image === undefined)
-      return { ...event, action: kind, annotations: annotationsOf(statement) };
+      return {
+        ...event,
+        action: kind,
+        time: Math.max(time, statement.issued ?? 0),
+        annotations: annotationsOf(statement),
+      };
     const record = deploymentRecordOf(entry, image);
     const action = ROLES[roleAt(log, path, { image, timestamp: time }, record)].event;
     if (action === null) return [];

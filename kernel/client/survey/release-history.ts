@@ -114,6 +114,11 @@ export function latestDeletionOf(servers: readonly Pick<SurveyedServer, "rules">
   return Math.max(-1, ...servers.map(({ rules }) => rules?.deletedAt ?? -1));
 }
 
+/** Returns the time of the latest cancellation, or 0. It supersedes every command that started earlier. */
+export function latestCancellationOf(servers: readonly Pick<SurveyedServer, "rules">[]): number {
+  return Math.max(0, ...servers.map(({ rules }) => rules?.cancelledAt ?? 0));
+}
+
 /**
  * Returns true if a version that no server listed may still exist, because the servers that reported a history are not
  * a majority. Unresponsive servers count towards the total; servers too old to keep a history do not.

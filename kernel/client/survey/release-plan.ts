@@ -21,6 +21,7 @@ import { inheritedExpiryOf } from "./expiry-plan.ts";
 import { roleOf } from "./history-page.ts";
 import {
   findPredecessor,
+  latestCancellationOf,
   latestDeletionOf,
   mergeReleaseHistories,
   newestReleaseIn,
@@ -183,7 +184,7 @@ export function planRetry(
   return {
     ...planSignature(releases, "retry", target, now),
     oldImage: conditionOf(releases, current?.image ?? null),
-    newest: Math.max(target.timestamp, current?.timestamp ?? 0),
+    newest: Math.max(target.timestamp, current?.timestamp ?? 0, latestCancellationOf(releases.responding)),
   };
 }
 
@@ -244,7 +245,7 @@ export function planRollback<Version extends VersionSummary>(
     job: {
       ...signature,
       oldImage: conditionOf(releases, from.image),
-      newest: from.timestamp,
+      newest: Math.max(from.timestamp, latestCancellationOf(releases.responding)),
       withoutMajority: "unconditional",
     },
   };

@@ -37,7 +37,7 @@ export type Statement = DeploymentFields & {
   readonly fallback?: ImageId;
   /** When that rollback expires, if it restores a version that does. */
   readonly fallbackExpires?: number;
-  /** When a cancellation was signed, because its `time` follows from the version that it cancels. */
+  /** When the command of a cancellation started, because its `time` follows from the version that it cancels. */
   readonly issued?: number;
 };
 
@@ -49,6 +49,8 @@ export const RECORD_KINDS = {
   approve: "approve",
   /** The client has seen the version with this time and image go live, and has reported success. */
   confirm: "confirm",
+  /** Halts the rollout of the version with this time and image, if there is no earlier version to sign again. */
+  stop: "stop",
 } as const;
 
 /** A payload with one signature. `key` is the signer's public key in hexadecimal. */

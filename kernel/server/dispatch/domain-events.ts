@@ -52,6 +52,7 @@ import {
   outlivesRemoval,
 } from "../releases/history/retained-versions.ts";
 import { isRetainedStage, recordPathChange } from "../state/releases/history.ts";
+import { isHalted } from "../records/cancellations.ts";
 import { CANARY_FAILED, failCanaryOnAbort, canaryOf } from "../releases/canary/commit-gate.ts";
 import { CHECK_FAILED, CHECK_REFUSED } from "../../core/model/hook-report.ts";
 import {
@@ -456,7 +457,8 @@ function updateReceipts(node: NodeState, event: EventExcept<"resigned" | "direct
   const reason = event.kind === "given_up" ? event.reason : replacementReason(node, path, pending, event.by);
   // A canary that applies a removal first reports its abort as a failure.
   const removal = reason === CANARY_FAILED ? removalCauseOf(node, path, pending) : null;
-  notifyAborted(node, path, pending.image, removal ?? reason);
+  const halt = reason === CANARY_FAILED && isHalted(node, path, pending) ? "taken_back" : null;
+  notifyAborted(node, path, pending.image, removal ?? halt ?? reason);
 }
 
 /** Returns the reason code that is sent to a client whose version was replaced by version `by`. */

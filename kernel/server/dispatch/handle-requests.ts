@@ -84,6 +84,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
           ...(message.type === "ReplaceDir" && message.change !== undefined
             ? { change: message.change }
             : {}),
+          ...(message.type === "ReplaceDir" && message.isDated === true && { isDated: true }),
         },
         path,
         mode: message.type === "AppendDir" ? "append" : "replace",

@@ -11,6 +11,7 @@ import { entriesUntil } from "../../reconciliation/record-log.ts";
 import { sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
 import type { NodeState } from "../state/node-state.ts";
 import { logAt } from "../state/replication/records.ts";
+import { cancellationTimeOf } from "./cancellations.ts";
 import { policyOf } from "./policy-history.ts";
 import { deletionTimeOf, expiryTimeOf, deletionTimesOf } from "./removal-rules.ts";
 
@@ -59,6 +60,7 @@ export type PathRulesJson = {
   readonly append_only: boolean;
   readonly may_expire: boolean;
   readonly keep_recent_ms: number | null;
+  readonly cancelled_at?: string;
 };
 
 /** Returns the field `records` of a history page. It is absent if nothing restricts or removes the path. */
@@ -74,7 +76,8 @@ export function pathRulesFieldOf(
     .filter(servesPath(path));
   const { floor } = sparseMetadataAt(node.catalog.sparse, path);
   const isRemovable = floor !== null || directory.autoClean || logAt(node.records, path).removals.has(path);
-  if (!isRemovable && required === 1 && older.length === 0) return {};
+  const cancelledAt = cancellationTimeOf(node, path);
+  if (!isRemovable && cancelledAt === null && required === 1 && older.length === 0) return {};
   return {
     records: {
       deleted_at: deletedAt === null ? null : rfc3339(deletedAt),
@@ -90,6 +93,7 @@ export function pathRulesFieldOf(
         settingsOf(node.config.settings, directory.key).allowDelete ??
         (!directory.appendOnly && required === 1),
       keep_recent_ms: directory.autoClean ? directory.keepRecentMs : null,
+      ...(cancelledAt !== null && { cancelled_at: rfc3339(cancelledAt) }),
     },
   };
 }

@@ -18,6 +18,7 @@ import { recordFallback } from "../observation/upload-observer.ts";
 import { sealedTreeOf } from "./change-process.ts";
 import { signedContentOf } from "./changing-clients.ts";
 import { createDeploymentHost } from "./deployment-host.ts";
+import { recordSettingsOf } from "./record-commands.ts";
 import { immediately } from "./routine-machine.ts";
 import { type UpdateObserver, type UpdateClient, writeSource, updateProcess } from "./update-process.ts";
 
@@ -82,6 +83,7 @@ export function commandProcess(
     },
     // The real client downloads the blocks that servers request. `read` lines cover such reads.
     host: createDeploymentHost({
+      signRecord: (_, payload) => recordSettingsOf(cluster, run, command.key).sign(payload),
       open: ({ path }, { image }) =>
         immediately(writeSource(run, signedContentOf(model, client, path, image))),
     }),

@@ -32,6 +32,7 @@ export function createDeploymentHost(overrides: Partial<DeploymentHost>): Deploy
     identify: (_, signings) => immediately(signings.map(({ isRevoked }) => ({ ...signer, isRevoked }))),
     identifyBase: () => immediately(signer),
     inheritRecord: () => immediately(okResult({})),
+    signRecord: () => immediately([]),
     open: () => immediately("" as RootName),
     warnAboutSecrets: () => immediately(undefined),
     exclusionsOf: () => () => false,

@@ -7,6 +7,7 @@
 import type { ImageId } from "../../../core/model/ids.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import { latestDeletionOf, newestReleaseIn, servedImageOf } from "../../survey/release-history.ts";
+import type { PathServers } from "../../records/commands.ts";
 import {
   chooseReturnTarget,
   chooseRollbackTarget,
@@ -177,10 +178,10 @@ function hasAny(server: SurveyedServer, images: ReadonlySet<ImageId>): boolean {
 }
 
 /** Without `confirm`, the rule is that of a rollback: every running server, if that is more than half. */
-function isConfirmed(
+export function isConfirmed(
   { confirm }: ReleaseRequest,
   servers: number,
-  { responding, silent }: VersionHistory,
+  { responding, silent }: PathServers,
 ): boolean {
   const total = responding.length + silent.length;
   if (typeof confirm === "number") return servers >= confirm;

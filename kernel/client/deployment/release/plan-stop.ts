@@ -8,6 +8,7 @@ import {
   isInRollout,
   planCancellation,
 } from "../../survey/release-plan.ts";
+import { findRunningRollout } from "../../survey/running-rollout.ts";
 import { type HistoryVersion, UNKNOWN_SIGNER, type VersionHistory } from "../history.ts";
 import type { ReleasePlan } from "../outcome.ts";
 import { expiryNoticesOf, type PlannedRelease } from "./planned-release.ts";
@@ -36,7 +37,9 @@ export function planStop(history: VersionHistory, now: number): PlannedRelease {
     return keep("stopped", { ...(listed ?? unlisted), isUnverified: false }, cancelled);
   }
   const before = chooseReturnTarget(history, "stop", newest);
-  return before === null
+  if (before !== null) return keep("stop", before, newest);
+  const version = findRunningRollout(history.responding);
+  return version === null
     ? { kind: "no_stop_target", image: newest.image, history }
-    : keep("stop", before, newest);
+    : { halt: { history, version } };
 }

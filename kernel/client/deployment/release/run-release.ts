@@ -22,6 +22,7 @@ import { deployWithRetention } from "../retain/two-steps.ts";
 import { uploadJobs, concludeSteps } from "../upload-steps.ts";
 import { findAmbiguity } from "./ambiguity.ts";
 import { identifyFaultyVersion } from "./faulty-version.ts";
+import { haltRollout } from "./halt-rollout.ts";
 import type { ReleaseRequest } from "./planned-release.ts";
 
 /** The check of a target's files must not hold up an emergency. */
@@ -38,6 +39,7 @@ export function* runRelease(
   const { view, history } = yield* observeHistory(run, place);
   const planned = yield* resolvePlan(run, request, place, history);
   if ("kind" in planned) return planned.kind === "not_live" ? planned : refuse(place, planned);
+  if ("halt" in planned) return yield* haltRollout(run, request, place, planned.halt);
   const { plan } = planned;
   const isPlain = request.intent === "rollback" && request.to === null && !request.faulty;
   const ambiguity = isPlain ? findAmbiguity(plan) : null;

@@ -13,12 +13,20 @@
  * a deployment that finds a later one fails as superseded.
  */
 import { ownTreeOf, readManifest } from "../../../core/index/retain-manifest.ts";
+import type { IndexBody } from "../../../core/index/builder.ts";
+import { isSameTree } from "../../../core/index/trees/same-tree.ts";
 import { inheritedExpiryOf } from "../../survey/expiry-plan.ts";
-import { servedImageOf, mergeReleaseHistories, type ClusterVersion } from "../../survey/release-history.ts";
+import {
+  latestCancellationOf,
+  servedImageOf,
+  mergeReleaseHistories,
+  type ClusterVersion,
+} from "../../survey/release-history.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { isConflict } from "../../upload/replace-outcome.ts";
 import {
   type BaseVersion,
+  type FailedRead,
   isAbsent,
   isBeingRestored,
   isRollingOut,
@@ -124,6 +132,8 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   if (oldImage !== null && current !== oldImage && !approved.has(current))
     return { kind: "mismatch", current };
   run.precededBy ??= base.ok ? newestTimestampOf(base.origin) : null;
+  if (isLaterCommand(run, latestCancellationOf(servers), false) && !isLive(build, base))
+    return { kind: "overtaken", current };
   const rollout = findRunningRollout(servers);
   if (rollout !== null) {
     const progress = yield* replaceRollout(run, rollout, base.ok ? base : null, servers);
@@ -177,6 +187,10 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   return (
     (yield* awaitLaggingServers(run, base, lagging)) ?? (yield* switchServers(run, plan.next, base, replaced))
   );
+}
+
+function isLive(build: IndexBody, base: BaseVersion | FailedRead): boolean {
+  return base.ok && isSameTree(ownTreeOf(base.index), build);
 }
 
 /** Returns true if a command that started later than ours has signed the current version. */

@@ -198,9 +198,12 @@ function sendOffer(
   // A server without canary support would commit and spread the version at once.
   if (signed.canary !== undefined && !connSupports(state.links, conn, "canary"))
     return rejectAt(state, transfer, address, CANARY_UNSUPPORTED);
+  // A job that has not observed the path does not know its cancellations, so a slow clock could make it look older.
+  const isDated = job.startedAt !== undefined && job.newest !== undefined && job.role !== "cancel";
+  const order = isDated && connSupports(state.links, conn, "records") && { isDated };
   const request: Request =
     job.mode === "replace"
-      ? { type: "ReplaceDir", oldImage, ...upload, ...change }
+      ? { type: "ReplaceDir", oldImage, ...upload, ...change, ...order }
       : { type: "AppendDir", ...upload };
   sendNotification(state, conn, { type: "PublishImage", image });
   if (!sendTransferRequest(state, transfer, conn, request, state.config.limits.requestMs * 3)) return;

@@ -53,7 +53,7 @@ export function signTransfers(
   transfers: readonly UploadTransfer[],
   timestamp: number,
 ): void {
-  const issued = Math.max(timestamp, Math.floor(state.now.wall));
+  const issued = Math.max(timestamp, Math.floor(transfers[0]?.job.startedAt ?? state.now.wall));
   state.effects.push({
     kind: "sign",
     op: registerOperation(state, { kind: "sign", transfers, issued }),

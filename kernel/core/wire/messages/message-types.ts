@@ -162,6 +162,8 @@ export const REQUESTS = messages({
     oldImage: reportedLast(nullable(image)),
     ...AUTHORISATION,
     change: optional(CHANGE_OPTIONS),
+    /** True if the timestamp is the start of the command, so that a cancellation issued since then supersedes it. */
+    isDated: optional(flag),
     record,
   },
   /** Makes the server forget the uploads on this connection, as if it had closed. Requires the `reset` feature. */

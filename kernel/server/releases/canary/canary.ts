@@ -18,6 +18,7 @@ import { stateOf } from "../../../reconciliation/version.ts";
 import type { MachineId, VPath } from "../../../core/model/ids.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
+import { isHalted } from "../../records/cancellations.ts";
 import { sampleMatching } from "../../../core/base/prng.ts";
 import { receiveUpload } from "../../replication/admission/admission.ts";
 import { bitmapOf } from "../../../core/index/blocks/block-batch.ts";
@@ -52,6 +53,7 @@ export function advanceCanaries(node: NodeState): void {
     const isStoring = [...node.admission.storing.values()].some(
       (each) => (each.kind === "promised" ? each.promised : each.version).image === version.image,
     );
+    if (canary.failed === null && isHalted(node, path, version)) failHaltedRollout(node, canary);
     if (isCommitted) recordOwnResult(node, canary);
     if (canary.failed !== null) submitRollback(node, canary);
     if (canary.failed !== null && plan.retreat === null && !isCommitted)
@@ -61,6 +63,12 @@ export function advanceCanaries(node: NodeState): void {
     if ((isComplete && clearPlan(node, path)) || (!isCommitted && !isPending && !isStoring))
       running.delete(key);
   }
+}
+
+/** Fails a rollout in the name of a canary that has not passed yet, because older servers know only that kind of failure. */
+function failHaltedRollout({ config }: NodeState, canary: CanaryRelease): void {
+  canary.failed = canary.plan.steps.flat().find((machine) => !canary.done.has(machine)) ?? config.machine;
+  canary.hasUpdate = true;
 }
 
 /**

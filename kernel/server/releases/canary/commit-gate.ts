@@ -13,6 +13,7 @@ import { type NodeState, logEvent } from "../../state/node-state.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import type { CanaryPlansByName } from "../../../core/wire/messages/message-types.ts";
 import type { Listing } from "../../../core/wire/signed-state.ts";
+import { isHalted } from "../../records/cancellations.ts";
 import type { CanaryRelease } from "../../state/releases/canary.ts";
 
 /** Reason code for a version that is aborted because it failed on another server of its canary release. */
@@ -111,7 +112,7 @@ export function canaryOf(
 /** Returns true if this server has not seen the version's rollout finish. A rollout of the live image changes nothing. */
 export function isUnverified(node: NodeState, path: VPath, version: VersionRank): boolean {
   const canary = canaryOf(node, path, version);
-  return canary !== null && canary.plan.retreat?.image !== version.image;
+  return (canary !== null && canary.plan.retreat?.image !== version.image) || isHalted(node, path, version);
 }
 
 /** Returns true if a canary release at this path has failed or can still fail, and would then restore `image`. */

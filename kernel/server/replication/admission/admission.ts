@@ -56,6 +56,7 @@ import type {
 } from "../../state/replication/admission.ts";
 import { yieldLostVersion } from "../../maintenance/scrub/missing-paths.ts";
 import { waitForEpoch } from "../../state/replication/epoch-announcements.ts";
+import { isCancelledUpload } from "../../records/cancellations.ts";
 import { decideUpload } from "./decide-upload.ts";
 import {
   type UploadRejection,
@@ -219,6 +220,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   if (verdict === "later") return;
   if (verdict.kind === "refuse")
     return finish(node, upload, permanentRejection(verdict.code, verdict.detail));
+  if (isCancelledUpload(node, upload)) return finish(node, upload, permanentRejection("taken_back"));
   if (waitForEpoch(node, upload)) return;
   const base = reservationBaseOf(node, upload);
   if (typeof base === "string") return finish(node, upload, permanentRejection(base));

@@ -18,6 +18,8 @@ export type UploadOrigin =
       readonly oldImage: ImageId | null;
       /** Absent if the client does not have the `votes` feature. */
       readonly change?: ChangeOptions;
+      /** Set if the version is dated at the start of its command. */
+      readonly isDated?: true;
     }
   /** `address` is null for a pre-signed rollback, which arrives with its canary plan. */
   | { readonly kind: "peer"; readonly address: Address | null; readonly listing: string };

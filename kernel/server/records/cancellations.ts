@@ -1,0 +1,52 @@
+/**
+ * Reads from a path's log what its cancellations forbid, beyond the version that they sign.
+ *
+ * A cancellation is dated just after the version that it cancels, so its timestamp cannot supersede a job that started in
+ * between. Its record therefore states when it was issued. That time binds only clients, and peers still converge by timestamp.
+ *
+ * A path's first rollout has no version to sign again, so a `stop` record cancels it.
+ */
+import type { VPath } from "../../core/model/ids.ts";
+import { RECORD_KINDS } from "../../core/model/record.ts";
+import { getEntry, headOf } from "../../reconciliation/catalog.ts";
+import { entriesUntil, recordsOf } from "../../reconciliation/record-log.ts";
+import { compareVersions, type VersionRank } from "../../reconciliation/version.ts";
+import type { NodeState } from "../state/node-state.ts";
+import type { Upload } from "../state/replication/admission.ts";
+import { logAt } from "../state/replication/records.ts";
+
+/** A cancellation concerns the newest version, so only aborted or concurrent uploads can follow it and be older than its issue. */
+const EXAMINED_ENTRIES_MAX = 16;
+
+/** Returns when the path's latest cancellation was issued, or null if a later version has been committed since. */
+export function cancellationTimeOf({ records, catalog, config, now }: NodeState, path: VPath): number | null {
+  const committedAt = getEntry(catalog, path).committed?.timestamp ?? 0;
+  let [latest, examined] = [committedAt, 0];
+  for (const entry of entriesUntil(logAt(records, path), path, Infinity)) {
+    if (++examined > EXAMINED_ENTRIES_MAX) break;
+    // Admission checks only the timestamp, and a wrong clock must not block deployments for longer than that could.
+    for (const { issued = 0 } of entry.records.map(({ statement }) => statement))
+      if (issued <= now.wall + config.limits.futureSkewMs) latest = Math.max(latest, issued);
+  }
+  return latest > committedAt ? latest : null;
+}
+
+/** Returns true if `release stop` has halted the version's rollout. A retry has a later timestamp. */
+export function isHalted({ records }: NodeState, path: VPath, { image, timestamp }: VersionRank): boolean {
+  for (const entry of entriesUntil(logAt(records, path), path, Infinity)) {
+    if (entry.time < timestamp) break;
+    if (recordsOf(entry, RECORD_KINDS.stop, image).length > 0) return true;
+  }
+  return false;
+}
+
+/** Returns true if the upload's version was halted, or if its command started before a cancellation. */
+export function isCancelledUpload(node: NodeState, { path, version, origin }: Upload): boolean {
+  const entry = getEntry(node.catalog, path);
+  // A canary keeps a halted version, and may have to repair it.
+  if (entry.committed !== null && compareVersions(entry.committed, version) === 0) return false;
+  if (isHalted(node, path, version)) return true;
+  if (origin.kind !== "client" || origin.isDated !== true || headOf(entry)?.image === version.image)
+    return false;
+  return version.timestamp < (cancellationTimeOf(node, path) ?? 0);
+}
