@@ -4,8 +4,20 @@
  * What happens to a deployment. `rejected` and `unhealthy` fail its `check` and its `after` hook. During its first `check`
  * hook, the client is `killed`, or `paused` until the next operation has ended. During the canary's `after` hook, the
  * rollout is `stopped` with `release stop`, or `reverted` with `rollback`.
+ *
+ * The last two start while another job's rollout is stuck: its canary's `after` hook hangs, and its client was killed. The
+ * deployment is `replacing` that rollout, or it stalls before it signs, and is `overtaken` by a `rollback` that cancels it.
  */
-const FATES = ["rejected", "unhealthy", "killed", "paused", "stopped", "reverted"] as const;
+const FATES = [
+  "rejected",
+  "unhealthy",
+  "killed",
+  "paused",
+  "stopped",
+  "reverted",
+  "replacing",
+  "overtaken",
+] as const;
 const OPTIONS = ["retain", "exclude", "canary", "expires"] as const;
 
 /**

@@ -26,7 +26,7 @@ type Release = {
   isByColleague: boolean;
   /** The state to which a revocation returns, if the colleague has added assets. */
   withoutColleague?: Pick<Release, "retained" | "health"> | undefined;
-  /** An `unverified` version has failed on its canary, which had nothing to return to. */
+  /** An `unverified` version has failed or was stopped on its canary, which had nothing to return to. */
   health: "healthy" | "unhealthy" | "unverified";
 };
 
@@ -140,6 +140,23 @@ export class PathModel {
     return { ...OK, resume };
   }
 
+  /**
+   * Starts the stuck rollout that an operation needs, and predicts its end: the operation replaces or cancels it. Returns
+   * false if the operation runs alone instead.
+   */
+  startStuckRollout({ command, options, variant }: CommandOperation, files: Files): boolean {
+    const [live, isRetaining] = [this.#live, options.includes("retain")];
+    // The first step repeats a failed `after` hook, and no rollout starts without a fallback that may be signed.
+    if (live?.health === "unhealthy" || this.#isRevoked(live)) return false;
+    const canReturn = live?.health === "healthy";
+    // A plain `sync` is dated after its scan. A job that needs an approval first leaves time for the hook to end.
+    if (variant === "overtaken" && (!canReturn || (command === "sync" && !isRetaining))) return false;
+    if (variant === "replacing" && this.#conditions.needsApproval && !(isRetaining && canReturn))
+      return false;
+    this.deploy({ command: "sync", options: ["retain", "canary"], variant: "stopped" }, files);
+    return true;
+  }
+
   /** The first step of `retain`. Returns true if it changes the live version. */
   #addAssets(release: Release, isExcluded: (name: string) => boolean): boolean {
     const live = this.#live;
@@ -184,8 +201,9 @@ export class PathModel {
       this.#failed = release;
       return isInterrupted ? { ...OK, resume: () => FAILED } : FAILED;
     }
-    release.health = variant !== "unhealthy" ? "healthy" : isRollout ? "unverified" : "unhealthy";
-    release.isUnconfirmed = variant === "killed" || variant === "unhealthy";
+    const hasFailed = variant === "unhealthy" || variant === "stopped";
+    release.health = !hasFailed ? "healthy" : isRollout ? "unverified" : "unhealthy";
+    release.isUnconfirmed = variant === "killed" || hasFailed;
     this.#switchTo(release, "deployed");
     // Only `rollback` returns to the permanent versions of an expired path.
     const permanent = variant === "reverted" ? this.#chooseRollback() : null;
@@ -194,7 +212,8 @@ export class PathModel {
       this.#switchTo({ ...permanent, expires: false }, "rollback");
       return { ...OK, resume: () => FAILED };
     }
-    // Deleted content stays deleted, so there is nothing to return to, and the rollout continues.
+    if (variant === "stopped") return { ...OK, resume: () => FAILED };
+    // Deleted content stays deleted, so a plain `rollback` has nothing to return to, and the rollout continues.
     if (isInterrupted) return { ...FAILED, resume: () => OK };
     const isDropping = previous?.retained && release.retained === null && previous.health !== "unverified";
     return variant === "unhealthy" ? FAILED : { ...OK, ...(isDropping && { warning: "assets_deleted" }) };

@@ -25,6 +25,8 @@ import type {
 
 /** The build that staging has had before, and still retains. */
 const ABANDONED_BUILD = 0;
+/** The build of a stuck rollout has this number, plus that of the operation's own build. */
+const STUCK_BUILDS = 100;
 
 type Sequence<Wait> = {
   readonly driver: SequenceDriver<Wait>;
@@ -98,7 +100,10 @@ function* perform<Wait>(
           ? { event: variant === "rejected" ? "check" : "after", number }
           : null,
       );
-      paused = yield* deploy(run, { ...common, command, files }, variant, model.deploy(operation, files));
+      const invocation = { ...common, command, files };
+      const isStuck = yield* startStuckRollout(run, operation, buildOf(STUCK_BUILDS + number));
+      if (isStuck && variant === "overtaken") yield* overtake(run, invocation);
+      else paused = yield* deploy(run, invocation, variant, model.deploy(operation, files));
       if (staging !== null) expectResult(run, yield* staging.exit(), { statuses: [0] });
       break;
     }
@@ -135,6 +140,36 @@ function* perform<Wait>(
   yield* expectFiles(run);
   driver.failHook(null);
   return paused;
+}
+
+/** Leaves a rollout in its canary's `after` hook, without a client. Returns false if the operation needs none. */
+function* startStuckRollout<Wait>(
+  run: Sequence<Wait>,
+  operation: CommandOperation,
+  files: Files,
+): Waiting<Wait, boolean> {
+  const { variant } = operation;
+  if (variant !== "replacing" && variant !== "overtaken") return false;
+  if (!run.model.startStuckRollout(operation, files)) return false;
+  const sync = {
+    command: "sync",
+    path: "site",
+    signer: "owner",
+    options: ["retain", "canary"],
+    files,
+  } as const;
+  (yield* startApproved(run, sync, "after")).signal("kill");
+  return true;
+}
+
+/** Cancels the stuck rollout after a job has started, and before it signs. */
+function* overtake<Wait>(run: Sequence<Wait>, invocation: Invocation): Waiting<Wait, void> {
+  const { driver } = run;
+  const job = yield* driver.startStalled(invocation);
+  const rollback = driver.start({ command: "rollback", path: "site", signer: "owner", options: [] });
+  expectResult(run, yield* rollback.exit(), { statuses: [0] });
+  job.signal("resume");
+  expectResult(run, yield* job.exit(), { statuses: [3] });
 }
 
 /** Deploys a build to staging, which retains an abandoned one. */

@@ -42,6 +42,8 @@ export type SequenceDriver<Wait> = ClusterConditions & {
    * `after` hook ends after the next command has exited or a server has accepted it.
    */
   start(invocation: Invocation, held?: HookEvent): RunningCommand<Wait>;
+  /** Starts a command that stalls before it signs anything, until it gets the signal `resume`. */
+  startStalled(invocation: Invocation): Waiting<Wait, RunningCommand<Wait>>;
   /** Makes a hook fail for the build with this number, until the next call. */
   failHook(failure: { readonly event: HookEvent; readonly number: number } | null): void;
   /** Returns the `index.html` of the version that `rollback --dry-run` chooses, "" if it has none, or null if the command fails. */

@@ -21,6 +21,8 @@ import { subtreeAt } from "../observation/inspect-server.ts";
 import { type SimulatedResult, startCommand, SEQUENCE_PATHS, SEQUENCE_KEYS } from "./simulated-command.ts";
 
 const POLL_MICROS = 50 * MILLISECOND;
+/** A client has read its clock after this time, but has received no response. */
+const STARTUP_MICROS = 10;
 /** How long the servers must stay as they are, and how long they may take to get there. */
 const STABLE_MICROS = 300 * MILLISECOND;
 const TIMEOUT_MICROS = 150 * SECOND;
@@ -89,6 +91,13 @@ export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">)
     hasServerDown,
     needsApproval: (script.cluster.requiredSignatures ?? 1) > 1,
     start,
+    *startStalled(invocation) {
+      const command = start(invocation);
+      yield STARTUP_MICROS;
+      command.signal("pause");
+      yield STABLE_MICROS;
+      return command;
+    },
     failHook: (failure) => void (hookControl.failure = failure),
     *previewRollback() {
       const command = start(

@@ -4,6 +4,9 @@
  * The model assumes that no period of `retain` or `expires` ends except in `outlastPeriod`. If the machine is too slow for
  * that, the run has no verdict, and throws `PeriodOverrun`.
  */
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { open } from "node:fs/promises";
 import type { HookEvent } from "../../../../kernel/core/model/hook-events.ts";
 import type { Files } from "../../../../sim/model/commands/path-model.ts";
 import { runSequence } from "../../../../sim/model/commands/run-sequence.ts";
@@ -32,6 +35,8 @@ const QUIET_MS = 200;
 const PERIOD_MARGIN_MS = 5_000;
 /** Gives the servers time to remove a path that should stay. An expected removal is awaited separately. */
 const EXPIRY_GRACE_MS = 3_000;
+/** Commands that start closer together than this may have no particular order. */
+const ORDER_GAP_MS = 300;
 const SIGNALS = { kill: "SIGKILL", pause: "SIGSTOP", resume: "SIGCONT" } as const;
 
 type Wait = Promise<unknown>;
@@ -114,8 +119,29 @@ export class ProcessDriver implements SequenceDriver<Wait> {
       signal: (signal) => {
         this.#note(`${signal} ${name}`);
         client.signal(SIGNALS[signal]);
-        hold?.release();
+        if (held === "check") hold?.release();
       },
+    };
+  }
+
+  /** The command reads its key from a pipe, so it has certainly started, and certainly signed nothing. */
+  *startStalled(invocation: Invocation): Waiting<Wait, RunningCommand<Wait>> {
+    const [{ file }, pipe] = [
+      this.#cluster.keys[invocation.signer],
+      this.#cluster.path(`key-${this.#commands}`),
+    ];
+    execFileSync("mkfifo", [pipe]);
+    const client = this.#spawn(invocation, PAUSED_DEADLINE_MS, { keyFile: pipe });
+    const writer = yield* waitFor(open(pipe, "w"));
+    yield pause(ORDER_GAP_MS);
+    const exit = async (): Promise<CommandResult> => {
+      await this.#expect("the resumed command has stalled", () => client.end() !== null);
+      return parseResult(await client.ended);
+    };
+    return {
+      reachHook: () => waitFor(exit()),
+      exit: () => waitFor(exit()),
+      signal: () => void writer.writeFile(readFileSync(file)).finally(() => writer.close()),
     };
   }
 
@@ -126,7 +152,7 @@ export class ProcessDriver implements SequenceDriver<Wait> {
 
   *previewRollback(): Waiting<Wait, string | null> {
     const rollback = { command: "rollback", path: "site", signer: "owner", options: [] } as const;
-    const client = this.#spawn(rollback, DEADLINE_MS, "--dry-run");
+    const client = this.#spawn(rollback, DEADLINE_MS, { more: ["--dry-run"] });
     yield this.#expect("the dry run has stalled", () => client.end() !== null);
     const { status, stdout } = yield* waitFor(client.ended);
     if (status === 3) return null;
@@ -191,7 +217,11 @@ export class ProcessDriver implements SequenceDriver<Wait> {
     throw new Error(message);
   }
 
-  #spawn(invocation: Invocation, deadlineMs: number, ...more: readonly string[]): RunningProcess {
+  #spawn(
+    invocation: Invocation,
+    deadlineMs: number,
+    { more = [], keyFile }: { readonly more?: readonly string[]; readonly keyFile?: string } = {},
+  ): RunningProcess {
     const [cluster, number, { path, signer, options }] = [this.#cluster, ++this.#commands, invocation];
     // The simulator chooses the same entry point.
     const entryPoint =
@@ -206,7 +236,10 @@ export class ProcessDriver implements SequenceDriver<Wait> {
     }).concat(more);
     this.#hasUsedPeriod ||= path === "site" && (options.includes("retain") || options.includes("expires"));
     if (this.#hasUsedPeriod) this.#periodStartedAt ??= performance.now();
-    const client = cluster.spawnClient([...args, "--json", "-i", cluster.keys[signer].file], directory);
+    const client = cluster.spawnClient(
+      [...args, "--json", "-i", keyFile ?? cluster.keys[signer].file],
+      directory,
+    );
     this.#note(`command ${number} (${signer}, n${entryPoint}): ciruela ${args.join(" ")}`, client);
     return client;
   }
