@@ -37,12 +37,14 @@ export type Signature = Version & {
 
 /** The content of a record. An approval without an image is that of the path's deletion. */
 export type Statement = {
-  readonly kind: "deploy" | "delete" | "approve" | "confirm";
+  readonly kind: "deploy" | "delete" | "approve" | "confirm" | "stop";
   readonly path: string;
   readonly time: number;
   readonly image: string | null;
   readonly environment: string | null;
   readonly expires: number | null;
+  /** When the command of a cancellation started. */
+  readonly issued?: number;
 };
 export type SignedStatement = Statement & Pick<Signature, "key" | "signedAt">;
 

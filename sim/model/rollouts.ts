@@ -57,7 +57,15 @@ export function hasPassed(model: Model, host: string, { path, image }: Signature
   );
 }
 
-export function hasRolloutFailed(model: Model, { path, image, steps }: Signature): boolean {
+/** Returns true if a user has halted the version with `release stop`, because its path had none to return to. */
+export function isHalted(model: Model, { path, image, timestamp }: Signature): boolean {
+  const statements = model.statements.get(path) ?? [];
+  return statements.some((each) => each.kind === "stop" && each.image === image && each.time >= timestamp);
+}
+
+export function hasRolloutFailed(model: Model, signature: Signature): boolean {
+  const { path, image, steps } = signature;
+  if (isHalted(model, signature)) return true;
   return steps
     .flat()
     .some((id) => serversWithId(model, id).some((host) => model.replica(host, path).failed.has(image)));
@@ -70,4 +78,9 @@ export function relaysRollouts(model: Model): boolean {
     configs.every(({ features }) => features.includes("canary")) &&
     !model.isAnyImpaired("byzantine", "corrupt_message")
   );
+}
+
+/** Returns true if a version is dated before the start of a command that has cancelled another one. */
+export function precedesCancellation(model: Model, { path, timestamp }: Signature): boolean {
+  return (model.statements.get(path) ?? []).some(({ issued = 0 }) => timestamp < issued);
 }

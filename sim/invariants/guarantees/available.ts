@@ -5,6 +5,7 @@
 import { type Fact, isOlder, newestOf, type Signature } from "../../model/facts.ts";
 import { FUTURE_SIGNATURE_MAX_MS, layoutOf, serves, trusts } from "../../model/configuration.ts";
 import * as records from "../../model/records.ts";
+import { isHalted, precedesCancellation } from "../../model/rollouts.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 import { FAST_CLOCK_SHARE } from "../../model/retention.ts";
@@ -60,8 +61,14 @@ export function available({ model, limits }: CheckedRun): Invariant {
       case "timestamp_in_future":
         return timestamp > model.env.wall(host) + FUTURE_SIGNATURE_MAX_MS || hasRival;
       case "older_than_present":
-      case "taken_back":
         return isOlder(signature, newestOf(...replica.admitted)) || hasRival;
+      case "taken_back":
+        return (
+          isOlder(signature, newestOf(...replica.admitted)) ||
+          hasRival ||
+          isHalted(model, signature) ||
+          precedesCancellation(model, signature)
+        );
       case "already_removed":
         return !isOlder(
           newestOf(replica.removed, replica.removing, model.env.records(host, path).removed),

@@ -16,6 +16,8 @@ type Release = {
   readonly files: Files;
   /** Null unless the version was deployed with `retain`. */
   retained: Map<string, Retention> | null;
+  /** The assets of the build that this one replaced. Their period has only just started, so they need no first step. */
+  outgoing?: readonly string[];
   expires: boolean;
   /** The latest earlier deployment of the build without an expiry. */
   permanent?: Release | undefined;
@@ -169,6 +171,7 @@ export class PathModel {
       return new Map([...staying, ...assets].filter(([name]) => !(name in own)));
     };
     release.retained = retainedBeside(release.files, live.files);
+    release.outgoing = assetsOf(live.files);
     if (assetsOf(release.files).every((name) => name in live.files)) return false;
     const { retained, health } = live;
     live.withoutColleague = release.isByColleague
@@ -176,6 +179,11 @@ export class PathModel {
       : undefined;
     // If the assets are all retained already, the client may skip this step, which then drops nothing.
     const isOptional = assetsOf(release.files).every((name) => name in live.files || retained?.has(name));
+    // Without that step, the failed `after` hook does not run again.
+    const isSkipped =
+      isOptional &&
+      assetsOf(release.files).every((name) => name in live.files || live.outgoing?.includes(name));
+    if (isSkipped && health === "unhealthy") return false;
     live.retained = new Map([
       ...(isOptional ? unspecified(retained) : []),
       ...retainedBeside(live.files, release.files),

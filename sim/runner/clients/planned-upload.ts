@@ -7,6 +7,8 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
+import { createSubmitter } from "../../../kernel/client/records/submitter.ts";
+import type { Features } from "../../../kernel/core/features/feature.ts";
 import { errorResult } from "../../../kernel/core/base/result.ts";
 import type { Now, OpId, VPath } from "../../../kernel/core/model/ids.ts";
 import type { Process } from "../../world/hosts/host-types.ts";
@@ -25,6 +27,7 @@ const ROUTINE_OP_OFFSET = 1_000_000_000;
 export function plannedUploadProcess(
   routine: UpdateRoutine<unknown>,
   path: VPath,
+  features: Features,
   startUploader: (job: UploadJob, now: Now) => Process | null,
 ): Pick<Process, "machine" | "inspect"> {
   let planned: UploadJob | undefined;
@@ -38,6 +41,7 @@ export function plannedUploadProcess(
         result: () => machine.result().map((each) => ({ ...each, features: [...each.features, "canary"] })),
       };
     },
+    submit: (request) => createSubmitter(request, features),
     index: () => immediateTask(errorResult("unreachable")),
     branch: (request) => createBranchMachine(request.routine, machines),
     uploads({ jobs }) {

@@ -31,7 +31,7 @@ export function startRecordCommand(cluster: SimulatedCluster, verb: RecordVerb):
 }
 
 export function recordSettingsOf(
-  { model, monitor, publicKeyOf }: SimulatedCluster,
+  cluster: SimulatedCluster,
   { client, crypto, settings: { path, entryPoints } }: UpdateClient,
   key: SigningKey,
   environment?: string,
@@ -40,15 +40,20 @@ export function recordSettingsOf(
     path,
     entryPoints,
     annotations: annotationsOf({ environment }),
-    startedAt: model.env.wall(client.name),
-    *sign(payload) {
-      for (const statement of statementsIn(payload))
-        monitor.record({ kind: "record_signed", record: { ...statement, key, signedAt: model.env.now() } });
-      return yield* immediately([
-        { payload, key: publicKeyOf(key), signature: crypto.sign(client.secret, payload) },
-      ]);
-    },
+    startedAt: cluster.model.env.wall(client.name),
+    sign: (payload) => signRecord(cluster, { crypto, secret: client.secret }, key, payload),
   };
+}
+
+export function* signRecord(
+  { model, monitor, publicKeyOf }: SimulatedCluster,
+  { crypto, secret }: Pick<UpdateClient, "crypto"> & Pick<UpdateClient["client"], "secret">,
+  key: SigningKey,
+  payload: Uint8Array,
+): ReturnType<RecordSettings["sign"]> {
+  for (const statement of statementsIn(payload))
+    monitor.record({ kind: "record_signed", record: { ...statement, key, signedAt: model.env.now() } });
+  return yield* immediately([{ payload, key: publicKeyOf(key), signature: crypto.sign(secret, payload) }]);
 }
 
 function* routineOf(

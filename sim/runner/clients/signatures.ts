@@ -25,6 +25,7 @@ export function statementsIn(payload: Uint8Array): readonly Statement[] {
   const [domain, fields] = Array.isArray(item) ? item : [];
   if (domain !== "ciruela record" || fields === undefined) return [];
   const [environment, expires] = [cborFieldOf(fields, "environment"), cborFieldOf(fields, "expires")];
+  const issued = cborFieldOf(fields, "issued");
   const own = {
     kind: cborFieldOf(fields, "kind") as Statement["kind"],
     path: cborFieldOf(fields, "path") as string,
@@ -32,6 +33,7 @@ export function statementsIn(payload: Uint8Array): readonly Statement[] {
     image: hexFieldOf(fields, "image"),
     environment: typeof environment === "string" ? environment : null,
     expires: expires === null ? null : Number(expires),
+    ...(issued !== null && { issued: Number(issued) }),
   };
   const inherited = cborFieldOf(fields, "fallback_expires");
   if (inherited === null) return [own];

@@ -11,6 +11,8 @@ import type { Address, Now, VPath, ImageId } from "../../../kernel/core/model/id
 import { annotationsOf } from "../../../kernel/core/model/record.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
+import type { Crypto } from "../../world/determinism/cached-crypto.ts";
+import { signRecord } from "./record-commands.ts";
 import { injectCacheFault } from "./cache-faults.ts";
 import { startSwitchingSource } from "./changing-source.ts";
 import { installDiskErrorHook } from "../faults/disk-errors.ts";
@@ -74,9 +76,9 @@ const INTENTS: Readonly<Record<string, ReleaseIntent>> = {
 /** Returns the command that an `upload` line stands for. */
 function commandOf(
   cluster: SimulatedCluster,
-  { name, upload, source, oldImage }: ClientSpec,
+  { name, upload, source, oldImage, secret }: ClientSpec,
   intent: ReleaseIntent | undefined,
-  now: Now,
+  { now, crypto }: { readonly now: Now; readonly crypto: Crypto },
 ): UpdateRoutine<unknown> {
   const [{ to, mode, expires, canary, environment }, path] = [upload, upload.path as VPath];
   const content: DeploymentContent = intent
@@ -89,6 +91,7 @@ function commandOf(
     record: annotationsOf({ environment }),
   };
   const host = createDeploymentHost({
+    signRecord: (_, payload) => signRecord(cluster, { crypto, secret }, upload.key, payload),
     notify(_, notice) {
       if (notice.kind === "releasing" && intent === "rollback")
         recordRollbackPlan(cluster, name, path, notice.plan);
@@ -215,8 +218,9 @@ export function startUpload(cluster: SimulatedCluster, verb: UploadVerb, given?:
     const isRelease = verb.canary !== undefined || choosesTarget;
     if (!protocol.speaks || (!isRelease && verb.expires === undefined)) return process;
     const planner = plannedUploadProcess(
-      commandOf(cluster, spec, intent, start.now),
+      commandOf(cluster, spec, intent, start),
       verb.path as VPath,
+      spec.features,
       (job, now) => {
         const planned = withPlannedJob(cluster, spec, job);
         if (planned === null) return null;
