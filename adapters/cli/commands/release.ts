@@ -49,7 +49,7 @@ export default defineCommand({
     "ciruela release retry -d /site/current --canary 1,all web1",
   ],
   remarks: [
-    "`stop` cancels a version that is not yet live on every server, because it is still replicating, being checked by a hook or running on canaries. After `stop`, servers that had activated the cancelled version return to the previous version, and the other servers stay on the previous version. `ciruela rollback` skips cancelled versions.",
+    "`stop` cancels a version that is not yet live on every server, because it is still replicating, being checked by a hook or running on canaries. After `stop`, servers that had activated the cancelled version return to the previous version, and the other servers stay on the previous version. A path's first version stays on the canaries that have activated it. `ciruela rollback` skips cancelled versions.",
     "`retry` deploys a version again after it was rejected by a `check` hook or cancelled. `retry` does not need your local files, but at least one server must still have the version. Servers keep a rejected or cancelled version only if `keep-versions` is set in server.yaml.",
     "`retry` does not repeat the steps of a failed canary rollout: it deploys to all servers at once, with a warning that shows the --canary option for those steps.",
     "Both `stop` and `retry` need your deploy key. Neither `stop` nor `retry` needs local files.",
@@ -57,7 +57,7 @@ export default defineCommand({
   statuses: {
     ...LEGACY_STATUSES,
     [EXIT.ok]:
-      "enough servers have the previous version (`stop`) or the retried version (`retry`): `stop` follows the rules of `sync`, and `retry` does not wait for servers that are down once the voters have decided it; with `--dry-run`, the plan was printed",
+      "enough servers have the previous version or a first rollout was halted (`stop`), or enough have the retried version (`retry`): `stop` follows the rules of `sync`, and `retry` does not wait for servers that are down once the voters have decided it; with `--dry-run`, the plan was printed",
     [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
       "there is nothing to stop or retry, no server has the version to deploy, that version is signed by a revoked key or not by a key in `--trusted-keys`, a server rejected the version, no server responded, or the deadline passed",

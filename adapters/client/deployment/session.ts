@@ -179,7 +179,6 @@ export class DeploymentSession {
 
   #performersAt({ settings, steps, replace }: PlaceSession): StepPerformers {
     const { path, access } = settings;
-    const isSync = this.#command.intent === "deploy";
     const uploadSilently = uploadPerformer(settings, { keys: this.#keys, progressMs: settings.deadlineMs });
     return {
       ...replace.performers,
@@ -200,7 +199,7 @@ export class DeploymentSession {
       submit: submitPerformer(settings),
       upload(request, stop) {
         const { role } = request.job;
-        if (role === "finalise" || (role === "cancel" && isSync))
+        if (role === "finalise" || request.isSilent === true)
           return uploadSilently(request, stop).catch((error: unknown) =>
             error instanceof AgentRefused
               ? { succeeded: false, sourceFailed: false, index: null }

@@ -60,7 +60,7 @@ import {
   wallTime,
 } from "./request.ts";
 import { planRetainedImages } from "./retain/retain-base.ts";
-import { readMissingBase } from "./retain/missing-base.ts";
+import { readMissingBase, readVerifiedBase } from "./retain/missing-base.ts";
 import { preparedTreeOf, filesOf } from "./retain/retain-plan.ts";
 import { deployWithRetention } from "./retain/two-steps.ts";
 import { runRelease } from "./release/run-release.ts";
@@ -337,7 +337,8 @@ export function* previewBuild(
     isDerived: false,
     isExcluded: host.exclusionsOf(intent === "deploy" ? upload.source : null),
   };
-  const base = current.ok && !retention.dropsRetained ? current : null;
+  const verified = (yield* atPlace(target, readVerifiedBase(run, view?.responding ?? []))) ?? current;
+  const base = verified.ok && !retention.dropsRetained ? verified : null;
   const { plan, notices } = planRetainedImages(
     settings,
     ownTreeOf(build),

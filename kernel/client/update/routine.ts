@@ -92,6 +92,8 @@ export type UploadRequest = {
         >
       >
     | undefined;
+  /** If true, the user sees no report of this upload, because the routine reports the result itself. */
+  readonly isSilent?: boolean;
   /** Receives every report of the uploader. The interpreter then resumes a waiting routine. */
   readonly onReport: (report: UploaderReport) => void;
 };

@@ -73,12 +73,13 @@ export function* undoFailedDeployment(
     path: place.path,
     mode: "replace",
     known: target.image,
+    startedAt: command.request.startedAt, // A job that has started since must not be superseded.
     record: undoRecordOf(transfer),
     ...knownServersOf(view),
     ...planCancellation(history, newest, target.image, yield* wallTime(run)),
   } as const;
   const rules = { confirm: view.responding.length, deadlineMs };
-  yield* runTask("upload", { job, entryPoints: fallbacksOf(view), rules, onReport() {} });
+  yield* runTask("upload", { job, entryPoints: fallbacksOf(view), rules, isSilent: true, onReport() {} });
   const servers = yield* observeUntil(run, place, (all) => !all.some(isServed));
   return servers.length === 0
     ? { kind: "unreachable" }
