@@ -140,6 +140,8 @@ export type DiskValue =
        * `sources`.
        */
       readonly replacedBytes?: number;
+      /** The number of that image's files that the stage does not have. Absent if there are none. */
+      readonly removedFiles?: number;
       /**
        * The ages and recycled entries to pass to the commit. Set only for a new stage that was prepared with a
        * `heritage`.

@@ -190,7 +190,7 @@ function parse(
 async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {
   const { deploy } = await import("../../client/deployment/deploy.ts");
   const { withGitMetadata } = await import("../../client/deployment/deployment-record.ts");
-  const record = await withGitMetadata(command, command.git);
+  const record = await withGitMetadata(command, command.git, reporter);
   const result = record.ok
     ? await deploy(
         { ...command, intent: "deploy", record: record.value, prompt: promptOf(command) },

@@ -310,6 +310,8 @@ export interface Deployment {
   readonly missing: readonly Server[];
   /** The bytes that the client sent, after compression. */
   readonly sentBytes: number;
+  /** The number of files that `deploy` has removed. Absent if there are none, or the servers are too old to report it. */
+  readonly removedFiles?: number;
   /** Present only after a dry run. */
   readonly preview?: Preview;
 }
@@ -357,7 +359,7 @@ export interface Approval {
 /** The annotations that were recorded with a change. */
 export interface Annotations {
   readonly message: string | null;
-  /** A deployment from a Git project has `commit` and `dirty`, and a promotion has `promoted_from`. */
+  /** A deployment from a Git project has `commit`, `dirty` and `git_time`, and a promotion has `promoted_from`. */
   readonly meta: Readonly<Record<string, string>>;
   readonly environment: string | null;
   /** When the path expires, or the approval. */

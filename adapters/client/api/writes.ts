@@ -43,7 +43,9 @@ export async function deploySource(
   const settings = {
     ...deploymentSettingsOf(call, options),
     ...(isStaged && isUnrelatedToTarget(call, path, content, options) && { retention: null }),
-    record: unwrap(await withGitMetadata(call.uploadSettings, options.git !== false && !isStaged)),
+    record: unwrap(
+      await withGitMetadata(call.uploadSettings, options.git !== false && !isStaged, call.reporter),
+    ),
     isStaged,
     rollbackOnFailure: options.rollbackOnFailure === true,
     cache: cache && !isStaged,
@@ -143,7 +145,8 @@ async function runCommand(call: Call, path: VPath, command: DeploymentCommand): 
     throw Object.assign(await call.uploadError("not_applied"), { rolledBack: true });
   if (!outcome.succeeded)
     throw await call.uploadError(outcome.isUnswitched === true ? "not_applied" : undefined);
-  return call.deployment(path);
+  const removedFiles = command.intent === "deploy" ? (outcome.transfers[0]?.removedFiles ?? 0) : 0;
+  return { ...call.deployment(path), ...(removedFiles > 0 && { removedFiles }) };
 }
 
 function ambiguityError({ settings }: Call, path: VPath, ambiguity: RollbackAmbiguity): CiruelaError {

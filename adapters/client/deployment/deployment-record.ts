@@ -23,13 +23,19 @@ import type { PlaceContext } from "./command.ts";
 export async function withGitMetadata(
   { project, record = {} }: UploadSettings,
   isEnabled: boolean,
+  reporter: Reporter,
 ): Promise<Result<Annotations, "usage">> {
   const readsGit =
     project !== undefined && isEnabled && project.git !== false && record.meta?.["commit"] === undefined;
-  const meta = readsGit
+  const read = readsGit
     ? await (await import("../project/git-metadata.ts")).readGitMetadata(project.directory)
-    : {};
-  return inheritAnnotations(annotationsOf({ meta }), record);
+    : okResult({});
+  if (!read.ok)
+    printWarning(reporter, {
+      reason: "commit_not_recorded",
+      message: `the Git commit cannot be recorded: ${printable(read.detail)}; fix that, or add \`git: false\` to the target`,
+    });
+  return inheritAnnotations(annotationsOf({ meta: read.ok ? read.value : {} }), record);
 }
 
 /** Returns the record of a promotion. The context is that of its source. */

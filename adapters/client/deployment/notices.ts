@@ -34,6 +34,7 @@ import { describeSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf } from "../trust/trusted-keys.ts";
 import type { PlaceContext } from "./command.ts";
 import { reportUndo, warnAboutAmbiguity } from "./rollback-messages.ts";
+import { printReplacementNotice } from "./replacement-messages.ts";
 import { announceRollout, formatCanarySteps } from "./rollout-messages.ts";
 
 export const SKIP_CAUSES: Readonly<Record<SkipCause | "faulty" | "rolled_back", string>> = {
@@ -67,6 +68,9 @@ export function printNotice(
   switch (notice.kind) {
     case "guard":
       return warn(...describeFinding(context, notice.finding));
+    case "later_commit_replaced":
+    case "files_removed":
+      return printReplacementNotice(context, notice);
     case "observed":
       return noteRelayedResponses(notice.servers, reporter);
     case "untrusted":

@@ -1,6 +1,7 @@
 /** Works out what a deployment would do, for the dry runs of the command line and the library. It signs nothing. */
 import type { DirectoryUpload, DeploymentOptions } from "../../../kernel/client/deployment/request.ts";
 import { filesOf } from "../../../kernel/client/deployment/retain/retain-plan.ts";
+import { checkCommitOrder, findLiveVersion } from "../../../kernel/client/deployment/replaced-version.ts";
 import { previewBuild } from "../../../kernel/client/deployment/run.ts";
 import { okResult, type Result } from "../../../kernel/core/base/result.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/core/index/packed.ts";
@@ -70,6 +71,10 @@ export async function previewDeployment(
       : okResult(planned.job.canary?.steps.flat() ?? []);
   if (!command.retention && mode === "replace" && old !== null && readManifest(old) === null)
     suggestRetain(reporter, path, { older: old, newer: build }, "would delete");
+  if (mode === "replace")
+    await session.run((request, host) =>
+      checkCommitOrder({ request, host }, target, findLiveVersion(servers), index.image),
+    );
   const uploadName = formatUploadName({ cluster: cluster.name, path });
   const needsAllowEmpty =
     mode === "replace" &&

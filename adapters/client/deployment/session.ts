@@ -248,6 +248,11 @@ export class DeploymentSession {
         at(place, (context) => warnAboutSensitiveFiles(context, version, read, tree)),
       exclusionsOf: (source) =>
         createExclusionTest(this.#rules.get(source) ?? destinationRulesOf(command.project), precompose),
+      compareCommits: (live, own) =>
+        locally(async () => {
+          const { compareCommits } = await import("../project/git-metadata.ts");
+          return command.project ? compareCommits(command.project.directory, live, own) : null;
+        }),
       confirm: (place, finding) =>
         at(
           place,

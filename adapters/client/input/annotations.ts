@@ -3,6 +3,7 @@ import { errorResult, okResult, type Result } from "../../../kernel/core/base/re
 import {
   type Annotations,
   annotationsOf,
+  COMMIT_TIME_KEY,
   ENVIRONMENT_PATTERN,
   findExceededLimit,
   mergeAnnotations,
@@ -14,7 +15,7 @@ import { quoted } from "../report/text-formatting.ts";
 export const ENVIRONMENT_SYNTAX = "up to 64 letters, digits, dots, hyphens and underscores";
 /** Ten years. A longer period is more likely a mistake in its unit. */
 export const EXPIRY_MS_MAX = 3_653 * 86_400_000;
-const AUTOMATIC_KEYS = ["commit", "dirty", "promoted_from"];
+const AUTOMATIC_KEYS = ["commit", "dirty", COMMIT_TIME_KEY, "promoted_from"];
 /** A user can set these keys too, so a longer value counts towards the limit. */
 const AUTOMATIC_BYTES_MAX = 512;
 

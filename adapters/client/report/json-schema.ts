@@ -359,6 +359,7 @@ export const JSON_SCHEMAS = {
   rolled_back: { ...UPLOAD_FIELDS, old_image: "string" },
   not_live: { path: "string", from: "string", image: "string or null" },
   halted: { path: "string", image: "string", serving: "string[]", dry_run: "boolean" },
+  removed: { cluster: "string", path: "string", files: "number" },
   excluded: { source: "string", path: "string" },
   "dry_run of rollback": { path: "string", image: "string", old_image: "string", ...RECORD_FIELDS },
   "dry_run of delete": { path: "string", image: "string" },

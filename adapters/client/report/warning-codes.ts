@@ -204,6 +204,14 @@ export const WARNING_REASONS = {
     "a deployment without `retain` deleted retained files, or scripts or style sheets with hashed names, which open pages may still request",
     "add `--retain`, or `retain` in ciruela.yaml",
   ],
+  later_commit_replaced: [
+    "`sync` replaces a version from a later Git commit, for example because an old job was run again",
+    "if that is a mistake, deploy the later commit again",
+  ],
+  commit_not_recorded: [
+    "the project is in a Git repository, but Git is missing, refuses the directory or reports no commit",
+    "fix the cause in the message, or add `git: false` to the target",
+  ],
   retain_unmatched: [
     "no file of the source matches the `retain` patterns",
     "write the patterns relative to the source, such as `assets/**`",

@@ -14,6 +14,7 @@ import type { UploadsResult } from "../update/routine.ts";
 import type { ClusterJob, UploadJob } from "../upload/state.ts";
 import type { Finding } from "./guards.ts";
 import type { HistoryRefusal, SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
+import type { ReplacementNotice } from "./replaced-version.ts";
 import type { PlanNotice } from "./retain/retain-base.ts";
 
 /** A path in one cluster. */
@@ -154,6 +155,7 @@ export type RestoreObstacle = "busy" | "unreadable" | "approval" | "assets_faile
 export type DeploymentNotice =
   | RetainNotice
   | ExpiryWarning
+  | ReplacementNotice
   | { readonly kind: "guard"; readonly finding: Finding }
   | { readonly kind: "observed"; readonly servers: readonly SurveyedServer[] }
   | { readonly kind: "untrusted"; readonly version: SignedImage; readonly isFallback: boolean }

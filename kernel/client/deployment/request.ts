@@ -14,6 +14,7 @@ import type { UploadJob, UploaderConfig } from "../upload/state.ts";
 import type { FindingOf } from "./guards.ts";
 import type { VersionSigner, HistoryVersion } from "./history.ts";
 import type { DeploymentNotice, Place } from "./outcome.ts";
+import type { CommitFacts } from "./replaced-version.ts";
 
 /** A local directory and its destination. */
 export type DirectoryUpload = Pick<UploadJob, "source" | "path" | "mode" | "oldImage" | "isExclusive">;
@@ -88,6 +89,8 @@ export type DeploymentHost = {
   ): UpdateRoutine<void>;
   /** Returns the user's exclusions for a source that has been scanned, or those of the destination alone. */
   exclusionsOf(source: RootName | null): (file: ByteString) => boolean;
+  /** Looks up the commit `live` in the project's repository. Returns null if that does not have it. */
+  compareCommits(live: string, own: string): UpdateRoutine<CommitFacts | null>;
   /** Returns true if the user agrees to proceed. */
   confirm(place: Place, finding: FindingOf<"empty">): UpdateRoutine<boolean>;
 };

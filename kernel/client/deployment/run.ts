@@ -65,6 +65,7 @@ import { preparedTreeOf, filesOf } from "./retain/retain-plan.ts";
 import { deployWithRetention } from "./retain/two-steps.ts";
 import { runRelease } from "./release/run-release.ts";
 import { undoFailedDeployment } from "./release/undo-failure.ts";
+import { reportReplacements } from "./replaced-version.ts";
 import { uploadJobs, concludeSteps } from "./upload-steps.ts";
 
 const SOURCE_READ_TIMEOUT_MS = 60_000;
@@ -136,6 +137,7 @@ function* deployDirectories(
         yield* awaitTask(prefetch);
       const outcome = isScanned ? yield* deployBuilds(run, targets, planned, builds) : result;
       const isUndone = run.request.rollbackOnFailure === true && (yield* undoFailures(run, planned, outcome));
+      if (!isUndone) yield* reportReplacements(run, outcome, planned.views);
       return { ...outcome, kind: "uploaded", ...(isUndone && { isUndone }) };
     }
     const { source } = empty.job;

@@ -18,7 +18,7 @@ import type {
   Now,
 } from "../../core/model/ids.ts";
 import type { CanaryPlan } from "../../core/model/canary-plan.ts";
-import type { DeploymentFields, SignedPayload } from "../../core/model/record.ts";
+import type { Annotations, DeploymentFields, SignedPayload } from "../../core/model/record.ts";
 import type { BlockTable } from "../../core/index/blocks/block-table.ts";
 import type { ReusableIndexText } from "../../core/index/format/print.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
@@ -266,6 +266,9 @@ export type TimestampQuery = {
   readonly newest: Map<VPath, number>;
 };
 
+/** A version that an upload replaces, as a server describes it. Older servers omit the annotations. */
+export type ReplacedVersion = { readonly image: ImageId; readonly annotations: Annotations };
+
 /** The state of one upload to one cluster. */
 export type UploadTransfer = {
   readonly job: UploadJob;
@@ -280,6 +283,10 @@ export type UploadTransfer = {
   verifiedTimestamp: number;
   /** True if a server has reported that its version was deployed with `retain`. */
   replacesRetained: boolean;
+  /** The newest version that the timestamp query has found. */
+  replaced: (ReplacedVersion & { readonly timestamp: number }) | null;
+  /** The number of files that the version has removed, according to the first receipt that reports any. */
+  removedFiles: number;
   signed: {
     readonly timestamp: number;
     readonly signatures: readonly Uint8Array[];

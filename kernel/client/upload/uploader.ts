@@ -229,6 +229,8 @@ function newTransfer(
         : null,
     verifiedTimestamp: 0,
     replacesRetained: false,
+    replaced: null,
+    removedFiles: 0,
     signed: null,
     successRecord: null,
     isLogged: false,

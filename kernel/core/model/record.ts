@@ -66,6 +66,8 @@ export const RECORD_BYTES_MAX = 8_192;
 /** Limit on the UTF-8 bytes of a message and all keys and values of `meta` together. */
 const ANNOTATION_BYTES_MAX = 4_096;
 const META_ENTRIES_MAX = 32;
+/** The metadata key for a commit's own date. It orders commits in a shallow clone, which has only one of them. */
+export const COMMIT_TIME_KEY = "git_time";
 export const META_KEY_PATTERN = /^[A-Za-z][\w.-]{0,63}$/;
 export const ENVIRONMENT_PATTERN = /^[A-Za-z0-9][\w.-]{0,63}$/;
 export const APPROVAL_MS_MAX = 30 * 86_400_000;

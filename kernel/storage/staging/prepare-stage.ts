@@ -9,6 +9,8 @@ import { nameOf } from "../../core/model/ids.ts";
 import { duplicateBlockRings } from "../../core/index/blocks/duplicate-blocks.ts";
 import { KIND_DIRECTORY, type PackedIndex } from "../../core/index/packed.ts";
 import { firstBlockOf, hashesOf, locateBlock, sizeOf } from "../../core/index/accessors.ts";
+import { countRemovedFiles } from "../../core/index/trees/removed-files.ts";
+import { runsBetween } from "../database/parsed-index-cache.ts";
 import { equalBytes } from "../../core/base/text.ts";
 import { usingCreatedBase } from "../io/base-directory.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
@@ -273,7 +275,11 @@ function* linkSources(target: ReuseTarget, preparation: Preparation): StorageRou
     const source = { name: stageName(nameOf(place.path), restore.kept), path: place.path, index };
     yield* linkSamePaths(target, source);
     const isComplete = missingBytes(index, prepared.stored) === 0;
-    if (isComplete) return [];
+    if (isComplete) {
+      const own = sources.filter(({ path }) => path === place.path);
+      recordRemovedFiles(target, predecessor?.present ?? (yield* loadSources(db, index, own))[0]);
+      return [];
+    }
     retained.push(source);
   } else if (sources.length === 0) return [];
   const loaded = predecessor === null ? [] : [predecessor.present];
@@ -287,7 +293,13 @@ function* linkSources(target: ReuseTarget, preparation: Preparation): StorageRou
   }
   const replaced = loaded.find(({ path }) => path === place.path);
   if (replaced !== undefined) prepared.replacedBytes = replaced.index.totalBytes;
+  recordRemovedFiles(target, replaced);
   return yield* linkByContent(target, [...retained, ...loaded]);
+}
+
+function recordRemovedFiles({ index, prepared }: ReuseTarget, replaced: ReusedImage | undefined): void {
+  const count = replaced ? countRemovedFiles(replaced.index, index, runsBetween(replaced.index, index)) : 0;
+  if (count > 0) prepared.removedFiles = count;
 }
 
 /**

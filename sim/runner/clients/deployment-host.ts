@@ -36,6 +36,7 @@ export function createDeploymentHost(overrides: Partial<DeploymentHost>): Deploy
     open: () => immediately("" as RootName),
     warnAboutSecrets: () => immediately(undefined),
     exclusionsOf: () => () => false,
+    compareCommits: () => immediately(null),
     confirm: () => immediately(false),
     ...overrides,
   };

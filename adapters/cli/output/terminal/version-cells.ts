@@ -1,5 +1,5 @@
 /** The cells that describe a version in the tables of `history`, `history --all` and `status`. */
-import type { Annotations } from "../../../../kernel/core/model/record.ts";
+import { type Annotations, COMMIT_TIME_KEY } from "../../../../kernel/core/model/record.ts";
 import { relativeTime } from "../../../client/report/format.ts";
 import { formatPair, formatUtcTime } from "../../../client/report/notices/record-messages.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
@@ -19,7 +19,11 @@ export function ageCellOf(timeMs: number, nowMs: number): readonly [full: string
 export function annotationCellsOf(
   annotations: Annotations | null | undefined,
 ): readonly [commit: string, message: Cell] {
-  const { message = "", meta: { commit = "", dirty, ...meta } = {}, expires } = annotations ?? {};
+  const {
+    message = "",
+    meta: { commit = "", dirty, [COMMIT_TIME_KEY]: _, ...meta } = {},
+    expires,
+  } = annotations ?? {};
   const [firstLine = "", ...otherLines] = message.trim().split(/\r?\n/);
   const subject = printable(firstLine) + (otherLines.length > 0 ? "..." : "");
   const pairs = Object.entries(meta).map(([key, value]) => formatPair(key, value));

@@ -10,6 +10,7 @@ import { type ClusterJob, SOURCE_EMPTY } from "../../../../kernel/client/upload/
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import { buildIdOf, recordIndex, recordSurvey } from "../../../../kernel/client/deployment/build-ids.ts";
 import type { DeploymentCommand } from "../../../client/deployment/command.ts";
+import { withGitMetadata } from "../../../client/deployment/deployment-record.ts";
 import { DeploymentSession } from "../../../client/deployment/session.ts";
 import { formatUtcTime } from "../../../client/report/notices/record-messages.ts";
 import { discoverSigningKeys, findKeyErrors } from "../../../crypto/ssh-keys/key-discovery.ts";
@@ -39,7 +40,7 @@ import { previewDeployment } from "../../../client/deployment/preview.ts";
 type PreviewSettings = ClusterOptions & DeploymentOptions;
 type SyncCommand = PreviewSettings &
   ExclusionOptions &
-  ExecutableOptions & { readonly uploads: readonly DirectoryUpload[] };
+  ExecutableOptions & { readonly uploads: readonly DirectoryUpload[]; readonly git: boolean };
 
 /** `keys` is empty unless every key could be loaded without a passphrase. */
 type UserKeys = { readonly keys: readonly SigningKey[]; readonly isUnusable: boolean };
@@ -50,7 +51,10 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
   const userKeys = await loadKeys(command, reporter);
   const marker = await planUploadExecutables(command.uploads, command, reporter);
   if (!marker.ok) return reporter.fail(marker.code, marker.detail, EXIT.upload);
-  const session = new DeploymentSession({ ...command, intent: "deploy" }, userKeys.keys, reporter);
+  const record = await withGitMetadata(command, command.git, reporter);
+  if (!record.ok) return reporter.fail(record.code, record.detail, EXIT.usage);
+  const deployment = { ...command, intent: "deploy", record: record.value } as const;
+  const session = new DeploymentSession(deployment, userKeys.keys, reporter);
   let status: number = EXIT.ok;
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {

@@ -2,7 +2,7 @@
 import { annotationsToJson } from "../../../../kernel/boundary/status/record-pages.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
-import type { Annotations } from "../../../../kernel/core/model/record.ts";
+import { type Annotations, COMMIT_TIME_KEY } from "../../../../kernel/core/model/record.ts";
 import { DEFAULT_PORT } from "../../input/hosts.ts";
 import type { ReadSettings } from "../../settings.ts";
 import type { NestedJsonFields } from "../json-schema.ts";
@@ -19,7 +19,7 @@ export function recordJsonOf(annotations: Annotations | null | undefined): {
 export function formatAnnotations(annotations: Annotations | null | undefined): string {
   const { meta, ...named } = annotationsToJson(annotations ?? {});
   return [...Object.entries(meta), ...Object.entries(named)]
-    .flatMap(([key, value]) => (value === null ? [] : formatPair(key, value)))
+    .flatMap(([key, value]) => (value === null || key === COMMIT_TIME_KEY ? [] : formatPair(key, value)))
     .join(" ");
 }
 

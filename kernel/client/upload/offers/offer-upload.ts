@@ -295,6 +295,7 @@ export function handleUploadNotification(state: UploaderState, conn: ConnId, mes
     if (change !== null && !(message.type === "ReceivedImage" && recordCount(change, message)))
       noteProgress(change);
     if (message.type === "ReceivedImage") {
+      transfer.removedFiles ||= message.removedFiles ?? 0;
       handleReceipt(state, transfer, address, message);
       if (message.isConfirmed === true && !forwarded) confirmByReceipt(state, transfer, address, machine);
     } else if (change === null || !isConflict(message.reason))

@@ -20,6 +20,7 @@ import {
   parseJsonPage,
   signatureTimesOf,
 } from "../../../boundary/status/status-page-parser.ts";
+import { parseAnnotations } from "../../../boundary/status/record-pages.ts";
 import { parseRfc3339 } from "../../../core/base/rfc3339.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
 import { signatureChecksFor, findSigners, type TrustedSigners } from "../../../signatures/signers.ts";
@@ -193,8 +194,12 @@ function recordTimestamps(
     query.newest.set(path, Math.max(newestTimestampIn(entry), reservedTimestampIn(entry, state.now)));
     const signed = parseSignedStateEntry(entry);
     const version = signed === null ? null : versionOf(signed);
-    if (version === null || !isFarFuture(version.timestamp, state.now)) continue;
+    if (version === null) continue;
     const { image, timestamp, signatures } = version;
+    // A response that arrives after the signing may already describe our own version.
+    if (transfer.signed === null && timestamp > (transfer.replaced?.timestamp ?? 0))
+      transfer.replaced = { image, timestamp, annotations: parseAnnotations(entry["record"]) ?? {} };
+    if (!isFarFuture(timestamp, state.now)) continue;
     query.open += 1;
     state.effects.push({
       kind: "verify",

@@ -422,6 +422,8 @@ export const NOTIFICATIONS = messages({
     isDelayed: keyed("delayed", marker),
     /** Set if the sender has just committed the image, and would confirm it to this client. Requires `multiplex`. */
     isConfirmed: keyed("confirmed", marker),
+    /** The number of files that the sender's commit has removed, if any. Older releases ignore it. */
+    removedFiles: keyed("removed", advisory(unsigned)),
   },
   AbortedImage: {
     ...RECEIPT,

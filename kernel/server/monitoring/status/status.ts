@@ -24,6 +24,8 @@ import { formatWallTime } from "../../cluster/membership/failure-detector.ts";
 import { silentPeerEntries } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { logPage } from "../../records/log-endpoint.ts";
+import { versionAnnotationsOf } from "../../records/version-records.ts";
+import { recordFieldOf } from "../../../boundary/status/record-pages.ts";
 import { logAt } from "../../state/replication/records.ts";
 import { isStalled } from "../stalls/stalled-downloads.ts";
 import { readablePage } from "../../cluster/auth/remote-authorisation.ts";
@@ -369,7 +371,7 @@ function listDirPage(node: NodeState, text: string): Json | null {
   return Object.fromEntries(page);
 }
 
-/** Returns the same data as `/list-dir/`, but only for the given paths, and with any later reserved timestamp. */
+/** Returns the same data as `/list-dir/`, but only for the given paths, with their records and any later reserved timestamp. */
 function newestPage(node: NodeState, paths: readonly VPath[]): Json {
   const { catalog, votes } = node;
   return Object.fromEntries(
@@ -386,7 +388,8 @@ function newestPage(node: NodeState, paths: readonly VPath[]): Json {
       );
       const reservation = reserved > head.timestamp ? { reserved: rfc3339(reserved) } : {};
       const retention = getEntry(catalog, path).committed?.release && { retains: true };
-      return [[path, { ...headToJson(node, path, head), ...reservation, ...retention }]];
+      const record = recordFieldOf(versionAnnotationsOf(node, path, head));
+      return [[path, { ...headToJson(node, path, head), ...reservation, ...retention, ...record }]];
     }),
   );
 }

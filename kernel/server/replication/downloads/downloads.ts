@@ -69,6 +69,7 @@ import {
   withSpaceLimit,
 } from "../../maintenance/space/space-reservations.ts";
 import { recordRecyclingResult, withSpareTree } from "../../maintenance/gc/tree-recycling.ts";
+import { trackRemovedFiles } from "../receipts/removed-files.ts";
 import { trackCommitDelay, withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
@@ -266,6 +267,7 @@ export function dispatchDownloadDiskResult(
 ): void {
   recordRecyclingResult(node, download, result);
   trackCommitDelay(node, download, result);
+  trackRemovedFiles(node, download, result);
   if (purpose.kind === "write" && !result.ok && result.code === "block_hash_mismatch")
     noteDamagedBlock(node, download, purpose);
   const stage = result.ok && result.value.kind === "stage" ? result.value : null;

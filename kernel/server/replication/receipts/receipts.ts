@@ -20,6 +20,7 @@ import type { Notification } from "../../../core/wire/messages/message-types.ts"
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { sendNotification } from "../../state/network-effects.ts";
 import type { ImageRemoval } from "../../state/maintenance/retention.ts";
+import { removedFieldOf } from "./removed-files.ts";
 
 type ReceiptNotification = Extract<Notification, { type: "ReceivedImage" | "AbortedImage" }>;
 
@@ -106,7 +107,11 @@ export function sendReceipts(
 ): void {
   if (hasPendingHook(node, path, image)) return;
   const hooks = hookReportOf(node, path, image);
-  const receipt = { ...receiptOf(node, path, image), ...delayFieldOf(node, path) };
+  const receipt = {
+    ...receiptOf(node, path, image),
+    ...delayFieldOf(node, path),
+    ...removedFieldOf(node, path),
+  };
   for (const conn of receiptRecipients(node.receipts, path, image)) {
     const counted = count !== undefined && connSupports(node.connections, conn, "small-changes") && { count };
     const mayConfirm =

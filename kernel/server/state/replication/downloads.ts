@@ -32,6 +32,8 @@ export type DownloadsState = {
   readonly refusals: Map<VPath, DiskRefusal>;
   /** For each path, the timestamp of the last version whose commit had to wait for a later modification time. */
   readonly delayed: Map<VPath, number>;
+  /** For each path, the last version that removes files, and their number. */
+  readonly removedFiles: Map<VPath, { readonly stage: string; timestamp: number; readonly count: number }>;
   readonly pacing: DownloadPacing;
   /** The last downloads that ended, latest first. */
   readonly lastEnded: { readonly path: VPath; readonly bytes: number | null }[];
@@ -109,6 +111,7 @@ export function createDownloadsState(): DownloadsState {
     failedAttempts: new Map(),
     refusals: new Map(),
     delayed: new Map(),
+    removedFiles: new Map(),
     lastEnded: [],
     pacing: { pace: createRateLimiter(), isDue: false, throttledSince: null, passes: 0 },
   };

@@ -79,9 +79,7 @@ test.concurrent("a message reaches history, status and hooks as text", async () 
     expect(readFileSync(rig.path(`hook${server}.noted`), "utf8")).toBe(`${message}|OPS-12`);
 });
 
-test.concurrent("a project records its Git commit, and -d overrides its destination", {
-  tags: "extended",
-}, async () => {
+test.concurrent("a project records its Git commit, and an earlier commit names the one that it replaces", async () => {
   const project = writeFileTree(rig.path("project"), {
     "build/page": "git",
     "ciruela.yaml": `targets:\n  web:\n    hosts: [${rig.addressOf(1)}]\n    source: build\n    destination: /site/unused\n`,
@@ -98,11 +96,29 @@ test.concurrent("a project records its Git commit, and -d overrides its destinat
     ["commit", "-qm", "first"],
   ])
     git(...words);
-  const line = rig.commandLine(rig.signed("sync", "-d", "/site/git", "--message", "x".repeat(4_096)));
-  await succeed(collectOutput(spawn("sh", ["-c", line], { cwd: project, env: rig.environment() })));
+  const deploy = (...more: string[]) => {
+    const line = rig.commandLine(rig.signed("sync", "-d", "/site/git", "--confirm", "all", ...more));
+    return succeed(collectOutput(spawn("sh", ["-c", line], { cwd: project, env: rig.environment() })));
+  };
+  await deploy("--message", "x".repeat(4_096));
   const meta = { commit: git("rev-parse", "HEAD").trim(), dirty: "false" };
   expect(await logOf("/site/git")).toMatchObject([{ action: "deploy", record: { meta } }]);
   expect(pageOn(1, "/site/unused")).toBeNull();
+
+  writeFileTree(project, { "build/pricing/a": "a", "build/pricing/b": "b" });
+  git("add", ".");
+  git("commit", "-qm", "Add the pricing page");
+  const later = `the later commit ${git("rev-parse", "HEAD").slice(0, 7)} "Add the pricing page"`;
+  expect((await deploy()).stderr).not.toMatch(/later commit|removed/);
+  git("checkout", "-q", "HEAD~1");
+  expect((await deploy("--dry-run")).stderr).toContain(`would replace ${later}`);
+  expect(
+    parseJsonRows(await deploy("--json")).filter(({ type }) => type === "warning" || type === "removed"),
+  ).toMatchObject([
+    { reason: "later_commit_replaced", path: "/site/git", message: expect.stringContaining(later) },
+    { type: "removed", files: 2 },
+  ]);
+  expect((await deploy()).stderr).not.toMatch(/later commit|removed/);
 });
 
 test.concurrent("a preview expires on every server", { tags: "extended" }, async () => {

@@ -385,7 +385,7 @@ function deploy({ modes = ["replace"], index = BUILD, server, script, sourceFail
   const upload = ({ jobs }) => ({
     succeeded: !sourceFailed,
     sourceFailed,
-    transfers: jobs.map((job) => ({ job, source: { index }, signed: null })),
+    transfers: jobs.map((job) => ({ job, source: { index }, signed: null, receipts: new Map() })),
   });
   const survey = [[serverOf(1, BASE, { features: ["records", "canary"], ...server })]];
   const results = { survey, read: [readOf(SITE)], upload: [MADE], uploads: [upload], ...script };
