@@ -40,6 +40,8 @@ export type ListedVersion = ListedSigning & {
   readonly role?: VersionRole;
   /** For the live image of a release, a lower limit on how long it has been live on this server. */
   readonly liveMs?: number;
+  /** The time of the last deployment of the image, if the latest signature only restored or confirmed it. */
+  readonly deployedAt?: number;
   /** The original signature, if the version has been signed again since. */
   readonly first: ListedSigning | null;
 };
@@ -114,6 +116,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         ...(isPresent && typeof liveMs === "number" && liveMs >= 0 && { liveMs }),
         ...(annotations && { annotations }),
         ...(role && { role }),
+        ...(author.timestamp > 0 && { deployedAt: author.timestamp }),
         ...latest,
         ...(author.isRevoked && !latest.isRevoked && { isRevoked: true, revokedAuthor: author }),
       },

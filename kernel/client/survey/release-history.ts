@@ -180,11 +180,14 @@ function mergeVersions(servers: readonly SurveyedServer[]): readonly MergedVersi
       const annotations = [each, known].find(
         (one) => one?.timestamp === newest.timestamp && one.annotations,
       )?.annotations;
+      const { deployedAt } =
+        [each, known].find((one) => one?.timestamp === newest.timestamp && one.deployedAt) ?? {};
       const first = [known?.first, each.first].flatMap((one) => one ?? []);
       byImage.set(each.image, {
         ...newest,
         ...(release && { release }),
         ...(annotations && { annotations }),
+        ...(deployedAt && { deployedAt }),
         isPresent: each.isPresent || known?.isPresent === true,
         afterFailed: each.afterFailed && known?.afterFailed !== false,
         first: first.toSorted((a, b) => a.timestamp - b.timestamp)[0] ?? null,

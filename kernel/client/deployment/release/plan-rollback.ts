@@ -110,13 +110,12 @@ export function chooseTargetAvoiding(
 ): HistoryVersion | null {
   const newest = newestReleaseIn(history);
   if (newest === null) return null;
-  const isRolledBack = rolledBackTestOf(history, faulty);
   const choose = (versions: readonly HistoryVersion[]): HistoryVersion | null =>
     chooseReturnTarget(
       history,
       "rollback",
       newest,
-      versions.filter((each) => !faulty.has(each.image) && !isRolledBack(each)),
+      versions.filter((each) => !faulty.has(each.image) && !isRolledBack(history, each)),
     );
   const current = history.versions.find(({ isPresent }) => isPresent);
   // If the faulty version is only arriving, the live one stays, whatever its health.
@@ -130,29 +129,31 @@ export function findSkippedVersionsAvoiding(
   faulty: ReadonlySet<ImageId>,
   target: HistoryVersion | null,
 ): readonly Omit<Extract<DeploymentNotice, { kind: "version_skipped" }>, "kind">[] {
-  const isRolledBack = rolledBackTestOf(history, faulty);
   return findSkippedVersions(history, target).flatMap((skipped) => {
     const version = history.versions.find(({ image }) => image === skipped.image);
     if (faulty.has(skipped.image)) return version?.isPresent ? [] : { ...skipped, cause: "faulty" as const };
-    const isLeft = skipped.cause === "untrusted" && version !== undefined && isRolledBack(version);
+    const isLeft = skipped.cause === "untrusted" && version !== undefined && isRolledBack(history, version);
     return isLeft ? { ...skipped, cause: "rolled_back" as const } : skipped;
   });
 }
 
-/** If a faulty version is live because it was restored, every release that was introduced after it has been rolled back. */
-function rolledBackTestOf(
-  history: VersionHistory,
-  faulty: ReadonlySet<ImageId>,
-): (version: HistoryVersion) => boolean {
+/** Returns true if a version that was deployed before this one has been restored since. */
+function isRolledBack(history: VersionHistory, version: HistoryVersion): boolean {
   const served = history.versions.filter(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified);
-  const [latest, previous] = served;
-  if (latest === undefined || !faulty.has(latest.image)) return () => false;
-  const role = roleOfNewest(history, latest);
-  if (role !== "restore" && role !== "cancel" && role !== "assets") return () => false;
-  // If no server knows when the restored version was introduced, only the one that it replaced is known to be rolled back.
-  if (latest.first === null) return (version) => role === "restore" && version === previous;
-  const introducedAt = latest.first.timestamp;
-  return (version) => (version.first ?? version).timestamp > introducedAt;
+  return served.slice(0, Math.max(0, served.indexOf(version))).some((later, at) => {
+    const role = roleOfNewest(history, later);
+    if (role !== "restore" && role !== "cancel" && role !== "assets") return false;
+    const deployedAt = deploymentTimeOf(later);
+    // If no server knows when the restored version was deployed, only the one that it replaced is known to be rolled back.
+    return deployedAt === later.timestamp
+      ? role === "restore" && served[at + 1] === version
+      : deployedAt < deploymentTimeOf(version);
+  });
+}
+
+function deploymentTimeOf(version: HistoryVersion): number {
+  const { deployedAt, timestamp } = version.source ?? version;
+  return deployedAt ?? timestamp;
 }
 
 /** Returns the deployment that was rejected or aborted since the live version was signed, or the path was removed. */

@@ -17,11 +17,11 @@ const built = (commit) => ({ annotations: { meta: { commit } } });
 const [A, B, C, DOWN] = [kept("a", 10), kept("b", 20), kept("c", 30), has(null, { answered: false })];
 const B_LIVE = live("b", 20, built("22"));
 const HEALTHY = has([A, B_LIVE]);
-const ROLLED_BACK = has([A, live("b", 41, { first: B, role: "restore" }), C]);
+const ROLLED_BACK = has([A, live("b", 41, { first: B, deployedAt: 20, role: "restore" }), C]);
 const REJECTED = has([A, B_LIVE], { refused: { image: "c", timestamp: 30 } });
 const ABORTED = has([A, B_LIVE], { lastAccepted: { image: "c", timestamp: 30 } });
 const UPLOADING = has([A, B_LIVE], fetching("c", 30));
-const CANCELLED = has([A, live("b", 31, { first: B, role: "cancel" }), C]);
+const CANCELLED = has([A, live("b", 31, { first: B, deployedAt: 20, role: "cancel" }), C]);
 const CANARY = has([A, B, live("c", 30, { isUnverified: true })]);
 const INTERIM = { release: { id: "b", isDerived: true } };
 const FULL = "f".repeat(40);
@@ -49,8 +49,9 @@ test.each([
   ["a", "not_live", [HEALTHY]],
   ["c", "not_live", [ROLLED_BACK]],
   ["b", "replace b>a rolled_back", [ROLLED_BACK]],
-  ["b", "no_rollback_target", [has([live("b", 41, { first: B, role: "restore" }), C])]],
+  ["b", "no_rollback_target", [has([live("b", 41, { first: B, deployedAt: 20, role: "restore" }), C])]],
   ["b", "replace b>a rolled_back", [has([A, live("b", 41, { role: "restore" }), C])]],
+  ["a", "replace a>b", [has([live("a", 41, { first: A, deployedAt: 30, role: "cancel" }), B])]],
   ["b", "replace b>a cancelled", [CANCELLED]],
   ["c", "not_live", [REJECTED]],
   ["c", "cancel c>b", [REJECTED, REJECTED, DOWN]],
@@ -97,7 +98,7 @@ test("--to accepts a commit that names one version", () => {
 test.each([
   ["a deployment", null, [HEALTHY]],
   ["a deployment of earlier files", null, [has([A, live("b", 40, { first: B }), C])]],
-  ["a retry", null, [has([A, live("b", 41, { first: B, role: "retry" })])]],
+  ["a retry", null, [has([A, live("b", 41, { first: B, deployedAt: 20, role: "retry" })])]],
   ["a rejection and a deployment", null, [has([A, { ...C, isTakenBack: true }, live("b", 40)])]],
   ["the switch of a canary", null, [CANARY, HEALTHY]],
   ["a rollback that a server has missed", null, [ROLLED_BACK, DOWN]],
