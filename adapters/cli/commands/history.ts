@@ -3,6 +3,7 @@ import { servedImageOf } from "../../../kernel/client/survey/release-history.ts"
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import { isAddingAssets } from "../../../kernel/client/deployment/build-ids.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
@@ -96,7 +97,16 @@ async function history(
       reporter.note(`note: ${formatServerNames(affected)} ${cause}, and may have other versions`);
     if (removal !== null) reporter.note(`note: ${printable(path)} ${removal}`);
   } else {
-    const facts = { path, entries, arriving: arriving?.image ?? null, silent, removal, nowMs: Date.now() };
+    const isUnnamed = arriving !== null && isAddingAssets(responding, arriving.image);
+    const facts = {
+      path,
+      entries,
+      arriving: arriving?.image ?? null,
+      isUnnamed,
+      silent,
+      removal,
+      nowMs: Date.now(),
+    };
     reporter.terminal.conclude(renderHistory(facts, reporter.terminal.columns()));
   }
   return SYSEXIT.ok;

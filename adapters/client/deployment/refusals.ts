@@ -6,6 +6,7 @@ import { findSkippedVersionsAvoiding } from "../../../kernel/client/deployment/r
 import { filesOf } from "../../../kernel/client/deployment/retain/retain-plan.ts";
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import { type ErrorResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { isAddingAssets } from "../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../plural.ts";
 import { isReadAccessDenied, withDenials } from "../connection/access-denials.ts";
 import { formatReadError, READ_ACCESS_DENIED } from "../read/read-errors.ts";
@@ -124,11 +125,14 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
         "no_such_version",
         `the rollout of ${id(refusal.halted.image)} was stopped, but ${describeHolders(refusal.halted)}`,
       );
-    case "still_deploying":
+    case "still_deploying": {
+      const isUnnamed =
+        reporter.terminal !== undefined && isAddingAssets(refusal.history.responding, refusal.image);
       return fail(
         "nothing_open",
-        `${id(refusal.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
+        `${isUnnamed ? "a new version" : id(refusal.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
       );
+    }
     case "not_kept":
       return missing(
         refusal.history,

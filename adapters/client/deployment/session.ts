@@ -10,6 +10,7 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { type ExclusionRules, createExclusionTest } from "../../../kernel/storage/source/exclusions.ts";
 import { buildIdOfTree } from "../../../kernel/client/deployment/build-ids.ts";
+import { recordSteps } from "../../../kernel/client/outcome/upload-record.ts";
 import { type SigningKey, AgentRefused } from "../../crypto/ssh-keys/private-keys.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import type { VersionReader } from "../blocks/version-reader.ts";
@@ -264,8 +265,9 @@ export class DeploymentSession {
 
 function reportSteps(
   context: PlaceSession,
-  { ended, build }: Extract<DeploymentNotice, { kind: "steps_ended" }>,
+  notice: Extract<DeploymentNotice, { kind: "steps_ended" }>,
 ): void {
+  const { ended, build } = notice;
   const { reporter, where, steps, replace, settings } = context;
   if (ended.kind === "untrusted")
     return reporter.error("not_signed", reportSigner(context, ended.version) ?? "", where);
@@ -284,5 +286,5 @@ function reportSteps(
   if (ended.step === "interim" || ended.result.outcome.kind !== "made") steps.reveal();
   replace.reportResult(ended.result, null);
   const upload = reporter.uploads?.get(uploadKeyOf(where));
-  if (ended.step === "interim" && upload !== undefined) upload.assetsOf = buildIdOfTree(build);
+  if (upload !== undefined) recordSteps(upload, notice);
 }

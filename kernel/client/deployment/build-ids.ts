@@ -11,6 +11,7 @@ import { ownTreeOf, readManifest } from "../../core/index/retain-manifest.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import type { SurveyedServer } from "../survey/state.ts";
 import { imageIdOf } from "./retain/retain-plan.ts";
+import { servedImageOf } from "../survey/release-history.ts";
 
 /** What one command has learnt, by image ID. An index is hashed only if its build's ID is needed. */
 export type BuildIds = Map<string, ImageId | PackedIndex>;
@@ -36,4 +37,15 @@ export function buildIdOf<Id extends string>(builds: BuildIds | undefined, image
   const id = buildIdOfTree(known);
   builds?.set(image, id);
   return id;
+}
+
+/** Returns true if a download only adds assets to a build that is live, so that its ID would name the wrong build. */
+export function isAddingAssets(
+  servers: readonly SurveyedServer[],
+  image: ImageId,
+  builds: BuildIds = new Map(),
+): boolean {
+  recordSurvey(builds, servers);
+  const served = servers.flatMap((server) => servedImageOf(server) ?? []);
+  return !served.includes(image) && served.some((each) => buildIdOf(builds, each) === builds.get(image));
 }

@@ -88,8 +88,13 @@ export function deriveOutcome(upload: UploadRecord): Outcome {
   const isWilling = (server: NamedServer): boolean =>
     !live.some((each) => each.image === image && isSameServer(each.server, server)) &&
     rejections.every((each) => !isSameServer(each.server, server) || isRepeated || isTemporary(each.reason));
+  // A server supplies no blocks of a version that it has rejected, so a download that has no other source will abort.
+  const hasNoSupplier = isRejectedByCheck(upload) && responding.length === members.length;
   const hasDownload = ({ holdings }: SurveyedServer): boolean =>
-    holdings.some((each) => each.state === "downloading" && each.image === image);
+    holdings.some(
+      (each) =>
+        each.state === "downloading" && each.image === image && !(hasNoSupplier && each.hasSource === false),
+    );
   const canSpread = isLive || responding.some((each) => hasDownload(each) && isWilling(each));
   const retrying = canSpread ? (members.length > 0 ? members : upload.missing).filter(isWilling) : [];
   // A server may have accepted the upload even if its response was lost.
@@ -158,8 +163,9 @@ export function isSettling(upload: UploadRecord): boolean {
         hasSource !== false &&
         (hold?.waitsFor.length ?? 0) === 0,
     );
-  const isRejected = hookFailuresOf(upload).some(({ event }) => event === "check");
-  return outcome.isReverting || (isRejected && !hasEnded(outcome) && upload.survey.some(isChecking));
+  return (
+    outcome.isReverting || (isRejectedByCheck(upload) && !hasEnded(outcome) && upload.survey.some(isChecking))
+  );
 }
 
 /** Returns the reason codes with which servers merely report a cancellation, whatever its cause. */
@@ -169,6 +175,10 @@ export function consequencesOf({ state }: Outcome): readonly string[] {
 
 export function hasEnded({ state }: Outcome): boolean {
   return state === "cancelled" || state === "superseded";
+}
+
+function isRejectedByCheck(upload: UploadRecord): boolean {
+  return hookFailuresOf(upload).some(({ event }) => event === "check");
 }
 
 function isTemporary(reason: string): boolean {

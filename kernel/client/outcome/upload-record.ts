@@ -4,6 +4,8 @@ import type { HookReport } from "../../core/model/hook-report.ts";
 import type { Address, ImageId, VPath } from "../../core/model/ids.ts";
 import type { SurveyedServer } from "../survey/state.ts";
 import { isConflict } from "../upload/replace-outcome.ts";
+import { buildIdOfTree } from "../deployment/build-ids.ts";
+import type { DeploymentNotice } from "../deployment/outcome.ts";
 
 type ReportOf<Type extends UploaderReport["type"]> = Extract<UploaderReport, { readonly type: Type }>;
 
@@ -145,6 +147,14 @@ export function recordReport(upload: UploadRecord, report: UploaderReport): void
       upload.isOutcomeUnknown = isOutcomeUnknown(report);
       break;
   }
+}
+
+/** Records the end of a deployment with `retain` in its last upload. */
+export function recordSteps(
+  upload: UploadRecord,
+  { ended, build }: Extract<DeploymentNotice, { kind: "steps_ended" }>,
+): void {
+  if (ended.kind === "uploaded" && ended.step === "interim") upload.assetsOf = buildIdOfTree(build);
 }
 
 export function holderCount({ holders, received }: UploadRecord): number {

@@ -13,7 +13,10 @@ export type StalledDownload = {
 };
 
 /** A download is stalled only if no server has a source, because one server with a source supplies the others. */
-export function findStalledDownloads(servers: readonly SurveyedServer[]): readonly StalledDownload[] {
+export function findStalledDownloads(
+  servers: readonly SurveyedServer[],
+  nameOf: (image: ImageId) => string = shortId,
+): readonly StalledDownload[] {
   const holdings = servers.flatMap((server) => (server.answered ? server.holdings : []));
   return [...groupBy(holdings, ({ path, image }) => `${image} ${path}`).values()].flatMap((copies) => {
     const [first] = copies;
@@ -29,7 +32,7 @@ export function findStalledDownloads(servers: readonly SurveyedServer[]): readon
     return {
       path,
       image,
-      message: `no reachable server has all of ${shortId(image)} for ${printable(path)}`,
+      message: `no reachable server has all of ${nameOf(image)} for ${printable(path)}`,
       remedy: isRepair ? REPAIR_REMEDY : isBlocked ? DAMAGED_BASE_REMEDY : remedyFor(path, isLive),
     };
   });

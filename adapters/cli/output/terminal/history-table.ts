@@ -39,6 +39,8 @@ export type HistoryView = {
   readonly entries: readonly VersionEntry[];
   /** The image that is still being deployed, if any. */
   readonly arriving: ImageId | null;
+  /** True if that image only adds assets to the live build, so that no server knows the new one yet. */
+  readonly isUnnamed?: boolean;
   readonly silent: readonly SurveyedServer[];
   /** How the path was removed and how to restore it, as text that follows the path. */
   readonly removal?: string | null;
@@ -79,7 +81,9 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
     ...revocations,
     ...describeUnresponsiveServers(silent, createServerNames(silent), nowMs),
     ...(silent.length === 0 ? [] : ["Servers that did not respond may have other versions."]),
-    ...(arriving === null ? [] : [`A deployment of ${shortId(arriving, images)} is in progress.`]),
+    ...(arriving === null
+      ? []
+      : [`A deployment${view.isUnnamed === true ? "" : ` of ${shortId(arriving, images)}`} is in progress.`]),
     current === undefined
       ? removal === null
         ? `None of the listed versions is live at ${path}.`

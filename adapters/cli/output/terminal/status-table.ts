@@ -4,7 +4,7 @@ import { keyOf, type VPath, levelOf } from "../../../../kernel/core/model/ids.ts
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import { isRefusedDeletion, problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
-import { buildIdOf, type BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
+import { buildIdOf, type BuildIds, isAddingAssets } from "../../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../../plural.ts";
 import {
   describeMissedRemovals,
@@ -98,7 +98,9 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
   const removed = new Set(missedRemovals.map((each) => each.path));
   const warnings = [
     ...describeMissedRemovals(missedRemovals, view.servers),
-    ...findStalledDownloads(responding),
+    ...findStalledDownloads(responding, (image) =>
+      isAddingAssets(responding, image, view.builds) ? "the new assets" : shortId(image),
+    ),
   ];
   const findings = [
     ...describeProblems(responding, names),

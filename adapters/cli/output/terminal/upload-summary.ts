@@ -131,7 +131,8 @@ function adviseOtherHosts({ accepted, denial }: UploadStatus): readonly string[]
 function describeUnreportedServers(upload: UploadStatus, names: ServerNames): readonly string[] {
   const { survey, finished, holders } = upload;
   const failures = hookFailuresOf(upload);
-  if (finished?.offer?.canary !== undefined || failures.length === 0) return [];
+  if (finished?.offer?.canary !== undefined || upload.assetsOf !== undefined || failures.length === 0)
+    return [];
   const reported = [...holders, ...[...failures, ...rejectionsOf(upload)].map(({ server }) => server)];
   const hasReported = (server: NamedServer): boolean =>
     upload.hooks.has(server.machine ?? "") || reported.some((other) => isSameServer(server, other));

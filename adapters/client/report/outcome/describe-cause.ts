@@ -9,7 +9,7 @@ import { groupBy, joinWithAnd } from "../format.ts";
 import { serverNamesOf } from "../server-names.ts";
 import { printable } from "../text-formatting.ts";
 import { outstandingServersOf, type UploadStatus } from "../upload-state.ts";
-import { describeHookFailure } from "./failure-causes.ts";
+import { describeHookFailure, groupHookFailures } from "./failure-causes.ts";
 
 export const UNEXPLAINED_CANCELLATION = "it was stopped, or it failed on a canary server";
 
@@ -43,11 +43,11 @@ export function describeCause(upload: UploadStatus, outcome: Outcome): string {
 /** Returns one phrase for each failed hook, and for each reason code that is not merely a consequence of one. */
 function describeRejections(upload: UploadStatus, ignored: readonly string[]): readonly string[] {
   const names = serverNamesOf(upload);
-  const hooks = groupBy(hookFailuresOf(upload), ({ event, how }) => `${event} ${how}`);
+  const hooks = groupHookFailures(hookFailuresOf(upload));
   const rejections = unexplainedRejectionsOf(upload).filter(({ reason }) => !ignored.includes(reason));
   const reasons = groupBy(rejections, ({ reason }) => reason);
   return [
-    ...[...hooks.values()].map((group) => `the ${describeHookFailure(group, names)}`),
+    ...hooks.map((group) => `the ${describeHookFailure(group, names)}`),
     ...[...reasons].map(([reason, group]) => {
       // A server's own explanation is more specific than the meaning of its reason code.
       const [meaning = uploadReasonMeaningOf(reason) ?? "the version was rejected"] = group.flatMap(

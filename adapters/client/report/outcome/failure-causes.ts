@@ -63,19 +63,34 @@ function describeRejections(
   ];
 }
 
-/** Describes failures of one hook that ended alike, as in "check hook failed on web1 (exit code 1)". */
+/** Groups the failures that ended alike. One that only a survey has revealed joins a reported failure of the same hook. */
+export function groupHookFailures(failures: readonly HookFailure[]): readonly (readonly HookFailure[])[] {
+  const howOf = ({ event, how }: HookFailure): string | null | undefined =>
+    how ?? failures.find((each) => each.event === event && each.how !== null)?.how;
+  return [...groupBy(failures, (each) => `${each.event} ${howOf(each)}`).values()];
+}
+
+/** Describes one such group, as in "check hook failed on web1 (exit code 1)". */
 export function describeHookFailure(group: readonly HookFailure[], names: ServerNames): string {
-  const servers = names.list(group.map(({ server }) => server));
-  return `${group[0]?.event} hook failed on ${servers} (${printable(group[0]?.how ?? "see the server's log")})`;
+  const listOf = (some: readonly HookFailure[]): string => names.list(some.map(({ server }) => server));
+  const reported = group.filter(({ how }) => how !== null);
+  const scope = reported.length === 0 || reported.length === group.length ? "" : ` on ${listOf(reported)}`;
+  const how = printable(reported[0]?.how ?? "see the server's log");
+  return `${group[0]?.event} hook failed on ${listOf(group)} (${how}${scope})`;
 }
 
 function describeHookFailures(upload: UploadStatus, names: ServerNames): readonly (readonly string[])[] {
   const failures = hookFailuresOf(upload);
   const sorted = failures.toSorted((a, b) => compareNames(names.of(a.server), names.of(b.server)));
   const listOf = (group: typeof failures): string => names.list(group.map(({ server }) => server));
-  return [...groupBy(sorted, ({ event, how }) => `${event} ${how}`).values()].map((group) => {
+  return groupHookFailures(sorted).map((group) => {
     const headline = `The ${describeHookFailure(group, names)}`;
-    const outputs = [...groupBy(group, ({ output }) => output)];
+    const outputs = [
+      ...groupBy(
+        group.filter(({ how }) => how !== null),
+        ({ output }) => output,
+      ),
+    ];
     const body = outputs.slice(0, HOOK_OUTPUTS_MAX).flatMap(([output, same]) => {
       const lines = output.split("\n").filter((line) => line.trim() !== "");
       const label = outputs.length > 1 && lines.length > 0 ? [`  Output on ${listOf(same)}:`] : [];
