@@ -22,6 +22,7 @@ import type {
   Invocation,
   CommandResult,
 } from "./sequence-driver.ts";
+import { StatementChecker } from "./statements.ts";
 
 /** The build that staging has had before, and still retains. */
 const ABANDONED_BUILD = 0;
@@ -31,6 +32,7 @@ const STUCK_BUILDS = 100;
 type Sequence<Wait> = {
   readonly driver: SequenceDriver<Wait>;
   readonly model: PathModel;
+  readonly statements: StatementChecker;
   /** Names the current step in a failure. */
   step: string;
   approver: Signer;
@@ -45,6 +47,7 @@ export function* runSequence<Wait>(
   const run: Sequence<Wait> = {
     driver,
     model,
+    statements: new StatementChecker(),
     step: "the first build",
     approver: "colleague",
     hasStaging: false,
@@ -222,7 +225,7 @@ function* deploy<Wait>(
     run.step = `the ${variant} command, after ${run.step}`;
     if (variant === "paused") client.signal("resume");
     expectResult(run, yield* client.exit(), predict());
-    yield* expectFiles(run);
+    yield* expectFiles(run, variant === "paused");
   }
   if (isSignalled) {
     client.signal(variant === "killed" ? "kill" : "pause");
@@ -239,24 +242,28 @@ function* deploy<Wait>(
 }
 
 function expectResult<Wait>(
-  { driver, step }: Sequence<Wait>,
-  { status, warnings, output }: CommandResult,
+  { driver, step, statements }: Sequence<Wait>,
+  { status, warnings, output, statement }: CommandResult,
   { statuses, warning }: Prediction,
 ): void {
+  statements.record(statement);
   if (!statuses.includes(status))
     driver.fail(`${step}: exit status ${status} instead of ${statuses.join(" or ")}: ${output}`);
   if (warning !== undefined && !warnings.includes(warning))
     driver.fail(`${step}: no warning ${warning}: ${output}`);
 }
 
-function* expectFiles<Wait>({ driver, model, step }: Sequence<Wait>): Waiting<Wait, void> {
+function* expectFiles<Wait>(
+  { driver, model, step, statements }: Sequence<Wait>,
+  wasPaused = false,
+): Waiting<Wait, void> {
   const findDifferences = (): readonly string[] =>
     [...driver.read()].flatMap(([server, files], at) =>
       describeDifferences(files, model.servedBy(at === 0)).map((each) => `${server} ${each}`),
     );
   yield* driver.settle(() => findDifferences().length === 0);
-  const [difference] = findDifferences();
-  if (difference !== undefined) driver.fail(`${step}: ${difference}`);
+  const difference = findDifferences()[0] ?? statements.check(driver.read(), wasPaused);
+  if (difference !== null) driver.fail(`${step}: ${difference}`);
 }
 
 function describeDifferences(found: Files | null, expected: ServedFiles | null): readonly string[] {

@@ -21,12 +21,26 @@ export type Invocation = {
   | { readonly command: "promote" | "rollback" | "retry" | "stop" | "delete" }
 );
 
+/** What a command has printed about its version. */
+export type Statement = {
+  readonly invocation: Invocation;
+  readonly succeeded: boolean;
+  readonly id: string;
+  readonly mayGoLive: boolean;
+  /** The ID that each server is said to serve, by its name. */
+  readonly live: ReadonlyMap<string, string | null>;
+  /** The printed IDs that the path's history does not list under that ID. */
+  readonly unlisted: readonly string[];
+};
+
 /** `warnings` are reason codes, and `unapproved` the images that the command asks to have approved. */
 export type CommandResult = {
   readonly status: number;
   readonly warnings: readonly string[];
   readonly unapproved: readonly string[];
   readonly output: string;
+  /** Absent if the command has named no version. */
+  readonly statement?: Statement | undefined;
 };
 
 export type RunningCommand<Wait> = {

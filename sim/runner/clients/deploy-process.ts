@@ -7,6 +7,7 @@ import { entryOf, pathOf } from "../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
 import { isInManifest, hasSameFile } from "../../../kernel/core/index/retain-manifest.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
+import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import type { Change, Version } from "../../model/facts.ts";
 import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import type { Content, ContentEntry } from "../../world/disk/content/content-types.ts";
@@ -35,6 +36,8 @@ export type CommandClient = Partial<Pick<UpdateObserver, "reported" | "surveyed"
   readonly confirm: ConfirmRequirement | null;
   /** True if the user asks for a kept version that may have failed, instead of leaving the choice to the client. */
   readonly isRetry?: boolean;
+  /** Called with each index that the client has read or signed. */
+  indexed?(index: PackedIndex): void;
   routineOf(tools: CommandTools): UpdateRoutine<Change["ending"]>;
 };
 
@@ -53,6 +56,7 @@ export function commandProcess(
     const index = uploader?.transfers.find((each) => each.job.path === path)?.source.index;
     // An uploader may also sign the change of another client, in order to complete it.
     const isOwn = version.image === index?.image;
+    if (isOwn && job.known === undefined) command.indexed?.(index);
     const { oldImage = null, canary } = isOwn ? job : {};
     const planned = isOwn && job.known === undefined ? contentOfPlan(index, known) : null;
     const content = planned ?? signedContentOf(model, client, path, version.image);
@@ -92,8 +96,10 @@ export function commandProcess(
     ...command,
     signed,
     uploading: (state) => void (uploader = state),
-    read: (path, tree) =>
-      void known.push({ tree, content: signedContentOf(model, client, path, tree.image) }),
+    read(path, tree) {
+      known.push({ tree, content: signedContentOf(model, client, path, tree.image) });
+      command.indexed?.(tree);
+    },
   };
   return updateProcess(run, routine, observer, { confirm: command.confirm });
 }

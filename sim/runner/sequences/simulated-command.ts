@@ -9,9 +9,10 @@ import { utf8Encode } from "../../../kernel/core/base/text.ts";
 import type { VPath, ImageId } from "../../../kernel/core/model/ids.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import { deploymentExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
+import { recordIndex, recordSurvey } from "../../../kernel/client/deployment/build-ids.ts";
 import type { CommandOption } from "../../model/commands/operations.ts";
 import type { Files } from "../../model/commands/path-model.ts";
-import type { Signer, Invocation } from "../../model/commands/sequence-driver.ts";
+import type { Signer, Invocation, Statement } from "../../model/commands/sequence-driver.ts";
 import { type SigningKey, SIGNING_KEYS } from "../../scenarios/script/operator-verbs.ts";
 import type { Content, ContentEntry } from "../../world/disk/content/content-types.ts";
 import { fileOf } from "../../world/disk/content/generated-trees.ts";
@@ -23,6 +24,7 @@ import { recordSettingsOf } from "../clients/record-commands.ts";
 import { immediately } from "../clients/routine-machine.ts";
 import type { UpdateClient } from "../clients/update-process.ts";
 import { type SimulatedCluster, secretOf } from "../cluster/cluster-state.ts";
+import { CommandReports } from "./command-reports.ts";
 
 export const SEQUENCE_PATHS = { site: "/site/app" as VPath, staging: "/site/staging" as VPath };
 const [owner, colleague, approver] = SIGNING_KEYS;
@@ -49,6 +51,7 @@ export type SimulatedResult = {
   unapproved: readonly string[];
   output: string;
   target?: ImageId;
+  statement?: Statement | undefined;
 };
 
 /** The result is complete once the client's process has exited. */
@@ -61,6 +64,7 @@ export function startCommand(
   const [key, path] = [SEQUENCE_KEYS[invocation.signer], SEQUENCE_PATHS[invocation.path]];
   const line = { ...settings, path, content: 0, skew: 0, deadline: DEADLINE_MS * MILLISECOND };
   const confirm = settings.hasServerDown ? "majority" : null;
+  const reports = new CommandReports();
   let nextImage: ImageId | undefined;
 
   function* run(client: UpdateClient, tools: CommandTools): UpdateRoutine<number> {
@@ -135,6 +139,7 @@ export function startCommand(
         ...tools.host,
         exclusionsOf: () => isExcluded,
         notify(_, notice) {
+          reports.notify(notice);
           result.warnings.push(WARNING_CODES[notice.kind] ?? notice.kind);
           if (notice.kind === "steps_ended") result.output += ` ${notice.ended.kind}`;
         },
@@ -163,16 +168,23 @@ export function startCommand(
         isRetry: invocation.command === "retry",
         rewrite(job) {
           ({ nextImage } = job);
+          reports.begin(job);
           return job;
         },
+        indexed: (index) => recordIndex(reports.builds, index),
+        surveyed: (servers) => recordSurvey(reports.builds, servers),
         reported(report) {
+          reports.report(report);
           if (report.type === "rejected" && needsApproval(report.reason))
             result.unapproved = [report.image, nextImage ?? report.image];
           if (report.type === "rejected" || report.type === "aborted") result.output += ` ${report.reason}`;
           if (report.type === "finished") result.output += ` ${report.why}`;
         },
         *routineOf(tools) {
-          result.status = yield* run(client, tools);
+          const status = yield* run(client, tools);
+          const told = yield* reports.conclude(status === 0, settings.to);
+          result.statement = told === null ? undefined : { ...told, invocation, succeeded: status === 0 };
+          result.status = status;
           return result.status === 0 ? "made" : "unknown";
         },
       }),
