@@ -46,10 +46,23 @@ export function checkBaseSigner(base: BaseSignerCheck, reporter: Reporter): stri
     return `${printable(path)}: not_signed: ${formatReasonText(READ_REASONS.not_signed)} (${describeSigner(image, signer)})`;
   if (signer.isRevoked && base.isRevocationHandled === true) return null;
   const key = signer.key === null ? null : printPublicKey(signer.key);
-  const message = `warning: ${describeUntrustedSigner(base)}. ${formatTrustAdvice(base)}`;
+  // A rollout with `retain` signs one version's files both as its base and as its fallback.
+  if (!isFirstMention(reporter, `${path} ${image}`)) return null;
+  const advice = isFirstMention(reporter, `${path} ${key}`) ? `. ${formatTrustAdvice(base)}` : "";
+  const message = `warning: ${describeUntrustedSigner(base)}${advice}`;
   const fields = { path, image, key, key_comment: signer.comment };
   reporter.note(message, jsonObject("warning", { reason: "untrusted_signer", message, ...fields }));
   return null;
+}
+
+/** The versions and keys about which each command has warned. */
+const mentioned = new WeakMap<Reporter, Set<string>>();
+
+function isFirstMention(reporter: Reporter, subject: string): boolean {
+  const known = mentioned.get(reporter) ?? new Set();
+  if (known.has(subject)) return false;
+  mentioned.set(reporter, known.add(subject));
+  return true;
 }
 
 /**
@@ -137,6 +150,9 @@ function describeUntrustedSigner(base: BaseSignerCheck): string {
 
 function formatTrustAdvice({ scope, signer: { key, trust, isRevoked } }: BaseSignerCheck): string {
   if (isRevoked) return "If the key was stolen, these files may be forged";
+  // A fresh runner would lose the line in its home directory.
+  if (/^(?:true|1)$/i.test(process.env["CI"] ?? "") && trust !== "expired")
+    return "In CI, commit the team's public keys, and add --trusted-keys FILE";
   const found = trustedKeysFile(process.env);
   if (found === null) return "Use --trusted-keys to list the keys that deploy to this path";
   const file = `${quoted(found)}${existsSync(dirname(found)) ? "" : " (create its directory first)"}`;
