@@ -179,7 +179,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
   ],
   check_failed: [
     "the server's `check` hook did not run to completion",
-    "fix `check` in the server's server.yaml, then deploy again",
+    "fix `check` in the server's server.yaml, then deploy again; otherwise the server retries only after two minutes, and only if a peer has the version",
   ],
   check_changed: [
     "the server's `check` hook modified the directory that it was checking",
