@@ -200,7 +200,7 @@ export class DeploymentSession {
       submit: submitPerformer(settings),
       upload(request, stop) {
         const { role } = request.job;
-        if (role === "finalise" || request.isSilent === true)
+        if (request.isSilent === true)
           return uploadSilently(request, stop).catch((error: unknown) =>
             error instanceof AgentRefused
               ? { succeeded: false, sourceFailed: false, index: null }

@@ -76,6 +76,7 @@ export function* finaliseRollout(
   const upload = yield* startTask("upload", {
     job,
     entryPoints,
+    isSilent: true,
     // Servers already have the image, so their receipts arrive at once, and must not lead to an early success.
     rules: { confirm: null, earlyMs: deadlineMs, deadlineMs },
     onReport(report) {

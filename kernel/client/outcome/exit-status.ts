@@ -16,6 +16,7 @@ export function deploymentExitStatusOf(
   intent: DeploymentRequest["intent"],
   outcome: DeploymentOutcome,
 ): number {
+  if (outcome.kind === "ambiguous") return DEPLOYMENT_EXIT.failed;
   if (outcome.kind !== "uploaded" && outcome.kind !== "refused") return DEPLOYMENT_EXIT.ok;
   const succeeded = outcome.kind === "uploaded" && outcome.succeeded;
   const sourceFailed = outcome.kind === "uploaded" ? outcome.sourceFailed : isSourceAtFault(outcome.refusal);

@@ -5,6 +5,9 @@
  * hook, the client is `killed`, or `paused` until the next operation has ended. During the canary's `after` hook, the
  * rollout is `stopped` with `release stop`, or `reverted` with `rollback`.
  *
+ * During the first `check` hook, somebody may also run a rollback: the deployment is `withdrawn` with `--from`, or only
+ * `doubted` by a plain one with `on-ambiguity: refuse`.
+ *
  * The last two start while another job's rollout is stuck: its canary's `after` hook hangs, and its client was killed. The
  * deployment is `replacing` that rollout, or it stalls before it signs, and is `overtaken` by a `rollback` that cancels it.
  */
@@ -15,6 +18,8 @@ const FATES = [
   "paused",
   "stopped",
   "reverted",
+  "withdrawn",
+  "doubted",
   "replacing",
   "overtaken",
 ] as const;
@@ -24,12 +29,15 @@ const OPTIONS = ["retain", "exclude", "canary", "expires"] as const;
  * Each command takes any of its `options`, and at most one of its `variants`. `again` deploys the first build, `colleague`
  * signs with the key that `revoke` removes, and `untested` promotes a build whose `after` hook is running on staging.
  * `wait` lets every period run out.
+ *
+ * `undo` is `--rollback-on-failure`, and with `twice`, two people run the command at once. A rollback is `refusing` if it is
+ * ambiguous, goes `from` the commit of the last `sync` or `promote`, or goes `further` from the commit that is live.
  */
 export const COMMANDS = {
-  sync: { options: OPTIONS, variants: [...FATES, "again", "empty", "colleague"] },
+  sync: { options: [...OPTIONS, "undo", "twice"], variants: [...FATES, "again", "empty", "colleague"] },
   promote: { options: OPTIONS, variants: [...FATES, "untested", "empty"] },
   patch: { options: [], variants: [] },
-  rollback: { options: [], variants: [] },
+  rollback: { options: ["twice"], variants: ["refusing", "from", "further"] },
   retry: { options: ["canary"], variants: ["stopped"] },
   stop: { options: [], variants: [] },
   delete: { options: [], variants: [] },
@@ -38,7 +46,7 @@ export const COMMANDS = {
 } as const;
 
 export type CommandName = keyof typeof COMMANDS;
-export type CommandOption = (typeof OPTIONS)[number];
+export type CommandOption = (typeof COMMANDS)[CommandName]["options"][number];
 export type CommandOperation = {
   readonly command: CommandName;
   readonly options: readonly CommandOption[];
@@ -55,9 +63,11 @@ export const BASIC_OPERATIONS = [
   "sync+retain+paused",
   "sync+canary+unhealthy",
   "sync+canary+stopped",
+  "sync+undo+unhealthy",
   "promote+exclude",
   "patch",
   "rollback",
+  "rollback+twice+from",
   "retry",
   "stop",
   "delete",
@@ -76,7 +86,14 @@ export function parseOperation(word: string): CommandOperation | null {
   const options = COMMANDS[command].options.filter((each) => modifiers.includes(each));
   const variant = COMMANDS[command].variants.find((each) => modifiers.includes(each));
   const isComplete = options.length + Number(variant !== undefined) === modifiers.length;
-  return isComplete && (!isInterruption(variant) || options.includes("canary"))
+  // The result of two plain rollbacks depends on whether they overlap, and only one client can be interrupted.
+  const canRepeat =
+    command === "sync"
+      ? variant === undefined || variant === "rejected" || variant === "unhealthy"
+      : variant !== undefined;
+  return isComplete &&
+    (!isInterruption(variant) || options.includes("canary")) &&
+    (canRepeat || !options.includes("twice"))
     ? { command, options, variant }
     : null;
 }

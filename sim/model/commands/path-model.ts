@@ -14,6 +14,10 @@ type PathEvent = "deployed" | "assets" | "rejected" | "rollback" | "cancelled" |
 
 type Release = {
   readonly files: Files;
+  /** The number of its commit, or null after `patch`. */
+  readonly commit: number | null;
+  /** Its position among the deployments. A rollback does not change it. */
+  readonly order: number;
   /** Null unless the version was deployed with `retain`. */
   retained: Map<string, Retention> | null;
   /** The assets of the build that this one replaced. Their period has only just started, so they need no first step. */
@@ -33,7 +37,12 @@ type Release = {
 };
 
 /** `statuses` are the exit statuses that the manual allows. */
-export type Prediction = { readonly statuses: readonly number[]; readonly warning?: string };
+export type Prediction = {
+  readonly statuses: readonly number[];
+  readonly warning?: string;
+  /** Whether the command warns that it is ambiguous. */
+  readonly isAmbiguous?: boolean;
+};
 /** `resume` predicts the end of a command that is interrupted. */
 export type DeploymentPrediction = Prediction & { readonly resume?: () => Prediction };
 /** A server has exactly these files, and may have the `optional` ones. */
@@ -71,6 +80,8 @@ export class PathModel {
   #isColleagueRevoked = false;
   /** The version whose expiry has last removed the path. */
   #expired: Release | null = null;
+  /** Every deployment that has reached the servers. */
+  readonly #deployed: Release[] = [];
 
   constructor(conditions: ClusterConditions) {
     this.#conditions = conditions;
@@ -90,6 +101,15 @@ export class PathModel {
     return this.#chooseRollback()?.files ?? null;
   }
 
+  liveCommit(): number | null {
+    return this.#live?.commit ?? null;
+  }
+
+  /** Returns true if a cancellation has a version to return to. */
+  hasHealthyVersion(): boolean {
+    return this.#live?.health === "healthy" && !this.#isRevoked(this.#live);
+  }
+
   /** Returns a retained script, which `patch` can write again. */
   retainedScript(): string | undefined {
     return [...(this.#live?.retained?.keys() ?? [])].findLast((name) => name.endsWith(".js"));
@@ -102,7 +122,11 @@ export class PathModel {
     return !this.#isRevoked(this.#live) && !(this.#isColleagueRevoked && this.#conditions.needsApproval);
   }
 
-  deploy({ command, options, variant }: CommandOperation, source: Files): DeploymentPrediction {
+  deploy(
+    { command, options, variant }: CommandOperation,
+    source: Files,
+    commit: number,
+  ): DeploymentPrediction {
     const isExcluded = (name: string): boolean => options.includes("exclude") && name.endsWith(".map");
     const files = Object.fromEntries(Object.entries(source).filter(([name]) => !isExcluded(name)));
     const [live, isRollout, isByColleague] = [
@@ -117,18 +141,29 @@ export class PathModel {
     const retained = options.includes("retain") ? new Map<string, Retention>() : null;
     const release: Release = {
       files,
+      commit,
+      order: this.#deployed.length,
       retained,
       isByColleague,
       expires: options.includes("expires"),
       health: "healthy",
       isPlain: retained === null,
     };
+    this.#deployed.push(release);
+    if (variant === "withdrawn") return this.#withdraw();
     // The first step repeats a failed `after` hook, so the user cannot wait for that of the new build.
     const fate =
       retained !== null && live?.health === "unhealthy" && isInterruption(variant) ? undefined : variant;
     const hasTwoSteps = retained !== null && this.#addAssets(release, isExcluded);
     const finish = (): DeploymentPrediction => this.#activate(release, isRollout, fate);
-    if (variant !== "killed" && variant !== "paused") return finish();
+    if (variant === "doubted") return { ...FAILED, resume: finish };
+    if (variant !== "killed" && variant !== "paused") {
+      const result = finish();
+      const isNew = live !== null && !isSameBuild(live.files, files);
+      if (options.includes("undo") && isNew && this.#live === release && release.health === "unhealthy")
+        this.stop();
+      return result;
+    }
     if (!hasTwoSteps) finish();
     const [changes, failed] = [this.#changes, this.#failed];
     const resume = (): Prediction => {
@@ -155,8 +190,14 @@ export class PathModel {
     if (variant === "overtaken" && (!canReturn || (command === "sync" && !isRetaining))) return false;
     if (variant === "replacing" && this.#conditions.needsApproval && !(isRetaining && canReturn))
       return false;
-    this.deploy({ command: "sync", options: ["retain", "canary"], variant: "stopped" }, files);
+    this.deploy({ command: "sync", options: ["retain", "canary"], variant: "stopped" }, files, -1);
     return true;
+  }
+
+  /** Cancels a deployment before it has changed anything. */
+  #withdraw(): DeploymentPrediction {
+    this.#record("cancelled");
+    return { ...OK, resume: () => FAILED };
   }
 
   /** The first step of `retain`. Returns true if it changes the live version. */
@@ -233,14 +274,35 @@ export class PathModel {
     if (live.health === "unverified" || this.#isRevoked(live)) return { statuses: [65] };
     const retained = live.retained && new Map([...live.retained].filter(([name]) => !(name in written)));
     const files = { ...live.files, ...written };
-    this.#switchTo({ files, retained, expires: false, isByColleague: false, health: "healthy" }, "deployed");
+    const origin = { commit: null, order: this.#deployed.length, isByColleague: false };
+    const release: Release = { ...origin, files, retained, expires: false, health: "healthy" };
+    this.#deployed.push(release);
+    this.#switchTo(release, "deployed");
     return OK;
   }
 
-  rollBack(): Prediction {
+  rollBack(refusesAmbiguity: boolean): Prediction {
     const target = this.#chooseRollback();
     if (target === null) return FAILED;
-    if (target === this.#live) return { ...OK, warning: "rollback_repeated" };
+    if (target === this.#live) return { ...OK, warning: "rollback_repeated", isAmbiguous: false };
+    const isAmbiguous = this.#latest !== "deployed" && this.#latest !== "removed";
+    return isAmbiguous && refusesAmbiguity ? FAILED : { ...this.#restore(target), isAmbiguous };
+  }
+
+  /** `rollback --from`. A commit stands for its files, also if another commit has deployed them again. */
+  rollBackFrom(commit: number): Prediction {
+    const [live, named] = [this.#live, this.#deployed.filter((each) => each.commit === commit)];
+    const isFaulty = ({ files }: Release): boolean => named.some((each) => isSameBuild(each.files, files));
+    if (named.length === 0 && live?.commit === null) return FAILED;
+    if (live === null || !isFaulty(live)) return OK;
+    const recent = live.health === "unverified" ? this.#kept : [live, ...this.#kept];
+    const isRolledBack = (release: Release): boolean =>
+      recent.slice(0, recent.indexOf(release)).some(({ order }) => order < release.order);
+    const target = this.#chooseAmong(this.#kept.filter((each) => !isFaulty(each) && !isRolledBack(each)));
+    return target === null ? FAILED : this.#restore(target);
+  }
+
+  #restore(target: Release): Prediction {
     const warning = this.#restoreAssets(target);
     this.#switchTo({ ...target, expires: false, health: "healthy" }, "rollback");
     return { ...OK, ...warning };
@@ -249,7 +311,11 @@ export class PathModel {
   #chooseRollback(): Release | null {
     const live = this.#live;
     if (this.#latest === "rollback" && this.#conditions.hasServerDown && !this.#isRevoked(live)) return live;
-    const eligible = this.#kept.filter((each) => !this.#isRevoked(each));
+    return this.#chooseAmong(this.#kept);
+  }
+
+  #chooseAmong(kept: readonly Release[]): Release | null {
+    const [live, eligible] = [this.#live, kept.filter((each) => !this.#isRevoked(each))];
     const healthy = eligible.find(({ health }) => health === "healthy");
     return healthy ?? (live !== null && live.health !== "healthy" ? eligible[0] : null) ?? null;
   }

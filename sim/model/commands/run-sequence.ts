@@ -28,6 +28,7 @@ import { StatementChecker } from "./statements.ts";
 const ABANDONED_BUILD = 0;
 /** The build of a stuck rollout has this number, plus that of the operation's own build. */
 const STUCK_BUILDS = 100;
+const COMMIT_DIGITS = 40;
 
 type Sequence<Wait> = {
   readonly driver: SequenceDriver<Wait>;
@@ -37,6 +38,10 @@ type Sequence<Wait> = {
   step: string;
   approver: Signer;
   hasStaging: boolean;
+  /** A deployment without a commit has no record, so commits are recorded only in sequences that name one. */
+  readonly recordsCommits: boolean;
+  /** The commit of the last `sync` or `promote`. */
+  lastCommit: number;
 };
 
 export function* runSequence<Wait>(
@@ -51,6 +56,10 @@ export function* runSequence<Wait>(
     step: "the first build",
     approver: "colleague",
     hasStaging: false,
+    recordsCommits: operations.some(
+      ({ variant }) => variant === "from" || variant === "further" || variant === "withdrawn",
+    ),
+    lastCommit: 1,
   };
   yield* perform(run, { command: "sync", options: [], variant: undefined }, 1);
   if (driver.hasServerDown) yield* driver.changeServers("stop");
@@ -87,26 +96,31 @@ export function* runSequence<Wait>(
 /** Returns the rest of the operation if its client is paused. `number` is that of its build. */
 function* perform<Wait>(
   run: Sequence<Wait>,
-  operation: CommandOperation,
+  drawn: CommandOperation,
   number: number,
 ): Waiting<Wait, Waiting<Wait, void> | undefined> {
-  const [{ driver, model }, { command, options, variant }] = [run, operation];
+  const { driver, model } = run;
+  const operation = withPossibleModifiers(run, drawn);
+  const { command, options, variant } = operation;
   const common = { path: "site", signer: variant === "colleague" ? variant : "owner", options } as const;
   const files = variant === "empty" ? {} : buildOf(variant === "again" ? 1 : number);
   let paused: Waiting<Wait, void> | undefined;
   switch (command) {
     case "sync":
     case "promote": {
-      const staging = command === "promote" ? yield* stage(run, files, variant === "untested") : null;
+      run.lastCommit = variant === "again" ? 1 : number;
+      const commit = commitOf(run, run.lastCommit);
+      const staging =
+        command === "promote" ? yield* stage(run, { files, commit }, variant === "untested") : null;
       driver.failHook(
         variant === "rejected" || variant === "unhealthy"
           ? { event: variant === "rejected" ? "check" : "after", number }
           : null,
       );
-      const invocation = { ...common, command, files };
+      const invocation = { ...common, command, files, commit };
       const isStuck = yield* startStuckRollout(run, operation, buildOf(STUCK_BUILDS + number));
       if (isStuck && variant === "overtaken") yield* overtake(run, invocation);
-      else paused = yield* deploy(run, invocation, variant, model.deploy(operation, files));
+      else paused = yield* deploy(run, invocation, variant, model.deploy(operation, files, run.lastCommit));
       if (staging !== null) expectResult(run, yield* staging.exit(), { statuses: [0] });
       break;
     }
@@ -119,14 +133,25 @@ function* perform<Wait>(
       yield* deploy(run, { ...common, command, files: written }, variant, model.patch(written));
       break;
     }
-    case "rollback":
+    case "rollback": {
+      const faulty =
+        variant === "further"
+          ? (model.liveCommit() ?? run.lastCommit)
+          : variant === "from"
+            ? run.lastCommit
+            : null;
+      const refusesAmbiguity = variant === "refusing";
+      const predicted = faulty === null ? model.rollBack(refusesAmbiguity) : model.rollBackFrom(faulty);
+      yield* runToExit(
+        run,
+        { ...common, command, commit: commitOf(run, faulty), refusesAmbiguity },
+        predicted,
+      );
+      break;
+    }
     case "stop":
     case "delete":
-      expectResult(
-        run,
-        yield* driver.start({ ...common, command }).exit(),
-        model[command === "rollback" ? "rollBack" : command](),
-      );
+      yield* runToExit(run, { ...common, command }, model[command]());
       break;
     case "wait":
       yield* driver.outlastPeriod();
@@ -143,6 +168,41 @@ function* perform<Wait>(
   yield* expectFiles(run);
   driver.failHook(null);
   return paused;
+}
+
+/** Drops a modifier for which the path is not in the right state. */
+function withPossibleModifiers<Wait>(
+  { driver, model }: Sequence<Wait>,
+  operation: CommandOperation,
+): CommandOperation {
+  const { command, options, variant } = operation;
+  const interruptsCheck = variant === "withdrawn" || variant === "doubted";
+  return {
+    command,
+    options: options.filter((each) => each !== "twice" || command !== "sync" || !driver.needsApproval),
+    variant: interruptsCheck && !model.hasHealthyVersion() ? undefined : variant,
+  };
+}
+
+function commitOf<Wait>({ recordsCommits }: Sequence<Wait>, number: number | null): string | undefined {
+  return recordsCommits && number !== null ? `${number}`.padEnd(COMMIT_DIGITS, "c") : undefined;
+}
+
+/** With `twice`, both people get the predicted status, except that the later plain rollback may refuse. */
+function* runToExit<Wait>(
+  run: Sequence<Wait>,
+  invocation: Invocation,
+  predicted: Prediction,
+): Waiting<Wait, void> {
+  const first = run.driver.start(invocation);
+  if (!invocation.options.includes("twice")) return expectResult(run, yield* first.exit(), predicted);
+  const second = yield* run.driver.startBeside(invocation);
+  const results = [yield* first.exit(), yield* second.exit()].toSorted((a, b) => a.status - b.status);
+  const { statuses } = predicted;
+  for (const [at, result] of results.entries())
+    expectResult(run, result, {
+      statuses: at > 0 && invocation.refusesAmbiguity ? [...statuses, 3] : statuses,
+    });
 }
 
 /** Leaves a rollout in its canary's `after` hook, without a client. Returns false if the operation needs none. */
@@ -178,13 +238,17 @@ function* overtake<Wait>(run: Sequence<Wait>, invocation: Invocation): Waiting<W
 /** Deploys a build to staging, which retains an abandoned one. */
 function* stage<Wait>(
   run: Sequence<Wait>,
-  files: Files,
+  build: Pick<Invocation, "commit"> & { readonly files: Files },
   isUntested: boolean,
 ): Waiting<Wait, RunningCommand<Wait>> {
   const sync = { command: "sync", path: "staging", signer: "owner", allowEmpty: true } as const;
   if (!run.hasStaging) yield* startApproved(run, { ...sync, options: [], files: buildOf(ABANDONED_BUILD) });
   run.hasStaging = true;
-  return yield* startApproved(run, { ...sync, options: ["retain"], files }, isUntested ? "after" : undefined);
+  return yield* startApproved(
+    run,
+    { ...sync, options: ["retain"], ...build },
+    isUntested ? "after" : undefined,
+  );
 }
 
 /** Runs a command up to its held hook or its exit. If it asks for an approval, it gets one and runs again. */
@@ -216,7 +280,13 @@ function* deploy<Wait>(
 ): Waiting<Wait, Waiting<Wait, void> | undefined> {
   const { resume } = predicted;
   const isSignalled = variant === "killed" || variant === "paused";
-  const client = yield* startApproved(run, invocation, resume && (isSignalled ? "check" : "after"));
+  const interruptsCheck = variant === "withdrawn" || variant === "doubted";
+  if (invocation.options.includes("twice")) return void (yield* runToExit(run, invocation, predicted));
+  const client = yield* startApproved(
+    run,
+    invocation,
+    resume && (isSignalled || interruptsCheck ? "check" : "after"),
+  );
   if (resume === undefined) {
     expectResult(run, yield* client.exit(), predicted);
     return undefined;
@@ -232,11 +302,11 @@ function* deploy<Wait>(
     return variant === "paused" ? finish(resume) : undefined;
   }
   const command = variant === "stopped" ? "stop" : "rollback";
-  expectResult(
-    run,
-    yield* run.driver.start({ command, path: "site", signer: "owner", options: [] }).exit(),
-    predicted,
-  );
+  const intent = {
+    commit: variant === "withdrawn" ? invocation.commit : undefined,
+    refusesAmbiguity: variant === "doubted",
+  };
+  yield* runToExit(run, { command, path: "site", signer: "owner", options: [], ...intent }, predicted);
   yield* finish(resume);
   return undefined;
 }
@@ -244,13 +314,15 @@ function* deploy<Wait>(
 function expectResult<Wait>(
   { driver, step, statements }: Sequence<Wait>,
   { status, warnings, output, statement }: CommandResult,
-  { statuses, warning }: Prediction,
+  { statuses, warning, isAmbiguous }: Prediction,
 ): void {
   statements.record(statement);
   if (!statuses.includes(status))
     driver.fail(`${step}: exit status ${status} instead of ${statuses.join(" or ")}: ${output}`);
   if (warning !== undefined && !warnings.includes(warning))
     driver.fail(`${step}: no warning ${warning}: ${output}`);
+  if (isAmbiguous !== undefined && warnings.includes("ambiguous_rollback") !== isAmbiguous)
+    driver.fail(`${step}: ${isAmbiguous ? "no" : "a needless"} warning ambiguous_rollback: ${output}`);
 }
 
 function* expectFiles<Wait>(

@@ -15,6 +15,9 @@ export type Invocation = {
   readonly path: "site" | "staging";
   readonly signer: Signer;
   readonly options: readonly CommandOption[];
+  /** The commit that `sync` records, or that `rollback` names in `--from`. */
+  readonly commit?: string | undefined;
+  readonly refusesAmbiguity?: boolean;
 } & (
   | { readonly command: "sync" | "patch"; readonly files: Files; readonly allowEmpty?: true }
   | { readonly command: "approve"; readonly images: readonly string[] }
@@ -52,10 +55,12 @@ export type RunningCommand<Wait> = {
 
 export type SequenceDriver<Wait> = ClusterConditions & {
   /**
-   * Starts a command, with `--confirm majority` if a server is down. A held `check` hook ends after the next signal. A held
-   * `after` hook ends after the next command has exited or a server has accepted it.
+   * Starts a command, with `--confirm majority` if a server is down. A held hook ends after the next command has
+   * exited or a server has accepted it. A `check` hook also ends after the next signal.
    */
   start(invocation: Invocation, held?: HookEvent): RunningCommand<Wait>;
+  /** Starts a second command at about the same time as the last one. */
+  startBeside(invocation: Invocation): Waiting<Wait, RunningCommand<Wait>>;
   /** Starts a command that stalls before it signs anything, until it gets the signal `resume`. */
   startStalled(invocation: Invocation): Waiting<Wait, RunningCommand<Wait>>;
   /** Makes a hook fail for the build with this number, until the next call. */

@@ -38,7 +38,8 @@ export type UpdateObserver = {
   /** Called when an upload starts. */
   uploading(state: uploader.UploaderState): void;
   signed(version: Version, job: uploader.UploadJob): void;
-  reported(report: UploaderReport): void;
+  /** @param isSilent true if the user does not see the report */
+  reported(report: UploaderReport, isSilent: boolean): void;
   /** Called with each index that the client has read. */
   read?(path: VPath, index: PackedIndex): void;
   /** Lets a script line set what no option of a command can. */
@@ -144,7 +145,7 @@ function taskMachinesOf(
   function upload(
     jobs: readonly uploader.UploadJob[],
     rules: Partial<uploader.UploaderConfig> & Pick<uploader.UploaderConfig, "clusters">,
-    onReport: UploadRequest["onReport"],
+    { onReport, isSilent = false }: Pick<UploadRequest, "onReport" | "isSilent">,
     now: Now,
   ): TaskMachine<"upload"> & TaskMachine<"uploads"> {
     const uploads = jobs.map((job) => ({ ...(observer.rewrite?.(job) ?? job), trusted: { keys } }));
@@ -162,7 +163,7 @@ function taskMachinesOf(
     observer.uploading?.(state);
     const observe = (effect: Effect): readonly Effect[] => {
       if (effect.kind === "report") {
-        observer.reported?.(effect.report);
+        observer.reported?.(effect.report, isSilent);
         onReport(effect.report);
       }
       if (effect.kind !== "sign") return [effect];
@@ -196,9 +197,9 @@ function taskMachinesOf(
       ),
     survey: surveyMachineOf(path, observer),
     submit: (request) => createSubmitter(request, features),
-    upload: ({ job, entryPoints, rules, onReport }, now) =>
-      upload([job], { clusters: [{ name: "cluster", entryPoints }], ...rules }, onReport, now),
-    uploads: ({ jobs, ...rules }, now) => upload(jobs, rules, () => {}, now),
+    upload: ({ job, entryPoints, rules, ...reporting }, now) =>
+      upload([job], { clusters: [{ name: "cluster", entryPoints }], ...rules }, reporting, now),
+    uploads: ({ jobs, ...rules }, now) => upload(jobs, rules, { onReport() {} }, now),
     branch: ({ place, routine }) =>
       createBranchMachine(
         routine,

@@ -15,7 +15,6 @@ import {
 import { mergeReleaseHistories } from "../../../kernel/client/survey/release-history.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { runTask, type UpdateRoutine } from "../../../kernel/client/update/routine.ts";
-import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import type { Statement } from "../../model/commands/sequence-driver.ts";
 
@@ -24,16 +23,10 @@ const HISTORY_DEADLINE_MS = 5_000;
 export class CommandReports {
   readonly builds: BuildIds = new Map();
   #upload: UploadRecord | null = null;
-  /** The final signature of a rollout is not reported to the user. */
-  #isSilent = false;
   #undeployed: string | null = null;
 
-  begin({ role }: UploadJob): void {
-    this.#isSilent = role === "finalise";
-  }
-
   report(report: UploaderReport): void {
-    if (this.#isSilent || !("cluster" in report && "image" in report)) return;
+    if (!("cluster" in report && "image" in report)) return;
     if (this.#upload?.image !== report.image) this.#upload = createUploadRecord(report);
     recordReport(this.#upload, report);
   }

@@ -5,8 +5,10 @@ import { runDeployment } from "../../../kernel/client/deployment/run.ts";
 import { approveImages, deletePath } from "../../../kernel/client/records/commands.ts";
 import { applyChange } from "../../../kernel/client/update/change.ts";
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
+import { okResult } from "../../../kernel/core/base/result.ts";
 import { utf8Encode } from "../../../kernel/core/base/text.ts";
 import type { VPath, ImageId } from "../../../kernel/core/model/ids.ts";
+import { annotationsOf } from "../../../kernel/core/model/record.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import { deploymentExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
 import { recordIndex, recordSurvey } from "../../../kernel/client/deployment/build-ids.ts";
@@ -119,7 +121,7 @@ export function startCommand(
           }
         : command === "promote"
           ? { intent: command, path, mode: "replace", from, version: null }
-          : { intent: command, path, to: null };
+          : { intent: command, path, to: null, faulty: invocation.commit ?? null };
     const { periodMs, dryRun = false } = settings;
     const outcome = yield* runDeployment(
       {
@@ -129,6 +131,9 @@ export function startCommand(
         dryRun,
         deadlineMs: DEADLINE_MS,
         allowEmpty: "allowEmpty" in invocation,
+        rollbackOnFailure: has("undo"),
+        refusesAmbiguity: invocation.refusesAmbiguity === true,
+        ...(command === "sync" && invocation.commit && { record: { meta: { commit: invocation.commit } } }),
         canary: has("canary") ? [{ kind: "count", servers: 1 }] : null,
         expiresMs: has("expires") ? periodMs : null,
         retention: has("retain")
@@ -138,6 +143,7 @@ export function startCommand(
       {
         ...tools.host,
         exclusionsOf: () => isExcluded,
+        inheritRecord: ({ annotations }) => immediately(okResult(annotationsOf({ meta: annotations?.meta }))),
         notify(_, notice) {
           reports.notify(notice);
           result.warnings.push(WARNING_CODES[notice.kind] ?? notice.kind);
@@ -168,13 +174,12 @@ export function startCommand(
         isRetry: invocation.command === "retry",
         rewrite(job) {
           ({ nextImage } = job);
-          reports.begin(job);
           return job;
         },
         indexed: (index) => recordIndex(reports.builds, index),
         surveyed: (servers) => recordSurvey(reports.builds, servers),
-        reported(report) {
-          reports.report(report);
+        reported(report, isSilent) {
+          if (!isSilent) reports.report(report);
           if (report.type === "rejected" && needsApproval(report.reason))
             result.unapproved = [report.image, nextImage ?? report.image];
           if (report.type === "rejected" || report.type === "aborted") result.output += ` ${report.reason}`;

@@ -23,6 +23,8 @@ import { type SimulatedResult, startCommand, SEQUENCE_PATHS, SEQUENCE_KEYS } fro
 const POLL_MICROS = 50 * MILLISECOND;
 /** A client has read its clock after this time, but has received no response. */
 const STARTUP_MICROS = 10;
+/** A second person starts at once, or up to 200 ms later, so that the seed decides which steps overlap. */
+const [SECOND_START_STEPS, SECOND_START_MICROS] = [21, 500];
 /** How long the servers must stay as they are, and how long they may take to get there. */
 const STABLE_MICROS = 300 * MILLISECOND;
 const TIMEOUT_MICROS = 150 * SECOND;
@@ -91,6 +93,10 @@ export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">)
     hasServerDown,
     needsApproval: (script.cluster.requiredSignatures ?? 1) > 1,
     start,
+    *startBeside(invocation) {
+      yield (script.seed % SECOND_START_STEPS) ** 2 * SECOND_START_MICROS;
+      return start(invocation);
+    },
     *startStalled(invocation) {
       const command = start(invocation);
       yield STARTUP_MICROS;

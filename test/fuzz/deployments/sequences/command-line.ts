@@ -34,6 +34,8 @@ export function prepareCommand(invocation: Invocation, settings: CommandSettings
     exclude: invocation.command === "promote" ? [] : ["--exclude", EXCLUDED],
     canary: ["--canary", "1,all"],
     expires: ["--expires", period],
+    undo: ["--rollback-on-failure"],
+    twice: [],
   };
   const deadline = ["--deadline", `${deadlineMs / 1_000}s`];
   const options = [
@@ -49,6 +51,7 @@ export function prepareCommand(invocation: Invocation, settings: CommandSettings
         "sync",
         "--replace",
         `build:${path}`,
+        ...(invocation.commit ? ["--meta", `commit=${invocation.commit}`] : []),
         ...(invocation.allowEmpty ? ["--allow-empty"] : []),
         ...options,
         host,
@@ -66,8 +69,13 @@ export function prepareCommand(invocation: Invocation, settings: CommandSettings
     }
     case "approve":
       return ["approve", "-d", path, ...invocation.images.flatMap((image) => ["--version", image]), host];
-    case "rollback":
-      return ["rollback", "-d", path, ...options, host];
+    case "rollback": {
+      if (invocation.commit) return ["rollback", "-d", path, "--from", invocation.commit, ...options, host];
+      if (!invocation.refusesAmbiguity) return ["rollback", "-d", path, ...options, host];
+      const production = { hosts: [host], destination: path, "on-ambiguity": "refuse" };
+      writeFileTree(directory, { "ciruela.yaml": JSON.stringify({ targets: { production } }) });
+      return ["rollback", ...options];
+    }
     case "retry":
     case "stop":
       return ["release", invocation.command, "-d", path, ...options, host];

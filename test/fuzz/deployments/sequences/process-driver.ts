@@ -60,8 +60,8 @@ export class ProcessDriver implements SequenceDriver<Wait> {
   readonly #options: DriverOptions;
   readonly #startedAt = performance.now();
   #commands = 0;
-  /** The held `after` hook, which the next command releases. */
-  #heldAfter: HookHold | null = null;
+  /** The held hook, which the next command releases. */
+  #held: HookHold | null = null;
   /** Once the site has had a period, any command can inherit it. */
   #hasUsedPeriod = false;
   /** The earliest time at which a running period can have started. */
@@ -83,11 +83,11 @@ export class ProcessDriver implements SequenceDriver<Wait> {
   }
 
   start(invocation: Invocation, held?: HookEvent): RunningCommand<Wait> {
-    const [cluster, path, interrupted] = [this.#cluster, PATHS[invocation.path], this.#heldAfter];
+    const [cluster, path, interrupted] = [this.#cluster, PATHS[invocation.path], this.#held];
     const hold = held === undefined ? null : cluster.hooks.hold(path, held);
     const client = this.#spawn(invocation, held === "check" ? PAUSED_DEADLINE_MS : DEADLINE_MS);
     const name = `command ${this.#commands}`;
-    this.#heldAfter = null;
+    this.#held = null;
 
     const exitOr = (condition: Condition): Promise<void> =>
       this.#expect(`${name} has stalled`, () => client.end() !== null || condition());
@@ -110,7 +110,7 @@ export class ProcessDriver implements SequenceDriver<Wait> {
       await exitOr(() => servers.every((server) => hold.hasStartedOn(server)) && cluster.agreesOn(path));
       if (client.end() !== null) return exit();
       this.#note(`the ${held} hook of ${name} is held`);
-      if (held === "after") this.#heldAfter = hold;
+      this.#held = hold;
       return null;
     };
     return {
@@ -119,9 +119,15 @@ export class ProcessDriver implements SequenceDriver<Wait> {
       signal: (signal) => {
         this.#note(`${signal} ${name}`);
         client.signal(SIGNALS[signal]);
-        if (held === "check") hold?.release();
+        if (held !== "check") return;
+        hold?.release();
+        if (this.#held === hold) this.#held = null;
       },
     };
+  }
+
+  startBeside(invocation: Invocation): Waiting<Wait, RunningCommand<Wait>> {
+    return waitFor(Promise.resolve(this.start(invocation)));
   }
 
   /** The command reads its key from a pipe, so it has certainly started, and certainly signed nothing. */
