@@ -1,5 +1,5 @@
 /** The messages about what a deployment has replaced (`kernel/client/deployment/replaced-version.ts`). */
-import type { ReplacementNotice } from "../../../kernel/client/deployment/replaced-version.ts";
+import type { ReplacementNotice } from "../../../kernel/client/deployment/outcome.ts";
 import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { printWarning } from "../report/reporter.ts";

@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import type { CommitFacts } from "../../../kernel/client/deployment/replaced-version.ts";
+import type { CommitFacts } from "../../../kernel/client/deployment/request.ts";
 import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
 import { COMMIT_TIME_KEY } from "../../../kernel/core/model/record.ts";
 

@@ -3,6 +3,7 @@ import type { ErrorResult } from "../../core/base/result.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import type { ImageId, VPath, MonoMs } from "../../core/model/ids.ts";
+import type { Annotations } from "../../core/model/record.ts";
 import type { RecordFailure, PathServers } from "../records/commands.ts";
 import type { ExpiryWarning } from "../survey/expiry-plan.ts";
 import type { ClusterVersion } from "../survey/release-history.ts";
@@ -14,7 +15,6 @@ import type { UploadsResult } from "../update/routine.ts";
 import type { ClusterJob, UploadJob } from "../upload/state.ts";
 import type { Finding } from "./guards.ts";
 import type { HistoryRefusal, SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
-import type { ReplacementNotice } from "./replaced-version.ts";
 import type { PlanNotice } from "./retain/retain-base.ts";
 
 /** A path in one cluster. */
@@ -151,6 +151,11 @@ export type DeploymentRefusal =
     };
 
 export type RestoreObstacle = "busy" | "unreadable" | "approval" | "assets_failed";
+
+export type ReplacementNotice =
+  /** If the deployment had no message, `later` has the subject of its commit. */
+  | { readonly kind: "later_commit_replaced"; readonly later: Annotations; readonly own: Annotations }
+  | { readonly kind: "files_removed"; readonly count: number };
 
 export type DeploymentNotice =
   | RetainNotice

@@ -17,20 +17,6 @@ import type { DeploymentRun } from "./request.ts";
 /** A server supplies the name, and Git receives it as an argument. */
 const COMMIT_PATTERN = /^[0-9a-f]{7,64}$/;
 
-/** What the local repository knows about the live commit. */
-export type CommitFacts = {
-  /** How it relates to the commit that is being deployed. A shallow clone may lack the link between the two. */
-  readonly relation: "ancestor" | "descendant" | "unrelated";
-  /** In Unix milliseconds. */
-  readonly time: number;
-  readonly subject: string;
-};
-
-export type ReplacementNotice =
-  /** If the deployment had no message, `later` has the subject of its commit. */
-  | { readonly kind: "later_commit_replaced"; readonly later: Annotations; readonly own: Annotations }
-  | { readonly kind: "files_removed"; readonly count: number };
-
 type Run = Pick<DeploymentRun, "request" | "host">;
 
 export function* reportReplacements(

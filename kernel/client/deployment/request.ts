@@ -14,7 +14,6 @@ import type { UploadJob, UploaderConfig } from "../upload/state.ts";
 import type { FindingOf } from "./guards.ts";
 import type { VersionSigner, HistoryVersion } from "./history.ts";
 import type { DeploymentNotice, Place } from "./outcome.ts";
-import type { CommitFacts } from "./replaced-version.ts";
 
 /** A local directory and its destination. */
 export type DirectoryUpload = Pick<UploadJob, "source" | "path" | "mode" | "oldImage" | "isExclusive">;
@@ -66,6 +65,15 @@ export type DeploymentRequest = DeploymentOptions &
   };
 
 export type ReadVersion = Extract<ReadResult, { ok: true }>;
+
+/** What the local repository knows about the live commit. */
+export type CommitFacts = {
+  /** How it relates to the commit that is being deployed. A shallow clone may lack the link between the two. */
+  readonly relation: "ancestor" | "descendant" | "unrelated";
+  /** In Unix milliseconds. */
+  readonly time: number;
+  readonly subject: string;
+};
 
 /** The work that needs the user's keys, files or terminal. */
 export type DeploymentHost = {

@@ -13,7 +13,7 @@ test("1.0.0-alpha.3 rejects a project file with on-ambiguity, and reads one that
   tags: "extended",
 }, async ({ skip }) => {
   const [old] = await Promise.all([buildRelease(ALPHA_3_COMMIT), build()]);
-  if (!old.ok) return skip(old.why);
+  const oldPrograms = old.ok ? old.programs : skip(old.why);
   const cwd = mkdtempSync(join(tmpdir(), "ciruela-downgrade-"));
   onTestFinished(() => rmSync(cwd, { recursive: true }));
   // `init` reads the whole file, and contacts no server.
@@ -24,12 +24,12 @@ test("1.0.0-alpha.3 rejects a project file with on-ambiguity, and reads one that
       encoding: "utf8",
     });
   expect(init(COMPILED_ADAPTERS, "www").status).toBe(0);
-  expect(init(old.programs, "www")).toMatchObject({
+  expect(init(oldPrograms, "www")).toMatchObject({
     status: 78,
     stderr: expect.stringContaining('unknown option "on-ambiguity"'),
   });
   const file = join(cwd, "ciruela.yaml");
   writeFileSync(file, readFileSync(file, "utf8").replace(/.*on-ambiguity.*\n/, ""));
   expect(init(COMPILED_ADAPTERS, "docs").status).toBe(0);
-  expect(init(old.programs, "www").status).toBe(0);
+  expect(init(oldPrograms, "www").status).toBe(0);
 });
