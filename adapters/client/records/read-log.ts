@@ -21,6 +21,7 @@ export type ListedEvent = LogEvent & {
 
 export type ListedLog = {
   readonly events: readonly ListedEvent[];
+  readonly responding: readonly SurveyedServer[];
   readonly silent: readonly SurveyedServer[];
 };
 
@@ -59,6 +60,7 @@ export async function listLog(
       signers: event.keys.map(signerOf),
       verdict: isChecked ? verdictOf(event) : null,
     })),
+    responding: merged.responding,
     silent: merged.silent,
   });
 }

@@ -34,6 +34,7 @@ export type MergedLog = {
   readonly kind: "log";
   readonly log: RecordLog;
   readonly signers: LogPage["signers"];
+  readonly responding: readonly SurveyedServer[];
   readonly silent: readonly SurveyedServer[];
 };
 
@@ -76,7 +77,7 @@ export function* readLog(
       comment: signers.get(key)?.comment ?? comment,
       isAuthorised: isAuthorised && signers.get(key)?.isAuthorised !== false,
     });
-  return { kind: "log", log, signers, silent: servers.silent };
+  return { kind: "log", log, signers, responding: servers.responding, silent: servers.silent };
 }
 
 /** Returns the events of a log, newest first. Interim images and the final signatures of canary rollouts are steps, not events. */

@@ -201,7 +201,7 @@ test(
       "Scanned ./build: 1 file, 0 B. Signed by key.
       The check hook failed on n1, n2 and n3 (exit code 1):
           index.html is missing or empty
-      Error: 97840e41 was not deployed to /site/current: the check hook failed on n1, n2 and n3 (exit code 1). /site/current is still serving fba37d84.
+      Error: 97840e41 was not deployed to /site/current: the check hook failed on n1, n2 and n3 (exit code 1). /site/current is still serving fba37d84. Fix the cause and run the command again.
       "
     `);
     expect(status).toBe(3);
@@ -235,7 +235,7 @@ test(
       Scanned ./build: 1 file, 0 B. Signed by key.
       The after hook failed on n1 (exit code 3):
           health check failed
-      Error: the rollout of 23715ce9 to /site/current was cancelled: the after hook failed on n1 (exit code 3). /site/current is still serving fba37d84.
+      Error: the rollout of 23715ce9 to /site/current was cancelled: the after hook failed on n1 (exit code 3). /site/current is still serving fba37d84. Fix the cause and run the command again.
       "
     `);
     expect(status).toBe(3);

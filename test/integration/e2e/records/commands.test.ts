@@ -312,13 +312,14 @@ test.concurrent("approvers and users see one ID for a build with retained files"
     const ended = await succeed(run(command, "-d", "/site/shop", "--concise", ...more));
     return ended.stdout + ended.stderr;
   };
-  const [, own] = /\(served as (\w+)\)/.exec(await concise("rollback")) ?? [];
-  expect(await concise("status")).toMatch(new RegExp(`/site/shop +${id} .*served as ${own}`));
-  expect(await concise("history")).toMatch(
-    new RegExp(`${id}\\s.*current.*is serving ${id} \\(served as ${own}`, "s"),
-  );
-  expect(await concise("rollback", "--to", id)).toContain(`${id} (served as ${own}) is already`);
-  expect(await concise("rollback", "--dry-run")).toContain(`from ${id} to ${later}`);
+  const [, laterBuild, build = ""] = /from (\w{8}) .* to (\w{8}) /.exec(await concise("rollback")) ?? [];
+  expect([laterBuild, build]).not.toContain(id);
+  expect(await concise("status")).toMatch(new RegExp(`/site/shop +${build} `));
+  expect(await concise("history")).toMatch(new RegExp(`${build}\\s.*current.*is serving ${build} on`, "s"));
+  expect(await concise("history", "--all")).not.toMatch(new RegExp(`${id}|${later}`));
+  for (const name of [id, build])
+    expect(await concise("rollback", "--to", name)).toContain(`${build} is already`);
+  expect(await concise("rollback", "--dry-run")).toMatch(new RegExp(`from ${build} .* to ${laterBuild}`));
 });
 
 test.concurrent("a version whose message and metadata are at their limits can be promoted", {

@@ -151,7 +151,15 @@ test("a failed canary and a rejected version leave the old pages live, with the 
   expect(canary).toMatchObject({ status: 3, stderr: expect.not.stringContaining("outcome is unknown") });
   await until("the canary has rolled back", () => state() === "good: first good unhealthy");
   expect(await history()).toHaveLength(3);
-  expect(await rig.client(words(sourceOf("page", { "about.html": "invalid" })))).toMatchObject({ status: 3 });
+  const invalid = words(sourceOf("page", { "about.html": "invalid" }), "--concise");
+  const [, planned] = /would deploy (\w{8})/.exec((await rig.client([...invalid, "--dry-run"])).stdout) ?? [];
+  const [, live] = /is serving (\w{8})/.exec((await run("history", "--concise")).stdout) ?? [];
+  const failure = await rig.client(invalid);
+  expect(failure.status).toBe(3);
+  expect(failure.stderr).toMatch(
+    new RegExp(`\nError: ${planned} was not deployed .* still serving ${live}\\. Fix .*\n$`),
+  );
+  expect(failure.stderr).not.toContain("first step");
   expect(state()).toBe("good: first good page unhealthy");
   // If the only holder rejects the image before its peers have fetched it, they wait two minutes for a source.
   const holds = SERVERS.map((server) => rig.path(`hook${server}.hold.failures`));
@@ -172,6 +180,8 @@ test("a failed canary and a rejected version leave the old pages live, with the 
     stderr: expect.stringContaining("no server has switched"),
   });
   expect(state()).toBe("good: first good page unhealthy");
+  const { stdout: problems } = await run("status", "--concise");
+  expect(problems).toMatch(/rejected a deployment with `retain`: .*; fix the cause, and deploy again\n/);
   // While a server is still checking the rejected image, a rollback would only cancel that upload.
   await until("no server is downloading", async () => {
     const pages = await Promise.all(SERVERS.map((server) => rig.page(server, "/downloading/")));

@@ -240,11 +240,11 @@ test("prints the cause once in a terminal when the key is rejected, and that not
     );
     return finalScreen(stdout).replace(/^Scanned .*\n/, "");
   });
-  const error = /^Error: \S+: the cluster is closed and accepts none of your keys: .*\n/;
+  const error = /\S+: the cluster is closed and accepts none of your keys: .*\n/;
   expect((await Promise.all(screens)).map((screen) => screen.replace(error, "REJECTED\n"))).toEqual([
-    "REJECTED\nError: nothing was deployed to /site/b.\n",
-    "REJECTED\nError: nothing was deployed.\n",
-    "REJECTED\n",
+    "Error: nothing was deployed to /site/b: REJECTED\n",
+    "Error: nothing was deployed: REJECTED\n",
+    "Error: REJECTED\n",
   ]);
 });
 
@@ -261,7 +261,7 @@ test("reports a missing key once in a terminal, and that nothing was deployed", 
   const args = ["sync", "--replace", `${rig.path("source")}:/site/b`, entry];
   const { status, stdout } = await collectOutput(rig.spawnAtTerminal(args, { TERM: "xterm" }));
   expect(finalScreen(stdout)).toMatch(
-    /^Warning: no private key was found, .*\nScanned .*\nError: \S+: the cluster is closed and requires a key\nError: nothing was deployed to \/site\/b\.\n$/,
+    /^Warning: no private key was found, .*\nScanned .*\nError: nothing was deployed to \/site\/b: \S+: the cluster is closed and requires a key\n$/,
   );
   expect(status).toBe(3);
 });

@@ -38,6 +38,18 @@ function surveyed(number: number, held: readonly (typeof OLD)[], more: object = 
   } as unknown as SurveyedServer;
 }
 
+const REPORTER_OPTIONS = {
+  version: "1",
+  progressMs: 1,
+  uploads: true,
+  elapsedMs: () => 1,
+  now: () => 1,
+  screen: () => ({ columns: 80, rows: 24, color: false }),
+  canRedraw: false,
+  showsScan: false,
+  hasSeveralClusters: false,
+  lookUpNames: () => Promise.resolve([]),
+};
 const CHECK_HISTORY = " Check `ciruela history` before you run the command again.";
 
 test.each([
@@ -166,16 +178,7 @@ test.each([
       const reporter = create({
         stdout: output,
         stderr: output,
-        version: "1",
-        progressMs: 1,
-        uploads: true,
-        elapsedMs: () => 1,
-        now: () => 1,
-        screen: () => ({ columns: 80, rows: 24, color: false }),
-        canRedraw: false,
-        showsScan: false,
-        hasSeveralClusters: false,
-        lookUpNames: () => Promise.resolve([]),
+        ...REPORTER_OPTIONS,
       });
       reporter.report(ACCEPTED);
       if (abort) reporter.report({ ...ACCEPTED, ...abort, type: "aborted" } as unknown as UploaderReport);
@@ -196,4 +199,56 @@ test.each([
   expect(JSON.parse(json ?? "")).toMatchObject({
     uploads: [{ state, summary: line, may_go_live: line.includes("may still go live") }],
   });
+});
+
+function createReporter(create: typeof createLineReporter | typeof createTerminalReporter) {
+  const output = captureOutput();
+  const reporter = create({ ...REPORTER_OPTIONS, stdout: output, stderr: output });
+  const fail = (report: object, survey: readonly SurveyedServer[]): string => {
+    reporter.report(ACCEPTED);
+    const failure = { ...finished(false), why: "rejected", received: [], known: 0, offer: OURS, ...report };
+    reporter.report(failure as unknown as UploaderReport);
+    for (const upload of reporter.uploads?.values() ?? []) upload.survey = survey;
+    reporter.result(3, 1);
+    return output.text;
+  };
+  return { reporter, output, fail };
+}
+
+test("a stopped job prints one error in a terminal, and suggests no canary", () => {
+  const report = { outcome: { kind: "unknown" }, missing: [server(1, "superseded_by_newer")] };
+  expect(createReporter(createTerminalReporter).fail(report, [surveyed(1, [RESTORED])])).toBe(
+    `Error: the rollout of abababab to /site/current was cancelled: another command stopped it or rolled it back. /site/current is still serving cdcdcdcd.${CHECK_HISTORY}\n`,
+  );
+});
+
+test("a terminal names a failed hook once, if only some servers have sent its result", () => {
+  const { reporter, fail } = createReporter(createTerminalReporter);
+  const hooks = { check: "refused", after: null, how: "exit code 1", output: "" };
+  reporter.report({ ...ACCEPTED, type: "hooks", machine: "m1", hooks } as unknown as UploaderReport);
+  const survey = [1, 2].map((number) => surveyed(number, [OLD], { refused: OURS }));
+  expect(fail({ missing: [server(1, "check_refused"), server(2)] }, survey)).toContain(
+    "Error: abababab was not deployed to /site/current: the check hook failed on web1 and web2 (exit code 1 on web1). /site",
+  );
+});
+
+test("a terminal replaces abbreviated image IDs with those of their builds, and keeps complete IDs and file names", () => {
+  const { reporter, output } = createReporter(createTerminalReporter);
+  reporter.terminal?.builds.set(IMAGE, OLD.image as typeof IMAGE);
+  reporter.note(
+    `abababab is live. Use --old-image ${IMAGE} for app-abababab.js or abababab.js, not abababab.`,
+  );
+  expect(output.text).toBe(
+    `cdcdcdcd is live. Use --old-image ${IMAGE} for app-abababab.js or abababab.js, not cdcdcdcd.\n`,
+  );
+});
+
+test.each([
+  [0, "Rolled back /site/current to cdcdcdcd.\n"],
+  [3, ""],
+])("plain output ends with the conclusion of a rollback only if it succeeds (status %i)", (status, text) => {
+  const { reporter, output } = createReporter(createLineReporter);
+  reporter.concludePlain?.("Rolled back /site/current to cdcdcdcd.");
+  reporter.result(status, 1);
+  expect(output.text).toBe(text);
 });
