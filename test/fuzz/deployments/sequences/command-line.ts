@@ -3,7 +3,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { CommandOption } from "../../../../sim/model/commands/operations.ts";
-import type { CommandResult, Invocation } from "../../../../sim/model/commands/sequence-driver.ts";
+import type { CommandResult, Invocation, Statement } from "../../../../sim/model/commands/sequence-driver.ts";
 import type { ProcessResult } from "../../../support/rig/child-processes.ts";
 import { writeFileTree } from "../../../support/rig/cluster-rig.ts";
 
@@ -23,6 +23,11 @@ type OutputRow = {
   readonly reason?: string;
   readonly image?: string;
   readonly images?: readonly string[];
+  readonly uploads?: readonly {
+    readonly image: string;
+    readonly may_go_live?: boolean;
+    readonly live?: readonly { readonly hostname: string | null; readonly image: string | null }[];
+  }[];
 };
 
 /** Writes the files that the command reads, and returns its arguments without the key. */
@@ -101,6 +106,40 @@ export function parseResult({ status, stdout }: ProcessResult): CommandResult {
     warnings: findRows(stdout, "warning").flatMap(({ reason }) => reason ?? []),
     unapproved: findRows(stdout, "rejected").findLast(({ images }) => images !== undefined)?.images ?? [],
     output: summariseOutput(stdout),
+  };
+}
+
+/**
+ * JSON names images, so the page of each stands for the ID of its build, and only the simulator checks those IDs. Returns
+ * undefined unless a hook has seen the command's own build, and everything that is said to be live.
+ */
+export function parseStatement(
+  invocation: Invocation,
+  { status, stdout }: ProcessResult,
+  pageOf: (image: string) => string | undefined,
+): Statement | undefined {
+  const {
+    image,
+    live = [],
+    may_go_live: mayGoLive = false,
+  } = findRows(stdout, "result")[0]?.uploads?.[0] ?? {};
+  if (image === undefined || live.some((each) => each.image !== null && pageOf(each.image) === undefined))
+    return undefined;
+  const page = pageOf(image);
+  if (page === undefined || ("files" in invocation && page !== (invocation.files["index.html"] ?? "")))
+    return undefined;
+  const idOf = (each: string): string => `the build of "${pageOf(each)}"`;
+  const named = live.flatMap((each) =>
+    each.hostname === null ? [] : [[each.hostname, each.image && idOf(each.image)] as const],
+  );
+  const succeeded = status === 0;
+  return {
+    invocation,
+    succeeded,
+    id: idOf(image),
+    mayGoLive: mayGoLive && !succeeded,
+    live: new Map(named),
+    unlisted: [],
   };
 }
 

@@ -19,7 +19,7 @@ import type {
 } from "../../../../sim/model/commands/sequence-driver.ts";
 import type { CommandSequence } from "../../../../sim/scenarios/fast-check/command-sequences.ts";
 import { pause, type RunningProcess } from "../../../support/rig/child-processes.ts";
-import { findRows, parseResult, PATHS, prepareCommand } from "./command-line.ts";
+import { findRows, parseResult, PATHS, prepareCommand, parseStatement } from "./command-line.ts";
 import type { HookFailure, HookHold } from "./controlled-hooks.ts";
 import { INITIAL_SERVERS, NEW_SERVER, type SequenceCluster } from "./sequence-cluster.ts";
 
@@ -101,7 +101,11 @@ export class ProcessDriver implements SequenceDriver<Wait> {
       await releaseInterrupted();
       await exitOr(() => false);
       hold?.release();
-      return parseResult(await client.ended);
+      const ended = await client.ended;
+      return {
+        ...parseResult(ended),
+        statement: parseStatement(invocation, ended, (image) => cluster.hooks.pageOf(image)),
+      };
     };
     const reachHook = async (): Promise<CommandResult | null> => {
       if (hold === null) return exit();
