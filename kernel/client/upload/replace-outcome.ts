@@ -11,6 +11,7 @@ import type { IndexBody } from "../../core/index/builder.ts";
 import { differencesBetween } from "../../core/index/trees/difference.ts";
 import type { UploaderReport } from "../../boundary/upload-events.ts";
 import { readableAddressesOf, type SurveyedServer } from "../survey/survey.ts";
+import type { UploadTransfer } from "./state.ts";
 
 export type ReplaceConvergence =
   | { readonly kind: "open" } // the servers disagree, or still have the old image
@@ -117,6 +118,14 @@ const CONFLICTS: ReadonlyMap<string, boolean> = new Map([
 
 export function isConflict(reason: string): boolean {
   return CONFLICTS.has(reason);
+}
+
+/** Returns the reason code of every server that has rejected the upload or aborted its download. */
+export function rejectionReasonsOf({
+  aborted,
+  servers,
+}: Pick<UploadTransfer, "aborted" | "servers">): readonly string[] {
+  return [...aborted.values(), ...[...servers.values()].flatMap(({ rejection }) => rejection?.reason ?? [])];
 }
 
 /** Returns true if a server that rejected our version for this reason may still adopt it when the cluster converges. */

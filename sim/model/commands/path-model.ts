@@ -18,6 +18,8 @@ type Release = {
   readonly commit: number | null;
   /** Its position among the deployments. A rollback does not change it. */
   readonly order: number;
+  /** The number of changes to the path before it last went live. */
+  liveSince?: number;
   /** Null unless the version was deployed with `retain`. */
   retained: Map<string, Retention> | null;
   /** The assets of the build that this one replaced. Their period has only just started, so they need no first step. */
@@ -150,7 +152,7 @@ export class PathModel {
       isPlain: retained === null,
     };
     this.#deployed.push(release);
-    if (variant === "withdrawn") return this.#withdraw();
+    if (variant === "withdrawn") return this.#withdraw(release);
     // The first step repeats a failed `after` hook, so the user cannot wait for that of the new build.
     const fate =
       retained !== null && live?.health === "unhealthy" && isInterruption(variant) ? undefined : variant;
@@ -195,7 +197,11 @@ export class PathModel {
   }
 
   /** Cancels a deployment before it has changed anything. */
-  #withdraw(): DeploymentPrediction {
+  #withdraw(release: Release): DeploymentPrediction {
+    const hasTwoSteps =
+      release.retained !== null &&
+      assetsOf(release.files).some((name) => !(name in (this.servedBy(true)?.files ?? {})));
+    if (!hasTwoSteps) this.#failed = release;
     this.#record("cancelled");
     return { ...OK, resume: () => FAILED };
   }
@@ -380,7 +386,12 @@ export class PathModel {
     if (this.#live?.expires === true) {
       this.#expired = this.#live;
       this.#switchTo(null, "removed");
-      this.#kept = this.#kept.flatMap((each) => (each.expires ? (each.permanent ?? []) : each));
+      // The same image takes the place of its expired deployment, but one with other retained files keeps its own.
+      const placeOf = ({ expires, isPlain, permanent, liveSince = 0 }: Release): number =>
+        expires && !(isPlain && permanent?.isPlain) ? (permanent?.liveSince ?? 0) : liveSince;
+      this.#kept = this.#kept
+        .toSorted((a, b) => placeOf(b) - placeOf(a))
+        .flatMap((each) => (each.expires ? (each.permanent ?? []) : each));
     }
     // Under a policy, expired files may stay for further deployments.
     const state = this.#conditions.needsApproval ? "unspecified" : "expired";
@@ -423,6 +434,7 @@ export class PathModel {
     if (event === "deployed") this.#kept = this.#kept.filter((each) => !this.#deleted.includes(each));
     if (event === "removed" && this.#live !== null) this.#live.health = "healthy";
     if (event === "removed" || (event === "deployed" && !isKnown)) this.#failed = null;
+    if (release !== null) release.liveSince = this.#changes;
     this.#live = release;
     this.#record(event);
   }

@@ -199,10 +199,13 @@ function* runToExit<Wait>(
   const second = yield* run.driver.startBeside(invocation);
   const results = [yield* first.exit(), yield* second.exit()].toSorted((a, b) => a.status - b.status);
   const { statuses } = predicted;
-  for (const [at, result] of results.entries())
-    expectResult(run, result, {
-      statuses: at > 0 && invocation.refusesAmbiguity ? [...statuses, 3] : statuses,
-    });
+  for (const [at, { statement, ...result }] of results.entries())
+    expectResult(
+      run,
+      // The report of a failure may describe the other command while that is still running.
+      result.status === 0 && statement?.succeeded ? { ...result, statement } : result,
+      { statuses: at > 0 && invocation.refusesAmbiguity ? [...statuses, 3] : statuses },
+    );
 }
 
 /** Leaves a rollout in its canary's `after` hook, without a client. Returns false if the operation needs none. */

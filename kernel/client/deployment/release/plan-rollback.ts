@@ -5,6 +5,7 @@
  * leaves the newest version, whichever that is, and `ambiguity.ts` decides whether the user can have meant something else.
  */
 import type { ImageId } from "../../../core/model/ids.ts";
+import { releaseIdOf } from "../../../core/model/release.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import { latestDeletionOf, newestReleaseIn, servedImageOf } from "../../survey/release-history.ts";
 import type { PathServers } from "../../records/commands.ts";
@@ -18,9 +19,11 @@ import {
   roleOfNewest,
 } from "../../survey/release-plan.ts";
 import type { SurveyedServer } from "../../survey/state.ts";
+import { buildIdOf } from "../build-ids.ts";
 import { filterTrustedVersions, type HistoryVersion, type VersionHistory } from "../history.ts";
 import type { DeploymentNotice, NotLiveOutcome, ReleasePlan } from "../outcome.ts";
-import type { FaultyVersion } from "./faulty-version.ts";
+import { isVersionInFlight } from "./contested-rollback.ts";
+import { buildsOf, type FaultyVersion } from "./faulty-version.ts";
 import { planStop } from "./plan-stop.ts";
 import { expiryNoticesOf, type PlannedRelease, type ReleaseRequest } from "./planned-release.ts";
 
@@ -79,6 +82,13 @@ export function planRollbackFrom(
       return isFaulty(newest) && (current === undefined || current.isUnverified)
         ? planStop(history, now)
         : { kind: "no_rollback_target", history, avoided: images };
+    // Another rollback is deploying the target with the current assets, which a signature of the kept image would drop.
+    const isComposed =
+      newest !== null &&
+      newest.image !== target.image &&
+      !target.isPresent &&
+      buildIdOf(buildsOf(history), newest.image) === releaseIdOf(target);
+    if (isComposed && isVersionInFlight(history) && request.dryRun !== true) return { kind: "overtaken" };
     const { plan, warnings } = planReturnTo(history, target, now);
     const skipped = named === null ? findSkippedVersionsAvoiding(history, images, target) : [];
     return {
@@ -109,15 +119,17 @@ export function chooseTargetAvoiding(
   trusted: readonly HistoryVersion[] = history.versions,
 ): HistoryVersion | null {
   const newest = newestReleaseIn(history);
+  const current = history.versions.find(({ isPresent }) => isPresent);
   if (newest === null) return null;
+  // The version that is arriving may be the target of another rollback.
+  const from = current !== undefined && faulty.has(current.image) ? current : newest;
   const choose = (versions: readonly HistoryVersion[]): HistoryVersion | null =>
     chooseReturnTarget(
       history,
       "rollback",
-      newest,
+      from,
       versions.filter((each) => !faulty.has(each.image) && !isRolledBack(history, each)),
     );
-  const current = history.versions.find(({ isPresent }) => isPresent);
   // If the faulty version is only arriving, the live one stays, whatever its health.
   if (current !== undefined && !faulty.has(current.image) && !current.isUnverified) return current;
   // An ineligible version makes the refusal name its key.

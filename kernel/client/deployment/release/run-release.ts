@@ -21,6 +21,7 @@ import { ROLLBACK_WAIT_MS } from "../retain/step-io.ts";
 import { deployWithRetention } from "../retain/two-steps.ts";
 import { uploadJobs, concludeSteps } from "../upload-steps.ts";
 import { findAmbiguity } from "./ambiguity.ts";
+import { runContestedRollback } from "./contested-rollback.ts";
 import { identifyFaultyVersion } from "./faulty-version.ts";
 import { haltRollout } from "./halt-rollout.ts";
 import type { ReleaseRequest } from "./planned-release.ts";
@@ -28,7 +29,25 @@ import type { ReleaseRequest } from "./planned-release.ts";
 /** The check of a target's files must not hold up an emergency. */
 const CHECK_TIMEOUT_MS = 3_000;
 
-export function* runRelease(
+export function runRelease(
+  run: DeploymentRun,
+  request: ReleaseRequest,
+  place: Place,
+): UpdateRoutine<DeploymentOutcome> {
+  const attempt = (): UpdateRoutine<DeploymentOutcome> => attemptRelease(run, request, place);
+  if (!request.faulty) return attempt();
+  return runContestedRollback(run, {
+    attempt,
+    *observe() {
+      const { history } = yield* observeHistory(run, place);
+      const planned = yield* resolvePlan(run, request, place, history);
+      if ("kind" in planned && planned.kind === "not_live") return planned;
+      return "kind" in history ? null : history;
+    },
+  });
+}
+
+function* attemptRelease(
   run: DeploymentRun,
   request: ReleaseRequest,
   place: Place,

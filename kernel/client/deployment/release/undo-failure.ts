@@ -12,7 +12,7 @@ import { mergeReleaseHistories, newestReleaseIn, servedImageOf } from "../../sur
 import { chooseReturnTarget, planCancellation } from "../../survey/release-plan.ts";
 import type { SurveyedServer } from "../../survey/state.ts";
 import { currentTime, runTask, sleep, type UpdateRoutine } from "../../update/routine.ts";
-import { isConflict } from "../../upload/replace-outcome.ts";
+import { isConflict, rejectionReasonsOf } from "../../upload/replace-outcome.ts";
 import type { UploadTransfer } from "../../upload/state.ts";
 import { checkSigner } from "../checks.ts";
 import type { VersionHistory } from "../history.ts";
@@ -86,12 +86,9 @@ export function* undoFailedDeployment(
     : { kind: "undone", target, holders: servers.filter(isServed) };
 }
 
-function wasRejected({ hasHookFailed, aborted, servers }: Readonly<UploadTransfer>): boolean {
-  const reasons = [
-    ...aborted.values(),
-    ...[...servers.values()].flatMap(({ rejection }) => rejection?.reason ?? []),
-  ];
-  return hasHookFailed || reasons.some((reason) => !isConflict(reason) && !NEUTRAL_REASONS.includes(reason));
+function wasRejected(transfer: Readonly<UploadTransfer>): boolean {
+  const isVerdict = (reason: string): boolean => !isConflict(reason) && !NEUTRAL_REASONS.includes(reason);
+  return transfer.hasHookFailed || rejectionReasonsOf(transfer).some(isVerdict);
 }
 
 /** Another job may have signed the same files since. They are still ours, unless other files were live in between. */
