@@ -39,6 +39,7 @@ import { describeFileLoss } from "./refusals.ts";
 import { type StepReporter, createStepReporter } from "./retain-reports.ts";
 import { indexObserverOf, observeBuilds } from "../update/observe-builds.ts";
 import { uploadKeyOf } from "../report/upload-state.ts";
+import { printable, shortId } from "../report/text-formatting.ts";
 
 type PlaceSession = PlaceContext & {
   trust: TrustPolicy;
@@ -284,6 +285,11 @@ function reportSteps(
       where,
     );
   if (ended.step === "interim" || ended.result.outcome.kind !== "made") steps.reveal();
+  // A person who reads a job's log needs this ID to find the build in a terminal.
+  if (reporter.terminal === undefined && context.command.intent === "deploy")
+    reporter.note(
+      `note: ${printable(where.path)}: a terminal shows this build as ${shortId(buildIdOfTree(build))}`,
+    );
   replace.reportResult(ended.result, null);
   const upload = reporter.uploads?.get(uploadKeyOf(where));
   if (upload !== undefined) recordSteps(upload, notice);

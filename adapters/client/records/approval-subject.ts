@@ -120,6 +120,8 @@ export async function verifyPromotion(
     formatAnnotations({ ...source.annotations, meta }),
   ];
   reporter.note(`The build is ${details.filter(Boolean).join(", ")}`);
+  if (source.release !== undefined)
+    reporter.note(`In a terminal, \`ciruela history\` lists it as ${shortId(source.release.id)}.`);
   reporter.note(
     `Verified: the approval covers only that build and files that ${printable(path)} already serves.`,
   );

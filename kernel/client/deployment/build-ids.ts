@@ -16,8 +16,10 @@ import { servedImageOf } from "../survey/release-history.ts";
 /** What one command has learnt, by image ID. An index is hashed only if its build's ID is needed. */
 export type BuildIds = Map<string, ImageId | PackedIndex>;
 
-export function buildIdOfTree(tree: IndexBody): ImageId {
-  return imageIdOf(ownTreeOf(tree));
+/** A scanned build has its ID already, and is not hashed again. */
+export function buildIdOfTree(tree: IndexBody | PackedIndex): ImageId {
+  const own = ownTreeOf(tree);
+  return own === tree && "image" in tree ? tree.image : imageIdOf(own);
 }
 
 export function recordIndex(builds: BuildIds, index: PackedIndex): void {

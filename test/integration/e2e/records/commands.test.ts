@@ -314,6 +314,7 @@ test.concurrent("approvers and users see one ID for a build with retained files"
   };
   const [, laterBuild, build = ""] = /from (\w{8}) .* to (\w{8}) /.exec(await concise("rollback")) ?? [];
   expect([laterBuild, build]).not.toContain(id);
+  expect(stderr).toContain(`lists it as ${build}.`);
   expect(await concise("status")).toMatch(new RegExp(`/site/shop +${build} `));
   expect(await concise("history")).toMatch(new RegExp(`${build}\\s.*current.*is serving ${build} on`, "s"));
   expect(await concise("history", "--all")).not.toMatch(new RegExp(`${id}|${later}`));
