@@ -19,6 +19,7 @@ const MIXED = `error: /a/b is serving ${NEW} on n1, and ${OLD} on n2.`;
 
 test.each([
   [`Deployed ${NEW} to /a/b on 1 of 2 servers.`, SUCCEEDED],
+  [`Rolled back /a/b to ${NEW}.`, SUCCEEDED],
   [`Error: the rollout of ${NEW} to /a/b was cancelled. /a/b is still serving ${OLD}.`, REVERTED],
   [`${MIXED} ${NEW} may still go live.`, SPREAD],
 ])("accepts the true line %s", (line, facts) => {

@@ -42,6 +42,10 @@ const WHERE = String.raw`(?<where>\d+ of \d+ servers?(?: \(${NAMES}\))?|${NAMES}
 const CLAIMS: readonly Claim[] = [
   [`^Deployed ${ID} to ${PATH} on ${WHERE}`, isDeployed],
   [`^Rolled back ${PATH} to ${ID} on ${WHERE}`, isDeployed],
+  // In plain output, the line before each of these has the number of servers.
+  [String.raw`^Rolled back ${PATH} to ${ID}\.$`, isServedSomewhere],
+  [String.raw`^Stopped .* and returned ${PATH} to ${ID}\.$`, isServedSomewhere],
+  [String.raw`^Cancelled .*; ${PATH} stays at ${ID}\.$`, isServedSomewhere],
   [`^Deployed ${ID} to ${PATH}, and a later version has replaced it`, isSuperseded],
   [`${ID} was superseded at ${PATH}`, isSuperseded],
   [`${ID} was deployed to ${PATH} on ${WHERE}`, staysDeployed],
@@ -121,6 +125,10 @@ function isServed(facts: Facts, { id = "nothing", where }: Fields): boolean {
 
 function isDeployed(facts: Facts, fields: Fields): boolean {
   return facts.image.startsWith(fields.id ?? "") && isServed(facts, fields);
+}
+
+function isServedSomewhere(facts: Facts, fields: Fields): boolean {
+  return isDeployed(facts, { ...fields, where: `1 of ${facts.servers.length}` });
 }
 
 /** A failed command must not report a version as deployed on a server that is about to revert it. */
