@@ -85,6 +85,7 @@ export class ProcessDriver implements SequenceDriver<Wait> {
   start(invocation: Invocation, held?: HookEvent): RunningCommand<Wait> {
     const [cluster, path, interrupted] = [this.#cluster, PATHS[invocation.path], this.#held];
     const hold = held === undefined ? null : cluster.hooks.hold(path, held);
+    const acceptedBefore = cluster.countAcceptedChanges();
     const client = this.#spawn(invocation, held === "check" ? PAUSED_DEADLINE_MS : DEADLINE_MS);
     const name = `command ${this.#commands}`;
     this.#held = null;
@@ -94,7 +95,7 @@ export class ProcessDriver implements SequenceDriver<Wait> {
     const releaseInterrupted = async (): Promise<void> => {
       if (interrupted === null) return;
       // A server that has not received the cancellation would continue the rollout.
-      await exitOr(() => findRows(client.log(), "accepted").length > 0 && cluster.agreesOn(path));
+      await exitOr(() => cluster.countAcceptedChanges() > acceptedBefore && cluster.agreesOn(path));
       interrupted.release();
     };
     const exit = async (): Promise<CommandResult> => {

@@ -107,6 +107,11 @@ export class SequenceCluster extends DeploymentCluster {
     return new Set(pages.map(({ head }) => JSON.stringify(head?.signatures))).size === 1;
   }
 
+  /** Counts the versions and records that servers have accepted. A client does not print every one that it signs. */
+  countAcceptedChanges(): number {
+    return this.running.flatMap((server) => this.logOf(server).match(/(upload|record)_accepted/g) ?? []).length;
+  }
+
   /** Retries for longer, because on a loaded machine the rounds can block this process beyond the timeout of a request. */
   override async fetchPage(server: number, route: string, retries = PAGE_RETRIES): Promise<PageResponse> {
     try {
