@@ -93,6 +93,8 @@ const pathRules = object({
   keepRecentMs: orNull(number),
   /** When a rollback or `release stop` cancelled a version. Absent once a later version is live. */
   cancelledAt: orElse(time, undefined),
+  /** Set if the server knows of a rollout, and would obey a `stop` record. */
+  mayHalt: (value: unknown) => (value === true ? value : undefined),
 });
 /** The removal times, signature threshold and older peers that a `/history/PATH/` page reports. */
 export type PathRules = Decoded<typeof pathRules>;

@@ -61,6 +61,7 @@ export type PathRulesJson = {
   readonly may_expire: boolean;
   readonly keep_recent_ms: number | null;
   readonly cancelled_at?: string;
+  readonly may_halt?: true;
 };
 
 /** Returns the field `records` of a history page. It is absent if nothing restricts or removes the path. */
@@ -77,7 +78,8 @@ export function pathRulesFieldOf(
   const { floor } = sparseMetadataAt(node.catalog.sparse, path);
   const isRemovable = floor !== null || directory.autoClean || logAt(node.records, path).removals.has(path);
   const cancelledAt = cancellationTimeOf(node, path);
-  if (!isRemovable && cancelledAt === null && required === 1 && older.length === 0) return {};
+  const mayHalt = [...node.canary.running.values()].some((each) => each.path === path);
+  if (!isRemovable && !mayHalt && cancelledAt === null && required === 1 && older.length === 0) return {};
   return {
     records: {
       deleted_at: deletedAt === null ? null : rfc3339(deletedAt),
@@ -94,6 +96,7 @@ export function pathRulesFieldOf(
         (!directory.appendOnly && required === 1),
       keep_recent_ms: directory.autoClean ? directory.keepRecentMs : null,
       ...(cancelledAt !== null && { cancelled_at: rfc3339(cancelledAt) }),
+      ...(mayHalt && { may_halt: true }),
     },
   };
 }

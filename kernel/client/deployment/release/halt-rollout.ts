@@ -8,8 +8,9 @@
  */
 import type { ImageId } from "../../../core/model/ids.ts";
 import { annotationsOf, RECORD_KINDS } from "../../../core/model/record.ts";
-import { findOlderServers, type PathServers, publishRecords } from "../../records/commands.ts";
+import { type PathServers, publishRecords } from "../../records/commands.ts";
 import { mergeReleaseHistories, servedImageOf } from "../../survey/release-history.ts";
+import type { SurveyedServer } from "../../survey/state.ts";
 import { currentTime, sleep, type UpdateRoutine } from "../../update/routine.ts";
 import { observePath } from "../observe.ts";
 import { type DeploymentOutcome, type HaltedOutcome, type Place, refuse } from "../outcome.ts";
@@ -28,8 +29,12 @@ export function* haltRollout(
   place: Place,
   { history, version: { image, timestamp } }: HaltPlan,
 ): UpdateRoutine<DeploymentOutcome> {
+  // An older server would store the record and continue, and then take a finished rollout for halted after its upgrade.
+  const ignoresRecord = (server: SurveyedServer): boolean =>
+    server.rules?.mayHalt !== true && server.holdings.some(({ hold }) => (hold?.waitsFor.length ?? 0) > 0);
+  if (history.responding.some(ignoresRecord) || !history.responding.some(({ rules }) => rules?.mayHalt))
+    return refuse(place, { kind: "halt_unsupported", image });
   if (request.dryRun === true) return haltedOutcomeOf(history, image);
-  if (findOlderServers(history, true) !== null) return refuse(place, { kind: "halt_unsupported", image });
 
   const settings = {
     path: place.path,
