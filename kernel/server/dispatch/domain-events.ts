@@ -52,7 +52,7 @@ import {
   outlivesRemoval,
 } from "../releases/history/retained-versions.ts";
 import { isRetainedStage, recordPathChange } from "../state/releases/history.ts";
-import { isHalted } from "../records/cancellations.ts";
+import { isHalted } from "../state/releases/halted-rollouts.ts";
 import { CANARY_FAILED, failCanaryOnAbort, canaryOf } from "../releases/canary/commit-gate.ts";
 import { CHECK_FAILED, CHECK_REFUSED } from "../../core/model/hook-report.ts";
 import {

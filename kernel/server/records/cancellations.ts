@@ -3,14 +3,12 @@
  *
  * A cancellation is dated just after the version that it cancels, so its timestamp cannot supersede a job that started in
  * between. Its record therefore states when it was issued. That time binds only clients, and peers still converge by timestamp.
- *
- * A path's first rollout has no version to sign again, so a `stop` record cancels it.
  */
 import type { VPath } from "../../core/model/ids.ts";
-import { RECORD_KINDS } from "../../core/model/record.ts";
 import { getEntry, headOf } from "../../reconciliation/catalog.ts";
-import { entriesUntil, recordsOf } from "../../reconciliation/record-log.ts";
-import { compareVersions, type VersionRank } from "../../reconciliation/version.ts";
+import { entriesUntil } from "../../reconciliation/record-log.ts";
+import { compareVersions } from "../../reconciliation/version.ts";
+import { isHalted } from "../state/releases/halted-rollouts.ts";
 import type { NodeState } from "../state/node-state.ts";
 import type { Upload } from "../state/replication/admission.ts";
 import { logAt } from "../state/replication/records.ts";
@@ -29,15 +27,6 @@ export function cancellationTimeOf({ records, catalog, config, now }: NodeState,
       if (issued <= now.wall + config.limits.futureSkewMs) latest = Math.max(latest, issued);
   }
   return latest > committedAt ? latest : null;
-}
-
-/** Returns true if `release stop` has halted the version's rollout. A retry has a later timestamp. */
-export function isHalted({ records }: NodeState, path: VPath, { image, timestamp }: VersionRank): boolean {
-  for (const entry of entriesUntil(logAt(records, path), path, Infinity)) {
-    if (entry.time < timestamp) break;
-    if (recordsOf(entry, RECORD_KINDS.stop, image).length > 0) return true;
-  }
-  return false;
 }
 
 /** Returns true if the upload's version was halted, or if its command started before a cancellation. */

@@ -20,7 +20,7 @@ export const USER_QUESTIONS: readonly UserQuestion[] = [
   ["How do I keep the job green while one server is down?", "docs/deploy.md#if-a-server-is-down", /--confirm majority/],
   ["Which of two overlapping jobs wins?", "docs/versions.md#concurrent-deployments", /the later signature wins/],
   ["Does a failed smoke test undo the deployment?", "docs/versions.md#going-live", /version stays live, and `sync` exits with status 3/],
-  ["What happens if I run rollback twice?", "docs/versions.md#rollbacks", /second `rollback` without `--to` undoes the first/],
+  ["What happens if I run rollback twice?", "docs/versions.md#ambiguous-rollbacks", /second rollback then undoes the first/],
   ["Can I get a deleted path back?", "docs/versions.md#deletion", /`rollback` restores the path for seven days/],
   ["How long is an approval valid?", "docs/reference/records.md#policies", /24 hours unless you give `--valid-for`/],
   // Application developers

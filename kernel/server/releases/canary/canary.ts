@@ -18,7 +18,7 @@ import { stateOf } from "../../../reconciliation/version.ts";
 import type { MachineId, VPath } from "../../../core/model/ids.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
-import { isHalted } from "../../records/cancellations.ts";
+import { isHalted } from "../../state/releases/halted-rollouts.ts";
 import { sampleMatching } from "../../../core/base/prng.ts";
 import { receiveUpload } from "../../replication/admission/admission.ts";
 import { bitmapOf } from "../../../core/index/blocks/block-batch.ts";

@@ -13,7 +13,7 @@ import { type NodeState, logEvent } from "../../state/node-state.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import type { CanaryPlansByName } from "../../../core/wire/messages/message-types.ts";
 import type { Listing } from "../../../core/wire/signed-state.ts";
-import { isHalted } from "../../records/cancellations.ts";
+import { isHalted } from "../../state/releases/halted-rollouts.ts";
 import type { CanaryRelease } from "../../state/releases/canary.ts";
 
 /** Reason code for a version that is aborted because it failed on another server of its canary release. */
