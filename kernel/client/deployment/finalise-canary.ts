@@ -40,7 +40,12 @@ export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"
       const image = source.index?.image;
       if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
       if (!plan.steps.flat().every((machine) => receipts.has(machine))) return [];
-      const timestamps = { signedAt: finalTimestampOf(signed), newest: signed.timestamp };
+      // If the voters need another timestamp, the current time would supersede the jobs that started during the rollout.
+      const timestamps = {
+        signedAt: finalTimestampOf(signed),
+        newest: signed.timestamp,
+        startedAt: signed.timestamp,
+      };
       // Re-sign only if the path still has this image, so that the new signature cannot override a newer version or a
       // rollback deployed in the meantime.
       return [

@@ -199,7 +199,11 @@ function sendOffer(
   if (signed.canary !== undefined && !connSupports(state.links, conn, "canary"))
     return rejectAt(state, transfer, address, CANARY_UNSUPPORTED);
   // A job that has not observed the path does not know its cancellations, so a slow clock could make it look older.
-  const isDated = job.startedAt !== undefined && job.newest !== undefined && job.role !== "cancel";
+  const isDated =
+    job.startedAt !== undefined &&
+    job.newest !== undefined &&
+    job.role !== "cancel" &&
+    job.role !== "finalise";
   const order = isDated && connSupports(state.links, conn, "records") && { isDated };
   const request: Request =
     job.mode === "replace"

@@ -216,6 +216,26 @@ test("`release stop` rolls back a rollout that has reached the canary, and `rele
   expect(SERVERS.map(pageOn)).toEqual(SERVERS.map(() => "new"));
 });
 
+test("`release stop` halts a path's first rollout, and names the canary that keeps the version", async () => {
+  writeFileSync(rig.path("hold"), "");
+  const source = writeFileTree(rig.path("halted"), { page: "wrong" });
+  const hasPath = (server: number): boolean => existsSync(join(rig.rootOf(server), "halted"));
+  const client = rig.sync("--replace", `${source}:/site/halted`, "--canary", "1,all", rig.addressOf(1));
+  await until("the canary has the version", () => hasPath(1));
+  const stop = await rig.client(
+    rig.signed("release", "stop", "--json", "-d", "/site/halted", rig.addressOf(1)),
+  );
+  expect(stop.status, stop.stdout).toBe(0);
+  expect(parseJsonRows(stop).at(-1)).toMatchObject({
+    type: "halted",
+    serving: ["n1"],
+    dry_run: false,
+  });
+  rmSync(rig.path("hold"));
+  expect((await client).status).toBe(3);
+  expect(OTHERS.filter(hasPath)).toEqual([]);
+});
+
 test("`sync --canary` uploads nothing when a server does not support canary rollouts, and names that server", {
   tags: "extended",
 }, async () => {
