@@ -77,13 +77,15 @@ export class PathModel {
   /** The last thing that happened to the path, and a count of those events. */
   #latest: PathEvent = "deployed";
   #changes = 0;
+  #isRejectionLast = false;
   /** The kept versions that `rollback` skips once the path is used again. */
   #deleted: readonly Release[] = [];
   #isColleagueRevoked = false;
   /** The version whose expiry has last removed the path. */
   #expired: Release | null = null;
-  /** Every deployment that has reached the servers. */
+  /** Every build that has reached the servers, and the number of deployments that have started. */
   readonly #deployed: Release[] = [];
+  #deployments = 0;
 
   constructor(conditions: ClusterConditions) {
     this.#conditions = conditions;
@@ -144,15 +146,14 @@ export class PathModel {
     const release: Release = {
       files,
       commit,
-      order: this.#deployed.length,
+      order: ++this.#deployments,
       retained,
       isByColleague,
       expires: options.includes("expires"),
       health: "healthy",
       isPlain: retained === null,
     };
-    this.#deployed.push(release);
-    if (variant === "withdrawn") return this.#withdraw(release);
+    if (variant === "withdrawn") return this.#withdraw(release, isRollout);
     // The first step repeats a failed `after` hook, so the user cannot wait for that of the new build.
     const fate =
       retained !== null && live?.health === "unhealthy" && isInterruption(variant) ? undefined : variant;
@@ -197,11 +198,13 @@ export class PathModel {
   }
 
   /** Cancels a deployment before it has changed anything. */
-  #withdraw(release: Release): DeploymentPrediction {
+  #withdraw(release: Release, isRollout: boolean): DeploymentPrediction {
     const hasTwoSteps =
       release.retained !== null &&
       assetsOf(release.files).some((name) => !(name in (this.servedBy(true)?.files ?? {})));
-    if (!hasTwoSteps) this.#failed = release;
+    if (!hasTwoSteps) this.#deployed.push(release);
+    // Servers keep an incomplete version only if it belongs to a rollout.
+    if (!hasTwoSteps && isRollout) this.#failed = release;
     this.#record("cancelled");
     return { ...OK, resume: () => FAILED };
   }
@@ -246,6 +249,7 @@ export class PathModel {
     variant: CommandOperation["variant"],
   ): DeploymentPrediction {
     const previous = this.#live;
+    this.#deployed.push(release);
     const isInterrupted = isInterruption(variant);
     const canReturn = isRollout && previous !== null && previous.health !== "unverified";
     if (variant === "rejected" || (canReturn && (isInterrupted || variant === "unhealthy"))) {
@@ -253,6 +257,8 @@ export class PathModel {
       const healthy = this.#kept.find(({ health }) => health === "healthy");
       if (isInterrupted && previous?.health === "unhealthy" && healthy !== undefined)
         this.#switchTo(healthy, "cancelled");
+      // The cancellation signs the previous version again, so its failed `after` hook runs again.
+      else if (canReturn) previous.health = "healthy";
       this.#failed = release;
       return isInterrupted ? { ...OK, resume: () => FAILED } : FAILED;
     }
@@ -280,7 +286,7 @@ export class PathModel {
     if (live.health === "unverified" || this.#isRevoked(live)) return { statuses: [65] };
     const retained = live.retained && new Map([...live.retained].filter(([name]) => !(name in written)));
     const files = { ...live.files, ...written };
-    const origin = { commit: null, order: this.#deployed.length, isByColleague: false };
+    const origin = { commit: null, order: ++this.#deployments, isByColleague: false };
     const release: Release = { ...origin, files, retained, expires: false, health: "healthy" };
     this.#deployed.push(release);
     this.#switchTo(release, "deployed");
@@ -299,8 +305,19 @@ export class PathModel {
   rollBackFrom(commit: number): Prediction {
     const [live, named] = [this.#live, this.#deployed.filter((each) => each.commit === commit)];
     const isFaulty = ({ files }: Release): boolean => named.some((each) => isSameBuild(each.files, files));
+    // An unknown commit may be that of the job which has only added its assets.
+    if (named.length === 0 && this.#latest === "assets") return this.stop();
     if (named.length === 0 && live?.commit === null) return FAILED;
-    if (live === null || !isFaulty(live)) return OK;
+    if (live === null) return OK;
+    if (!isFaulty(live)) {
+      // The server that is down may have a version that the others have rejected.
+      const isRejected = this.#isRejectionLast && this.#failed !== null && isFaulty(this.#failed);
+      if (!isRejected || !this.#conditions.hasServerDown || live.health === "unverified") return OK;
+      if (this.#isRevoked(live)) return FAILED;
+      live.health = "healthy";
+      this.#record("cancelled");
+      return OK;
+    }
     const recent = live.health === "unverified" ? this.#kept : [live, ...this.#kept];
     const isRolledBack = (release: Release): boolean =>
       recent.slice(0, recent.indexOf(release)).some(({ order }) => order < release.order);
@@ -441,6 +458,7 @@ export class PathModel {
 
   #record(event: PathEvent): void {
     if (event !== "rejected" || this.#latest !== "rollback") this.#latest = event;
+    this.#isRejectionLast = event === "rejected";
     this.#changes += Number(event !== "rejected");
     // A period counts from the last switch to a version, so it may start again.
     for (const { retained } of this.#releases())

@@ -195,7 +195,10 @@ function* runToExit<Wait>(
   predicted: Prediction,
 ): Waiting<Wait, void> {
   const first = run.driver.start(invocation);
-  if (!invocation.options.includes("twice")) return expectResult(run, yield* first.exit(), predicted);
+  if (!invocation.options.includes("twice")) {
+    expectResult(run, yield* first.exit(), predicted);
+    return;
+  }
   const second = yield* run.driver.startBeside(invocation);
   const results = [yield* first.exit(), yield* second.exit()].toSorted((a, b) => a.status - b.status);
   const { statuses } = predicted;
@@ -284,7 +287,10 @@ function* deploy<Wait>(
   const { resume } = predicted;
   const isSignalled = variant === "killed" || variant === "paused";
   const interruptsCheck = variant === "withdrawn" || variant === "doubted";
-  if (invocation.options.includes("twice")) return void (yield* runToExit(run, invocation, predicted));
+  if (invocation.options.includes("twice")) {
+    yield* runToExit(run, invocation, predicted);
+    return undefined;
+  }
   const client = yield* startApproved(
     run,
     invocation,

@@ -68,7 +68,8 @@ export function planRollbackFrom(
   if (images.size === 0) {
     const mayBeLiveCommit =
       name.length < IMAGE_ID_DIGITS && current !== undefined && !current.annotations?.meta?.["commit"];
-    if (name.length >= FULL_NAME_DIGITS && faulty.mayBePending) return planStop(history, now);
+    const stop = name.length >= FULL_NAME_DIGITS && faulty.mayBePending ? planStop(history, now) : null;
+    if (stop !== null && !("kind" in stop)) return stop;
     if (name.length < FULL_NAME_DIGITS || mayBeLiveCommit) return { kind: "faulty_unknown", name, history };
   }
   const holders = responding.filter((server) => hasAny(server, images));
