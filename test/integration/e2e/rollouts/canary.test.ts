@@ -226,7 +226,7 @@ test("`release stop` halts a path's first rollout, and names the canary that kee
     rig.signed("release", "stop", "--json", "-d", "/site/halted", rig.addressOf(1)),
   );
   expect(stop.status, stop.stdout).toBe(0);
-  expect(parseJsonRows(stop).at(-1)).toMatchObject({
+  expect(parseJsonRows(stop).find(({ type }) => type === "halted")).toMatchObject({
     type: "halted",
     serving: ["n1"],
     dry_run: false,
