@@ -25,7 +25,7 @@ const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
   to: optional(
     "--to <VERSION>",
-    "with `retry`, the image ID or ID prefix to retry (default: the last version that was rejected or cancelled)",
+    "with `retry`, the image ID or commit to retry (default: the last version that was rejected or cancelled)",
     parseImageIdPrefix,
   ),
   canary: optional(

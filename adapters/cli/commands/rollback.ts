@@ -2,6 +2,7 @@
  * `ciruela rollback`: makes an earlier version current again by re-signing it. If a newer version is still being
  * deployed, the command rolls back from that version.
  */
+import { imageIdPrefixOf } from "../../client/input/values.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { choicePromptOf } from "../session/editor-and-prompts.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
@@ -12,6 +13,7 @@ import {
   flag,
   ONE_CLUSTER_OPTIONS,
   optional,
+  optionParser,
   PLAIN_OPTION,
   trustedKeysOption,
   type OptionValues,
@@ -24,7 +26,10 @@ const OPTIONS = {
   faulty: optional(
     "--from <VERSION>",
     "the image ID or commit that must not be live; succeed without a change if it is not",
-    parseImageIdPrefix,
+    optionParser(
+      imageIdPrefixOf,
+      "at least 4 hexadecimal digits of an image ID or a commit, as `ciruela history` or `git rev-parse` prints them",
+    ),
   ),
   to: optional(
     "--to <VERSION>",
@@ -50,7 +55,7 @@ export default defineCommand({
     "If no majority of the directory's voters is available, the rollback is sent as an unconditional upload, with a warning. It goes live on the reachable servers, but succeeds only by the same rules as `sync`.",
     "Without --to, the client skips versions that were rejected or cancelled, did not pass their canary rollout or `after` hook, or were deployed by a revoked key. It names each skipped version and the cause.",
     "With --from, the command is safe to repeat, and safe after any failure. It rolls back if the named version is live, cancels it if it is still arriving, and otherwise changes nothing. A commit stands for every version that was built from it.",
-    "Without --from or --to, a rollback is ambiguous if it would undo a rollback, or if the last deployment never went live or is still uploading. In a terminal, the client then asks what you mean. Elsewhere, it refuses if the target has `on-ambiguity: refuse`, and otherwise warns and leaves the newest version, so that a second rollback undoes the first.",
+    "Without --from or --to, a rollback is ambiguous if it would undo a rollback, or if the last deployment never went live or is still uploading. In a terminal, the client then asks what you mean. Elsewhere, it refuses if the target has `on-ambiguity: refuse`, and otherwise warns and goes back from the newest version, so that a second rollback undoes the first.",
   ],
   statuses: {
     ...LEGACY_STATUSES,

@@ -1,5 +1,5 @@
 /** The output of `ciruela history --all`: the events of a log, newest first. */
-import { recordSurvey } from "../../../kernel/client/deployment/build-ids.ts";
+import { recordLog, recordSurvey } from "../../../kernel/client/deployment/build-ids.ts";
 import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { listServers } from "../../client/records/change-records.ts";
 import { type ListedEvent, listLog } from "../../client/records/read-log.ts";
@@ -47,7 +47,7 @@ export async function printLog(
   const { path } = command;
   const listed = await listLog(command, trust);
   if (!listed.ok) return failRecordCommand(reporter, path, listed);
-  const { events, responding, silent } = listed.value;
+  const { events, log, responding, silent } = listed.value;
   if (silent.length > 0)
     reporter.note(`note: ${listServers(silent)} did not respond, and may have other entries`);
   if (events.length === 0)
@@ -57,7 +57,10 @@ export async function printLog(
       `${printable(path)}: the log has no entry for this path: check it with \`ciruela status --all\``,
     );
   const { terminal } = reporter;
-  if (terminal !== undefined) recordSurvey(terminal.builds, responding);
+  if (terminal !== undefined) {
+    recordSurvey(terminal.builds, responding);
+    recordLog(terminal.builds, log);
+  }
   if (terminal === undefined) for (const event of events) printEvent(event, reporter);
   else terminal.conclude(renderLog(events, path, Date.now(), terminal.columns()));
   const failed = events.filter(({ verdict }) => verdict === "invalid" || verdict === "untrusted");

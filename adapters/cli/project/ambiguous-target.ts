@@ -5,9 +5,10 @@
  * A script without `on-ambiguity: refuse` must keep its result, so it only gets a warning.
  */
 import type { SelectedTarget, Target } from "../../client/project/target.ts";
-import { printable, shellQuote } from "../../client/report/text-formatting.ts";
+import { printable } from "../../client/report/text-formatting.ts";
 import type { ChoicePrompt } from "../../client/settings.ts";
 import type { MountRequest } from "../mount/options.ts";
+import { formatCommandWith } from "../args/repeat-command.ts";
 
 /** The commands that never change a cluster. Any other command counts as a change, so that a new one is covered. */
 const READING_COMMANDS = [
@@ -55,7 +56,9 @@ export async function decideTarget(
   ];
   const owners = nearerTargets.map((each) => each.name).join(" or ");
   const cause = `this directory belongs to the target ${owners}, but the default target is ${name}`;
-  const commands = choices.map((each) => `\`${formatCommand(args, each.name)}\``).join(" or ");
+  const commands = choices
+    .map((each) => `\`${formatCommandWith(args, ["--target", each.name])}\``)
+    .join(" or ");
   const mustRefuse = choices.some((each) => each["on-ambiguity"] === "refuse");
   if (dryRun) {
     const effect = mustRefuse ? ", and the real command would not run without a choice" : "";
@@ -82,15 +85,4 @@ function changesCluster({ kind, action, wanted }: TargetedCommand): boolean {
 
 function describeTarget({ name, destination, hosts }: Target): string {
   return printable(`${name}: ${destination === null ? "" : `${destination} on `}${hosts.join(", ")}`);
-}
-
-/** Adds `--target` to a command line. It omits the credentials of a proxy, because the result goes into logs. */
-function formatCommand(args: readonly string[], name: string): string {
-  const words = args.map((word, at) =>
-    word.startsWith("--proxy=") || args[at - 1] === "--proxy"
-      ? word.replace(/^((?:--proxy=)?(?:\w+:\/\/)?).*@/s, "$1USER:PASSWORD@")
-      : word,
-  );
-  const end = words.includes("--") ? words.indexOf("--") : words.length;
-  return ["ciruela", ...words.toSpliced(end, 0, "--target", name).map(shellQuote)].join(" ");
 }

@@ -18,9 +18,9 @@ import { jsonObject } from "../../client/report/json-schema.ts";
 import { describeDryRun } from "../../client/report/operation-messages.ts";
 import { type Reporter, displayId } from "../../client/report/reporter.ts";
 import { printable } from "../../client/report/text-formatting.ts";
-import { entryPointsOf } from "../../client/update/cluster-tasks.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import type { ClusterOptions } from "../args/options.ts";
+import { formatCommandWith } from "../args/repeat-command.ts";
 import { printEntryChanges, formatChangeTotals } from "../output/entry-changes.ts";
 import { choicePromptOf } from "../session/editor-and-prompts.ts";
 import { EXIT, planExitStatusOf } from "../session/exit-status.ts";
@@ -47,6 +47,8 @@ export async function runPathCommand(
     }
     case "not_live": {
       const { name, current } = outcome;
+      if ("to" in command && command.to !== null)
+        reporter.note("note: --to applies only if the version in --from is live");
       const line = reportNotLive(reporter, path, outcome);
       if (reporter.terminal !== undefined) reporter.terminal.conclude([line]);
       else reporter.note(line, jsonObject("not_live", { path, from: name, image: current?.image ?? null }));
@@ -75,7 +77,12 @@ async function resolveAmbiguity(
   keys: readonly SigningKey[],
 ): Promise<number> {
   const { path } = command;
-  const choices = describeChoices({ ...command, entryPoints: entryPointsOf(command) }, path, ambiguity);
+  const choices = describeChoices(ambiguity).map(({ effect, command: chosen }) => {
+    const args = process.argv.slice(2);
+    const words =
+      chosen?.intent === "stop" ? args.toSpliced(args.indexOf("rollback"), 1, "release", "stop") : args;
+    return { effect, command: chosen && formatCommandWith(words, chosen.options) };
+  });
   const cause = `${printable(path)}: ${describeAmbiguity(ambiguity)}`;
   const prompt = choicePromptOf(command);
   if (prompt === undefined) {

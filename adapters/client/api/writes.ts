@@ -126,7 +126,7 @@ async function runCommand(call: Call, path: VPath, command: DeploymentCommand): 
     ),
   );
   if (outcome.kind === "unchanged" && command.dryRun !== true) return unchanged(path, outcome.image);
-  if (outcome.kind === "ambiguous") throw ambiguityError(call, path, outcome.ambiguity);
+  if (outcome.kind === "ambiguous") throw ambiguityError(path, outcome.ambiguity);
   if (outcome.kind === "halted") {
     const { image } = outcome;
     reportHalt(call.reporter, path, outcome, command.dryRun === true);
@@ -149,13 +149,12 @@ async function runCommand(call: Call, path: VPath, command: DeploymentCommand): 
   return { ...call.deployment(path), ...(removedFiles > 0 && { removedFiles }) };
 }
 
-function ambiguityError({ settings }: Call, path: VPath, ambiguity: RollbackAmbiguity): CiruelaError {
-  const choices = describeChoices(settings, path, ambiguity).map(
-    ({ effect, options: [flag, id], command }) => {
-      const call = flag === undefined ? "stopRollout" : `rollback with { ${flag.slice(2)}: "${id}" }`;
-      return `${effect}: ${command === null ? "no call is needed" : call}`;
-    },
-  );
+function ambiguityError(path: VPath, ambiguity: RollbackAmbiguity): CiruelaError {
+  const choices = describeChoices(ambiguity).map(({ effect, command }) => {
+    const [flag, id] = command?.options ?? [];
+    const call = flag === undefined ? "stopRollout" : `rollback with { ${flag.slice(2)}: "${id}" }`;
+    return `${effect}: ${command === null ? "no call is needed" : call}`;
+  });
   const cause = `${path}: ${describeAmbiguity(ambiguity)}, so this rollback is ambiguous, and nothing was changed`;
   return new CiruelaError("ambiguous_rollback", [cause, ...choices].join("\n"));
 }

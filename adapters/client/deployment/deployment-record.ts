@@ -72,7 +72,7 @@ async function readAnnotations(
 }
 
 /** Reports when the deployed paths expire, and warns if no server that received one could store its record. */
-export function reportRecord({ transfers }: UploadsOutcome, reporter: Reporter): void {
+export function reportRecord({ transfers, isUndone }: UploadsOutcome, reporter: Reporter): void {
   for (const {
     job: { path, canary, role, record: { message, expires } = {} },
     receipts,
@@ -82,6 +82,7 @@ export function reportRecord({ transfers }: UploadsOutcome, reporter: Reporter):
   } of transfers) {
     if (
       finished?.ok === false &&
+      !isUndone &&
       expires !== undefined &&
       receipts.size > 0 &&
       !canary?.before &&

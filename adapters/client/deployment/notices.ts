@@ -238,11 +238,14 @@ export function describeRelease(
 ): { readonly message: string; readonly operation: ReleaseOperation } {
   const [shown, replaced] = [asDeployed(target), history.versions.find(({ image }) => image === from)];
   const back = `back to ${shown.image}, ${formatSignedBy(shown)}`;
+  // A rollback that also supersedes an arriving version is one from the version that is live.
+  const live = history.versions.find(({ isPresent }) => isPresent);
+  const left = action === "replace" && live !== target ? (live ?? replaced) : replaced;
   const deployed = {
     path,
     target: target.source ?? target,
-    from: replaced?.source?.image ?? from,
-    fromLabel: describeAnnotations(replaced?.annotations),
+    from: left?.source?.image ?? left?.image ?? from,
+    fromLabel: describeAnnotations(left?.annotations),
   };
   // Leaving the interim image of `retain` for its own build changes no page either.
   const keepsFiles =

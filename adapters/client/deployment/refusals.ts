@@ -7,6 +7,7 @@ import { filesOf } from "../../../kernel/client/deployment/retain/retain-plan.ts
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import { type ErrorResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { isAddingAssets } from "../../../kernel/client/deployment/build-ids.ts";
+import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { pluralise } from "../../plural.ts";
 import { isReadAccessDenied, withDenials } from "../connection/access-denials.ts";
 import { formatReadError, READ_ACCESS_DENIED } from "../read/read-errors.ts";
@@ -167,6 +168,17 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
       return missing(
         refusal.history,
         `no version has the ID or commit ${refusal.name}, so nothing was changed; ${state}${isUnlabelled ? ", which records no commit" : ""}: take an ID from \`ciruela history\``,
+      );
+    }
+    case "faulty_changed": {
+      const { name, current, target } = refusal;
+      const remedy =
+        target === null
+          ? "deploy a corrected build"
+          : `run \`ciruela rollback\` with --to ${shortId(releaseIdOf(target))}, which also undoes the later changes`;
+      return fail(
+        "ambiguous_rollback",
+        `nothing was changed, because the live version, ${nameOf(current)}, records no commit, and may be a change to the files of commit ${shortId(name)}: if so, ${remedy}`,
       );
     }
     case "faulty_unconfirmed": {

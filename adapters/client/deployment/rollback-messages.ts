@@ -10,10 +10,11 @@ import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { jsonObject } from "../report/json-schema.ts";
-import { type ClusterSelection, formatPathCommand } from "../report/notices/record-messages.ts";
+import { formatPathCommand } from "../report/notices/record-messages.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
 import { printWarning, type Reporter } from "../report/reporter.ts";
 import { printable, shortId } from "../report/text-formatting.ts";
+import { uploadKeyOf } from "../report/upload-state.ts";
 import { describeAnnotations } from "../report/version-label.ts";
 import type { PlaceContext } from "./command.ts";
 
@@ -51,15 +52,15 @@ export function describeAmbiguity({ cause, other, plan: { history } }: RollbackA
 
 export type DescribedChoice = {
   readonly effect: string;
-  readonly options: readonly string[];
-  readonly command: string | null;
+  /** The command and the options that state this meaning, or null if no command is needed. */
+  readonly command: { readonly intent: "rollback" | "stop"; readonly options: readonly string[] } | null;
 };
 
-export function describeChoices(
-  selection: ClusterSelection,
-  path: VPath,
-  { cause, choices, plan: { history } }: RollbackAmbiguity,
-): readonly DescribedChoice[] {
+export function describeChoices({
+  cause,
+  choices,
+  plan: { history },
+}: RollbackAmbiguity): readonly DescribedChoice[] {
   const idOf = (image: ImageId): string => {
     const version = findListed(history, image);
     return shortId(version === undefined ? image : releaseIdOf(version));
@@ -73,11 +74,7 @@ export function describeChoices(
   return choices.map((choice, at) => {
     const { intent, faulty, to } = choice.command ?? {};
     const options = faulty ? ["--from", idOf(faulty)] : to ? ["--to", idOf(to)] : [];
-    const command =
-      intent === "stop"
-        ? formatPathCommand(selection, "release", path).replace(" release ", " release stop ")
-        : intent && formatPathCommand(selection, intent, path, options);
-    return { effect: effectOf(choice, at), options, command: command ?? null };
+    return { effect: effectOf(choice, at), command: intent === undefined ? null : { intent, options } };
   });
 }
 
@@ -122,7 +119,8 @@ export function reportNotLive(
 }
 
 const UNDO_OBSTACLES: Readonly<Record<Exclude<UndoResult["kind"], "undone" | "not_live">, string>> = {
-  not_rejected: "no server has rejected it, and no hook has failed",
+  not_rejected:
+    "no server has rejected it, and no hook has failed; to undo it anyway, use `ciruela rollback --from`",
   was_live: "the same files were live before this command",
   no_target: "the servers keep no earlier version that you can restore; deploy a corrected one",
   unreachable: "no server responded; check `ciruela status`, and use `ciruela rollback --from`",
@@ -149,6 +147,10 @@ export function reportUndo(
     return warn(
       `the rollback to ${nameOf(target)} has not reached ${formatServerNames(holders)}; to wait for it or see the cause, run \`${formatPathCommand(settings, "rollback", path, ["--from", shortId(image)])}\``,
     );
+  const upload = reporter.uploads?.get(uploadKeyOf(where));
+  if (upload !== undefined) upload.isUndone = true;
+  // The concise format says it in the error that follows.
+  if (reporter.terminal !== undefined) return;
   reporter.note(
     `Rolled back ${printable(path)} to ${nameOf(target)}, because the deployment failed.`,
     jsonObject("rolled_back", { ...where, image: target.image, old_image: image }),

@@ -1,5 +1,6 @@
 /** Lists the events in the log of a path or a directory, and verifies their signatures. */
 import type { NamedKey } from "../../../kernel/client/deployment/history.ts";
+import type { RecordLog } from "../../../kernel/reconciliation/record-log.ts";
 import { eventsOf, type LogEvent, readLog } from "../../../kernel/client/records/read-log.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { okResult } from "../../../kernel/core/base/result.ts";
@@ -21,6 +22,7 @@ export type ListedEvent = LogEvent & {
 
 export type ListedLog = {
   readonly events: readonly ListedEvent[];
+  readonly log: RecordLog;
   readonly responding: readonly SurveyedServer[];
   readonly silent: readonly SurveyedServer[];
 };
@@ -55,6 +57,7 @@ export async function listLog(
     return { key: key as PublicKey, comment, isRevoked: !isAuthorised };
   };
   return okResult({
+    log: merged.log,
     events: events.map((event) => ({
       ...event,
       signers: event.keys.map(signerOf),

@@ -360,7 +360,7 @@ export const COMMAND_REASONS = {
     "fix the line given in the message",
   ],
   ambiguous_rollback: [
-    "a `rollback` without `--from` or `--to` follows a rollback, or a deployment that is not live; without `on-ambiguity: refuse`, this is a warning",
+    "a `rollback` without `--from` or `--to` follows a rollback, or a deployment that is not live; without `on-ambiguity: refuse`, this is a warning. Or `--from` names a commit whose files may have been changed since",
     "name the faulty version with `--from`, or the one to restore with `--to`",
   ],
   ambiguous_target: [

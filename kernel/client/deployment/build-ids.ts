@@ -9,6 +9,7 @@ import type { IndexBody } from "../../core/index/builder.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { ownTreeOf, readManifest } from "../../core/index/retain-manifest.ts";
 import type { ImageId } from "../../core/model/ids.ts";
+import type { RecordLog } from "../../reconciliation/record-log.ts";
 import type { SurveyedServer } from "../survey/state.ts";
 import { imageIdOf } from "./retain/retain-plan.ts";
 import { servedImageOf } from "../survey/release-history.ts";
@@ -30,6 +31,15 @@ export function recordSurvey(builds: BuildIds, servers: readonly SurveyedServer[
   for (const { versions, missing, holdings } of servers)
     for (const { image, release } of [...(versions ?? []), ...(missing ? [missing] : []), ...holdings])
       if (release !== undefined) builds.set(image, release.id);
+}
+
+/** Adds the derived images that no server keeps any longer. The record of each names the image whose build it has. */
+export function recordLog(builds: BuildIds, log: RecordLog): void {
+  for (const { image, base } of log.entries.flatMap(({ records }) =>
+    records.map(({ statement }) => statement),
+  ))
+    if (image !== undefined && base !== undefined && !builds.has(image))
+      builds.set(image, buildIdOf(builds, base));
 }
 
 /** Returns the image's own ID if its build is unknown, as with servers that do not report releases. */

@@ -142,6 +142,13 @@ export type DeploymentRefusal =
     }
   | { readonly kind: "target_is_faulty"; readonly image: ImageId }
   | { readonly kind: "faulty_unknown"; readonly name: string; readonly history: VersionHistory }
+  /** Only versions without a commit have followed the named one. `target` is the last version before it. */
+  | {
+      readonly kind: "faulty_changed";
+      readonly name: string;
+      readonly current: HistoryVersion;
+      readonly target: HistoryVersion | null;
+    }
   /** Too few servers show that the version named by `--from` is not live. */
   | ({ readonly kind: "faulty_unconfirmed" } & Pick<NotLiveOutcome, "name" | "holders" | "silent">)
   | {

@@ -41,6 +41,8 @@ export type UploadRecord<Server extends SurveyedServer = SurveyedServer> = Retur
   readonly image: ImageId;
   /** If the image is an interim one, the ID of the build whose assets it adds to the live version. */
   assetsOf?: ImageId;
+  /** Set once `--rollback-on-failure` has undone the upload. */
+  isUndone?: true;
   /** Addresses of the servers that accepted the upload, in the order in which they responded. */
   readonly accepted: Address[];
   /** The reason code from each server that rejected the upload, keyed by address. */

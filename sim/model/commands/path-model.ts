@@ -309,7 +309,13 @@ export class PathModel {
     if (named.length === 0 && this.#latest === "assets") return this.stop();
     if (named.length === 0 && live?.commit === null) return FAILED;
     if (live === null) return OK;
+    const recent = live.health === "unverified" ? this.#kept : [live, ...this.#kept];
+    const isRolledBack = (release: Release): boolean =>
+      recent.slice(0, recent.indexOf(release)).some(({ order }) => order < release.order);
     if (!isFaulty(live)) {
+      // A change to files keeps the rest of the last build.
+      const base = recent.find((each) => each.commit !== null && !isRolledBack(each));
+      if (live.commit === null && base?.commit === commit) return FAILED;
       // The server that is down may have a version that the others have rejected.
       const isRejected = this.#isRejectionLast && this.#failed !== null && isFaulty(this.#failed);
       if (!isRejected || !this.#conditions.hasServerDown || live.health === "unverified") return OK;
@@ -318,9 +324,6 @@ export class PathModel {
       this.#record("cancelled");
       return OK;
     }
-    const recent = live.health === "unverified" ? this.#kept : [live, ...this.#kept];
-    const isRolledBack = (release: Release): boolean =>
-      recent.slice(0, recent.indexOf(release)).some(({ order }) => order < release.order);
     const target = this.#chooseAmong(this.#kept.filter((each) => !isFaulty(each) && !isRolledBack(each)));
     return target === null ? FAILED : this.#restore(target);
   }

@@ -41,7 +41,9 @@ export function describeOutcome(
       ? `${id} was already live at ${path} on ${where}, but its damaged files could not be repaired`
       : `${id} was deployed to ${path} on ${where}, ${hasWorked ? "so the command took effect on every reachable server, but it is incomplete" : "but the deployment failed"}`,
     pending: `no server has confirmed ${id} for ${path}`,
-    cancelled: `the ${isRemoved ? "deployment" : "rollout"} of ${id} to ${path} was cancelled`,
+    cancelled: upload.isUndone
+      ? `${id} failed at ${path}, and was rolled back`
+      : `the ${isRemoved ? "deployment" : "rollout"} of ${id} to ${path} was cancelled`,
     superseded: `${id} was superseded at ${path}`,
     not_deployed: `${id} was not deployed to ${path}`,
   }[state];
@@ -91,6 +93,7 @@ function describeLiveVersions(
   const hasNoSource = rejectionsOf(upload).some(({ reason }) => reason === "cluster_abort_no_file_source");
   if (hasNoSource && upload.finished?.isSignedAgain !== true)
     return `${path} is at ${shortId(image, [own])}${scope}, whose files may be damaged or missing.`;
+  if (upload.isUndone) return `${path} is serving ${shortId(image, [own])} again${scope}.`;
   const isUnchanged = state !== "superseded" && image === (fallback ?? image) && serving.length === 0;
   return `${path} is ${isUnchanged ? "still " : ""}serving ${shortId(image, [own])}${scope}.`;
 }

@@ -11,7 +11,7 @@ import { entriesAt } from "../../../reconciliation/record-log.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import { readLog } from "../../records/read-log.ts";
 import type { UpdateRoutine } from "../../update/routine.ts";
-import { buildIdOf, type BuildIds, recordSurvey } from "../build-ids.ts";
+import { buildIdOf, type BuildIds, recordLog, recordSurvey } from "../build-ids.ts";
 import type { HistoryRefusal, VersionHistory } from "../history.ts";
 import { fallbacksOf } from "../observe.ts";
 import type { Place } from "../outcome.ts";
@@ -49,6 +49,7 @@ export function* identifyFaultyVersion(
     const merged = yield* readLog(path, fallbacksOf(history));
     if (merged.kind === "log") {
       const { log } = merged;
+      recordLog(builds, log);
       const logged = entriesAt(log, path).flatMap(({ time, records }) =>
         records.flatMap(({ statement: { kind, image } }): VersionRank[] =>
           kind === RECORD_KINDS.version && image !== undefined ? [{ image, timestamp: time }] : [],

@@ -20,7 +20,7 @@ import {
 } from "../../survey/release-plan.ts";
 import type { SurveyedServer } from "../../survey/state.ts";
 import { buildIdOf } from "../build-ids.ts";
-import { filterTrustedVersions, type HistoryVersion, type VersionHistory } from "../history.ts";
+import { filterTrustedVersions, hasCommit, type HistoryVersion, type VersionHistory } from "../history.ts";
 import type { DeploymentNotice, NotLiveOutcome, ReleasePlan } from "../outcome.ts";
 import { isVersionInFlight } from "./contested-rollback.ts";
 import { buildsOf, type FaultyVersion } from "./faulty-version.ts";
@@ -97,6 +97,25 @@ export function planRollbackFrom(
       warnings: [...skipped.map((each) => ({ kind: "version_skipped", ...each }) as const), ...warnings],
     };
   }
+  // A change to single files records no commit, but keeps the other files of the build.
+  const base = versions.find(
+    (each) => !each.isTakenBack && !isRolledBack(history, each) && each.annotations?.meta?.["commit"],
+  );
+  if (
+    current !== undefined &&
+    base !== undefined &&
+    base.timestamp < current.timestamp &&
+    hasCommit(base, name)
+  )
+    return {
+      kind: "faulty_changed",
+      name,
+      current,
+      target: chooseTargetAvoiding(
+        history,
+        new Set([...images, ...versions.slice(0, versions.indexOf(base)).map(({ image }) => image)]),
+      ),
+    };
   const failed = findFailedDeployment(history);
   // A server that does not respond may have completed the version, and would spread it when it returns.
   if (failed !== null && isFaulty(failed) && silent.length > 0 && current?.isUnverified === false) {

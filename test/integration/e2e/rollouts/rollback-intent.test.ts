@@ -68,9 +68,7 @@ test("a second person does not undo a rollback, and can run the command of a cho
 
   const { choices } = parseJsonRows(refused).find(({ type }) => type === "error");
   const [keep, goBack] = choices.map((command) => command.slice(command.indexOf("rollback")).split(" "));
-  expect(parseJsonRows(await run(...keep, "--json"))).toContainEqual(
-    expect.objectContaining({ type: "not_live" }),
-  );
+  expect(parseJsonRows(await run(...keep))).toContainEqual(expect.objectContaining({ type: "not_live" }));
   expect(served()).toBe("good");
   expect(await run(...goBack)).toMatchObject({ status: 0 });
   expect(served()).toBe("old");
@@ -113,6 +111,19 @@ test("--rollback-on-failure undoes its own deployment, but not one that was live
     stderr: expect.stringContaining("the same files were live before"),
   });
   expect(served()).toBe("unhealthy");
+});
+
+test("history --all names a build by one ID, also for images that no server keeps", async () => {
+  const id = /^Deployed (\w+)/m.exec((await sync(1, "base", "--concise")).stderr)?.[1];
+  for (const page of ["unhealthy-1", "unhealthy-2"]) {
+    const { stderr } = await sync(2, page, "--rollback-on-failure", "--expires", "1h", "--concise");
+    expect(stderr).toMatch(new RegExp(`was rolled back: .* is serving ${id} again`));
+    expect(stderr).not.toContain("although");
+  }
+  const rows = (await run("history", "--all", "--concise")).stdout
+    .split("\n")
+    .filter((row) => row.includes("rollback"));
+  expect(rows.slice(0, 2)).toEqual([expect.stringContaining(id), expect.stringContaining(id)]);
 });
 
 test("the library takes the same intents, and a script without the setting keeps its result", async () => {

@@ -67,6 +67,8 @@ test.each([
   ["a all", "faulty_unconfirmed", [HEALTHY, HEALTHY, DOWN]],
   ["a", "repeat b>b", [HEALTHY, HEALTHY, has([live("a", 10)])]],
   ["a majority", "not_live", [HEALTHY, HEALTHY, has([live("a", 10)])]],
+  ["22", "faulty_changed", [has([A, kept("b", 20, built("22")), live("c", 30)])]],
+  ["b", "not_live", [has([A, kept("b", 20, built("22")), live("c", 30)])]],
   ["f", "faulty_unknown", [HEALTHY]],
   [FULL, "not_live", [HEALTHY]],
   [FULL, "faulty_unknown", [has([A, live("b", 20)])]],
