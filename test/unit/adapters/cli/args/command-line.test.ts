@@ -34,6 +34,7 @@ test("`sync` uses the same defaults as 0.6.12 when no options are given", async 
     expiresMs: null,
     allowOlderServers: false,
     git: true,
+    rollbackOnFailure: false,
     plain: null,
     dir: null,
     cluster: null,
