@@ -53,7 +53,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
     "synchronise the clocks of the server and this machine",
   ],
   taken_back: [
-    "this version was cancelled, either by a failed canary or by `ciruela release stop`",
+    "this version was cancelled, either by a failed canary or by `ciruela release stop`, or a rollback came after its command had started",
     "fix the files and deploy again, or run `ciruela release retry`",
   ],
   already_removed: [

@@ -216,7 +216,7 @@ function* planTargets(
     const newest = isDated ? findPrecedingTimestamp(run, view) : undefined;
     if (newest === null) return refuse(target, { kind: "overtaken" });
     jobs.push({
-      ...(newest !== undefined && { startedAt, newest }),
+      ...(newest === undefined ? { scanStartedAt: startedAt } : { startedAt, newest }),
       ...target.upload,
       ...rollout,
       ...(view && knownServersOf(view)),

@@ -88,6 +88,8 @@ export type UploadJob = {
   readonly signedAt?: number;
   /** The start of the command, in Unix milliseconds. It replaces the current time as the earliest timestamp. */
   readonly startedAt?: number;
+  /** The start of a command that is dated after its scan. Servers reject the upload if a rollback has come since. */
+  readonly scanStartedAt?: number;
   /** Why the version is signed. The default is `deploy`. */
   readonly role?: VersionRole;
   /** The expiry that the role inherits, in Unix milliseconds. */

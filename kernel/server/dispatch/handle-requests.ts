@@ -85,6 +85,8 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
             ? { change: message.change }
             : {}),
           ...(message.type === "ReplaceDir" && message.isDated === true && { isDated: true }),
+          ...(message.type === "ReplaceDir" &&
+            message.ageMs !== undefined && { startedAt: node.now.mono - message.ageMs }),
         },
         path,
         mode: message.type === "AppendDir" ? "append" : "replace",

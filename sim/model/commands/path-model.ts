@@ -184,13 +184,13 @@ export class PathModel {
    * Starts the stuck rollout that an operation needs, and predicts its end: the operation replaces or cancels it. Returns
    * false if the operation runs alone instead.
    */
-  startStuckRollout({ command, options, variant }: CommandOperation, files: Files): boolean {
+  startStuckRollout({ options, variant }: CommandOperation, files: Files): boolean {
     const [live, isRetaining] = [this.#live, options.includes("retain")];
     // The first step repeats a failed `after` hook, and no rollout starts without a fallback that may be signed.
     if (live?.health === "unhealthy" || this.#isRevoked(live)) return false;
     const canReturn = live?.health === "healthy";
-    // A plain `sync` is dated after its scan. A job that needs an approval first leaves time for the hook to end.
-    if (variant === "overtaken" && (!canReturn || (command === "sync" && !isRetaining))) return false;
+    // A job that needs an approval first leaves time for the hook to end.
+    if (variant === "overtaken" && !canReturn) return false;
     if (variant === "replacing" && this.#conditions.needsApproval && !(isRetaining && canReturn))
       return false;
     this.deploy({ command: "sync", options: ["retain", "canary"], variant: "stopped" }, files, -1);

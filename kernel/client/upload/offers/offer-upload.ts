@@ -204,7 +204,10 @@ function sendOffer(
     job.newest !== undefined &&
     job.role !== "cancel" &&
     job.role !== "finalise";
-  const order = isDated && connSupports(state.links, conn, "records") && { isDated };
+  const age = job.scanStartedAt !== undefined && {
+    ageMs: Math.max(0, Math.floor(state.now.wall - job.scanStartedAt)),
+  };
+  const order = connSupports(state.links, conn, "records") && (isDated ? { isDated } : age);
   const request: Request =
     job.mode === "replace"
       ? { type: "ReplaceDir", oldImage, ...upload, ...change, ...order }

@@ -164,6 +164,8 @@ export const REQUESTS = messages({
     change: optional(CHANGE_OPTIONS),
     /** True if the timestamp is the start of the command, so that a cancellation issued since then supersedes it. */
     isDated: optional(flag),
+    /** Otherwise, how long the command has been running. A rollback within that time supersedes it. */
+    ageMs: optional(unsigned),
     record,
   },
   /** Makes the server forget the uploads on this connection, as if it had closed. Requires the `reset` feature. */

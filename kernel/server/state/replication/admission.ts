@@ -20,6 +20,8 @@ export type UploadOrigin =
       readonly change?: ChangeOptions;
       /** Set if the version is dated at the start of its command. */
       readonly isDated?: true;
+      /** When a command that is dated after its scan has started, on this server's monotonic clock. */
+      readonly startedAt?: number;
     }
   /** `address` is null for a pre-signed rollback, which arrives with its canary plan. */
   | { readonly kind: "peer"; readonly address: Address | null; readonly listing: string };

@@ -189,6 +189,7 @@ describe("client options", () => {
         "--confirm",
         "--dry-run",
         "--canary",
+        "--rollback-on-failure",
         "--retain",
         "--retain-for",
         "--drop-retained",
