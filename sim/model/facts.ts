@@ -150,6 +150,8 @@ type FactFields = {
   deletion_confirmed: AtPath & { time: number };
   change_updated: { change: Change };
   deployment_updated: { deployment: Deployment };
+  /** The command of an `upload` line has started, and has yet to scan its source. */
+  upload_started: { client: string; at: number };
   /** The holder of a master key has started a `voters` command. */
   voters_ordered: { action: string; to: readonly string[]; at: number };
   /** A `voters` command has told its user that only these machines are needed any more. */

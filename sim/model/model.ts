@@ -112,6 +112,8 @@ export class Model {
   readonly changes: Map<string, Change> = new Map();
   /** By client, the state of its deployment with `retain`. */
   readonly deployments: Map<string, Deployment> = new Map();
+  /** By client, when the command of its `upload` line started. */
+  readonly uploadStarts: Map<string, number> = new Map();
   /** By server, the latest configuration. */
   readonly servers: Map<string, NodeSpec> = new Map();
   /** By epoch ID, the start of its cluster. */
@@ -190,6 +192,7 @@ export class Model {
     else if (fact.kind === "change_updated") this.changes.set(fact.change.client, fact.change);
     else if (fact.kind === "deployment_updated")
       this.deployments.set(fact.deployment.client, fact.deployment);
+    else if (fact.kind === "upload_started") this.uploadStarts.set(fact.client, fact.at);
     else if (fact.kind === "voters_ordered") this.votersCommands.push(fact);
     else if ("path" in fact) this.applyToReplica(this.replica(fact.host, fact.path), fact);
     else this.applyToHost(this.host(fact.host), fact);

@@ -6,6 +6,7 @@ import type { Content } from "../world/disk/content/generated-trees.ts";
 import type { Signature, Version } from "./facts.ts";
 import type { Model } from "./model.ts";
 import { servedWith } from "./releases.ts";
+import { MILLISECOND } from "../world/hosts/timeline.ts";
 
 /** Returns the configurations under which a server may have handled a version: those since it was signed. */
 export function configsFor(
@@ -83,4 +84,17 @@ export function relaysRollouts(model: Model): boolean {
 /** Returns true if a version is dated before the start of a command that has cancelled another one. */
 export function precedesCancellation(model: Model, { path, timestamp }: Signature): boolean {
   return (model.statements.get(path) ?? []).some(({ issued = 0 }) => timestamp < issued);
+}
+
+/** Returns true if a kept version was signed again after this one's command had started, in reality or by the signer's clock. */
+export function precedesRollback(model: Model, { path, client }: Signature, host: string): boolean {
+  const startedAt = model.uploadStarts.get(client) ?? model.deployments.get(client)?.startedAt;
+  if (startedAt === undefined) return false;
+  const startedMs = model.env.wall(host) - (model.env.now() - startedAt) / MILLISECOND;
+  const isRollback = (each: Signature): boolean => each.client !== client && !each.hasFiles;
+  return (
+    (model.signatures.get(path) ?? []).some(
+      (each) => isRollback(each) && (each.signedAt >= startedAt || each.timestamp > startedMs),
+    ) || (model.statements.get(path) ?? []).some(({ issued = 0 }) => issued > startedMs)
+  );
 }

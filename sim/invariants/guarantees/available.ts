@@ -5,7 +5,7 @@
 import { type Fact, isOlder, newestOf, type Signature } from "../../model/facts.ts";
 import { FUTURE_SIGNATURE_MAX_MS, layoutOf, serves, trusts } from "../../model/configuration.ts";
 import * as records from "../../model/records.ts";
-import { isHalted, precedesCancellation } from "../../model/rollouts.ts";
+import { isHalted, precedesCancellation, precedesRollback } from "../../model/rollouts.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 import { FAST_CLOCK_SHARE } from "../../model/retention.ts";
@@ -67,7 +67,8 @@ export function available({ model, limits }: CheckedRun): Invariant {
           isOlder(signature, newestOf(...replica.admitted)) ||
           hasRival ||
           isHalted(model, signature) ||
-          precedesCancellation(model, signature)
+          precedesCancellation(model, signature) ||
+          precedesRollback(model, signature, host)
         );
       case "already_removed":
         return !isOlder(

@@ -97,6 +97,7 @@ function commandOf(
         recordRollbackPlan(cluster, name, path, notice.plan);
     },
   });
+  cluster.monitor.record({ kind: "upload_started", client: name, at: cluster.model.env.now() });
   return runDeployment({ ...requestOptionsOf(to, now.wall), ...options, ...content }, host);
 }
 
