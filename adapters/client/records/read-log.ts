@@ -1,7 +1,6 @@
 /** Lists the events in the log of a path or a directory, and verifies their signatures. */
 import type { NamedKey } from "../../../kernel/client/deployment/history.ts";
-import type { RecordLog } from "../../../kernel/reconciliation/record-log.ts";
-import { eventsOf, type LogEvent, readLog } from "../../../kernel/client/records/read-log.ts";
+import { eventsOf, type LogEvent, type MergedLog, readLog } from "../../../kernel/client/records/read-log.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
 import { okResult } from "../../../kernel/core/base/result.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
@@ -22,7 +21,7 @@ export type ListedEvent = LogEvent & {
 
 export type ListedLog = {
   readonly events: readonly ListedEvent[];
-  readonly log: RecordLog;
+  readonly log: MergedLog["log"];
   readonly responding: readonly SurveyedServer[];
   readonly silent: readonly SurveyedServer[];
 };
