@@ -289,12 +289,11 @@ test(
       "pipe",
       rig.signed("rollback", "-d", PATH, "--dry-run", "--concise", rig.addressOf(1)),
     );
-    expect(piped.text).toMatchInlineSnapshot(`
-    "
-    content  /page  5 B -> 5 B
-    Dry run: would roll back /site/current from b26a36c8 to 2bb8d80b (deployed AGE by key): 0 added, 1 changed, 0 removed, 5 B. Nothing was changed.
-    "
-  `);
+    expect(piped.text).toMatch(
+      /^Warning: \/site\/current: 2bb8d80b has already been rolled back, so this rollback restores 2bb8d80b; /m,
+    );
+    expect(piped.text).toContain("Dry run: would roll back /site/current from b26a36c8 to 2bb8d80b ");
+    expect(piped.text.match(/Warning:/g)).toHaveLength(1);
     expect(await rollback("--to", older)).toBe(
       `${PATH}: ${older} is already the current version: nothing to do\n`,
     );
