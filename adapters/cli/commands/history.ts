@@ -100,7 +100,7 @@ async function history(
     const isUnnamed = arriving !== null && isAddingAssets(responding, arriving.image);
     const facts = {
       path,
-      entries,
+      entries: entries.map(withoutAssetsStep),
       arriving: arriving?.image ?? null,
       isUnnamed,
       silent,
@@ -160,4 +160,11 @@ function printVersion(path: VPath, version: VersionEntry, reporter: Reporter): v
       ...recordJsonOf(version.annotations),
     }),
   );
+}
+
+/** A job that has only added its assets to the live build has not deployed that build. */
+function withoutAssetsStep(entry: VersionEntry): VersionEntry {
+  if (entry.role !== "assets" || entry.source === undefined || entry.isRevoked) return entry;
+  const { timestamp, key, comment, trust, signers } = entry.source;
+  return { ...entry, timestamp, key, comment, trust, signers, original: null };
 }

@@ -54,6 +54,8 @@ export type ClusterDetails = {
   readonly signers: ReadonlyMap<string, string>;
   /** The message and the metadata of each version that has any, with the same keys. */
   readonly annotations?: ReadonlyMap<string, Annotations>;
+  /** When each version was deployed, if a later job has signed it only to add its own assets. */
+  readonly deployedAt?: ReadonlyMap<string, number>;
   readonly builds?: BuildIds;
   /** The base directories that each server is configured for, keyed by machine ID. */
   readonly configured: ReadonlyMap<string, ReadonlySet<string>>;
@@ -156,6 +158,7 @@ function statusOfPath(
   {
     signers,
     annotations,
+    deployedAt,
     builds,
     configured,
     nowMs,
@@ -197,7 +200,9 @@ function statusOfPath(
     ];
     // A revert re-signs the previous version, which is not a deployment of it.
     const deployedMs =
-      reverted?.restored.image === image ? (reverted.restored.first?.timestamp ?? signedMs) : signedMs;
+      reverted?.restored.image === image
+        ? (reverted.restored.first?.timestamp ?? signedMs)
+        : (deployedAt?.get(signerKey({ path, image })) ?? signedMs);
     const [commit, message] = annotationCellsOf(annotations?.get(signerKey({ path, image })));
     return [
       printable(path),

@@ -23,6 +23,7 @@ import {
 import { parseServerSetup } from "../../../../kernel/boundary/status/server-status.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
+import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
 import { recordSurvey, type BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
 import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
 import { groupBy } from "../../../client/report/format.ts";
@@ -64,6 +65,9 @@ export async function fetchClusterDetails(
     mode,
     signers: await nameSigners(versions),
     annotations: annotationsByVersion(versions),
+    deployedAt: new Map(
+      versions.flatMap((each) => (each.source ? [[signerKey(each), each.source.timestamp] as const] : [])),
+    ),
     builds,
     configured,
   };
@@ -121,7 +125,12 @@ function annotationsByVersion(versions: readonly LiveVersion[]): ReadonlyMap<str
 
 async function nameSigners(versions: readonly LiveVersion[]): Promise<ReadonlyMap<string, string>> {
   const nameOf = async (version: LiveVersion) =>
-    [signerKey(version), formatSignerNames(await identifySigner(version, NO_TRUST))] as const;
+    [
+      signerKey(version),
+      formatSignerNames(
+        await identifySigner(version.isRevoked ? version : (version.source ?? version), NO_TRUST),
+      ),
+    ] as const;
   return new Map(await Promise.all(versions.map(nameOf)));
 }
 
@@ -143,7 +152,8 @@ export async function fetchLiveVersionFacts(
   return { annotations: annotationsByVersion(versions), revoked: await Promise.all(revoked) };
 }
 
-type LiveVersion = ListedVersion & { readonly path: VPath };
+/** `source` is the deployment of the build, if a later job has only added its assets to it. */
+type LiveVersion = ListedVersion & { readonly path: VPath; readonly source?: ListedVersion | undefined };
 
 /** Returns the history entries of up to `limit` live versions, newest first. */
 async function fetchLiveVersions(
@@ -167,7 +177,13 @@ async function fetchLiveVersions(
     )) {
       const history = await historyAt(server, path, pages);
       const listed = history.find((each) => each.image === image);
-      if (listed !== undefined) found = [{ ...listed, path }];
+      const source = history.find(
+        (each) =>
+          listed?.role === "assets" &&
+          each.release?.isDerived !== true &&
+          releaseIdOf(each) === releaseIdOf(listed),
+      );
+      if (listed !== undefined) found = [{ ...listed, path, source }];
       if (listed === undefined || listed.isRevoked || !isAuthorUnknown(listed)) break;
     }
     return found;

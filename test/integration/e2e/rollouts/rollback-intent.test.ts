@@ -15,10 +15,13 @@ import {
 
 let rig: ClusterRig;
 let project: string;
+let colleague;
 beforeAll(async () => {
   await build();
   rig = await ClusterRig.create("127.0.167");
+  colleague = rig.newKey("colleague");
   rig.configure(1, [1]);
+  writeFileSync(join(rig.configOf(1), "master.key"), `${rig.key.publicLine}\n${colleague.publicLine}\n`);
   const [check, after] = ["rejected", "unhealthy"].map((word) =>
     rig.script(`! grep -q ${word} "$CIRUELA_DIR/page"`),
   );
@@ -76,7 +79,12 @@ test("a second person does not undo a rollback, and can run the command of a cho
 
 test("a rollback after a rejected build keeps the healthy release, unless the user chooses otherwise", async () => {
   await sync(4, "healthy");
-  expect(await sync(5, "rejected", "--rollback-on-failure")).toMatchObject({ status: 3 });
+  expect(await sync(5, "rejected", "--rollback-on-failure", "-i", colleague.file)).toMatchObject({
+    status: 3,
+  });
+  // The colleague's job has signed the live build again, but only to add its own assets.
+  for (const command of ["status", "history"])
+    expect((await run(command, "--concise")).stdout).toMatch(/ key .*4444444/);
   expect(await run("rollback")).toMatchObject({ status: 3 });
   expect(await run("rollback", "--from", commitOf(5))).toMatchObject({ status: 0 });
   expect(served()).toBe("healthy");
