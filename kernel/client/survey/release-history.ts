@@ -138,7 +138,11 @@ export type VersionSummary = Pick<
   | "afterFailed"
   | "isRevoked"
   | "role"
-> & { readonly first: { readonly timestamp: number } | null };
+  | "deployedAt"
+> & {
+  readonly first: { readonly timestamp: number } | null;
+  readonly source?: Pick<ListedVersion, "timestamp" | "deployedAt">;
+};
 /** Like `ClusterReleases`, but generic in the version type, so that callers can attach more details. */
 export type ReleaseView<Version extends VersionSummary> = Omit<ClusterReleases, "versions"> & {
   readonly versions: readonly Version[];

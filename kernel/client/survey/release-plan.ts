@@ -108,8 +108,15 @@ function removalBoundaryOf(
   const usedSince =
     from === LOST_VERSION
       ? Math.min(removedAt, lastRemoved)
-      : (isRestored ? (current.first ?? current) : from).timestamp;
+      : isRestored
+        ? (lastDeploymentTimeOf(current) ?? (current.first ?? current).timestamp)
+        : from.timestamp;
   return deletions.reduce((latest, time) => (time < usedSince ? Math.max(latest, time) : latest), -1);
+}
+
+/** Returns when a version that has been signed again was last deployed, or undefined if no server knows. */
+export function lastDeploymentTimeOf({ source, deployedAt }: VersionSummary): number | undefined {
+  return source === undefined ? deployedAt : (source.deployedAt ?? source.timestamp);
 }
 
 /**

@@ -44,6 +44,8 @@ export type Prediction = {
   readonly warning?: string;
   /** Whether the command warns that it is ambiguous. */
   readonly isAmbiguous?: boolean;
+  /** True if the command is refused once another one has had the same effect. */
+  readonly mayFailAgain?: boolean;
 };
 /** `resume` predicts the end of a command that is interrupted. */
 export type DeploymentPrediction = Prediction & { readonly resume?: () => Prediction };
@@ -129,7 +131,7 @@ export class PathModel {
   deploy(
     { command, options, variant }: CommandOperation,
     source: Files,
-    commit: number,
+    commit: number | null,
   ): DeploymentPrediction {
     const isExcluded = (name: string): boolean => options.includes("exclude") && name.endsWith(".map");
     const files = Object.fromEntries(Object.entries(source).filter(([name]) => !isExcluded(name)));
@@ -193,7 +195,7 @@ export class PathModel {
     if (variant === "overtaken" && !canReturn) return false;
     if (variant === "replacing" && this.#conditions.needsApproval && !(isRetaining && canReturn))
       return false;
-    this.deploy({ command: "sync", options: ["retain", "canary"], variant: "stopped" }, files, -1);
+    this.deploy({ command: "sync", options: ["retain", "canary"], variant: "stopped" }, files, null);
     return true;
   }
 
@@ -306,7 +308,8 @@ export class PathModel {
     const [live, named] = [this.#live, this.#deployed.filter((each) => each.commit === commit)];
     const isFaulty = ({ files }: Release): boolean => named.some((each) => isSameBuild(each.files, files));
     // An unknown commit may be that of the job which has only added its assets.
-    if (named.length === 0 && this.#latest === "assets") return this.stop();
+    if (named.length === 0 && this.#latest === "assets")
+      return { ...this.stop(), ...(live?.commit === null && { mayFailAgain: true }) };
     if (named.length === 0 && live?.commit === null) return FAILED;
     if (live === null) return OK;
     const recent = live.health === "unverified" ? this.#kept : [live, ...this.#kept];
@@ -445,15 +448,21 @@ export class PathModel {
     );
     if (release !== null && earlier !== undefined)
       release.permanent = earlier.expires ? earlier.permanent : earlier;
-    const isKnown =
-      earlier !== undefined &&
-      (release?.isPlain ? earlier.isPlain : earlier === this.#live && earlier.retained !== null);
+    const wasDeleted = this.#deleted.some(
+      (each) => each.isPlain && release !== null && isSameBuild(each.files, release.files),
+    );
+    const isKnown = release?.isPlain
+      ? (earlier?.isPlain ?? wasDeleted)
+      : earlier !== undefined && earlier === this.#live && earlier.retained !== null;
     this.#kept = [...replaced, ...this.#kept].filter(
       ({ files }) => release === null || !isSameBuild(files, release.files),
     );
     if (event === "deployed") this.#kept = this.#kept.filter((each) => !this.#deleted.includes(each));
     if (event === "removed" && this.#live !== null) this.#live.health = "healthy";
     if (event === "removed" || (event === "deployed" && !isKnown)) this.#failed = null;
+    // A failed first rollout can still be retried after a known build has replaced it, as a rejected version can.
+    else if (event === "deployed" && this.#live?.health === "unverified" && this.#live !== release)
+      this.#failed = this.#live;
     if (release !== null) release.liveSince = this.#changes;
     this.#live = release;
     this.#record(event);

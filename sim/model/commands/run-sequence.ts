@@ -207,7 +207,10 @@ function* runToExit<Wait>(
       run,
       // The report of a failure may describe the other command while that is still running.
       result.status === 0 && statement?.succeeded ? { ...result, statement } : result,
-      { statuses: at > 0 && invocation.refusesAmbiguity ? [...statuses, 3] : statuses },
+      {
+        statuses:
+          at > 0 && (invocation.refusesAmbiguity || predicted.mayFailAgain) ? [...statuses, 3] : statuses,
+      },
     );
 }
 

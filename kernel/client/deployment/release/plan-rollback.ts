@@ -14,6 +14,7 @@ import {
   chooseRollbackTarget,
   findSkippedVersions,
   isInRollout,
+  lastDeploymentTimeOf,
   planCancellation,
   planRollback,
   roleOfNewest,
@@ -184,8 +185,7 @@ function isRolledBack(history: VersionHistory, version: HistoryVersion): boolean
 }
 
 function deploymentTimeOf(version: HistoryVersion): number {
-  const { deployedAt, timestamp } = version.source ?? version;
-  return deployedAt ?? timestamp;
+  return lastDeploymentTimeOf(version) ?? version.timestamp;
 }
 
 /** Returns the deployment that was rejected or aborted since the live version was signed, or the path was removed. */

@@ -6,12 +6,26 @@
  */
 import { ownTreeOf } from "../../../core/index/retain-manifest.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
-import { type UpdateRoutine, remainingTime, startTask, runTask, awaitTask } from "../../update/routine.ts";
+import {
+  type UpdateRoutine,
+  currentTime,
+  remainingTime,
+  sleep,
+  startTask,
+  runTask,
+  awaitTask,
+} from "../../update/routine.ts";
 import { checkFindings, checkSigner, checkStoredFiles, checkRollout } from "../checks.ts";
 import { examineVersion } from "../guards.ts";
 import { filterTrustedVersions, type HistoryRefusal, type VersionHistory } from "../history.ts";
 import { observeHistory, findPrecedingTimestamp, knownServersOf } from "../observe.ts";
-import { type DeploymentOutcome, refuse, type RestoreObstacle, type Place } from "../outcome.ts";
+import {
+  type DeploymentOutcome,
+  refuse,
+  type RestoreObstacle,
+  type PathView,
+  type Place,
+} from "../outcome.ts";
 import { planRelease } from "../plan.ts";
 import { awaitPrefetched, prefetchPreviousIndex } from "../prefetch.ts";
 import { type DeploymentRun, wallTime } from "../request.ts";
@@ -21,13 +35,15 @@ import { ROLLBACK_WAIT_MS } from "../retain/step-io.ts";
 import { deployWithRetention } from "../retain/two-steps.ts";
 import { uploadJobs, concludeSteps } from "../upload-steps.ts";
 import { findAmbiguity } from "./ambiguity.ts";
-import { runContestedRollback } from "./contested-rollback.ts";
+import { isVersionInFlight, runContestedRollback } from "./contested-rollback.ts";
 import { identifyFaultyVersion } from "./faulty-version.ts";
 import { haltRollout } from "./halt-rollout.ts";
 import type { ReleaseRequest } from "./planned-release.ts";
 
 /** The check of a target's files must not hold up an emergency. */
 const CHECK_TIMEOUT_MS = 3_000;
+const ARRIVAL_WAIT_MS = 2_000;
+const POLL_MS = 100;
 
 export function runRelease(
   run: DeploymentRun,
@@ -55,8 +71,7 @@ function* attemptRelease(
   const { host } = run;
   const timeoutMs = Math.min(CHECK_TIMEOUT_MS, (yield* remainingTime(run.deadline)) / 2);
   const prefetch = yield* prefetchPreviousIndex(place, timeoutMs);
-  const { view, history } = yield* observeHistory(run, place);
-  const planned = yield* resolvePlan(run, request, place, history);
+  const { view, planned } = yield* observeAndPlan(run, request, place);
   if ("kind" in planned) return planned.kind === "not_live" ? planned : refuse(place, planned);
   if ("halt" in planned) return yield* haltRollout(run, request, place, planned.halt);
   const { plan } = planned;
@@ -138,6 +153,28 @@ function* attemptRelease(
   return yield* ended.kind === "resign_instead"
     ? resign("assets_failed", { oldImage: null, newest: ended.newest })
     : concludeSteps(run, place, ended, kept.index);
+}
+
+/**
+ * While a version is arriving, a rollback drops the retained files. With `--from`, that version is often the first step of a
+ * colleague's rollback, which takes only a moment.
+ */
+function* observeAndPlan(
+  run: DeploymentRun,
+  request: ReleaseRequest,
+  place: Place,
+): UpdateRoutine<{ readonly view: PathView; readonly planned: ReturnType<typeof planRelease> }> {
+  for (const until = (yield* currentTime()) + ARRIVAL_WAIT_MS; ; yield* sleep(POLL_MS)) {
+    const { view, history } = yield* observeHistory(run, place);
+    const planned = yield* resolvePlan(run, request, place, history);
+    const plan = request.faulty && "plan" in planned ? planned.plan : null;
+    const isBusy =
+      plan !== null &&
+      plan.job.signedAt === undefined &&
+      isVersionInFlight(plan.history) &&
+      classifyRestore(plan.history, plan.target, plan.job).kind === "busy";
+    if (!isBusy || (yield* currentTime()) >= until) return { view, planned };
+  }
 }
 
 function* resolvePlan(
