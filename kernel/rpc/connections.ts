@@ -111,6 +111,8 @@ const FAILURES_MAX = 4_096;
 /** This many outgoing connections stay open while idle, which covers the neighbours of a small download. */
 const IDLE_CONNECTIONS_MAX = 8;
 const IDLE_ROUNDS_MIN = 10;
+/** A server that closes a connection this soon after the dial has refused it. */
+const REFUSAL_MS = 1_000;
 /** How long after its timeout the response to a request is still awaited. */
 const LATE_RESPONSE_MS = 80_000;
 /** A connection is closed after this many malformed frames. */
@@ -230,6 +232,16 @@ export function handleConnClosed<Tag>(table: ConnectionTable<Tag>, id: ConnId, n
   if (table.dialled.get(conn.address) === id) table.dialled.delete(conn.address);
   if (conn.side === "dialled" && (!conn.open || conn.calls.size > 0)) countFailure(table, conn.address, now);
   return Array.from(conn.calls.values(), (call) => call.tag);
+}
+
+/**
+ * Counts it as a failure that a server has closed a new connection before its first request, as it does after revoking our key.
+ * Call it before `handleConnClosed`. A caller that keeps spare connections would otherwise dial again at once.
+ */
+export function backOffIfRefused<Tag>(table: ConnectionTable<Tag>, id: ConnId, now: MonoMs): void {
+  const conn = table.conns.get(id);
+  if (conn?.open === true && conn.nextRequest === 1 && now - conn.openedAt < REFUSAL_MS)
+    countFailure(table, conn.address, now);
 }
 
 /** Prepares a connection for a client's next user. Returns the tags of our outstanding requests, which it will not answer. */

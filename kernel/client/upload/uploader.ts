@@ -22,6 +22,7 @@ import type { ConnId, MonoMs, Now, OpId } from "../../core/model/ids.ts";
 import { keyedPrng, type Prng } from "../../core/base/prng.ts";
 import {
   completeRpcRequest,
+  backOffIfRefused,
   countMalformedFrame,
   createConnectionTable,
   expireRpcRequests,
@@ -293,6 +294,7 @@ function handle(state: UploaderState, event: Event): void {
     case "conn_open":
       return handleConnOpened(state.links, event, state.now.mono, state.effects);
     case "conn_closed":
+      if (event.why === "closed") backOffIfRefused(state.links, event.conn, state.now.mono);
       return handleUploadConnectionClosed(state, event.conn);
     case "frame":
       return handleFrame(state, event.conn, event.bytes);

@@ -109,7 +109,8 @@ export class SequenceCluster extends DeploymentCluster {
 
   /** Counts the versions and records that servers have accepted. A client does not print every one that it signs. */
   countAcceptedChanges(): number {
-    return this.running.flatMap((server) => this.logOf(server).match(/(upload|record)_accepted/g) ?? []).length;
+    return this.running.flatMap((server) => this.logOf(server).match(/(upload|record)_accepted/g) ?? [])
+      .length;
   }
 
   /** Retries for longer, because on a loaded machine the rounds can block this process beyond the timeout of a request. */

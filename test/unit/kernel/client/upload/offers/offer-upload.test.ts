@@ -16,6 +16,7 @@ import {
 } from "../../../../../../kernel/client/upload/offers/share-assignment.ts";
 import { hasPermanentRejection } from "../../../../../../kernel/client/upload/progress/poll-confirmation.ts";
 import { serveUploaderRequest } from "../../../../../../kernel/client/upload/source/serve-requests.ts";
+import { step } from "../../../../../../kernel/client/upload/uploader.ts";
 import {
   addressOf,
   BASE,
@@ -50,6 +51,15 @@ test.each([
   const { state, transfer, take } = uploadTo(servers, options);
   connectTransfer(state, transfer);
   expect(take()).toHaveLength(count);
+});
+
+test.each([
+  ["closed", 0],
+  ["asked", 1],
+])("after a new connection without requests has been %s, dials %i times at once", (why, count) => {
+  const { state } = uploadTo(["entry open"], {});
+  const effects = step(state, { kind: "conn_closed", conn: 1, why }, state.now);
+  expect(effects.filter(({ kind }) => kind === "dial")).toHaveLength(count);
 });
 
 test.each([
