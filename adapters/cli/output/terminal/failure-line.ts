@@ -8,7 +8,7 @@ import { shortId } from "../../../client/report/text-formatting.ts";
 import type { UploadStatus } from "../../../client/report/upload-state.ts";
 
 export function describeFailure(upload: UploadStatus, label: string, outcome: Outcome): string {
-  const found = describeCause(upload, outcome);
+  const found = describeCause(upload, outcome, true);
   const isStopped = found === UNEXPLAINED_CANCELLATION && upload.finished?.offer?.canary === undefined;
   const cause = isStopped ? "another command stopped it or rolled it back" : found;
   const remedy = describeRemedy(upload, outcome, found === UNEXPLAINED_CANCELLATION);

@@ -265,7 +265,9 @@ function describeOverdueExpiries(
 /** Lists the problems that servers report, merging identical problems from several servers into one line. */
 function describeProblems(servers: readonly SurveyedServer[], names: ServerNames): readonly string[] {
   const problems = servers.flatMap((server) => {
-    const reported = server.problems.map(({ about, what }) => printable(`${about}: ${what}`));
+    const reported = server.problems.map(({ about, what }) =>
+      printable(`${about}: ${withoutInterimId(what)}`),
+    );
     const connectivityProblem = server.isHeard ? null : describeUnusualOutage(server);
     return [...(connectivityProblem === null ? [] : [connectivityProblem]), ...reported].map((text) => ({
       server,
@@ -279,4 +281,12 @@ function describeProblems(servers: readonly SurveyedServer[], names: ServerNames
   const omitted = lines.length - PROBLEMS_MAX;
   if (omitted <= 0) return lines;
   return [...lines.slice(0, PROBLEMS_MAX), `The dashboard lists ${pluralise(omitted, "more problem")}.`];
+}
+
+/** No command prints the ID of an interim image. A server marks one by omitting its advice to retry. */
+function withoutInterimId(problem: string): string {
+  return problem.replace(
+    /(?<=hook rejected )[0-9a-f]{8}(?=.*; deploy a corrected version$)/s,
+    "a deployment with `retain`",
+  );
 }

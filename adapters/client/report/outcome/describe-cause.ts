@@ -13,10 +13,11 @@ import { describeHookFailure, groupHookFailures } from "./failure-causes.ts";
 
 export const UNEXPLAINED_CANCELLATION = "it was stopped, or it failed on a canary server";
 
-export function describeCause(upload: UploadStatus, outcome: Outcome): string {
+/** @param isConcise true to merge the failures of one hook. Plain output and JSON keep their released phrases. */
+export function describeCause(upload: UploadStatus, outcome: Outcome, isConcise = false): string {
   const { state } = outcome;
   const why = upload.finished?.why ?? "rejected";
-  const rejections = describeRejections(upload, consequencesOf(outcome));
+  const rejections = describeRejections(upload, consequencesOf(outcome), isConcise);
   const causes = rejections.length > 0 ? rejections : describeProblems(upload);
   if (state === "superseded") return rejections.join("; ") || "the servers accepted a newer version";
   if (state === "cancelled") return causes.join("; ") || UNEXPLAINED_CANCELLATION;
@@ -41,9 +42,16 @@ export function describeCause(upload: UploadStatus, outcome: Outcome): string {
 }
 
 /** Returns one phrase for each failed hook, and for each reason code that is not merely a consequence of one. */
-function describeRejections(upload: UploadStatus, ignored: readonly string[]): readonly string[] {
+function describeRejections(
+  upload: UploadStatus,
+  ignored: readonly string[],
+  isConcise: boolean,
+): readonly string[] {
   const names = serverNamesOf(upload);
-  const hooks = groupHookFailures(hookFailuresOf(upload));
+  const failures = hookFailuresOf(upload);
+  const hooks = isConcise
+    ? groupHookFailures(failures)
+    : [...groupBy(failures, ({ event, how }) => `${event} ${how}`).values()];
   const rejections = unexplainedRejectionsOf(upload).filter(({ reason }) => !ignored.includes(reason));
   const reasons = groupBy(rejections, ({ reason }) => reason);
   return [

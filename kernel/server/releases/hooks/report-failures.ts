@@ -61,10 +61,9 @@ function checkRejectedMessage(refused: HookFailureRecord): string {
 
 function describeFailure(what: string, { image, why, derived }: HookFailureRecord): string {
   const detail = why === undefined ? "" : `: ${why}`;
-  // No user has seen the ID of a derived image, and no server keeps one for a retry.
-  if (derived === true)
-    return `${what} a deployment with \`retain\`${detail}; fix the cause, and deploy again`;
-  return `${what} ${image.slice(0, 8)}${detail}; deploy a corrected version, or fix the server and run \`ciruela release retry\``;
+  // No server keeps a derived image for a retry.
+  const retry = derived === true ? "" : ", or fix the server and run `ciruela release retry`";
+  return `${what} ${image.slice(0, 8)}${detail}; deploy a corrected version${retry}`;
 }
 
 /** Summarises a hook's exit status and last output, for the problem text and the persisted hook state. */

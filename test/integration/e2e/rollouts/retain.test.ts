@@ -183,7 +183,8 @@ test("a failed canary and a rejected version leave the old pages live, with the 
   });
   expect(state()).toBe("good: first good page unhealthy");
   const { stdout: problems } = await run("status", "--concise");
-  expect(problems).toMatch(/rejected a deployment with `retain`: .*; fix the cause, and deploy again\n/);
+  expect(problems).toMatch(/rejected a deployment with `retain`: .*; deploy a corrected version\n/);
+  expect((await run("status", "--json")).stdout).toMatch(/hook rejected [0-9a-f]{8}: /);
   // While a server is still checking the rejected image, a rollback would only cancel that upload.
   await until("no server is downloading", async () => {
     const pages = await Promise.all(SERVERS.map((server) => rig.page(server, "/downloading/")));

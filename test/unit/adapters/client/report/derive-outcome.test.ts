@@ -232,6 +232,16 @@ test("a terminal names a failed hook once, if only some servers have sent its re
   );
 });
 
+test("plain output keeps one phrase for a reported hook failure, and one for a surveyed one", () => {
+  const { reporter, fail } = createReporter(createLineReporter);
+  const hooks = { check: "refused", after: null, how: "exit code 1", output: "" };
+  reporter.report({ ...ACCEPTED, type: "hooks", machine: "m1", hooks });
+  const survey = [1, 2].map((number) => surveyed(number, [OLD], { refused: OURS }));
+  expect(fail({ missing: [server(1, "check_refused"), server(2)] }, survey)).toContain(
+    "the check hook failed on web1 (exit code 1); the check hook failed on web2 (see the server's log)",
+  );
+});
+
 test("a terminal replaces abbreviated image IDs with those of their builds, and keeps complete IDs and file names", () => {
   const { reporter, output } = createReporter(createTerminalReporter);
   reporter.terminal?.builds.set(IMAGE, OLD.image as typeof IMAGE);
