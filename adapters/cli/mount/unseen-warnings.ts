@@ -1,6 +1,6 @@
 /**
  * Passes the warnings about secrets from a background upload to the next command for the same mount point. That upload
- * starts after `umount`, and has only the mount's log, which nobody reads while all seems well.
+ * starts after `umount`, and can write only to the mount's log, which users rarely read after a success.
  */
 import { existsSync } from "node:fs";
 import { printWarning, type Reporter, type Warning } from "../../client/report/reporter.ts";

@@ -36,7 +36,7 @@ export type Target = {
   readonly environment: string | null;
   /** False if a deployment does not record the Git commit. */
   readonly git: boolean | null;
-  /** What a command does if its meaning is ambiguous, and no user is at the terminal. Null means `warn`. */
+  /** The behaviour of an ambiguous command outside a terminal. Null means `warn`. */
   readonly "on-ambiguity": AmbiguityRule | null;
 };
 

@@ -360,7 +360,7 @@ export const COMMAND_REASONS = {
     "fix the line given in the message",
   ],
   ambiguous_rollback: [
-    "a `rollback` without `--from` or `--to` follows a rollback, or a deployment that is not live; without `on-ambiguity: refuse`, this is a warning. Or `--from` names a commit whose files may have been changed since",
+    "a plain `rollback` follows a rollback or a deployment that is not live, which is only a warning without `on-ambiguity: refuse`; or `--from` names a commit whose files the live version may still have",
     "name the faulty version with `--from`, or the one to restore with `--to`",
   ],
   ambiguous_target: [

@@ -14,7 +14,7 @@ import type { SurveyedServer } from "../survey/state.ts";
 import { imageIdOf } from "./retain/retain-plan.ts";
 import { servedImageOf } from "../survey/release-history.ts";
 
-/** What one command has learnt, by image ID. An index is hashed only if its build's ID is needed. */
+/** The build of each image that a command has seen, by image ID. An index is hashed only if its build's ID is needed. */
 export type BuildIds = Map<string, ImageId | PackedIndex>;
 
 /** A scanned build has its ID already, and is not hashed again. */

@@ -66,9 +66,9 @@ export type DeploymentRequest = DeploymentOptions &
 
 export type ReadVersion = Extract<ReadResult, { ok: true }>;
 
-/** What the local repository knows about the live commit. */
+/** The live commit, according to the local repository. */
 export type CommitFacts = {
-  /** How it relates to the commit that is being deployed. A shallow clone may lack the link between the two. */
+  /** Its relation to the commit that is being deployed. A shallow clone may be missing the commits between the two. */
   readonly relation: "ancestor" | "descendant" | "unrelated";
   /** In Unix milliseconds. */
   readonly time: number;

@@ -1,6 +1,6 @@
 /**
- * Surveys the servers after a command's uploads have failed, because only they know what is live. It affects what the
- * user is told, and never the exit status.
+ * Surveys the servers after a command's uploads have failed, because only they know what is live. It affects the
+ * report, and never the exit status.
  */
 import { atPlaces } from "../deployment/observe.ts";
 import { currentTime, runTask, sleep, type UpdateRoutine } from "../update/routine.ts";

@@ -28,7 +28,7 @@ export type RefusedBase = {
 };
 export type ChangeRefusal = RefusedBase | ({ readonly guard: "empty" } & EmptiedTree);
 
-/** What a command must do with the local files that it adds. */
+/** The checks that a command must apply to the local files that it adds. */
 export type Screening = { readonly omitsExcluded: boolean; readonly warnsAboutSecrets: boolean };
 
 export function screeningOf(intent: ChangeIntent): Screening {

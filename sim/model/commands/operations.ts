@@ -5,7 +5,7 @@
  * hook, the client is `killed`, or `paused` until the next operation has ended. During the canary's `after` hook, the
  * rollout is `stopped` with `release stop`, or `reverted` with `rollback`.
  *
- * During the first `check` hook, somebody may also run a rollback: the deployment is `withdrawn` with `--from`, or only
+ * During the first `check` hook, another user may also run a rollback: the deployment is `withdrawn` with `--from`, or only
  * `doubted` by a plain one with `on-ambiguity: refuse`.
  *
  * The last two start while another job's rollout is stuck: its canary's `after` hook hangs, and its client was killed. The

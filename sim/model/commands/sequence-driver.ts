@@ -24,13 +24,13 @@ export type Invocation = {
   | { readonly command: "promote" | "rollback" | "retry" | "stop" | "delete" }
 );
 
-/** What a command has printed about its version. */
+/** A command's report about its version. */
 export type Statement = {
   readonly invocation: Invocation;
   readonly succeeded: boolean;
   readonly id: string;
   readonly mayGoLive: boolean;
-  /** The ID that each server is said to serve, by its name. */
+  /** The reported live ID of each server, by its name. */
   readonly live: ReadonlyMap<string, string | null>;
   /** The printed IDs that the path's history does not list under that ID. */
   readonly unlisted: readonly string[];

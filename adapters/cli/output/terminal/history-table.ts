@@ -13,7 +13,7 @@ import { type Cell, fitTable, type Reduction } from "./fitted-table.ts";
 import { ageCellOf, annotationCellsOf, COMMIT_WIDTH } from "./version-cells.ts";
 
 const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES", "COMMIT", "MESSAGE"] as const;
-/** A person chooses a release by its commit and its message, so those give way last. */
+/** A person chooses a release by its commit and its message, so those columns are truncated last. */
 const REDUCTIONS: readonly Reduction<(typeof HEADERS)[number]>[] = [
   ["MESSAGE", "abbreviate"],
   ["MESSAGE", 50],

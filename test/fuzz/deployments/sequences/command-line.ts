@@ -111,7 +111,7 @@ export function parseResult({ status, stdout }: ProcessResult): CommandResult {
 
 /**
  * JSON names images, so the page of each stands for the ID of its build, and only the simulator checks those IDs. Returns
- * undefined unless a hook has seen the command's own build, and everything that is said to be live.
+ * undefined unless a hook has seen the command's own build, and every build that is reported as live.
  */
 export function parseStatement(
   invocation: Invocation,

@@ -1,4 +1,4 @@
-/** Tests that the tables of `history` and `history --all` have one line per row, and what gives way in a narrow terminal. */
+/** Tests that the tables of `history` and `history --all` have one line per row, and which columns shrink in a narrow terminal. */
 import { expect, test } from "vitest";
 import { renderLog } from "../../../../../../adapters/cli/output/log-listing.ts";
 import { renderHistory } from "../../../../../../adapters/cli/output/terminal/history-table.ts";
