@@ -42,7 +42,7 @@ const WHERE = String.raw`(?<where>\d+ of \d+ servers?(?: \(${NAMES}\))?|${NAMES}
 const CLAIMS: readonly Claim[] = [
   [`^Deployed ${ID} to ${PATH} on ${WHERE}`, isDeployed],
   [`^Rolled back ${PATH} to ${ID} on ${WHERE}`, isDeployed],
-  // In plain output, the number of servers precedes each of these lines.
+  // In plain output, the preceding line has the number of servers.
   [String.raw`^Rolled back ${PATH} to ${ID}\.$`, isServedSomewhere],
   [String.raw`^Stopped .* and returned ${PATH} to ${ID}\.$`, isServedSomewhere],
   [String.raw`^Cancelled .*; ${PATH} stays at ${ID}\.$`, isServedSomewhere],
