@@ -7,9 +7,11 @@
  */
 import { currentTime, sleep, type UpdateRoutine } from "../../update/routine.ts";
 import { isConflict, rejectionReasonsOf } from "../../upload/replace-outcome.ts";
+import { buildIdOf } from "../build-ids.ts";
 import type { VersionHistory } from "../history.ts";
-import type { DeploymentOutcome, NotLiveOutcome } from "../outcome.ts";
+import type { DeploymentOutcome, NotLiveOutcome, ReleasePlan } from "../outcome.ts";
 import type { DeploymentRun } from "../request.ts";
+import { buildsOf } from "./faulty-version.ts";
 
 const ATTEMPTS_MAX = 3;
 /** A rollback with `retain` pauses for up to five seconds between its steps. */
@@ -51,6 +53,18 @@ export function isVersionInFlight({ arriving }: VersionHistory): boolean {
         image === arriving?.image && hasSource !== false && !hold?.waitsFor.length,
     ),
   );
+}
+
+/**
+ * Returns true if a plan would cancel an image that only adds assets to the faulty build, which is live already. That image is
+ * usually the first step of a colleague's rollback, and a cancellation would return to the target without the retained files.
+ */
+export function cancelsAssetsOfFaultyBuild({ action, history, from, target }: ReleasePlan): boolean {
+  const base = history.versions.find(({ image, isTakenBack }) => image !== from && !isTakenBack);
+  if (action !== "cancel" || base === undefined) return false;
+  const builds = buildsOf(history);
+  const build = buildIdOf(builds, from);
+  return build === buildIdOf(builds, base.image) && build !== buildIdOf(builds, target.image);
 }
 
 function hasLostRace(outcome: DeploymentOutcome): boolean {

@@ -35,7 +35,7 @@ import { ROLLBACK_WAIT_MS } from "../retain/step-io.ts";
 import { deployWithRetention } from "../retain/two-steps.ts";
 import { uploadJobs, concludeSteps } from "../upload-steps.ts";
 import { findAmbiguity } from "./ambiguity.ts";
-import { isVersionInFlight, runContestedRollback } from "./contested-rollback.ts";
+import { cancelsAssetsOfFaultyBuild, isVersionInFlight, runContestedRollback } from "./contested-rollback.ts";
 import { identifyFaultyVersion } from "./faulty-version.ts";
 import { haltRollout } from "./halt-rollout.ts";
 import type { ReleaseRequest } from "./planned-release.ts";
@@ -126,7 +126,8 @@ function* attemptRelease(
     if (request.dryRun === true) return { kind: "release_planned", plan, trees: null };
     return yield* uploadJobs(run, [{ ...job, known: target.image, ...overrides }], [place.cluster]);
   }
-  if (current === null || reading === null) return yield* resign(method.kind === "busy" ? "busy" : null);
+  const isBusy = method.kind === "busy" || (Boolean(request.faulty) && cancelsAssetsOfFaultyBuild(plan));
+  if (current === null || reading === null) return yield* resign(isBusy ? "busy" : null);
   const live = yield* awaitTask(reading);
   if (!live.ok || kept?.ok !== true) return yield* resign("unreadable");
   const restore = planRetainedRollback(
@@ -170,9 +171,10 @@ function* observeAndPlan(
     const plan = request.faulty && "plan" in planned ? planned.plan : null;
     const isBusy =
       plan !== null &&
-      plan.job.signedAt === undefined &&
       isVersionInFlight(plan.history) &&
-      classifyRestore(plan.history, plan.target, plan.job).kind === "busy";
+      (plan.job.signedAt === undefined
+        ? classifyRestore(plan.history, plan.target, plan.job).kind === "busy"
+        : cancelsAssetsOfFaultyBuild(plan));
     if (!isBusy || (yield* currentTime()) >= until) return { view, planned };
   }
 }
