@@ -5,6 +5,9 @@
  *      ^                            |
  *      '----------------------------'  nothing more happens, and it is still live
  */
+import { releaseIdOf } from "../../../core/model/release.ts";
+import { newestReleaseIn } from "../../survey/release-history.ts";
+import { roleOfNewest } from "../../survey/release-plan.ts";
 import { currentTime, sleep, type UpdateRoutine } from "../../update/routine.ts";
 import { isConflict, rejectionReasonsOf } from "../../upload/replace-outcome.ts";
 import { buildIdOf } from "../build-ids.ts";
@@ -60,11 +63,14 @@ export function isVersionInFlight({ arriving }: VersionHistory): boolean {
  * usually the first step of a colleague's rollback, and a cancellation would return to the target without the retained files.
  */
 export function cancelsAssetsOfFaultyBuild({ action, history, from, target }: ReleasePlan): boolean {
+  const newest = newestReleaseIn(history);
   const base = history.versions.find(({ image, isTakenBack }) => image !== from && !isTakenBack);
-  if (action !== "cancel" || base === undefined) return false;
-  const builds = buildsOf(history);
-  const build = buildIdOf(builds, from);
-  return build === buildIdOf(builds, base.image) && build !== buildIdOf(builds, target.image);
+  if (action !== "cancel" || newest === null || base === undefined) return false;
+  if (releaseIdOf(base) === releaseIdOf(target)) return false;
+  // Until a server has the image's index, only its timestamp shows that a rollback has signed it.
+  return (
+    buildIdOf(buildsOf(history), from) === releaseIdOf(base) || roleOfNewest(history, newest) === "restore"
+  );
 }
 
 function hasLostRace(outcome: DeploymentOutcome): boolean {
