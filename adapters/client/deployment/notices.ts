@@ -45,7 +45,7 @@ export const SKIP_CAUSES: Readonly<Record<SkipCause | "faulty" | "rolled_back", 
   revoked: "the servers no longer accept its key",
   after_failed: "its `after` hook failed",
   untrusted: "no key in --trusted-keys signed it",
-  faulty: "--from names it too",
+  faulty: "--from names it too, or the build that it has changed",
   rolled_back: "it has been rolled back",
 };
 

@@ -315,10 +315,13 @@ export class PathModel {
     const recent = live.health === "unverified" ? this.#kept : [live, ...this.#kept];
     const isRolledBack = (release: Release): boolean =>
       recent.slice(0, recent.indexOf(release)).some(({ order }) => order < release.order);
+    // A change to files keeps the rest of the last build.
+    const isChange = (release: Release): boolean =>
+      release.commit === null &&
+      recent.slice(recent.indexOf(release)).find((each) => each.commit !== null && !isRolledBack(each))
+        ?.commit === commit;
     if (!isFaulty(live)) {
-      // A change to files keeps the rest of the last build.
-      const base = recent.find((each) => each.commit !== null && !isRolledBack(each));
-      if (live.commit === null && base?.commit === commit) return FAILED;
+      if (isChange(live)) return FAILED;
       // The server that is down may have a version that the others have rejected.
       const isRejected = this.#isRejectionLast && this.#failed !== null && isFaulty(this.#failed);
       if (!isRejected || !this.#conditions.hasServerDown || live.health === "unverified") return OK;
@@ -327,7 +330,9 @@ export class PathModel {
       this.#record("cancelled");
       return OK;
     }
-    const target = this.#chooseAmong(this.#kept.filter((each) => !isFaulty(each) && !isRolledBack(each)));
+    const target = this.#chooseAmong(
+      this.#kept.filter((each) => !isFaulty(each) && !isRolledBack(each) && !isChange(each)),
+    );
     return target === null ? FAILED : this.#restore(target);
   }
 

@@ -79,11 +79,15 @@ export function planRollbackFrom(
   // A rollout that fails returns to the version that the other servers are serving.
   if (isFaulty(newest) || isFaulty(current) || (isInRollout(history) && holders.length > 0)) {
     const trusted = filterTrustedVersions(versions, request);
-    const target = named ?? chooseTargetAvoiding(history, images, trusted);
+    const changes = versions.filter(
+      (each) => !each.isPresent && findChangedBuild(history, each, name) !== null,
+    );
+    const avoided = new Set([...images, ...changes.map(({ image }) => image)]);
+    const target = named ?? chooseTargetAvoiding(history, avoided, trusted);
     if (target === null)
       return isFaulty(newest) && (current === undefined || current.isUnverified)
         ? planStop(history, now)
-        : { kind: "no_rollback_target", history, avoided: images };
+        : { kind: "no_rollback_target", history, avoided };
     // Another rollback is deploying the target with the current assets, which a signature of the kept image would drop.
     const isComposed =
       newest !== null &&
@@ -92,22 +96,14 @@ export function planRollbackFrom(
       buildIdOf(buildsOf(history), newest.image) === releaseIdOf(target);
     if (isComposed && isVersionInFlight(history) && request.dryRun !== true) return { kind: "overtaken" };
     const { plan, warnings } = planReturnTo(history, target, now);
-    const skipped = named === null ? findSkippedVersionsAvoiding(history, images, target) : [];
+    const skipped = named === null ? findSkippedVersionsAvoiding(history, avoided, target) : [];
     return {
       plan,
       warnings: [...skipped.map((each) => ({ kind: "version_skipped", ...each }) as const), ...warnings],
     };
   }
-  // A change to single files records no commit, but keeps the other files of the build.
-  const base = versions.find(
-    (each) => !each.isTakenBack && !isRolledBack(history, each) && each.annotations?.meta?.["commit"],
-  );
-  if (
-    current !== undefined &&
-    base !== undefined &&
-    base.timestamp < current.timestamp &&
-    hasCommit(base, name)
-  )
+  const base = current === undefined ? null : findChangedBuild(history, current, name);
+  if (current !== undefined && base !== null)
     return {
       kind: "faulty_changed",
       name,
@@ -168,6 +164,24 @@ export function findSkippedVersionsAvoiding(
     const isLeft = skipped.cause === "untrusted" && version !== undefined && isRolledBack(history, version);
     return isLeft ? { ...skipped, cause: "rolled_back" as const } : skipped;
   });
+}
+
+/**
+ * A change to single files records no commit, but keeps the other files of the build. Returns that build, if it has this commit.
+ */
+function findChangedBuild(
+  history: VersionHistory,
+  version: HistoryVersion,
+  commit: string,
+): HistoryVersion | null {
+  const base = history.versions
+    .slice(history.versions.indexOf(version))
+    .find(
+      (each) =>
+        each.annotations?.meta?.["commit"] &&
+        (each === version || (!each.isTakenBack && !isRolledBack(history, each))),
+    );
+  return base !== undefined && base !== version && hasCommit(base, commit) ? base : null;
 }
 
 /** Returns true if a version that was deployed before this one has been restored since. */
