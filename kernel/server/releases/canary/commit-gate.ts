@@ -82,19 +82,31 @@ export function offeredPlan(
 }
 
 /** Starts tracking a canary release. From now on the version is held until the earlier steps have succeeded. */
-export function beginCanary(
-  { canary, runtime }: NodeState,
-  path: VPath,
-  version: VersionRank,
-  plan: CanaryPlan,
-): void {
+export function beginCanary(node: NodeState, path: VPath, version: VersionRank, plan: CanaryPlan): void {
+  const { canary, runtime } = node;
   const key = versionKey(path, version);
   canary.offered.delete(key);
   if (canary.running.has(key)) return;
   const { image, timestamp } = version;
   const initial = { done: new Set<MachineId>(), failed: null, rollbackAt: null, hasUpdate: true };
   const since = runtime.clock.mono;
-  canary.running.set(key, { path, version: { image, timestamp }, plan, since, ...initial });
+  const release = { path, version: { image, timestamp }, plan, since, ...initial };
+  canary.running.set(key, release);
+  // A canary that has kept a later signature of these files never reports on this one, so the rollout would wait forever.
+  const failed = plan.retreat === null ? failedServerOfLaterSignature(node, path, version) : null;
+  if (failed !== null) recordCanaryFailure(node, release, failed);
+}
+
+function failedServerOfLaterSignature(
+  { canary }: NodeState,
+  path: VPath,
+  version: VersionRank,
+): MachineId | null {
+  for (const [key, machine] of canary.ended) {
+    const timestamp = Number(key.slice(key.lastIndexOf(" ") + 1));
+    if (timestamp > version.timestamp && key === versionKey(path, { ...version, timestamp })) return machine;
+  }
+  return null;
 }
 
 /**
