@@ -176,7 +176,9 @@ export class PathModel {
       // A job that started earlier never replaces a later release, and a later rejected one can still be retried.
       if (changes !== this.#changes) return hasTwoSteps ? FAILED : EITHER;
       const [rejected, result] = [this.#failed, hasTwoSteps ? finish() : OK];
-      if (rejected !== failed) this.#failed = rejected;
+      if (rejected === failed) return result;
+      this.#failed = rejected;
+      this.#record("rejected"); // The job that started last is the last deployment.
       return result;
     };
     return { ...OK, resume };
