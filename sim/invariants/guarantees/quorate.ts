@@ -234,6 +234,8 @@ export function quorate({ model, world }: CheckedRun): Invariant {
     for (const { client, path, ending, endedAt, timestamp, isGuarded } of model.changes.values()) {
       const hasChange = (name: string): boolean =>
         (model.replica(name, path).floor?.timestamp ?? 0) >= timestamp ||
+        // A later deletion has replaced the change.
+        model.replica(name, path).saved.some(({ kind, time }) => kind === "delete" && time >= timestamp) ||
         // Recovery may have completed a commit that the server never confirmed.
         [model.replica(name, path).version, model.env.records(name, path).committed].every(
           (each) => (each?.timestamp ?? 0) >= timestamp,
