@@ -41,7 +41,7 @@ beforeAll(async () => {
 });
 const activeMounts: FuseMounts[] = [];
 afterAll(async () => {
-  for (const mounts of activeMounts) mounts.close();
+  for (const mounts of activeMounts) await mounts.close();
   await rig.close();
 });
 

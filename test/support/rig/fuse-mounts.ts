@@ -1,7 +1,7 @@
 /** Manages FUSE mounts of an uploaded directory for a test, using the real client. */
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
-import type { ProcessResult } from "./child-processes.ts";
+import { type ProcessResult, until } from "./child-processes.ts";
 import { type ClusterRig, type JsonRow, parseJsonRows } from "./cluster-rig.ts";
 import { checkedPid } from "./process-ids.ts";
 
@@ -55,8 +55,27 @@ export class FuseMounts {
     return checkedPid(Number(record["pid"]));
   }
 
-  /** Unmounts any mounts that a failed test has left behind. */
-  close(): void {
-    for (const name of this.#begun) if (this.isMounted(name)) execFileSync("umount", ["-l", this.at(name)]);
+  /** Unmounts any mounts that a test has left behind, and kills their processes, which would still write to the rig's directory. */
+  async close(): Promise<void> {
+    for (const name of [...this.#begun].filter((each) => this.isMounted(each))) {
+      const pid = await this.pidOf(name).catch(() => null); // A test may have damaged the record.
+      const isRunning = (): boolean => pid !== null && environmentOf(pid).includes(this.#rig.directory);
+      execFileSync("umount", ["-l", this.at(name)]);
+      try {
+        if (pid !== null && isRunning()) process.kill(checkedPid(pid), "SIGKILL");
+      } catch {
+        // The process has just exited.
+      }
+      await until("the mount's process has exited", () => !isRunning());
+    }
+  }
+}
+
+/** Returns an empty string once the process has exited. */
+function environmentOf(pid: number): string {
+  try {
+    return readFileSync(`/proc/${pid}/environ`, "utf8");
+  } catch {
+    return "";
   }
 }

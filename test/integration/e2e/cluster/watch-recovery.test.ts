@@ -120,7 +120,7 @@ describe.concurrent("a running watcher", () => {
         /have no version.*never goes back/.test(readFileSync(log, "utf8")),
       );
     } finally {
-      mounts.close();
+      await mounts.close();
     }
   });
 

@@ -64,7 +64,7 @@ test.skipIf(!canMount)(
       });
       expect((await mounts.control("end", "mnt")).status).toBe(0);
     } finally {
-      mounts.close();
+      await mounts.close();
     }
   },
 );

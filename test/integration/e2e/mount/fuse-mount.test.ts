@@ -51,7 +51,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     mounts = new FuseMounts(rig, "/site/current", [1, 2]);
   });
   afterAll(async () => {
-    mounts.close();
+    await mounts.close();
     await rig.close();
   });
 

@@ -44,7 +44,7 @@ describe.runIf(canMount)("writable mount", () => {
     mounts = new FuseMounts(rig, "/site/current", [1, 2]);
   });
   afterAll(async () => {
-    mounts.close();
+    await mounts.close();
     await rig.close();
   });
   beforeEach(() => {

@@ -286,7 +286,7 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
       expect(await mounts.control("end", "mounted")).toMatchObject({ status: 0 });
       await waitForUpload("after a kill");
     } finally {
-      mounts.close();
+      await mounts.close();
     }
   },
 );
