@@ -7,6 +7,7 @@
  */
 import { unreachable } from "../../kernel/core/base/assert.ts";
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
+import { ExemptionLog, type ExemptionName } from "../invariants/exemptions.ts";
 import { getOrCreate } from "../invariants/tables.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
@@ -121,6 +122,7 @@ export class Model {
   /** By epoch ID, when a server first accepted its proposal. */
   readonly proposals: Map<string, number> = new Map();
   readonly votersCommands: Fact<"voters_ordered">[] = [];
+  readonly exemptions: ExemptionLog = new ExemptionLog();
   readonly env: Environment;
   private readonly hosts = new Map<string, HostState>();
 
@@ -173,6 +175,11 @@ export class Model {
 
   isAnyImpaired(...impairments: readonly Impairment[]): boolean {
     return [...this.hosts.keys()].some((host) => this.isImpaired(host, ...impairments));
+  }
+
+  /** Returns `applies`, and records that the run has used the exemption if it is true. */
+  excuse(name: ExemptionName, applies: boolean): boolean {
+    return this.exemptions.excuse(name, applies);
   }
 
   /** Names a version or an image in a message. */

@@ -35,6 +35,7 @@ export function awaitConvergence(cluster: SimulatedCluster): number {
   let convergedAt: number | null = null;
   monitor.onHealed(healthy);
   for (let now: number = healedAt; ; world.runUntil(now)) {
+    const forgetExemptions = cluster.model.exemptions.checkpoint();
     const pending = changes.findPending(cluster) ?? monitor.findPending(healthy);
     if (
       pending !== null &&
@@ -42,6 +43,8 @@ export function awaitConvergence(cluster: SimulatedCluster): number {
     )
       throw new Violation(...pending);
     if (pending === null && convergedAt !== null && readers.endsAt() === 0) break;
+    // Only the last poll shows what an exemption has excused for good.
+    forgetExemptions();
     convergedAt = pending === null ? (convergedAt ?? now) : null;
     now +=
       pending === null

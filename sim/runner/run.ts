@@ -32,6 +32,7 @@ import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
 import { type TrafficTotals, measureTraffic } from "../experiments/performance/traffic.ts";
 import type { World } from "../world/hosts/world.ts";
 import { type SimulatedCluster, healthyServers } from "./cluster/cluster-state.ts";
+import type { ExemptionName } from "../invariants/exemptions.ts";
 import { Violation, type ViolationCode } from "../invariants/violation.ts";
 import { awaitConvergence, findUnavailablePaths, type UnavailablePath } from "./liveness.ts";
 import { eventLimitOf } from "./event-limit.ts";
@@ -46,6 +47,8 @@ export type RunOutcome = {
   /** Microseconds from the end of the faults until convergence, or null if the servers never converged. */
   readonly convergedAfter: number | null;
   readonly excused: readonly UnavailablePath[];
+  /** The exemptions without which an invariant would have failed. */
+  readonly exemptions: readonly ExemptionName[];
   /** Number of servers at the end of the run. */
   readonly servers: number;
   /** Number of injected faults by kind, and (in `cells`) by kind and server phase. */
@@ -164,6 +167,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     digest: options.counted === true ? "" : world.digest(),
     steps: world.trace.steps(),
     time: world.timeline.now(),
+    exemptions: cluster.model.exemptions.names(),
     servers: nodes.size,
     faults: coverage.faults(),
     cells: coverage.faultsByPhase(),

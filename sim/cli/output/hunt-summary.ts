@@ -3,7 +3,8 @@
  * a list of everything that never occurred.
  */
 import { FAULT_PHASE_CELLS, FAULT_NAMES } from "../../scenarios/script/fault-kinds.ts";
-import { formatCounts, sumCounts, sumBy } from "../../runner/checking/counters.ts";
+import { EXEMPTIONS } from "../../invariants/exemptions.ts";
+import { countOccurrences, formatCounts, sumCounts, sumBy } from "../../runner/checking/counters.ts";
 import { type CoverageCounts, RARE_EVENTS } from "../../runner/faults/fault-coverage.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { groupFailures } from "./failure-groups.ts";
@@ -128,6 +129,7 @@ export function describeHunt(
       : [
           `cells seen although sim/scenarios/script/fault-kinds.ts lists them as impossible: ${impossible.join(", ")}`,
         ]),
+    ...describeExemptions(results),
     ...(kernel?.counts ?? []),
     ...(missingLines.length === 0
       ? ["coverage is complete"]
@@ -159,6 +161,7 @@ export function huntSummaryJson(
       runs: runs.map(({ name }) => name),
     })),
     seen: Object.fromEntries(COVERAGE_KINDS.map((kind) => [kind, totalCounts(results, kind)])),
+    exemptions: Object.fromEntries(countExemptions(results)),
     neverSeen: {
       ...Object.fromEntries(
         COVERAGE_KINDS.map((kind) => [kind, isCustomProtocol ? [] : neverSeen(results, kind)]),
@@ -201,6 +204,33 @@ function describeRuns(results: readonly SeedResult[], seconds: number | null): r
           `paths exempt from the convergence check: ${sum((each) => each.excused)}, in ${share} % of the runs${listRunNames(exempt)}`,
         ]),
     ...(exempt.length === 0 ? [] : [`  reasons: ${formatCounts(totalCounts(exempt, "excuses"))}`]),
+  ];
+}
+
+/** Returns the number of seeds that used each exemption, highest first. */
+function countExemptions(
+  results: readonly SeedResult[],
+): readonly (readonly [name: string, seeds: number])[] {
+  const counts = countOccurrences(
+    results.flatMap(({ isKept, exemptions = [] }) => (isKept === true ? [] : exemptions)),
+  );
+  return Object.keys(EXEMPTIONS)
+    .map((name) => [name, counts[name] ?? 0] as const)
+    .toSorted(([, a], [, b]) => b - a);
+}
+
+function describeExemptions(results: readonly SeedResult[]): readonly string[] {
+  const seeds = results.filter(({ isKept }) => isKept !== true).length;
+  const counts = countExemptions(results);
+  const used = counts.filter(([, count]) => count > 0);
+  const unused = counts.flatMap(([name, count]) => (count === 0 ? [name] : []));
+  return [
+    `exemptions used: ${used.length} of ${counts.length}`,
+    ...used.map(
+      ([name, count]) =>
+        `  ${((100 * count) / seeds).toFixed(2).padStart(6)} % of the seeds (${count}): ${name}`,
+    ),
+    ...(unused.length === 0 || unused.length > LISTED_GAPS_MAX ? [] : [`  never used: ${unused.join(", ")}`]),
   ];
 }
 

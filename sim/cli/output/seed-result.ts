@@ -28,6 +28,8 @@ export type SeedResult = CopiedFields & {
    * releases.
    */
   readonly lines?: ScriptLineCounts;
+  /** The exemptions that the run used. Absent in result files of earlier releases. */
+  readonly exemptions?: readonly string[];
   /** True if the run was a regression script rather than a generated scenario. */
   readonly isKept?: true;
   /** True if the script has many servers and many lines. */
@@ -49,6 +51,7 @@ export function toSeedResult(name: string, report: RunReport): SeedResult {
     ...(code === null ? {} : { code }),
     ...(Object.fromEntries(copied) as CopiedFields),
     lines,
+    exemptions: report.exemptions,
     ...(parsed.ok && isLargeWorld(parsed.script) ? { isLarge: true } : {}),
   };
 }

@@ -65,7 +65,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       download === null
         ? tree.kind === "image" && !tree.isDamaged
         : model.host(name).damage.size === 0 && hasHeldDownload(host, path);
-    const offer = download ?? version;
+    const offer = model.excuse("download_blocks_older", download !== null) ? download : version;
     if (offer === null || !isIntact || model.isImpaired(name, "index_damaged")) return null;
     // A restored database may not record the tree.
     if (
