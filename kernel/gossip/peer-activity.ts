@@ -12,7 +12,7 @@ import {
   levelOf,
 } from "../core/model/ids.ts";
 import { type BaseDirs, MASK_WHOLE, type GossipedProgress } from "../core/wire/packets/packet-codec.ts";
-import { type Peer, type PeerTable, EMPTY_PEER_STATE, byMachine } from "./peer-table.ts";
+import { type Peer, type PeerTable, EMPTY_PEER_STATE, setPeerActive } from "./peer-table.ts";
 
 /** Replaces a peer's gossiped state with the contents of a `BaseDirs` message, which is a complete snapshot. */
 export function replacePeerState(view: PeerTable, peer: Peer, message: BaseDirs): void {
@@ -27,8 +27,7 @@ export function replacePeerState(view: PeerTable, peer: Peer, message: BaseDirs)
       ? EMPTY_PEER_STATE.watching
       : new Set(watching.filter((path) => levelOf(path) > 0).slice(0, max));
   peer.deleted = deleted.slice(0, max);
-  if (hasNoGossipState(peer)) view.activePeers.delete(peer);
-  else view.activePeers.add(peer);
+  setPeerActive(view, peer, !hasNoGossipState(peer));
 }
 
 export function recordPeerDownload(
@@ -40,7 +39,7 @@ export function recordPeerDownload(
   if (peer.inProgress.size >= view.limits.recordPathsMax) return;
   if (peer.inProgress === EMPTY_PEER_STATE.inProgress) peer.inProgress = new Map();
   peer.inProgress.set(path, progress);
-  view.activePeers.add(peer);
+  setPeerActive(view, peer, true);
 }
 
 export function recordPeerCompletion(view: PeerTable, peer: Peer, path: VPath, image: ImageId): void {
@@ -48,7 +47,7 @@ export function recordPeerCompletion(view: PeerTable, peer: Peer, path: VPath, i
   if (peer.complete.size >= view.limits.recordPathsMax) return;
   if (peer.complete === EMPTY_PEER_STATE.complete) peer.complete = new Map();
   peer.complete.set(path, image);
-  view.activePeers.add(peer);
+  setPeerActive(view, peer, true);
 }
 
 export function recordPeerWatch(view: PeerTable, machine: MachineId, path: VPath): void {
@@ -56,7 +55,7 @@ export function recordPeerWatch(view: PeerTable, machine: MachineId, path: VPath
   if (peer === undefined || peer.watching.size >= view.limits.recordPathsMax) return;
   if (peer.watching === EMPTY_PEER_STATE.watching) peer.watching = new Set();
   peer.watching.add(path);
-  view.activePeers.add(peer);
+  setPeerActive(view, peer, true);
 }
 
 /** Records that a peer no longer watches `path`, because it has received the update it was waiting for. */
@@ -79,14 +78,14 @@ export function expirePeerState(view: PeerTable, now: MonoMs): void {
   }
   for (const peer of view.activePeers) {
     if (now - peer.lastSeenAt < view.limits.recordExpiryMs) continue;
-    view.activePeers.delete(peer);
+    setPeerActive(view, peer, false);
     Object.assign(peer, EMPTY_PEER_STATE);
   }
 }
 
 /** Returns the peers that have unexpired gossiped state and match `matches`, sorted by machine ID. */
 export function activePeersOf(view: PeerTable, matches: (peer: Peer) => boolean): readonly Peer[] {
-  return view.activePeers.size === 0 ? [] : [...view.activePeers].filter(matches).toSorted(byMachine);
+  return view.activePeers.filter(matches);
 }
 
 /** Returns the peers that are known to watch `path`. */

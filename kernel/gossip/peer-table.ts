@@ -6,6 +6,9 @@
  * another server's packet.
  *
  * A peer's gossiped state expires after it has been silent for `recordExpiryMs`.
+ *
+ * No loop over peers can depend on the order in which they were listed or first seen, so callers need not sort. Each
+ * collection of peers or listed addresses is either kept sorted, or has a type that offers no iteration.
  */
 import type { Limits } from "../boundary/config.ts";
 import type { ConnectivityError } from "../boundary/status/connectivity-errors.ts";
@@ -21,6 +24,8 @@ import {
   hostOf,
   keyOf,
 } from "../core/model/ids.ts";
+import { partitionPoint } from "../core/base/binary-search.ts";
+import { type LookupMap, type LookupSet, setSorted } from "../core/base/key-order.ts";
 import { compareText } from "../core/base/text.ts";
 import type { GossipedProgress } from "../core/wire/packets/packet-codec.ts";
 
@@ -124,8 +129,9 @@ export type PeerTable = {
   readonly limits: Limits;
   /** Encryption overhead per packet, in bytes. */
   sealBytes: number;
+  /** The peer list, sorted by address. */
   listed: ReadonlyMap<Address, PeerListEntry>;
-  /** Verified address aliases of listed servers (see `address-aliases.ts`). */
+  /** Verified address aliases of listed servers (see `address-aliases.ts`), oldest first for eviction. */
   readonly aliases: Map<Address, PeerListEntry>;
   /**
    * Nonces received from unlisted addresses, each with its arrival time. `unlistedSenders` records the addresses in the
@@ -136,23 +142,24 @@ export type PeerTable = {
   /** How many more datagrams from unlisted hosts we may decode, or nonces we may echo, in this gossip round. */
   unlistedBudget: number;
   /** The IP addresses of all peers without ports, for recognising their incoming connections. Computed lazily. */
-  hosts: ReadonlySet<string> | null;
+  hosts: LookupSet<string> | null;
   /**
-   * Listed addresses that turned out to be this server, and when. Entries expire, because any sender can claim our ID.
+   * Listed addresses that turned out to be this server, sorted, and when. Entries expire, because any sender can claim
+   * our ID.
    */
   readonly selfAt: Map<Address, MonoMs>;
   /**
    * Entries of the peer list that turned out to be this server itself and have been logged, so that periodic rechecks
    * do not log them again.
    */
-  readonly loggedOwnAddresses: Set<Address>;
+  readonly loggedOwnAddresses: LookupSet<Address>;
   /**
-   * Listed addresses of servers that have a duplicate machine ID, each mapped to a string that identifies its server
-   * uniquely. `membership/duplicate-ids.ts` detects them.
+   * Listed addresses of servers that have a duplicate machine ID, sorted, each mapped to a string that identifies its
+   * server uniquely. `membership/duplicate-ids.ts` detects them.
    */
   readonly duplicateIds: Map<Address, string>;
-  /** All known peers by machine ID. Only this module may change this map. */
-  readonly peers: Map<MachineId, Peer>;
+  /** All known peers by machine ID. Only this module may change this map. Iterate with `peersOf`. */
+  readonly peers: LookupMap<MachineId, Peer>;
   /** The peers sorted by machine ID. New peers wait in `arrived` until `peersOf` merges them into this list. */
   sorted: readonly Peer[];
   arrived: Peer[];
@@ -161,10 +168,10 @@ export type PeerTable = {
   /** Number of requests in flight that query which machine is at an address. */
   identityRequests: number;
   /**
-   * The peers whose gossiped downloads, watches, completions or deletions may not have expired yet. Iterating over this
-   * set skips the idle peers of a large cluster.
+   * The peers whose gossiped downloads, watches, completions or deletions may not have expired yet, sorted by machine
+   * ID. Iterating over this list skips the idle peers of a large cluster.
    */
-  readonly activePeers: Set<Peer>;
+  activePeers: readonly Peer[];
   lastPacketAt: MonoMs | null;
   /**
    * The number of datagrams dropped because they came from unlisted addresses. `undecodable` counts those dropped
@@ -206,17 +213,14 @@ export function createPeerTable(self: MachineId, limits: Limits): PeerTable {
     arrived: [],
     unidentified: null,
     identityRequests: 0,
-    activePeers: new Set(),
+    activePeers: [],
     lastPacketAt: null,
     unlisted: 0,
     undecodable: 0,
   };
 }
 
-/**
- * Replaces the peer list and forgets peers that are no longer on it. The list is sorted, so that behaviour does not
- * depend on the order in which names were resolved.
- */
+/** Replaces the peer list and forgets peers that are no longer on it. */
 export function setPeerList(view: PeerTable, listed: readonly ListedPeer[]): void {
   const entriesByAddress = new Map<Address, PeerListEntry>();
   const sorted = listed.toSorted((a, b) => compareText(a.address, b.address));
@@ -228,15 +232,16 @@ export function setPeerList(view: PeerTable, listed: readonly ListedPeer[]): voi
     if (entry.currentPeer !== null) entry.currentPeer.name = name;
     entriesByAddress.set(address, entry);
   }
+  for (const address of view.listed.keys())
+    if (!entriesByAddress.has(address))
+      for (const each of [view.selfAt, view.loggedOwnAddresses, view.duplicateIds]) each.delete(address);
   view.listed = entriesByAddress;
   view.hosts = null;
   view.unidentified = null;
-  for (const peer of view.peers.values()) if (!entriesByAddress.has(peer.address)) forgetPeer(view, peer);
+  for (const peer of peersOf(view)) if (!entriesByAddress.has(peer.address)) forgetPeer(view, peer);
   for (const [address, entry] of view.aliases)
     if (entriesByAddress.get(entry.address) !== entry || entriesByAddress.has(address))
       view.aliases.delete(address);
-  for (const addresses of [view.selfAt, view.loggedOwnAddresses, view.duplicateIds])
-    for (const address of addresses.keys()) if (!entriesByAddress.has(address)) addresses.delete(address);
 }
 
 /** Returns the maximum packet size that still fits into one network frame after encryption. */
@@ -286,7 +291,7 @@ export function isPeerHost(view: PeerTable, address: Address): boolean {
  */
 export function recordOwnPacket(view: PeerTable, from: Address, now: MonoMs): boolean {
   if (!view.listed.has(from) || view.selfAt.has(from)) return false;
-  view.selfAt.set(from, now);
+  setSorted(view.selfAt, from, now);
   view.unidentified = null;
   if (view.loggedOwnAddresses.has(from)) return false;
   view.loggedOwnAddresses.add(from);
@@ -399,8 +404,16 @@ function detachPeer(view: PeerTable, peer: Peer): void {
 export function forgetPeer(view: PeerTable, peer: Peer): void {
   detachPeer(view, peer);
   view.peers.delete(peer.machine);
-  view.activePeers.delete(peer);
+  setPeerActive(view, peer, false);
   view.sorted = peersOf(view).filter((each) => each !== peer);
+}
+
+/** Adds the peer to `activePeers` or removes it. The list is replaced, so a loop over it may call this function. */
+export function setPeerActive(view: PeerTable, peer: Peer, isActive: boolean): void {
+  const active = view.activePeers;
+  const at = partitionPoint(0, active.length, (each) => byMachine(active[each] as Peer, peer) < 0);
+  if ((active[at] === peer) === isActive) return;
+  view.activePeers = isActive ? active.toSpliced(at, 0, peer) : active.toSpliced(at, 1);
 }
 
 /** Returns all known peers, sorted by machine ID. */
@@ -413,7 +426,7 @@ export function peersOf(view: PeerTable): readonly Peer[] {
   return view.sorted;
 }
 
-export function byMachine(a: Peer, b: Peer): number {
+function byMachine(a: Peer, b: Peer): number {
   return compareText(a.machine, b.machine);
 }
 
@@ -464,7 +477,7 @@ export function mayServePath(path: VPath): (peer: Peer) => boolean {
  * part, because the part that we kept depended on our configuration.
  */
 export function invalidateTruncatedConfigs(view: PeerTable): void {
-  for (const peer of view.peers.values())
+  for (const peer of peersOf(view))
     if (peer.configs.size >= view.limits.configListMax) peer.configDigest = null;
 }
 
@@ -472,10 +485,7 @@ export function invalidateTruncatedConfigs(view: PeerTable): void {
 export function unresponsiveAddressesOf(view: PeerTable): readonly PeerListEntry[] {
   const isUnresponsive = ({ address, currentPeer }: PeerListEntry): boolean =>
     currentPeer === null && !(view.selfAt.size > 0 && view.selfAt.has(address));
-  if (view.unidentified === null)
-    view.unidentified = [...view.listed.values()]
-      .filter(isUnresponsive)
-      .toSorted((a, b) => compareText(a.address, b.address));
+  if (view.unidentified === null) view.unidentified = [...view.listed.values()].filter(isUnresponsive);
   else if (!view.unidentified.every(isUnresponsive))
     view.unidentified = view.unidentified.filter(isUnresponsive);
   return view.unidentified;
@@ -488,12 +498,11 @@ export function unresponsiveAddressesOf(view: PeerTable): readonly PeerListEntry
 export function successorOf(view: PeerTable, path: VPath): Peer | null {
   const peers = peersOf(view);
   const fits = servesPath(path);
-  let from = 0;
-  for (let to = peers.length; from < to; ) {
-    const middle = (from + to) >> 1;
-    if (compareText((peers[middle] as Peer).machine, view.self) < 0) from = middle + 1;
-    else to = middle;
-  }
+  const from = partitionPoint(
+    0,
+    peers.length,
+    (at) => compareText((peers[at] as Peer).machine, view.self) < 0,
+  );
   for (let step = 0; step < peers.length; step++) {
     const peer = peers[(from + step) % peers.length] as Peer;
     if (fits(peer)) return peer;
@@ -506,7 +515,7 @@ export function successorOf(view: PeerTable, path: VPath): Peer | null {
  */
 export function setDuplicateId(view: PeerTable, { address }: PeerListEntry, server: string | null): void {
   if (server === null) view.duplicateIds.delete(address);
-  else view.duplicateIds.set(address, server);
+  else setSorted(view.duplicateIds, address, server);
 }
 
 /** Returns the number of other servers that we have seen, counting servers with a duplicate machine ID separately. */

@@ -70,11 +70,6 @@ const BUGS = {
     before: CREATE_VIEW,
     after: `const clock = process.hrtime.bigint;\n${CREATE_VIEW} read: Number(clock()),`,
   },
-  addresses: {
-    file: VIEW,
-    before: ".filter(isUnresponsive)\n      .toSorted((a, b) => compareText(a.address, b.address));",
-    after: ".filter(isUnresponsive);",
-  },
   peers: { file: VIEW, before: "  return view.sorted;", after: "  return [...view.peers.values()];" },
   effectsLater: {
     file: "adapters/runtime/driver.ts",
@@ -109,16 +104,11 @@ describe("detection of nondeterminism", { timeout: 240_000 }, () => {
     );
   });
 
-  test.each(["addresses", "peers"] as const)(
-    "reports which effect differs between two runs when gossip iterates over its %s in unsorted order",
-    async (name) => {
-      const { defect } = await runWithBug(BUGS[name]);
-      if (defect?.kind !== "nondeterminism") throw new Error("not found");
-      expect(defect.where).toMatch(
-        /^the runs diverge at event \d+ at \d+\w+, in effects\.\d+\.\S+:\n {2}\d+ /,
-      );
-    },
-  );
+  test("reports which effect differs between two runs when gossip iterates over its peers in unsorted order", async () => {
+    const { defect } = await runWithBug(BUGS.peers);
+    if (defect?.kind !== "nondeterminism") throw new Error("not found");
+    expect(defect.where).toMatch(/^the runs diverge at event \d+ at \d+\w+, in effects\.\d+\.\S+:\n {2}\d+ /);
+  });
 
   test.each([
     ["before the effects", BUGS.effectsLater, /effects were left for later\n\d+ [\d.]+ms n\d < /],

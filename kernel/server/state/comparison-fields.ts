@@ -24,10 +24,7 @@ const fields = (...names: readonly StateFieldName[]): ReadonlySet<string> => new
 
 /** Maps and sets whose iteration order must not matter. Code that chooses among their elements must sort them first. */
 export const UNORDERED_FIELDS = fields(
-  "listed",
-  "selfAt",
   "loggedOwnAddresses",
-  "duplicateIds",
   "peers",
   "configs",
   "inProgress",

@@ -144,7 +144,7 @@ const LAWS: Laws<Books> = {
     ),
   peers: ({ gossip: { view } }) =>
     all(view.activePeers, (peer) => view.peers.get(peer.machine) === peer) &&
-    all(view.peers.values(), (peer) => view.listed.get(peer.address)?.currentPeer === peer) &&
+    all([...view.sorted, ...view.arrived], (peer) => view.listed.get(peer.address)?.currentPeer === peer) &&
     all(view.listed.values(), ({ address, currentPeer }) => (currentPeer?.address ?? address) === address) &&
     view.sorted.length + view.arrived.length === view.peers.size,
   "peer requests": (books) =>

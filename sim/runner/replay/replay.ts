@@ -118,6 +118,8 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   };
   const fresh = createNode(config, "", now);
   const view = { ...fresh.gossip.view, ...node.gossip.view };
+  // Earlier releases kept the active peers in a set.
+  view.activePeers = [...view.activePeers].toSorted((a, b) => (a.machine < b.machine ? -1 : 1));
   // Earlier releases kept the space accounting in `gc`.
   const {
     space: old,

@@ -4,6 +4,7 @@
  * from `case-catalog.ts`.
  */
 import { describe, expect, test } from "vitest";
+import { peersOf } from "../../../kernel/gossip/peer-table.ts";
 import { DEFAULT_LIMITS } from "../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Address, Digest, VPath } from "../../../kernel/core/model/ids.ts";
@@ -223,7 +224,7 @@ describe("BG4 a new machine ID at a known peer's address", () => {
       },
     ]);
     rig.gossip(1, EMPTY_GOSSIP, machineOf(9));
-    expect([...rig.node.gossip.view.peers.keys()]).toEqual([machineOf(9)]);
+    expect(peersOf(rig.node.gossip.view).map(({ machine }) => machine)).toEqual([machineOf(9)]);
     expect(rig.node.gossip.view.peers.get(machineOf(9))?.complete.size).toBe(0);
     // The server may be reinstalled again immediately, so the next check is not rate-limited.
     expect(statusRequests(rig.gossip(1, EMPTY_GOSSIP, machineOf(8)))).toHaveLength(1);

@@ -15,7 +15,6 @@ import type { Address, MonoMs } from "../../../core/model/ids.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { isOwnPeerEntry } from "../membership/roster.ts";
 import type { KeyedMode } from "../../../boundary/security-mode.ts";
-import { compareText } from "../../../core/base/text.ts";
 import { MODE_QUERY_INTERVAL_MS, queryPeerMode, recordModeFromPage } from "./peer-modes.ts";
 
 const QUIET_PERIOD_MS = 3_000; // servers that are down must not block our start
@@ -88,8 +87,7 @@ export function endQuietPeriod(node: NodeState): void {
   if (auth.quiet === null || node.effects.some(({ kind }) => kind === "settle_mode")) return;
   auth.quiet.until ??= (node.now.mono + QUIET_PERIOD_MS) as MonoMs;
   if (config.security.follows === true && node.now.mono < auth.quiet.until) {
-    for (const address of [...gossip.view.listed.keys()].toSorted(compareText))
-      queryPeerMode(node, address, MODE_QUERY_INTERVAL_MS);
+    for (const address of gossip.view.listed.keys()) queryPeerMode(node, address, MODE_QUERY_INTERVAL_MS);
     if (auth.modeQueriesInFlight > 0 || !auth.isPeerListResolved) return;
   }
   auth.quiet = null;

@@ -7,7 +7,7 @@ import type { Address } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { isOwnPeerEntry } from "../membership/roster.ts";
 import type { KeyId, SecurityMode } from "../../../boundary/security-mode.ts";
-import { compareText, fromHex, toBase64 } from "../../../core/base/text.ts";
+import { fromHex, toBase64 } from "../../../core/base/text.ts";
 import { shortKeyId } from "../../state/cluster/auth-envelope.ts";
 import { formatServerList } from "./format-server-list.ts";
 import { hasRevertedToPlaintext } from "./key-problems.ts";
@@ -51,9 +51,9 @@ export function securityPage(node: NodeState): SecurityPage {
 
 /** Returns the listed servers other than this one, sorted by address. */
 function otherPeerEntries(node: NodeState): readonly PeerListEntry[] {
-  return [...node.gossip.view.listed.values()]
-    .filter((entry) => !entry.isDelisted && !isOwnPeerEntry(node, entry))
-    .toSorted((a, b) => compareText(a.address, b.address));
+  return [...node.gossip.view.listed.values()].filter(
+    (entry) => !entry.isDelisted && !isOwnPeerEntry(node, entry),
+  );
 }
 
 function serverKeysOf({ auth, config }: NodeState, { address, name }: PeerListEntry): ServerKeys {

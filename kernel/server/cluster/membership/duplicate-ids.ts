@@ -141,7 +141,7 @@ function hasUniqueId(
 function reportDuplicateIds({ config, gossip: { view }, membership, problems, now }: NodeState): void {
   const [own = config.hostname] = [...membership.ownAddresses].toSorted(compareText);
   const byMachine = new Map<MachineId | null, Map<string, string>>();
-  for (const [address, server] of [...view.duplicateIds].toSorted(([a], [b]) => compareText(a, b))) {
+  for (const [address, server] of view.duplicateIds) {
     const { lastMachine = null, lastSeenAt = null } = view.listed.get(address) ?? {};
     if (lastSeenAt === null || now.mono - lastSeenAt >= config.limits.recordExpiryMs) continue;
     const first = lastMachine === config.machine ? [["", `this server (${own})`] as const] : [];

@@ -36,7 +36,6 @@ import type { Address, MonoMs } from "../../../core/model/ids.ts";
 import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { sample } from "../../../core/base/prng.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
-import { compareText } from "../../../core/base/text.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { requestPage } from "../../state/network-effects.ts";
@@ -71,10 +70,9 @@ export function detectSilentPeers(node: NodeState): void {
   if (rounds > 1 && node.gossip.rounds.roundNumber % rounds !== 0) return;
   for (const [address, { until }] of node.connections.failures)
     if (node.now.mono < until) handleTcpFailure(node, address);
-  // Filter before sorting, because nearly all peers are healthy and have no probe state.
-  const suspects = [...listed.values()]
-    .filter((entry) => entry.probes !== null || !isSeenRecently(node, entry))
-    .toSorted((a, b) => compareText(a.address, b.address));
+  const suspects = [...listed.values()].filter(
+    (entry) => entry.probes !== null || !isSeenRecently(node, entry),
+  );
   let pingsLeft = PINGS_PER_ROUND_MAX * Math.max(1, rounds);
   let firstSkipped: string | null = null;
   const servers: ReadonlySet<PeerListEntry> = suspects.length === 0 ? new Set() : addressesOfServers(node);
@@ -191,9 +189,7 @@ export function handleTcpFailure(node: NodeState, address: Address): void {
 function probeWitnesses(node: NodeState): void {
   const entries = [...node.gossip.view.listed.values()];
   const wanted = WITNESSES_MIN + 1 - entries.filter(({ probes }) => probes?.of === "tcp").length;
-  const healthy = entries
-    .filter((entry) => isHealthy(node, entry))
-    .toSorted((a, b) => compareText(a.address, b.address));
+  const healthy = entries.filter((entry) => isHealthy(node, entry));
   for (const entry of sample(node.runtime.prng, healthy, Math.max(0, wanted)))
     entry.probes = newSilence("tcp", node.now.mono, 0);
 }

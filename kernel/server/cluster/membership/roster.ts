@@ -10,11 +10,11 @@ import { unseenServers } from "../../../core/model/multi-address-hosts.ts";
 import { type PeerListEntry, lastSeenAtAddress } from "../../../gossip/peer-table.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
-/** Returns the entries of the peer list that count, in an order that does not depend on the file's. */
+/** Returns the entries of the peer list that count, sorted by address. */
 export function listedEntriesOf({ gossip, membership }: NodeState): readonly PeerListEntry[] {
-  return [...gossip.view.listed.values()]
-    .filter(({ address }) => membership.delistings.get(address)?.hasLeft !== true)
-    .toSorted((a, b) => compareText(a.address, b.address));
+  return [...gossip.view.listed.values()].filter(
+    ({ address }) => membership.delistings.get(address)?.hasLeft !== true,
+  );
 }
 
 /** Returns true if the operator has removed the address. A name that returns changing subsets does not show that. */

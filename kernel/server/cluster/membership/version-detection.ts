@@ -10,7 +10,6 @@
  */
 import { type Address, type ConnId, type MonoMs, type VPath, hostOf } from "../../../core/model/ids.ts";
 import { isNonLegacyStatus, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
-import { compareText } from "../../../core/base/text.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { requestPage } from "../../state/network-effects.ts";
 
@@ -35,9 +34,7 @@ export function allPeersSupportNonUtf8(node: NodeState): boolean {
 
 /** Returns the sorted addresses of the listed servers that may be running 0.6.12. */
 function possiblyLegacyPeers(node: NodeState): readonly Address[] {
-  return [...node.gossip.view.listed.keys()]
-    .filter((address) => !isKnownCurrent(node, address))
-    .toSorted(compareText);
+  return [...node.gossip.view.listed.keys()].filter((address) => !isKnownCurrent(node, address));
 }
 
 function isKnownCurrent(node: NodeState, address: Address): boolean {
@@ -122,9 +119,9 @@ export function peerSupportsNonUtf8(node: NodeState, conn: ConnId): boolean {
   const host = hostOf(connection.address);
   const listed = [...node.gossip.view.listed.keys()].filter((address) => hostOf(address) === host);
   const addresses = listed.length > 0 ? listed : [`${host}:${node.config.port}` as Address];
-  const unverified = addresses
-    .filter((address) => !isOwn(node, address) && !isVerifiedSince(node, address, connection.openedAt))
-    .toSorted(compareText);
+  const unverified = addresses.filter(
+    (address) => !isOwn(node, address) && !isVerifiedSince(node, address, connection.openedAt),
+  );
   for (const address of unverified) probePeerVersion(node, address);
   return unverified.length === 0;
 }

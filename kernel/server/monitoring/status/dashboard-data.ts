@@ -104,16 +104,16 @@ function rejectedVersionFields(node: NodeState, text: string): readonly (readonl
 /** Returns the addresses in the peer list that belong to this server itself. */
 function ownAddresses(node: NodeState): readonly Address[] {
   const own = [...node.gossip.view.listed.values()].filter((entry) => isOwnPeerEntry(node, entry));
-  return own.map(({ address }) => address).toSorted(compareText);
+  return own.map(({ address }) => address);
 }
 
 /** Returns the reported connectivity error of each listed server that has one, sorted by address. */
 function connectivityErrorsOf({
   gossip: { view },
 }: NodeState): readonly (readonly [Address, ConnectivityError])[] {
-  return [...view.listed.values()]
-    .flatMap(({ address, probes }) => (probes?.reported == null ? [] : [[address, probes.reported] as const]))
-    .toSorted(([a], [b]) => compareText(a, b));
+  return [...view.listed.values()].flatMap(({ address, probes }) =>
+    probes?.reported == null ? [] : [[address, probes.reported] as const],
+  );
 }
 
 function versionAt(node: NodeState, text: string): Json {

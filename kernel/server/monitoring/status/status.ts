@@ -42,7 +42,6 @@ import {
 import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { confirmationPage } from "../../replication/serving/confirmation.ts";
-import { compareText } from "../../../core/base/text.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 
@@ -201,16 +200,13 @@ const SILENT_MAX = 1_000;
 
 /** Lists the peers that have a duplicate machine ID, because `/peers/` shows only one server per ID. */
 function duplicateIdPeers({ gossip: { view }, runtime }: NodeState): Json {
-  return [...view.duplicateIds.keys()]
-    .toSorted(compareText)
-    .slice(0, DUPLICATE_IDS_MAX)
-    .flatMap((address) => {
-      const entry = view.listed.get(address);
-      if (entry === undefined) return [];
-      const { name, lastMachine, lastSeenAt } = entry;
-      const last_heard = lastSeenAt === null ? null : formatWallTime({ runtime }, lastSeenAt);
-      return [{ addr: address, name, machine_id: lastMachine, last_heard }];
-    });
+  return [...view.duplicateIds.keys()].slice(0, DUPLICATE_IDS_MAX).flatMap((address) => {
+    const entry = view.listed.get(address);
+    if (entry === undefined) return [];
+    const { name, lastMachine, lastSeenAt } = entry;
+    const last_heard = lastSeenAt === null ? null : formatWallTime({ runtime }, lastSeenAt);
+    return [{ addr: address, name, machine_id: lastMachine, last_heard }];
+  });
 }
 const DUPLICATE_IDS_MAX = 1_000; // the same limit as for silent peers
 

@@ -1,5 +1,6 @@
 /** Tests how gossip avoids redundant traffic when a cluster has more servers than one round reaches. */
 import { expect, test } from "vitest";
+import { peersOf } from "../../../../kernel/gossip/peer-table.ts";
 import { DEFAULT_LIMITS } from "../../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../../kernel/boundary/effect.ts";
 import type { Digest, VPath } from "../../../../kernel/core/model/ids.ts";
@@ -177,7 +178,7 @@ test.each([
   "a download beside peers with the features $features keeps the full fan-out: $isUrgent",
   ({ features, isUrgent }) => {
     const rig = rigWithPeers(LARGE_PEER_COUNT);
-    for (const peer of rig.node.gossip.view.peers.values()) peer.features = features;
+    for (const peer of peersOf(rig.node.gossip.view)) peer.features = features;
     rig.open(2);
     rig.upload(2, 1, "x", imageOf(2), START_WALL_MS + 1);
     rig.done("put_promise");

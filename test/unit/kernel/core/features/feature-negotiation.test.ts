@@ -1,5 +1,6 @@
 /** Tests how servers advertise and negotiate protocol features that 0.6.12 does not have. */
 import { describe, expect, test } from "vitest";
+import { peersOf } from "../../../../../kernel/gossip/peer-table.ts";
 import { DEFAULT_LIMITS } from "../../../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../../../kernel/boundary/effect.ts";
 import { FEATURES, type Features, featuresWithout } from "../../../../../kernel/core/features/feature.ts";
@@ -128,7 +129,7 @@ describe("feature advertisement in gossip", () => {
   test("tracks a peer's most recently advertised features, even after a downgrade to 0.6.12", () => {
     const rig = createRig();
     rig.start();
-    const peerFeatures = () => [...rig.node.gossip.view.peers.values()].map(({ features }) => features);
+    const peerFeatures = () => peersOf(rig.node.gossip.view).map(({ features }) => features);
     rig.gossip(1, { type: "CompleteAck", path: pathOf("x") });
     expect(peerFeatures()).toEqual([null]);
     expect(peerStatus(rig)).toMatchObject({ other_features: [] }); // The peer has not advertised its features yet.
@@ -163,7 +164,7 @@ describe("feature advertisement in gossip", () => {
       if (!decoded.ok) throw new Error("a packet that we encoded must decode");
       const bytes = encodeCbor(new Map([...(decoded.value as Map<string, Cbor>), ["features", value]]));
       rig.feed({ kind: "datagram", from: addressOf(1), bytes });
-      expect([...rig.node.gossip.view.peers.values()].map(({ features }) => features)).toEqual([expected]);
+      expect(peersOf(rig.node.gossip.view).map(({ features }) => features)).toEqual([expected]);
     },
   );
 });

@@ -4,6 +4,7 @@
  */
 import { FEATURES } from "../../../../../../kernel/core/features/feature.ts";
 import { expect, test } from "vitest";
+import { peersOf } from "../../../../../../kernel/gossip/peer-table.ts";
 import { DEFAULT_LIMITS } from "../../../../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../../../../kernel/boundary/effect.ts";
 import type { Address, Digest, VPath } from "../../../../../../kernel/core/model/ids.ts";
@@ -162,15 +163,11 @@ test("a server fetches a list of configured directories once for all peers with 
   const page = Object.fromEntries(list.map((path) => [path.slice(1), {}]));
   respond(second!, utf8Encode(JSON.stringify(page)));
   expect(configRequests()).toEqual([]);
-  const known = [...rig.node.gossip.view.peers.values()].filter(
-    ({ configs }) => configs.size === list.length,
-  );
+  const known = peersOf(rig.node.gossip.view).filter(({ configs }) => configs.size === list.length);
   expect(known).toHaveLength(peers - 1); // The peer that failed must gossip its digest again.
   gossipDigest(digestOfConfigList(list));
   expect(configRequests()).toEqual([]);
-  expect([...rig.node.gossip.view.peers.values()].every(({ configs }) => configs.size === list.length)).toBe(
-    true,
-  );
+  expect(peersOf(rig.node.gossip.view).every(({ configs }) => configs.size === list.length)).toBe(true);
 });
 
 test("a server fetches at most eight peers' lists of configured directories at a time, and never in direct response to a datagram", () => {
