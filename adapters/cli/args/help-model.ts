@@ -3,6 +3,7 @@
  * so they cannot disagree with `--help`. Unlike `--help`, the model includes hidden commands and options.
  */
 import type { Argument, Command, Option } from "commander";
+import { CONFIRM_KEYWORDS } from "../../../kernel/core/model/confirm-requirement.ts";
 import { FEATURES } from "../../../kernel/core/features/feature.ts";
 
 /** The kind of value that an option or argument takes, which determines what a shell can offer as a completion. */
@@ -42,7 +43,7 @@ const COMPLETION_KINDS: readonly (readonly [form: RegExp, value: CompletionKind]
   [/^(FILE|LOCAL:PATH|FINGERPRINT\|FILE)$/, { kind: "file" }],
   [/^(DIR|SRC:DEST.*)$/i, { kind: "directory" }],
   [/^HOST$/, { kind: "host" }],
-  [/^all\|N$/, { kind: "choices", choices: ["all"] }],
+  [/^all\|.*N$/, { kind: "choices", choices: CONFIRM_KEYWORDS }],
   [/^VAR$/, { kind: "variable" }],
   [/^FEATURE$/, { kind: "choices", choices: FEATURES }],
 ];

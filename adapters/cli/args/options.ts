@@ -10,6 +10,7 @@ import type { SelectedTarget } from "../../client/project/target.ts";
 import { findPatternMistake } from "../../client/input/exclude-pattern.ts";
 import { CANARY_SYNTAX, canaryStepsOf } from "../../client/input/canary-steps.ts";
 import {
+  CONFIRM_PLACEHOLDER,
   CONFIRM_SYNTAX,
   HOSTS_MAX,
   IMAGE_ID_PREFIX_SYNTAX,
@@ -294,8 +295,8 @@ const SUCCESS_CRITERIA_OPTIONS = {
   ),
   deadlineMs: deadlineOption("30min"),
   confirm: optional(
-    "--confirm <all|majority|N>",
-    "succeed only when all servers configured for the path, or N of them, confirm that they have the version; majority needs more than half, and every server that is up (default: all servers or, after 30s, three quarters of them and at least three)",
+    `--confirm <${CONFIRM_PLACEHOLDER}>`,
+    "succeed only when all servers configured for the path, or N of them, confirm that they have the version; majority needs more than half, and every server that is up; auto is like majority, but one server of a pair is enough if the other is down (default: all servers or, after 30s, three quarters of them and at least three)",
     parseConfirmCount,
   ),
   progressMs: optional(

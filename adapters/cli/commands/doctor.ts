@@ -72,6 +72,7 @@ export default defineCommand({
     const { examineCluster } = await import("../../client/diagnosis/examine-cluster.ts");
     const { runChecks } = await import("../workflows/doctor/run-checks.ts");
     const { checkSource } = await import("../workflows/doctor/source-check.ts");
+    const { explainPairSetting } = await import("../workflows/doctor/pair-note.ts");
     const target = command.project;
     const usesDefaultKeys = command.identityFiles.length + command.identityVariables.length === 0;
     const client = {
@@ -85,12 +86,15 @@ export default defineCommand({
     const ownPath = command.path === null ? (target?.ownDestination ?? null) : null;
     const examine = async () => {
       const atDestination = ownPath === null ? undefined : await examineCluster(ownPath, command, false);
-      return runChecks(await examineCluster(command.path, command), client, atDestination);
+      const cluster = await examineCluster(command.path, command);
+      const pairNote = explainPairSetting(atDestination ?? cluster, target);
+      return { results: runChecks(cluster, client, atDestination), pairNote };
     };
     const first = await examine();
-    const isUnsettled = TRANSIENT_CHECKS.some((check) => first[check].findings.length > 0);
-    const results = isUnsettled ? await setTimeout(SETTLE_MS).then(examine) : first;
+    const isUnsettled = TRANSIENT_CHECKS.some((check) => first.results[check].findings.length > 0);
+    const { results, pairNote } = isUnsettled ? await setTimeout(SETTLE_MS).then(examine) : first;
     for (const check of CHECKS) printCheck(check, results[check], reporter);
+    if (pairNote !== null) reporter.note(pairNote);
     const destination = command.project?.destination ?? null;
     if (destination !== null)
       reporter.note(

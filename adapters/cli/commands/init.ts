@@ -17,6 +17,7 @@ import {
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
 import { TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "../../client/project/target.ts";
+import { CONFIRM_PLACEHOLDER } from "../../client/input/values.ts";
 import { parseDestination } from "../../client/input/paths.ts";
 
 const OPTIONS = {
@@ -31,10 +32,9 @@ const OPTIONS = {
   exclude: EXCLUDE_OPTION,
   executable: EXECUTABLE_OPTION,
   retain: RETAIN_OPTION,
-  confirm: withDefault(
-    "majority",
-    "--confirm <all|majority|N>",
-    "servers that must confirm a deployment",
+  confirm: optional(
+    `--confirm <${CONFIRM_PLACEHOLDER}>`,
+    "servers that must confirm a deployment (default: auto for two hosts in a new file, otherwise majority)",
     parseConfirmCount,
   ),
   proxy: optional("--proxy <URL>", "HTTP proxy through which to connect, without credentials"),
@@ -51,7 +51,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client writes ciruela.yaml in the current directory. In that directory and below it, a command that names no host uses the file, so `ciruela sync`, `ciruela status` and `ciruela rollback` need no arguments. The file contains no secrets: commit it with your project.",
-    "The new target excludes .git, .env and .env.* from deployments. Without --retain, it retains the hashed assets of Vite, Astro, SvelteKit, Nuxt, Next.js or Create React App, if the source is the output of one of them. A new file gets `on-ambiguity: refuse`, which clients before 1.0.0-alpha.4 reject. If the file exists, the client adds the target to it, and never changes an existing target. See docs/reference/project-file.md.",
+    "The new target excludes .git, .env and .env.* from deployments. Without --retain, it retains the hashed assets of Vite, Astro, SvelteKit, Nuxt, Next.js or Create React App, if the source is the output of one of them. A new file gets `on-ambiguity: refuse`, and `confirm: auto` for two hosts, which clients before 1.0.0-alpha.4 reject. If the file exists, the client adds the target to it, and never changes an existing target. See docs/reference/project-file.md.",
   ],
   statuses: {
     [SYSEXIT.ok]: "the file has the target",

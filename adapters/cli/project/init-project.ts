@@ -5,6 +5,7 @@
 import { existsSync, realpathSync, renameSync, statSync } from "node:fs";
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { PAIR_SIZE } from "../../../kernel/core/model/confirm-requirement.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { knownClustersFile, readKnownClusters } from "../../net/tls/known-clusters.ts";
@@ -54,12 +55,16 @@ export function initProject(command: InitCommand, reporter: Reporter): number {
   if (!existing.ok) return fail(existing);
   const file = existing.value?.file ?? PROJECT_FILE_NAME;
   const framework = command.retain.length > 0 ? null : detectFramework(directory, command.source);
-  const target = buildTarget({ ...command, retain: framework?.retain ?? command.retain }, directory, file);
+  const isPair = new Set(command.hosts).size === PAIR_SIZE;
+  // Older clients reject `auto`, and colleagues may use them with an existing file.
+  const confirm = command.confirm ?? (isPair && existing.value === null ? "auto" : "majority");
+  const retain = framework?.retain ?? command.retain;
+  const target = buildTarget({ ...command, confirm, retain }, directory, file);
   if (!target.ok) return fail(target);
   const text =
     existing.value === null
       ? okResult(formatNewProject(target.value))
-      : extend(existing.value, target.value, command.retain.length > 0);
+      : extend(existing.value, target.value, command);
   if (!text.ok) return fail(text);
   const parsed = parseProjectFile(file, Buffer.from(text.value ?? existing.value?.bytes ?? ""));
   if (parsed.project === null) {
@@ -82,6 +87,10 @@ export function initProject(command: InitCommand, reporter: Reporter): number {
   if (framework?.retain.length === 0 && written.retain.length === 0)
     reporter.note(
       `warning: the target retains nothing, because no hashed assets of ${framework.name} were found in ${quoted(command.source)}: add their directory to \`retain\` in ${file}, or open tabs may get a 404 after a deployment`,
+    );
+  if (isPair && command.confirm === null && written.confirm === "majority")
+    reporter.note(
+      `note: with two servers, \`confirm: majority\` needs both: to deploy while one is down, set \`confirm: auto\` in ${file}, which clients before 1.0.0-alpha.4 reject`,
     );
   printSummary(written, { file, isChanged: text.value !== null, isDefault, framework }, reporter);
   return SYSEXIT.ok;
@@ -158,12 +167,12 @@ function portablePathOf(path: string, directory: string): string {
 /**
  * Returns the text of the file with the target added, or null if the file already has exactly this target.
  *
- * @param isRetainGiven false if `retain` was only detected, so that it does not count as a difference
+ * @param given the command line. A detected `retain` does not count as a difference, nor does the `confirm` of a new file.
  */
 function extend(
   { file, bytes }: ProjectFile,
   target: Target,
-  isRetainGiven: boolean,
+  given: Pick<InitCommand, "retain" | "confirm">,
 ): Result<string | null, "project"> {
   const parsed = parseProjectFile(file, bytes);
   if (parsed.project === null && parsed.problems[0]?.what !== NO_TARGET_PROBLEM)
@@ -173,7 +182,8 @@ function extend(
   const different = TARGET_KEYS.filter(
     (key) =>
       !["retain-for", "environment", "git", "on-ambiguity"].includes(key) &&
-      (key !== "retain" || isRetainGiven) &&
+      (key !== "retain" || given.retain.length > 0) &&
+      (key !== "confirm" || given.confirm !== null || before.confirm !== "auto") &&
       !isDeepStrictEqual(before[key], target[key]),
   );
   if (different.length === 0) return okResult(null);

@@ -162,9 +162,10 @@ export interface ExpiryOptions {
 export interface WriteOptions extends CallOptions, RecordOptions {
   /**
    * How many servers must confirm the version. By default, `deploy` needs all or, after 30 seconds, three quarters and at least three. A
-   * compare-and-swap needs a majority, and every server that is up.
+   * compare-and-swap needs a majority, and every server that is up. `auto` is like `majority`, but one server of a pair is enough
+   * if the other is down.
    */
-  readonly confirm?: "all" | "majority" | number | undefined;
+  readonly confirm?: "all" | "majority" | "auto" | number | undefined;
   /** Called about once a second, and when the upload ends. */
   readonly onProgress?: ((progress: Progress) => void) | undefined;
 }

@@ -3,6 +3,7 @@
  * reason code would make it fail. A server that does not report a fact is assumed to accept the deployment.
  */
 import { NOT_SET } from "../../../kernel/boundary/status/diagnostics-page.ts";
+import { minimumConfirmations } from "../../../kernel/core/model/confirm-requirement.ts";
 import { unmetCounts } from "../../../kernel/client/upload/uploader.ts";
 import { keyOf } from "../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../plural.ts";
@@ -12,7 +13,7 @@ import { checkAccess, type UserKey } from "./access-check.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
 import { checkHooks } from "./directory-checks.ts";
 import { type CheckResult, failure, type Finding, groupsOf, namesOf, subjectOf } from "./findings.ts";
-import { findStrayHosts, type TargetSettings } from "./target-check.ts";
+import { findMembers, type TargetSettings } from "./target-check.ts";
 
 export type PlannedDeployment = Pick<UploadSettings, "confirm"> & {
   /** Null if the keys cannot be loaded without a prompt. */
@@ -48,11 +49,8 @@ function checkServerCount(
   cluster: ClusterFacts,
   { confirm, target, early, canaryMachines = [] }: PlannedDeployment,
 ): readonly Finding[] {
-  const { servers, path } = cluster;
-  const strays = findStrayHosts(cluster);
-  const members = servers.filter(
-    (each) => each.survey.isConfigured !== false && (each.isUp || !strays.includes(each)),
-  );
+  const { path } = cluster;
+  const members = findMembers(cluster);
   // The access check reports a destination that no server has.
   if (members.length === 0) return [];
   const diskErrorOf = ({ diagnostics }: ExaminedServer): string | null => {
@@ -75,8 +73,7 @@ function checkServerCount(
   const setting =
     target === undefined ? `--confirm is ${confirm}` : `the target ${target.name} has confirm: ${confirm}`;
   const place = target === undefined ? "the command line" : quoted(target.file);
-  const needed =
-    confirm === "all" ? members.length : confirm === "majority" ? (members.length >> 1) + 1 : confirm;
+  const needed = minimumConfirmations(confirm, members.length);
   const unreadable = members.filter(({ survey }) => survey.denial === "may_not_read");
   // Such a user cannot discover the whole cluster either, so the number of servers is unknown.
   if (unreadable.length > 0 && (typeof confirm !== "number" || members.length - unreadable.length < needed)) {

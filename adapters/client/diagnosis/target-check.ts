@@ -31,6 +31,14 @@ export function checkTarget(
   return { findings, summary: `the settings of the target ${target.name} suit this cluster` };
 }
 
+/** Returns the servers that count towards `confirm`. */
+export function findMembers(cluster: ClusterFacts): readonly ExaminedServer[] {
+  const strays = findStrayHosts(cluster);
+  return cluster.servers.filter(
+    (each) => each.survey.isConfigured !== false && (each.isUp || !strays.includes(each)),
+  );
+}
+
 /** Returns the target's hosts that no running server lists. The client waits for them as if they were members. */
 export function findStrayHosts({
   servers,

@@ -302,7 +302,7 @@ function parseEnvironment(text: string): Result<string, string> {
 function parseConfirm(text: string): Result<ConfirmRequirement, string> {
   const confirm = confirmRequirementOf(text.toLowerCase());
   return confirm === null
-    ? errorResult(`confirm is ${quoteForMessage(text)}`, "use majority, all or a number of servers")
+    ? errorResult(`confirm is ${quoteForMessage(text)}`, "use auto, majority, all or a number of servers")
     : okResult(confirm);
 }
 

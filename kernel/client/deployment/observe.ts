@@ -113,10 +113,13 @@ export function fallbacksOf({ responding }: PathServers): readonly ReportedPeerN
 /** Returns what an upload need not find out again about the servers. */
 export function knownServersOf(view: PathServers): Required<Pick<UploadJob, "peers" | "down">> {
   // If no server has responded, the fault may lie with our own connection.
-  const down = (view.responding.length === 0 ? [] : view.silent).filter(
-    ({ isUntried, silence }) => !isUntried && (silence?.contact ?? "unreachable") === "unreachable",
-  );
+  const down = (view.responding.length === 0 ? [] : view.silent).filter(isDown);
   return { peers: fallbacksOf(view), down: down.flatMap(({ addresses }) => addresses) };
+}
+
+/** Returns true if a silent server is neither slow nor seen by its peers. */
+export function isDown({ isUntried, silence }: SurveyedServer): boolean {
+  return !isUntried && (silence?.contact ?? "unreachable") === "unreachable";
 }
 
 /**

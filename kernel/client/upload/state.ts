@@ -35,6 +35,7 @@ import type { SmallFile, ServerMemory } from "../pool/server-memory.ts";
 import type { SurveyedServer, SurveyState } from "../survey/survey.ts";
 import type { ReportedPeerName } from "../peer-names.ts";
 import type { AddressBook, ClusterMembership, PollSchedule, WaitLog } from "./cluster/cluster-view.ts";
+import type { ConfirmRequirement } from "../../core/model/confirm-requirement.ts";
 import type { ConditionState } from "./conditional/state.ts";
 import type { ThroughputMeter } from "./progress/throughput.ts";
 import type { RelayedPoll, ServerRecord } from "./server-records.ts";
@@ -132,9 +133,6 @@ export type ClusterJob = {
   /** Host names or addresses, each in the form `HOST` or `HOST:PORT`. */
   readonly entryPoints: readonly string[];
 };
-
-/** How many servers must confirm to the client that they have the image (`--confirm`). */
-export type ConfirmRequirement = "all" | "majority" | number;
 
 export type UploaderConfig = {
   readonly uploads: readonly UploadJob[];

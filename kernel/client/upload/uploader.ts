@@ -109,9 +109,9 @@ import type { DiskResult } from "../../storage/disk-results.ts";
 import { emitReport, emitTransferReport, sendPlainResponse } from "./effects.ts";
 
 export { unmetCounts } from "./progress/completion-rules.ts";
+export type { ConfirmRequirement } from "../../core/model/confirm-requirement.ts";
 export type {
   ClusterJob,
-  ConfirmRequirement,
   PreparedTree,
   SourceBlockRange,
   UploaderConfig,

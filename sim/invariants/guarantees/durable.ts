@@ -1,7 +1,7 @@
 /**
  * Durable: a server confirms only a version that it has, and a power cut loses neither that version nor the record of an
  * accepted upload. A client counts only servers that have had its version, and reports no majority on the minority
- * side of a partition, even if DNS hides the other side.
+ * side of a partition, even if DNS hides the other side. With `majority` or `auto`, it excuses no server that is running.
  */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { type Fact, imageOf, isOlder, newestOf } from "../../model/facts.ts";
@@ -20,6 +20,16 @@ export function durable({ model, world }: CheckedRun): Invariant {
   /** By server: the peers that DNS has dropped while they were on the other side of a partition, and when. */
   const hiddenPeers = new Map<string, Map<string, number>>();
   const listedPeers = new Map<string, NodeSpec["peers"]>();
+
+  /** The clients since whose start no host has stopped, no link has changed and no message was lost. */
+  const [started, undisturbed] = [new Set<string>(), new Set<string>()];
+  world.network.onFault(() => undisturbed.clear());
+  world.network.onChange((endpoint) => {
+    if (endpoint === null || started.has(endpoint.name) || model.servers.has(endpoint.name))
+      undisturbed.clear();
+    else undisturbed.add(endpoint.name);
+    if (endpoint !== null) started.add(endpoint.name);
+  });
 
   function isCutOff(host: string, peer: string): boolean {
     const [own, other] = [world.host(host)?.station, world.host(peer)?.station];
@@ -40,7 +50,7 @@ export function durable({ model, world }: CheckedRun): Invariant {
     if (2 * servers.filter((peer) => isCutOff(host, peer)).length < servers.length) hidden.clear();
   }
 
-  function checkMajority({ name, upload: { to } }: ClientSpec, holders: ReadonlySet<string>): void {
+  function checkMajority({ name, upload: { to, confirm } }: ClientSpec, holders: ReadonlySet<string>): void {
     const otherSides = to.map((host) =>
       [...(hiddenPeers.get(host) ?? [])].filter(
         ([peer, since]) =>
@@ -51,7 +61,8 @@ export function durable({ model, world }: CheckedRun): Invariant {
       ),
     );
     const missing = Math.min(...otherSides.map(({ length }) => length));
-    if (missing >= holders.size)
+    const isPair = confirm === "auto" && holders.size + missing === 2;
+    if (missing >= holders.size && !isPair)
       throw new Violation(
         "false_success",
         `${name} reported a majority with ${holders.size} servers, but ${missing} others are running behind a partition`,
@@ -117,15 +128,30 @@ export function durable({ model, world }: CheckedRun): Invariant {
         `the upload of ${name} was confirmed for ${wrong}, which has never had it at ${path}`,
         wrong,
       );
-    const members = typeof confirm === "number" ? 0 : permanentMembers(path).length;
-    const required =
-      confirm === "all" ? members : confirm === "majority" ? Math.floor(members / 2) + 1 : confirm;
+    const members = typeof confirm === "number" ? [] : permanentMembers(path);
+    const majority = Math.floor(members.length / 2) + 1;
+    const counts = { all: members.length, majority, auto: members.length === 2 ? 1 : majority };
+    const required = typeof confirm === "number" ? confirm : counts[confirm];
     if (holders.size < required)
       throw new Violation(
         "false_success",
         `${name} succeeded, but only ${holders.size} of ${required} servers have had its upload`,
       );
-    if (confirm === "majority") checkMajority(client, holders);
+    if (confirm !== "majority" && confirm !== "auto") return;
+    checkMajority(client, holders);
+    const skipped = members.find((host) => !holders.has(host) && hasBeenReachable(name, host));
+    if (skipped !== undefined)
+      throw new Violation("false_success", `${name} succeeded without ${skipped}, which is running`, skipped);
+  }
+
+  function hasBeenReachable(client: string, host: string): boolean {
+    const [own, other] = [world.host(client)?.station, world.host(host)?.station];
+    return (
+      undisturbed.has(client) &&
+      own !== undefined &&
+      other?.state === "up" &&
+      world.network.connects(own, other)
+    );
   }
 
   return {

@@ -1,5 +1,6 @@
 /** The verbs that take effect at once: those of clients, and the faults. `operator-verbs.ts` adds those of operators. */
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
+import { CONFIRM_KEYWORDS, type ConfirmRequirement } from "../../../kernel/core/model/confirm-requirement.ts";
 import { FEATURES, type Features } from "../../../kernel/core/features/feature.ts";
 import {
   BASIC_OPERATIONS,
@@ -122,6 +123,10 @@ const OPERATION: WordType<CommandOperation> = {
 };
 
 const FEATURE_LIST = listOf(oneOf(FEATURES, "FEATURE"));
+const CONFIRMATIONS = CONFIRM_KEYWORDS.reduce(
+  (base, word) => orKeyword(base, word, word),
+  integerWord(1, NODES_MAX) as WordType<ConfirmRequirement>,
+);
 const SORTED_FEATURES: WordType<Features> = {
   ...FEATURE_LIST,
   parse: (text) => FEATURES.filter((each) => FEATURE_LIST.parse(text).includes(each)),
@@ -284,11 +289,7 @@ export const ACTIONS = {
       null,
       "conditional replace: succeeds only if the path holds this client's upload",
     ),
-    optionalOption(
-      "confirm",
-      orKeyword(orKeyword(integerWord(1, NODES_MAX), "all", "all"), "majority", "majority"),
-      "number of servers that must confirm the image",
-    ),
+    optionalOption("confirm", CONFIRMATIONS, "number of servers that must confirm the image"),
     optionalOption("canary", listOf(HOSTS, "/"), "canary servers, in steps"),
     flagOption("look as looks", "query the servers first, and sign later than their current version"),
     flagOption(
@@ -360,7 +361,7 @@ export const ACTIONS = {
     positional("content", CONTENT, "a content number like #7"),
     defaultedOption("period", TIME, 3_600 * SECOND, "like `--retain-for`"),
     optionalOption("canary", listOf(HOSTS, "/"), "canary servers, in steps"),
-    optionalOption("confirm", integerWord(1, NODES_MAX), "number of servers that must confirm each image"),
+    optionalOption("confirm", CONFIRMATIONS, "number of servers that must confirm each image"),
     flagOption("drop as drops", "like `--drop-retained`"),
     optionalOption(
       "back",

@@ -31,6 +31,7 @@ import {
 import { UNKNOWN_OUTCOME_TEXT } from "../../../client/report/notices/voter-messages.ts";
 import { type Reporter, withFail } from "../../../client/report/reporter.ts";
 import {
+  advisePairSetting,
   createOutageFilter,
   formatMembershipChange,
   formatWaitingLines,
@@ -138,6 +139,7 @@ export function createLineReporter(options: LineReporterOptions): Reporter {
           const traffic = report.ok ? describeTraffic(upload) : null;
           if (traffic !== null) print(`Traffic of ${formatUploadName(upload)}: ${traffic}`);
           print(formatUploadResult(upload), ...formatMissingServers(upload));
+          for (const advice of advisePairSetting(report.majority)) print(`note: ${advice}`);
           if (upload.isOutcomeUnknown) print(`note: ${UNKNOWN_OUTCOME_TEXT}`);
           // Omit the note that servers did not run a `check` hook if the version is only being re-signed, because they
           // ran the hook when it first arrived.

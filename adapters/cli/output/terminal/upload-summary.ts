@@ -21,7 +21,7 @@ import { pluralise } from "../../../plural.ts";
 import { outstandingServersOf, type UploadStatus } from "../../../client/report/upload-state.ts";
 import { describeUncheckedServers, describeTraffic } from "../plain/messages.ts";
 import { formatBytes, printable, shellQuote, shortId } from "../../../client/report/text-formatting.ts";
-import { formatMajorityNotice } from "../../../client/report/notices/waiting-messages.ts";
+import { advisePairSetting, formatMajorityNotice } from "../../../client/report/notices/waiting-messages.ts";
 import { describeFailureCauses } from "../../../client/report/outcome/failure-causes.ts";
 import {
   alignColumns,
@@ -109,7 +109,10 @@ export function summariseUpload(upload: UploadStatus, context: UploadContext): U
 /** Suggests a `--confirm` value when only unreachable servers keep an upload from succeeding. */
 export function adviseFewerServers(upload: UploadStatus): readonly string[] {
   const { holders, missing, unmet, majority } = upload;
-  if (majority !== undefined) return [`${capitalise(formatMajorityNotice(majority))}.`];
+  if (majority !== undefined) {
+    const [advice = formatMajorityNotice(majority)] = advisePairSetting(majority);
+    return [`${capitalise(advice)}.`];
+  }
   const isBlocked = missing.length > 0 && missing.every(({ cause }) => cause === "unreachable");
   if (!isBlocked || unmet.length === 0) return [];
   return [`Use --confirm ${holders.length} to succeed with ${pluralise(holders.length, "server")}.`];

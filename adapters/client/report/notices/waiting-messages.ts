@@ -2,6 +2,7 @@
  * Formats messages about which servers an upload is waiting for and why, and about servers that join or leave the
  * cluster.
  */
+import { PAIR_SIZE } from "../../../../kernel/core/model/confirm-requirement.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import {
   type MajorityNotice,
@@ -51,7 +52,8 @@ export function formatWaitingLines(
     return [`waiting for ${group.length} servers (${label}): ${names}`];
   });
   if (report.shortfall !== null) lines.push(formatServerShortfall(report.shortfall));
-  if (report.majority !== undefined) lines.push(formatMajorityNotice(report.majority));
+  if (report.majority !== undefined)
+    lines.push(formatMajorityNotice(report.majority), ...advisePairSetting(report.majority));
   return lines.map((line) => `${formatUploadName(report)}: ${line}`);
 }
 
@@ -66,6 +68,15 @@ export function formatMajorityNotice(notice: MajorityNotice): string {
     default:
       return unreachable(notice);
   }
+}
+
+/** Suggests `--confirm auto` if `majority` is waiting for the second server of a pair. */
+export function advisePairSetting(notice: MajorityNotice | undefined): readonly string[] {
+  return notice?.kind === "short" && notice.total === PAIR_SIZE
+    ? [
+        "a majority of two servers is both: use --confirm auto, or `confirm: auto` in ciruela.yaml, to succeed while one is down",
+      ]
+    : [];
 }
 
 export function formatServerShortfall({

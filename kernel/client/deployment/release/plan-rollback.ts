@@ -20,8 +20,10 @@ import {
   roleOfNewest,
 } from "../../survey/release-plan.ts";
 import type { SurveyedServer } from "../../survey/state.ts";
+import { minimumConfirmations, PAIR_SIZE } from "../../../core/model/confirm-requirement.ts";
 import { buildIdOf } from "../build-ids.ts";
 import { filterTrustedVersions, hasCommit, type HistoryVersion, type VersionHistory } from "../history.ts";
+import { isDown } from "../observe.ts";
 import type { DeploymentNotice, NotLiveOutcome, ReleasePlan } from "../outcome.ts";
 import { isVersionInFlight } from "./contested-rollback.ts";
 import { buildsOf, type FaultyVersion } from "./faulty-version.ts";
@@ -231,9 +233,10 @@ export function isConfirmed(
   { responding, silent }: PathServers,
 ): boolean {
   const total = responding.length + silent.length;
-  if (typeof confirm === "number") return servers >= confirm;
-  if (confirm === "all") return servers === total;
-  return 2 * servers > total && (confirm === "majority" || servers === responding.length);
+  if (servers < minimumConfirmations(confirm ?? "majority", total)) return false;
+  // One server of a pair is enough only if the other is down.
+  if (confirm === "auto" && total === PAIR_SIZE) return servers === responding.length && silent.every(isDown);
+  return confirm !== null || servers === responding.length;
 }
 
 function planReturnTo(

@@ -1,6 +1,7 @@
 /** The state of a deployment with `retain` (`two-steps.ts`), and the reads and uploads that its steps consist of. */
 import { findLeaf } from "../../../core/index/accessors.ts";
 import { readManifest } from "../../../core/index/retain-manifest.ts";
+import { minimumConfirmations } from "../../../core/model/confirm-requirement.ts";
 import { isConflict } from "../../upload/replace-outcome.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
 import type { ImageId, MonoMs } from "../../../core/model/ids.ts";
@@ -157,14 +158,11 @@ export function interimRulesOf({ command, settings, view }: Deployment): NonNull
   if (view === undefined || view.silent.length === 0) return {};
   const { confirm, earlyHosts, earlyShare } = command.request;
   const [reachable, total] = [view.responding.length, view.responding.length + view.silent.length];
-  const needed = {
-    all: total,
-    majority: (total + 1) / 2,
-    early: Math.max(earlyHosts, (total * earlyShare) / 1_000),
-  };
-  return reachable < (typeof confirm === "number" ? confirm : needed[confirm ?? "early"])
-    ? { confirm: reachable }
-    : {};
+  const needed =
+    confirm === null
+      ? Math.max(earlyHosts, (total * earlyShare) / 1_000)
+      : minimumConfirmations(confirm, total);
+  return reachable < needed ? { confirm: reachable } : {};
 }
 
 /** Uploads the next image. `fallback` is as in `upload`. */

@@ -317,7 +317,7 @@ function* awaitLaggingServers(
 function laggingWaitMsOf({ settings, command }: Deployment): number {
   const { confirm, earlyMs } = command.request;
   if (settings.isDerived) return 0; // The interim upload has already waited.
-  // With `--confirm N` or `majority`, the user has chosen not to depend on every server.
+  // With `--confirm N`, `majority` or `auto`, the user has chosen not to depend on every server.
   return confirm === null || confirm === "all" ? Infinity : earlyMs;
 }
 

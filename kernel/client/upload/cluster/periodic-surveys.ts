@@ -119,7 +119,7 @@ function needsSurvey(state: UploaderState, transfer: UploadTransfer): boolean {
   if (transfer.activity.at === state.now.mono && arePeerListsKnown(transfer)) return false;
   const isMade = transfer.condition?.outcome?.kind === "made";
   const isLong = state.now.mono - startedAt >= (isMade ? MADE_SURVEY_DELAY_MS : FIRST_SURVEY_DELAY_MS);
-  const countsServers = config.confirm === "all" || config.confirm === "majority";
+  const countsServers = typeof config.confirm === "string";
   return countsServers || isLong || hasSingleServer(transfer);
 }
 

@@ -22,8 +22,9 @@ import {
   haveAllServersDecided,
   isUnconfirmable,
 } from "./poll-confirmation.ts";
+import { excusesDownServers } from "../../../core/model/confirm-requirement.ts";
 import { finalOutcomeOf, guardedConditionOf } from "../conditional/state.ts";
-import { hasConfirmedMajority, haveLiveServersDecided, isServerDown, majorityNoticeOf } from "./majority.ts";
+import { haveEnoughConfirmed, haveLiveServersDecided, isServerDown, majorityNoticeOf } from "./majority.ts";
 import { isHeldForDepartedCanary } from "../cluster/apply-membership-changes.ts";
 import { awaitsSuccessRecord } from "./record-success.ts";
 import { rememberTransfer, isStillDown } from "./remember.ts";
@@ -301,10 +302,15 @@ function decideByReceipts(state: UploaderState, transfer: UploadTransfer): Uploa
   const { cluster, supersededAt } = transfer;
   if (config.confirm !== null && !transfer.foundExistingImage) {
     const { confirm } = config;
-    if (confirm === "majority" ? hasConfirmedMajority(state, transfer) : isUploadConfirmed(transfer, confirm))
+    if (
+      excusesDownServers(confirm)
+        ? haveEnoughConfirmed(state, transfer, confirm)
+        : isUploadConfirmed(transfer, confirm)
+    )
       return "received";
     const isDecided = (): boolean =>
-      haveAllServersDecided(transfer) || (confirm === "majority" && haveLiveServersDecided(state, transfer));
+      haveAllServersDecided(transfer) ||
+      (excusesDownServers(confirm) && haveLiveServersDecided(state, transfer));
     if (hasPermanentRejection(transfer) && !hasOfferInFlight(transfer) && isDecided()) return "rejected";
     if (isUnconfirmable(transfer, confirm)) return "may_not_read";
   } else if (isReceived(state, transfer)) return "received";

@@ -1,6 +1,6 @@
 /**
- * Implements `--confirm majority`: an upload succeeds when more than half of the path's servers have confirmed it, and
- * every other server is down.
+ * Implements `--confirm majority` and `auto`: an upload succeeds when more than half of the path's servers have confirmed it,
+ * or with `auto` one of a pair, and every other server is down.
  *
  * The total comes from a finished survey, never from the responses to the upload, because those omit the peers that a
  * server has not seen since it started. A server of unknown configuration counts towards the total, so missing
@@ -14,6 +14,11 @@ import type { MajorityNotice, OutstandingServer } from "../../../boundary/upload
 import { type SurveyedServer, unlistedEntryPointsOf } from "../../survey/survey.ts";
 import { hasDialFailed, machineIdentifiedAt } from "../cluster/addresses.ts";
 import { serversWithImage } from "../cluster/report-server-lists.ts";
+import {
+  type ConfirmRequirement,
+  excusesDownServers,
+  minimumConfirmations,
+} from "../../../core/model/confirm-requirement.ts";
 import type { UploaderState, UploadTransfer } from "../state.ts";
 import {
   confirmerFor,
@@ -28,10 +33,18 @@ import { countConfirmedAddresses } from "../server-records.ts";
 /** The number of the path's servers in each state. A `failed` server has rejected or aborted the upload. */
 type ServerTally = Record<"confirmed" | "down" | "failed" | "pending", number>;
 
-export function hasConfirmedMajority(state: UploaderState, transfer: UploadTransfer): boolean {
+export function haveEnoughConfirmed(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  confirm: ConfirmRequirement,
+): boolean {
   if (!transfer.cluster.surveys.hasResults) return isUploadConfirmed(transfer, "all");
   const tally = tallyServers(state, transfer);
-  return tally !== null && tally.pending + tally.failed === 0 && tally.confirmed > tally.down;
+  return tally !== null && tally.pending + tally.failed === 0 && !isShort(tally, confirm);
+}
+
+function isShort({ confirmed, down }: ServerTally, confirm: ConfirmRequirement): boolean {
+  return confirmed < minimumConfirmations(confirm, confirmed + down);
 }
 
 /** Returns true if every server that is up has confirmed, rejected or aborted the upload. */
@@ -56,21 +69,22 @@ export function majorityNoticeOf(
     const down = missing.length + (unaddressed?.length ?? 0);
     return isOnlyOutage && serversWithImage(transfer).length > down ? { kind: "suggested" } : null;
   }
-  if (confirm !== "majority" || countConfirmedAddresses(transfer) === 0) return null;
+  if (!excusesDownServers(confirm) || countConfirmedAddresses(transfer) === 0) return null;
   const tally = tallyServers(state, transfer);
   // A single survey may have coincided with a server's start.
   if (tally === null) return completedCount > 1 ? { kind: "uncounted" } : null;
   const { confirmed, down, failed, pending } = tally;
-  const isShort = pending + failed === 0 && confirmed <= down;
-  return isShort ? { kind: "short", confirmed, total: confirmed + down } : null;
+  return pending + failed === 0 && isShort(tally, confirm)
+    ? { kind: "short", confirmed, total: confirmed + down }
+    : null;
 }
 
-/** With `--confirm majority`, returns the servers that count as down because no address of theirs is known. */
+/** With `--confirm majority` or `auto`, returns the servers that count as down because no address of theirs is known. */
 export function unaddressedServersOf(
   { config }: UploaderState,
   { cluster }: UploadTransfer,
 ): readonly OutstandingServer[] {
-  if (config.confirm !== "majority") return [];
+  if (!excusesDownServers(config.confirm)) return [];
   return (cluster.surveys.unaddressed ?? []).map((name) => ({
     machine: null,
     address: null,

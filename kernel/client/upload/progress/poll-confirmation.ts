@@ -31,7 +31,8 @@ import type { Response } from "../../../core/wire/messages/message-types.ts";
 import { confirmerOf } from "./confirmer.ts";
 import { duplicateIdServersOf, surveyedServerAt, addressesOfMachine } from "../cluster/addresses.ts";
 import { discoverHosts, resolveCandidate, sharedNames } from "../cluster/discovery.ts";
-import type { ConfirmRequirement, UploadTransfer, UploaderState, OperationOf } from "../state.ts";
+import type { ConfirmRequirement } from "../../../core/model/confirm-requirement.ts";
+import type { UploadTransfer, UploaderState, OperationOf } from "../state.ts";
 import { connectTo, emitTransferReport, sendTransferRequest } from "../effects.ts";
 import {
   type ConfirmPoll,
@@ -229,10 +230,7 @@ function isMember(transfer: UploadTransfer, address: Address, machine: MachineId
  * Returns true if the required servers have confirmed the image, and no server has a conflicting upload that may
  * replace it.
  */
-export function isUploadConfirmed(
-  transfer: UploadTransfer,
-  required: Exclude<ConfirmRequirement, "majority">,
-): boolean {
+export function isUploadConfirmed(transfer: UploadTransfer, required: "all" | number): boolean {
   const unconfirmed = confirmationsOf(transfer).filter(({ confirmer }) => confirmer === null);
   if (required === "all") {
     if (unconfirmed.length > 0 || transfer.hasTooManyServers) return false;

@@ -18,7 +18,8 @@ const DIGEST_CACHE = "digest-cache.FILES_MIN=1 digest-cache.BYTES_MIN=1";
 
 const entryServers = ({ server, others, pick }: Step): string =>
   [server, ...others.slice(0, pick(0, 0, 1, 4))].join(" ");
-const confirmation = ({ pick }: Random): string => `confirm=${pick("all", "all", "majority", "1", "2")}`;
+const confirmation = ({ pick }: Random): string =>
+  `confirm=${pick("all", "all", "majority", "auto", "1", "2")}`;
 const stamps = ({ pick }: Random): string => pick("", `stamps=${pick(...STAMP_QUALITIES)}`);
 const usualOptions = (step: Step): string =>
   step.pick("", "", "", "key=second", "look=yes", confirmation(step));
@@ -143,7 +144,7 @@ export const CLIENT_FEATURES: FeatureTable = {
         pick(`crash ${other} disk=kept`, `pause ${other}`),
         pick("", `restart ${server}`),
         2_500,
-        next("confirm=majority"),
+        next(pick("confirm=majority", "confirm=auto")),
         pick(5_000, 25_000),
         "run",
       ],

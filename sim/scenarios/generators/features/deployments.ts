@@ -10,7 +10,7 @@ const usualOptions = (step: Step): string =>
     "",
     "",
     canary(step),
-    "confirm=1",
+    step.pick("confirm=1", "confirm=auto"),
     `skew=${step.pick("+", "-")}${step.pick(2, 100)}s`,
     "deadline=8s",
   );

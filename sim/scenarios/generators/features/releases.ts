@@ -85,7 +85,7 @@ export const RELEASE_FEATURES: FeatureTable = {
       // An earlier image is deployed again or restored while a server is down. A rollback repeats only the latter.
       ({ back, other, pick }) => [
         `crash ${other} disk=kept`,
-        back(pick("confirm=1", "back=previous confirm=1")),
+        back(pick("confirm=1", "back=previous confirm=1", "confirm=auto")),
         3_000,
         back("back=previous"),
         3_000,

@@ -212,7 +212,7 @@ test.each([
   [
     "usage",
     ["sync", "--confirm", "most", "n1"],
-    /Expected "all", "majority" or a whole number from 1 to 1000000; see/,
+    /Expected "all", "majority", "auto" or a whole number from 1 to 1000000; see/,
   ],
   ["usage", ["--port", "0", "sync", "n1"], /from 1 to 65535/],
   ["usage", ["snyc"], /unknown command/],

@@ -86,6 +86,7 @@ test.each(installedShells)("%s completes commands, options and option values", (
   expect(complete("ciruela ")).toEqual(expect.arrayContaining(commands));
   expect(complete("ciruela --port 80 pat").map((each) => each.trim())).toEqual(["patch"]);
   expect(complete("ciruela sync --early-f").map((each) => each.trim())).toEqual(["--early-fraction"]);
+  expect(complete("ciruela sync --confirm au").map((each) => each.trim())).toEqual(["auto"]);
   expect(complete("ciruela completion z").map((each) => each.trim())).toEqual(["zsh"]);
   expect(complete("ciruela sync --key-from-env CIRUELA_NAME_").map((each) => each.trim())).toEqual([
     "CIRUELA_NAME_FOR_TEST",

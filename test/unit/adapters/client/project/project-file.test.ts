@@ -225,7 +225,7 @@ test.each<[string, string, string]>([
   [FINGERPRINT, "cluster.txt", '4:14: "cluster.txt" is not a fingerprint'],
   ["~/.ssh/deploy", "/dev/null", '5:5: identity "/dev/null" is not a regular file'],
   ["/site/current", "/site/current/", '7:18: the destination "/site/current/" ends with a slash'],
-  ["majority", "most", '11:14: confirm is "most": use majority, all or a number'],
+  ["majority", "most", '11:14: confirm is "most": use auto, majority, all or a number'],
   ["//proxy", "//user:secret@proxy", "12:12: proxy contains credentials"],
   ["    source", "\tsource", "6:1: the line is indented with a tab: indent with spaces"],
   ["    proxy", "  proxy", "12:3: proxy is outside any target"],

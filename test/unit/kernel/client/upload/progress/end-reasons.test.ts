@@ -13,7 +13,7 @@ import { addressOf, PATH, RIVAL, START, times, uploadTo } from "../transfer-fixt
 
 const [DONE, CONFIRMED] = ["accepted done", "accepted done confirmed up"];
 const CONFLICT = "rejected=replace_doesnt_match_index";
-const [ALL, MAJORITY] = [{ confirm: "all" }, { confirm: "majority" }];
+const [ALL, MAJORITY, AUTO] = [{ confirm: "all" }, { confirm: "majority" }, { confirm: "auto" }];
 const MADE = { outcome: { kind: "made", replacedBy: null } };
 const REPLACED = { outcome: { kind: "made", replacedBy: RIVAL } };
 const OVERTAKEN = { ...MADE, overtaken: new Set([addressOf(1)]) };
@@ -72,6 +72,16 @@ test.each([
     [CONFIRMED, CONFIRMED, last],
     MAJORITY,
   ]),
+  ["received", [CONFIRMED], AUTO],
+  ["received", [CONFIRMED, "down"], AUTO],
+  ["received", [CONFIRMED], { ...AUTO, surveys: { unaddressed: ["n2"] } }],
+  ["waiting", [CONFIRMED], { ...AUTO, surveys: { unaddressed: null } }],
+  ["waiting", [CONFIRMED, "down"], { ...AUTO, surveys: { unaddressed: ["n3"] } }],
+  ["waiting", [CONFIRMED, "down", "down"], AUTO],
+  ["waiting", [CONFIRMED, CONFIRMED, "down", "down"], AUTO],
+  ["received", [CONFIRMED, CONFIRMED, "down"], AUTO],
+  ["rejected", [CONFIRMED, "rejected=x"], AUTO],
+  ...["up", "down untried", "down=slow", "down=udp_only"].map((last) => ["waiting", [CONFIRMED, last], AUTO]),
   ["waiting", [DONE], { condition: {} }],
   ["rejected", [DONE, "aborted=x"], { condition: {} }],
   ["rejected", [DONE], { condition: { outcome: { kind: "unknown" } } }],
@@ -102,6 +112,8 @@ test.each([
   [null, [DONE, DONE, "up"], {}],
   [null, [DONE], {}],
   [{ kind: "short", confirmed: 1, total: 2 }, [CONFIRMED, "down"], MAJORITY],
+  [{ kind: "short", confirmed: 1, total: 3 }, [CONFIRMED, "down", "down"], AUTO],
+  [null, [CONFIRMED, "down"], AUTO],
   [null, [CONFIRMED, "down"], ALL],
   [null, [CONFIRMED], MAJORITY],
   [null, [CONFIRMED, "down", "up", "aborted=x"], MAJORITY],
