@@ -22,9 +22,9 @@ import { type PeerListEntry, type PeerTable, peersOf } from "./peer-table.ts";
 
 const CHALLENGE_INTERVAL_MS = 1_500; // minimum interval between challenges to one address
 const NONCE_ECHO_MS = 15_000; // how long we keep echoing a nonce that we received
-const ECHOED_NONCES_MAX = 64; // maximum nonces to echo; they must all fit into one packet
+export const ECHOED_NONCES_MAX = 64; // maximum nonces to echo; they must all fit into one packet
 const ALIASES_MAX = 4; // maximum address aliases per server
-const UNLISTED_SENDERS_MAX = 8; // maximum unlisted senders to report to the operator
+export const UNLISTED_SENDERS_MAX = 8; // maximum unlisted senders to report to the operator
 const UNLISTED_SENDER_TTL_MS = 60_000;
 /**
  * A no-op message that carries challenges. Ciruela 0.6.12 reads it as an acknowledgement for a path that never exists.

@@ -375,7 +375,7 @@ export function checkCatalogCapacity(
 const ENTRY_BYTES_MAX = listedBytes("n".repeat(255), VERSION_SIGNATURES_MAX);
 
 /** Returns the encoded size of an entry in the listing, using the larger of its committed and pending versions. */
-function listedBytesOf(name: string, entry: CatalogEntry = EMPTY_CATALOG_ENTRY): number {
+export function listedBytesOf(name: string, entry: CatalogEntry = EMPTY_CATALOG_ENTRY): number {
   const count = signatureCountOf(entry);
   return count === null ? 0 : listedBytes(name, count);
 }

@@ -16,9 +16,9 @@ export type CompressedCache = {
   bytes: number;
 };
 
-const CACHE_BYTES_MAX = 16 * 1024 * 1024;
+export const CACHE_BYTES_MAX = 16 * 1024 * 1024;
 /** The memory that an entry needs for its key and its objects. */
-const ENTRY_BYTES = 2_048;
+export const ENTRY_BYTES = 2_048;
 /** An image's streams are dropped this long after the last one was added. Its deployment has usually ended by then. */
 const LIFETIME_MS = 60_000;
 

@@ -107,7 +107,7 @@ export type ConnectionTable<Tag> = {
 };
 
 /** Maximum number of addresses for which we remember a reconnection backoff. The oldest is evicted first. */
-const FAILURES_MAX = 4_096;
+export const FAILURES_MAX = 4_096;
 /** This many outgoing connections stay open while idle, which covers the neighbours of a small download. */
 const IDLE_CONNECTIONS_MAX = 8;
 const IDLE_ROUNDS_MIN = 10;

@@ -9,6 +9,7 @@
  * lock.
  */
 import { assert } from "../core/base/assert.ts";
+import { all, isAscending, sum } from "../core/base/iterables.ts";
 import type { OpId } from "../core/model/ids.ts";
 import { requestSpecOf } from "./request-table.ts";
 import type { DiskRequest } from "./disk-requests.ts";
@@ -59,6 +60,37 @@ export function finishRequest(state: DispatchState, op: OpId): void {
   assert(held !== undefined && held.count > 0, "a running request holds its lock");
   held.count -= 1;
   if (held.count === 0) state.locks.delete(lock);
+}
+
+/** Throws if the locks disagree with the running requests. The simulator and the tests call it. */
+export function assertInvariants({ reads, others, running, locks }: DispatchState): void {
+  assert(
+    reads.length + others.length + running.size <= STORAGE_QUEUE_MAX,
+    "the storage queue is within its limit",
+  );
+  for (const queue of [reads, others]) {
+    assert(
+      isAscending(queue, ({ op }) => op),
+      "a storage queue is ordered oldest first",
+    );
+    assert(
+      all(queue, ({ op }) => !running.has(op)),
+      "a running request is not queued",
+    );
+  }
+  let holders = 0;
+  for (const request of running.values()) {
+    const lock = lockOf(request);
+    if (lock === null) continue;
+    const held = locks.get(lock);
+    assert(held?.isExclusive === !isShared(request), "a running request holds its lock in its own mode");
+    assert(!held.isExclusive || held.count === 1, "an exclusive lock has one holder");
+    holders += 1;
+  }
+  assert(
+    holders === sum(locks.values(), ({ count }) => count) && all(locks.values(), ({ count }) => count > 0),
+    "only running requests hold locks",
+  );
 }
 
 /**

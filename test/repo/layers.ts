@@ -170,13 +170,12 @@ const SIMULATOR_IMPORTS = [
   "sim/",
 ];
 
-/** The modules that declare the state whose accounting the simulator's protocol invariants audit. */
+/** The self-checks and the state that the simulator's protocol invariants audit. No adapter may import them. */
 const AUDITED_STATE = [
   "block-scheduling/download-state.ts",
-  "reconciliation/catalog.ts",
-  "rpc/connections.ts",
-  "server/replication/downloads/downloads.ts",
-  "server/state/node-state.ts",
+  "client/read/invariants.ts",
+  "client/upload/invariants.ts",
+  "server/dispatch/invariants.ts",
 ].map((file) => `kernel/${file}`);
 
 const KERNEL_PACKAGES = /^(@noble\/hashes\/.*|@noble\/ed25519|cbor-x\/index-no-eval|ignore)$/;

@@ -29,7 +29,7 @@ import {
 import { updatePolicy } from "./policy-history.ts";
 
 const SAVE_RETRY_MS = 5_000;
-const RECONCILED_MAX = 20_000;
+export const RECONCILED_MAX = 20_000;
 
 /** Starts to serve a directory's log. `stored` is null if it is unreadable. */
 export function openLog(

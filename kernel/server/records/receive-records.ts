@@ -39,7 +39,7 @@ import { noteRefusedKey } from "./revoked-approvals.ts";
 const FUTURE_RETRY_MS = 30_000;
 const OFFER_HOLD_MS = 2_000;
 /** Further records that accompany versions are dropped, and arrive when the logs are compared. */
-const VERIFYING_BATCHES_MAX = 64;
+export const VERIFYING_BATCHES_MAX = 64;
 
 /** Starts verifying the records that are new. Returns a reason code for a client if none of them can be accepted. */
 export function receiveRecords(

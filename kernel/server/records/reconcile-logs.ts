@@ -24,7 +24,7 @@ import {
 import { markReconciled } from "./log-store.ts";
 import { receiveRecords } from "./receive-records.ts";
 
-const REPORTED_MAX = 16;
+export const REPORTED_MAX = 16;
 
 /** Returns the field with the digest of all logs. It is absent if they are empty. */
 export function logDigestFieldOf({ records, config }: NodeState): { readonly log?: string } {

@@ -16,7 +16,7 @@ import type { NodeState } from "../state/node-state.ts";
 import { findPermission, approvalsOf } from "./permissions.ts";
 import { policyOf, type PolicyScope, wasRevokedAfter } from "./policy-history.ts";
 
-const REFUSED_APPROVALS_MAX = 1_000;
+export const REFUSED_APPROVALS_MAX = 1_000;
 const SUBJECT = "approval of ";
 
 /** Called once per gossip round. */

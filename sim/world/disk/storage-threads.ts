@@ -17,6 +17,7 @@ import {
   type StorageRoutine,
 } from "../../../kernel/storage/io/syscall-types.ts";
 import {
+  assertInvariants,
   createDispatch,
   enqueueRequest,
   finishRequest,
@@ -93,6 +94,7 @@ const PROGRESS_INTERVAL_MICROS = 1_000_000; // Interval at which a long request 
  * lock.
  */
 const SERIALISED_REQUEST = { kind: "save_time" } as DiskRequest;
+const DISPATCHES_PER_CHECK = 8;
 const THREADS = 4; // the default size of libuv's thread pool
 const RESULT_DELAY_MICROS_MAX = 60; // Maximum delay of a result from a storage thread to the main thread.
 
@@ -105,6 +107,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
   let kinds: ReadonlySet<DiskRequest["kind"]> | null = null;
   let idle = THREADS;
   let ops = 0;
+  let dispatches = 0;
   let dead = false;
   let paused = false;
   let slowness = 1;
@@ -130,6 +133,8 @@ export function createSimStorage(options: StorageOptions): SimStorage {
       const job = jobs.get(found.op);
       if (job !== undefined) ready.push(job);
     }
+    if (++dispatches % DISPATCHES_PER_CHECK === 0)
+      crossing("scheduling disk requests", () => assertInvariants(dispatch));
     while (idle > 0 && ready.length > 0) {
       idle -= 1;
       timeline.after(wakeMicros(), () => runThread());

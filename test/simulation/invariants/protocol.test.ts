@@ -75,5 +75,5 @@ test("objects if a request gets two responses", () => {
 
 test("objects if a process waits for an operation that it has not started", () => {
   const failure = failureWith((effect) => (effect.kind === "verify" ? [] : [effect]));
-  expect(failure).toMatch(/^books_differ: n1 .* operations/);
+  expect(failure).toMatch(/^books_differ: n1 .* only for operations that are in flight/);
 });

@@ -27,7 +27,7 @@ const MISMATCH_TOLERANCE_MS = 86_400_000;
 const MODE_TTL_MS = 3_600_000;
 /** Interval between requests for the security mode of a server whose mode is unknown or differs from ours. */
 export const MODE_QUERY_INTERVAL_MS = 10_000;
-const QUERIES_IN_FLIGHT_MAX = 8;
+export const QUERIES_IN_FLIGHT_MAX = 8;
 
 /**
  * Records the mode that a datagram reveals about its sender.

@@ -10,9 +10,9 @@ import type { ReplayWindow, AuthState } from "../../state/cluster/auth.ts";
 /**
  * Window size, in datagrams received. The numbers have gaps, because a sender uses one counter for all of its peers.
  */
-const WINDOW_SIZE = 32;
+export const WINDOW_SIZE = 32;
 /** Maximum number of addresses with a replay window: two for each entry of the largest allowed peer list. */
-const WINDOWS_MAX = 20_000;
+export const WINDOWS_MAX = 20_000;
 
 /**
  * Returns the replay window of the sending process, or null if it has not responded to a challenge from this address.

@@ -21,7 +21,7 @@ import { requestPage } from "../../state/network-effects.ts";
  * Maximum number of peers whose clocks we compare with ours. A majority of five is enough, even in a cluster of a
  * thousand.
  */
-const PEERS_MAX = 5;
+export const PEERS_MAX = 5;
 const PEERS_MIN = 2;
 const SAMPLE_TTL_MS = 600_000;
 const PROBE_INTERVAL_MS = 2_000;

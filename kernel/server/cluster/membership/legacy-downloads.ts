@@ -25,7 +25,7 @@ import type { LegacyDownload } from "../../state/cluster/membership.ts";
  * ignores a listing digest that it has already compared.
  */
 const TRACKING_MS = 300_000;
-const TRACKED_MAX = 1_024;
+export const TRACKED_MAX = 1_024;
 /**
  * When a peer counts as stuck. 0.6.12 gives up after 120 s, unless a server is down or another 0.6.12 omits the image.
  */

@@ -23,7 +23,7 @@ export function nextRetryAt(tries: number, now: Now): MonoMs {
 }
 
 /** Maximum number of failed deletions queued for retry. The next startup scan finds any others. */
-const FAILED_CLEANUPS_MAX = 10_000;
+export const FAILED_CLEANUPS_MAX = 10_000;
 
 /** Requests the deletion of a tree. `what` labels the operation in the log. */
 export function requestCleanup(node: NodeState, what: string, request: CleanupRequest, tries = 0): void {
@@ -57,7 +57,7 @@ export function handleCleanupResult(
   reportCleanups(node, path);
 }
 
-function isSameCleanup(a: CleanupRequest, b: CleanupRequest): boolean {
+export function isSameCleanup(a: CleanupRequest, b: CleanupRequest): boolean {
   return (
     a.stage === b.stage && a.kind === b.kind && a.place.path === b.place.path && a.place.root === b.place.root
   );

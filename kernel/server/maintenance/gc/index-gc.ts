@@ -19,7 +19,7 @@ import {
 import type { IndexGcState } from "../../state/maintenance/gc.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
-const CONCURRENT_DELETES_MAX = 16;
+export const CONCURRENT_DELETES_MAX = 16;
 /**
  * As in 0.6.12, more than `REMOVED_IMAGES_MAX` removed images trigger an early collection, and `DOWNLOADS_MAX` running downloads
  * postpone it.

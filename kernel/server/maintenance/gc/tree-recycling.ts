@@ -29,7 +29,7 @@ import type { DiskResult } from "../../../storage/disk-results.ts";
  * Maximum number of paths tracked for tree recycling, evicted in LRU order. Each costs a spare tree and one byte of
  * memory per index entry.
  */
-const LINEAGES_MAX = 1_000;
+export const LINEAGES_MAX = 1_000;
 /** How long a superseded download's stage is kept for reuse while the newer download fetches its index. */
 const SUPERSEDED_MS = 5_000;
 

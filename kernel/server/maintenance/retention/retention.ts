@@ -75,7 +75,7 @@ const REMOVALS_RUNNING_MAX = 4;
  * Up to this many stuck removals do not count towards the concurrency limit. One disk may be broken while the others
  * are full.
  */
-const REMOVALS_STUCK_MAX = 64;
+export const REMOVALS_STUCK_MAX = 64;
 /**
  * Maximum number of tombstones per server, equal to the image limit. Each takes about 200 bytes. At the limit, removals
  * stop.

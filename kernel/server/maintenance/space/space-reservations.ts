@@ -157,7 +157,7 @@ function deductWritten(reservation: SpaceReservation, { index, slots, stored, ea
   reservation.content = spaceOf((each) => Math.min(reservation.content[each], missing[each]));
 }
 
-function totalOf({ content, copies, advance }: SpaceReservation): Space {
+export function totalOf({ content, copies, advance }: SpaceReservation): Space {
   return sumOf(content, copies, advance);
 }
 
@@ -301,6 +301,6 @@ function chargeSpace({ space }: NodeState, root: RootName, amount: Space, sign: 
 }
 
 /** Returns the device ID for a root directory. Directories on the same device share its free space. */
-function deviceOf(volumes: ReadonlyMap<DiskSpace["root"], DiskSpace>, root: RootName): string {
+export function deviceOf(volumes: ReadonlyMap<DiskSpace["root"], DiskSpace>, root: RootName): string {
   return volumes.get(root)?.identity?.split(":")[0] ?? root;
 }

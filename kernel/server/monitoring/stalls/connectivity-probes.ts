@@ -20,7 +20,7 @@ import { requestPage } from "../../state/network-effects.ts";
  * Maximum number of peers probed at once. A small sample is enough to diagnose a firewall in front of a thousand
  * servers.
  */
-const PROBED_PEERS_MAX = 16;
+export const PROBED_PEERS_MAX = 16;
 /**
  * Number of connectivity probes sent to a peer within `limits.stillMs`, the time after which a fault is reported as a
  * problem.

@@ -22,9 +22,9 @@ export const CANARY_FAILED = "canary_failed";
  * Limit on remembered plans of offered or failed versions. It far exceeds the number of concurrent releases in a
  * cluster.
  */
-const REMEMBERED_PLANS_MAX = 1_000;
+export const REMEMBERED_PLANS_MAX = 1_000;
 
-function versionKey(path: VPath, { image, timestamp }: VersionRank): string {
+export function versionKey(path: VPath, { image, timestamp }: VersionRank): string {
   return `${path} ${image} ${timestamp}`;
 }
 

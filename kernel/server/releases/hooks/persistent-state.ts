@@ -167,7 +167,7 @@ export function cacheHookState({ hooks }: NodeState, path: VPath, hookState: Per
  * Number of hook reports kept per path. Clients may still be waiting for the result of a version that was quickly
  * replaced.
  */
-const REPORTS_MAX = 3;
+export const REPORTS_MAX = 3;
 
 export function storeHookReport(
   { hooks }: NodeState,

@@ -43,7 +43,7 @@ const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
 };
 
 /** Maximum number of concurrent hooks. Each may occupy a CPU core, and some servers have few. */
-const CONCURRENT_HOOKS_MAX = 4;
+export const CONCURRENT_HOOKS_MAX = 4;
 
 /** Loads the persisted hook state of directories for which it is not yet known. Called once per gossip round. */
 export function loadHookStates(node: NodeState): void {

@@ -26,7 +26,7 @@ import type { DiskResult } from "../../../storage/disk-results.ts";
  * Maximum number of paths whose database files await a revert after a failed write. Any further paths are corrected at
  * the next startup.
  */
-const PENDING_REVERTS_MAX = 10_000;
+export const PENDING_REVERTS_MAX = 10_000;
 /**
  * Limit, per path, on each of the two lists that a pending revert keeps: stages of rejected uploads, and images with
  * rejected signatures.

@@ -14,7 +14,7 @@ import { uploadPayload } from "../../../signatures/payload.ts";
 import type { PublicKey } from "../../../signatures/public-key.ts";
 
 /** Number of recently used signing keys that are tried before all other keys. */
-const RECENT_SIGNERS_MAX = 64;
+export const RECENT_SIGNERS_MAX = 64;
 /**
  * Growth factor of the batches of keys tried against a signature. A thousand keys take few batches, with few wasted
  * checks.

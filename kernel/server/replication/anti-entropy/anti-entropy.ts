@@ -52,10 +52,10 @@ import { handlePeerLogDigest } from "../../records/reconcile-logs.ts";
 import { forgetHolder, recordHolder } from "../../maintenance/scrub/missing-paths.ts";
 import { requestPage, sendGossip, sendPeerRequest } from "../../state/network-effects.ts";
 
-const RECONCILIATIONS_MAX = 64;
+export const RECONCILIATIONS_MAX = 64;
 /** Number of entries requested in a partial listing, as a fraction of the limit `longListingEntries`. */
 const PARTIAL_LISTING_FRACTION = 1 / 4;
-const SOURCES_MAX = 8;
+export const SOURCES_MAX = 8;
 const ATTEMPTS_MAX = 3;
 const PEERS_PER_POLL = 3;
 /** A `/base-dirs/` response larger than this is parsed one field at a time. */

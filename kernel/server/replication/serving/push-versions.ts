@@ -32,10 +32,10 @@ import { heldVersionAt } from "../../state/copy-status.ts";
 /** The first gossip round after this time sends a heartbeat. */
 const HEARTBEAT_MS = 1_500;
 /** The memory for the watched paths of one connection: about 4,000 short paths. */
-const SESSION_BYTES_MAX = 4 * 1024 * 1024;
+export const SESSION_BYTES_MAX = 4 * 1024 * 1024;
 /** The same for all connections together. */
-const WATCHED_BYTES_MAX = 64 * 1024 * 1024;
-const PATH_OVERHEAD_BYTES = 1_024;
+export const WATCHED_BYTES_MAX = 64 * 1024 * 1024;
+export const PATH_OVERHEAD_BYTES = 1_024;
 
 export function handleWatchRequest(
   node: NodeState,

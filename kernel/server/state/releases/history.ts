@@ -74,7 +74,7 @@ export function createHistoryState(): HistoryState {
   };
 }
 
-const CHANGED_PATHS_MAX = 4_096;
+export const CHANGED_PATHS_MAX = 4_096;
 
 export function recordPathChange({ changedAt }: HistoryState, path: VPath, now: Now): void {
   setNewest(changedAt, path, now.mono, CHANGED_PATHS_MAX);

@@ -89,7 +89,7 @@ type AdmissionSnapshot = {
   readonly idle: number;
 };
 
-const RECONCILED_DIGESTS_MAX = 100_000;
+export const RECONCILED_DIGESTS_MAX = 100_000;
 /** Minimum interval between notifications to a peer that it is behind in one base directory. */
 export const LAG_NOTICE_INTERVAL_MS = 1_000;
 /** Time after which an unfinished reconciliation is abandoned, so that it can be started again. */

@@ -126,7 +126,7 @@ export function findDownloadByStage(
   return [running.get(path), early.get(path)].find((each) => each?.pending.stage === stage);
 }
 
-const RECIPE_TABLES_MAX = 4;
+export const RECIPE_TABLES_MAX = 4;
 export const REUSE_IMAGES_MAX = 37; // same as 0.6.12
 
 export function endDownload({ running, recipes, lastEnded }: DownloadsState, download: Download): void {

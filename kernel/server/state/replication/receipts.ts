@@ -40,7 +40,7 @@ export type ReceiptsState = {
 /**
  * How many closed watches are remembered, and for how long. By then even a large cluster knows that they have ended.
  */
-const ENDED_WATCHES_MAX = 1_000;
+export const ENDED_WATCHES_MAX = 1_000;
 const ENDED_WATCH_MEMORY_MS = 600_000;
 /**
  * Limit on watched paths, and on declared images, across all connections. Beyond it, each connection is allowed only a
@@ -52,7 +52,7 @@ const OVERLOAD_WATCHES_PER_CONN = 8;
  * Number of paths per connection for which sent receipts are remembered. Receipts for older paths may be sent twice.
  * It exceeds a client's batch of uploads.
  */
-const NOTIFIED_PATHS_MAX = 128;
+export const NOTIFIED_PATHS_MAX = 128;
 
 export function createReceiptsState(): ReceiptsState {
   return { paths: new Map(), images: new Map(), byConn: new Map(), endedAt: new Map() };

@@ -155,7 +155,8 @@ With --ci, the scripts that CI runs replace the seeds, and all its in-process te
 
 /** Reads the kernel's source files under the given paths, which are relative to the project root. */
 function readKernelSources(paths: readonly string[]): ReadonlyMap<string, string> {
-  const kernel = listSources("kernel");
+  // A server never runs its self-checks, so a mutation there is no bug of the product.
+  const kernel = listSources("kernel").filter((file) => !file.endsWith("invariants.ts"));
   const files = paths.flatMap((path) => {
     const found = kernel.filter((file) => isUnder(file, path));
     if (found.length === 0)

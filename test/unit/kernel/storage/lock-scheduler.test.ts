@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import type { BlockHash, ImageId, OpId, UnixMs, VPath } from "../../../../kernel/core/model/ids.ts";
 import type { RootName } from "../../../../kernel/storage/io/syscall-types.ts";
 import {
+  assertInvariants,
   createDispatch,
   type DispatchState,
   enqueueRequest,
@@ -125,6 +126,7 @@ test("every disk request runs exactly once and a commit never overlaps another r
       while (done.length < requests.length) {
         for (const op of startAll(state)) running.set(op, requests[op]?.[0] ?? "");
         expect(running.size).toBeGreaterThan(0);
+        assertInvariants(state);
         for (const [op, path] of running) {
           if (requests[op]?.[1] !== commit) continue;
           expect([...running.values()].filter((other) => other === path)).toHaveLength(1);

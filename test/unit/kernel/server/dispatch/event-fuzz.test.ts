@@ -6,10 +6,8 @@
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { getEntry, type PathActivity } from "../../../../../kernel/reconciliation/catalog.ts";
-import { commitStatusOf } from "../../../../../kernel/block-scheduling/download-state.ts";
-import type { NodeState } from "../../../../../kernel/server/dispatch/step.ts";
-import { DEFAULT_LIMITS, type DirectoryConfig } from "../../../../../kernel/boundary/config.ts";
+import { assertInvariants } from "../../../../../kernel/server/dispatch/invariants.ts";
+import type { DirectoryConfig } from "../../../../../kernel/boundary/config.ts";
 import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import type { Effect } from "../../../../../kernel/boundary/effect.ts";
 import type { ConnId, Digest, ImageId, MachineId, VPath } from "../../../../../kernel/core/model/ids.ts";
@@ -452,27 +450,6 @@ class NodeFuzzer {
   }
 }
 
-/** Returns the operation in progress at each path, according to the catalog. */
-function operationsInCatalog({ catalog }: NodeState): ReadonlyMap<string, PathActivity> {
-  const all = [...catalog.bases].flatMap(([base, { entries }]) =>
-    Array.from(entries, ([name, { work }]) => [`${base}/${name}`, work] as const),
-  );
-  return new Map(all.filter(([, work]) => work !== "none"));
-}
-
-/** Returns the operation in progress at each path, according to the running downloads and removals. */
-function operationsRunning({ downloads, retention, catalog }: NodeState): ReadonlyMap<string, PathActivity> {
-  const works = { running: "committing", failed: "unsure" } as const;
-  const fetched = Array.from(downloads.running.values(), (each): [string, PathActivity] => {
-    const commit = commitStatusOf(each);
-    return [each.path, commit === null ? "fetching" : works[commit]];
-  });
-  const removed = [...retention.running.keys()]
-    .filter((path) => getEntry(catalog, path).committed !== null)
-    .map((path): [string, PathActivity] => [path, "removing"]);
-  return new Map([...fetched, ...removed]);
-}
-
 test("never throws on random events, and frees all connection state after peers and clients disconnect", () => {
   let effects = 0;
   fc.assert(
@@ -486,9 +463,7 @@ test("never throws on random events, and frees all connection state after peers 
         expect(node.runtime.operations.waiting.size).toBe(
           fuzzer.rig.pending.length + fuzzer.rig.verifies.length + fuzzer.ops.length,
         );
-        expect(node.admission.uploads.size).toBeLessThanOrEqual(DEFAULT_LIMITS.pendingUploadsMax);
-        expect(node.gossip.view.peers.size).toBeLessThanOrEqual(node.gossip.view.listed.size);
-        expect(operationsInCatalog(node)).toEqual(operationsRunning(node));
+        assertInvariants(node);
       }
       for (const page of ["/status/", "/watched/", "/cluster/downloading/", "/list-dir/site"])
         statusPage(node, page);
