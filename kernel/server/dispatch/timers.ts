@@ -98,18 +98,48 @@ function runSweep(node: NodeState): void {
   deleteOldTrees(node);
 }
 
+/**
+ * Runs the periodic work. A round updates our view of the cluster, gossips our state, and then maintains this server.
+ *
+ * Most calls decide from state alone, so a different order would at worst delay their work by one round. Each phase
+ * states the exceptions. Any reordering changes simulated runs, because the calls share one random generator.
+ */
 function runRound(node: NodeState): void {
-  const { limits } = node.config;
+  startRound(node);
+  // A new server must send no plaintext before it knows the cluster's security mode.
+  if (node.auth.quiet !== null) return;
+  updateClusterView(node);
+  gossipState(node);
+  loadAndSaveState(node);
+  diagnoseFaults(node);
+  reviewDirectories(node);
+  releaseResources(node);
+  removeVersions(node);
+  maintainDisk(node);
+  pollIfDue(node);
+}
+
+/**
+ * Advances the round's clock and timer. This precedes every early return, or `wakeAt` would stay in the past and the
+ * server would spin. The clock is first, because the expiry of keys and the catch-up's timeouts read it instead of `now`.
+ */
+function startRound(node: NodeState): void {
   const before = node.runtime.clock;
   node.runtime.clock = node.now;
   closeExpiredConnections(node, before);
   sendWatchHeartbeats(node);
-  beginRound(node.gossip, node.now, limits);
-  if (node.auth.quiet !== null) return;
+  beginRound(node.gossip, node.now, node.config.limits);
+}
+
+/** Expires and re-evaluates what peers have reported. */
+function updateClusterView(node: NodeState): void {
   expirePeerState(node.gossip.view, node.now.mono);
   expireAntiEntropy(node.antiEntropy, node.now.mono);
+  // Trim first: trimming pauses during a reconciliation, so one that started in every round would starve it.
   trimLogs(node);
   compareLogs(node);
+  // The catch-up waits for a running reconciliation, but not for a log digest that is still queued for `compareLogs`.
+  // In the opposite order it could end while a peer has records, such as a deletion, that we have not applied.
   updateCatchUp(node);
   checkDuplicateIds(node);
   checkPeerKeys(node);
@@ -119,43 +149,85 @@ function runRound(node: NodeState): void {
   retryAfterBackoff(node);
   expireDeleted(node.gossip, node.now);
   updateLegacyDownloads(node);
+}
+
+/**
+ * Sends this round's packets. `pushToLegacyPeers` relies on `updateLegacyDownloads` to have dropped the peers that no
+ * longer run 0.6.12, and the directories that we no longer serve.
+ */
+function gossipState(node: NodeState): void {
+  // In bulk mode `step` leaves the digests outdated, so compute them before they are sent.
   if (isInBulkMode(node)) refreshDigests(node);
   const news = gossipPayloadOf(node);
   sendRound(node.gossip.view, node.gossip.rounds, news, node.now.mono, node.runtime.prng, node.effects);
+  // This moves the cursor past the digests that `sendRound` has fitted into its packets.
   advanceRound(node.gossip.rounds, news);
   pushToLegacyPeers(node);
   gossipRejections(node, null);
   gossipStorageFailures(node);
   gossipCanaries(node);
+}
+
+function loadAndSaveState(node: NodeState): void {
   loadHookStates(node);
   savePeriodically(node);
+}
+
+/**
+ * Reports one problem per cause. Each detector stays quiet about a peer that an earlier one has reported, so the order is
+ * from the most specific cause to the least: `checkPeerKeys` in an earlier phase, `detectSilentPeers`, `detectStalls`.
+ */
+function diagnoseFaults(node: NodeState): void {
   expireProblems(node);
   detectDepartures(node);
   detectSilentPeers(node);
   detectStalls(node);
   fetchUnknownConfigs(node);
   logResolvedProblems(node);
+}
+
+/**
+ * Retries what is blocked in each directory, and reviews its voters and configuration. `rescanPartlyRead` may take a
+ * directory out of service and replace `node.config`, so do not keep the list of directories across this phase.
+ */
+function reviewDirectories(node: NodeState): void {
   retryBlockedUploads(node);
   reviewVoters(node);
   checkKeyNames(node);
   reportPolicyProblems(node);
   recheckStartupProblems(node);
   rescanPartlyRead(node);
+}
+
+function releaseResources(node: NodeState): void {
   closeStuckConnections(node);
   closeIdleConnections(node);
   evictCompressed(node.downloads.compressed, node.now.mono);
+}
+
+/** Applies retention, deletions and expiries, and updates their problems. */
+function removeVersions(node: NodeState): void {
   runRetention(node);
   reportRevokedApprovals(node);
   removeDeletedPaths(node);
   reportRefusedRemovals(node);
   clearProblemsOfRemovedPaths(node);
   enforceVersionLimits(node);
+}
+
+/** Starts background disk work. It follows the removals, because a repair would postpone the removal of its path. */
+function maintainDisk(node: NodeState): void {
   collectIndexes(node);
   runScrub(node);
   checkPresence(node);
   runRepairs(node);
   retryCleanups(node);
   retryRemovals(node);
+}
+
+/** Requests some peers' digests over TCP, in case gossip does not arrive. */
+function pollIfDue(node: NodeState): void {
+  const { limits } = node.config;
   const lastSeenAt = node.gossip.view.lastPacketAt;
   const isSilent = lastSeenAt === null || node.now.mono - lastSeenAt > limits.silenceMs;
   if (node.now.mono < node.runtime.pollAt) return;
