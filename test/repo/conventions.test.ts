@@ -40,6 +40,7 @@ const planted: readonly (readonly [rule: string, path: string, text: string])[] 
     'import { a } from "../../replication/admission/admission.ts";',
   ],
   ["import direction", "kernel/server/unlisted/x.ts", 'import { a } from "../state/node-state.ts";'],
+  ["import direction", "kernel/server/dispatch/x.ts", 'import { a } from "./invariants.ts";'],
   ["import direction", "kernel/unlisted/x.ts", 'import { a } from "../core/base/text.ts";'],
   ["import direction", "kernel/core/x.ts", 'import { a } from "node:fs";'],
   ["import direction", "kernel/core/x.ts", 'import { a } from "ws";'],

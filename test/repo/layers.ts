@@ -220,6 +220,8 @@ export function mayImportFile(from: string, to: string): boolean {
 }
 
 function mayImportWithinKernel(from: string, to: string): boolean {
+  // This keeps the self-checks out of the executables.
+  if (to.endsWith("invariants.ts") && !from.endsWith("invariants.ts")) return false;
   if (from.startsWith(SERVER) && to.startsWith(SERVER))
     return (
       followsServerOrder(from, to) || UPWARD_IMPORTS.some((each) => each.from === from && each.to === to)
