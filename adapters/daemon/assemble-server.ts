@@ -384,9 +384,10 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     if (path === "/") return withDashboardEndpoints(page);
     if (typeof page !== "object" || page === null) return page;
     if (path === DIAGNOSTICS_ROUTE) {
-      const directories = Object.entries((page as Diagnostics).directories).map(
-        ([key, each]) => [key, { ...each, hook_errors: options.files.hookErrors(key) }] as const,
-      );
+      const directories = Object.entries((page as Diagnostics).directories).map(([key, each]) => {
+        const faults = options.files.hookErrors(key);
+        return [key, { ...each, hook_errors: faults.map(({ what }) => what), hook_faults: faults }] as const;
+      });
       return { ...page, directories: Object.fromEntries(directories), version: options.version };
     }
     if (path !== "/status/") return page;

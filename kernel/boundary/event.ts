@@ -2,6 +2,7 @@
  * Events: all the inputs to the kernel, for both servers and clients. The current time is passed separately, as an
  * argument of `step`.
  */
+import type { Problem } from "./status/problem-codes/catalog.ts";
 import type { DirectoryConfig, KeyRing, ServerSettings } from "./config.ts";
 import type { Address, ConnId, Digest, OpId, UnixMs } from "../core/model/ids.ts";
 import type { KeepFile, KeepListDirectory } from "../core/model/keep-list.ts";
@@ -158,7 +159,7 @@ export type ConnSide = "dialled" | "accepted";
  * set.
  */
 export type ListedPeer = { readonly address: Address; readonly name: string; readonly left?: true };
-export type NameResolutionError = { readonly name: string; readonly what: string };
+export type NameResolutionError = Problem & { readonly name: string };
 
 export type CloseReason =
   | "refused" // nothing is listening, or the listener is not a Ciruela server

@@ -5,6 +5,7 @@
  * fails. An address stays valid until its name resolves without it, and for ten more minutes. A DNS outage therefore
  * removes no peer, and neither does a DNS server that returns a different subset of addresses each time.
  */
+import { type Problem, problemOf } from "../boundary/status/problem-codes/catalog.ts";
 import type { ListedPeer, NameResolutionError } from "../boundary/event.ts";
 import type { Address, MonoMs } from "../core/model/ids.ts";
 import { compareText } from "../core/base/text.ts";
@@ -181,11 +182,7 @@ export function takePeerListUpdate(list: PeerList, now: MonoMs): PeerListUpdate 
   }
   const peers = new Map<Address, ListedPeer>();
   const troubles: NameResolutionError[] = [];
-  if (list.emptyAt !== null)
-    troubles.push({
-      name: "peers.txt",
-      what: "the file no longer lists any server: the previous peers stay active for one minute",
-    });
+  if (list.emptyAt !== null) troubles.push({ name: "peers.txt", ...problemOf("peer_list_emptied", {}) });
   for (const [text, resolution] of list.resolutions) {
     for (const [address, isLeft] of unexpiredAddresses(resolution.addresses, now)) {
       const known = peers.get(address);
@@ -193,8 +190,8 @@ export function takePeerListUpdate(list: PeerList, now: MonoMs): PeerListUpdate 
       const name = nameFor(text, address);
       peers.set(address, isLeft ? { address, name, left: true } : { address, name });
     }
-    const what = resolutionErrorOf(resolution, now);
-    if (what !== null) troubles.push({ name: text, what });
+    const problem = resolutionErrorOf(text, resolution, now);
+    if (problem !== null) troubles.push({ name: text, ...problem });
   }
   const unresolved = [...list.resolutions].flatMap(([text, { addresses }]) =>
     addresses.size === 0 ? [text] : [],
@@ -208,12 +205,16 @@ export function takePeerListUpdate(list: PeerList, now: MonoMs): PeerListUpdate 
 }
 
 function resolutionErrorOf(
+  server: string,
   { addresses, failingSince, droppedCount }: NameResolution,
   now: MonoMs,
-): string | null {
+): Problem | null {
   if (droppedCount > 0)
-    return `the name resolves to ${droppedCount + ADDRESSES_PER_NAME_MAX} addresses, but only ${ADDRESSES_PER_NAME_MAX} are used: spread them over several names`;
+    return problemOf("too_many_addresses", {
+      server,
+      total: droppedCount + ADDRESSES_PER_NAME_MAX,
+      limit: ADDRESSES_PER_NAME_MAX,
+    });
   if (failingSince === null || now - failingSince < REPORT_FAILURE_AFTER_MS) return null;
-  const suffix = addresses.size > 0 ? "; its previous addresses stay in use" : "";
-  return `the name does not resolve: check its spelling in peers.txt, and its entry in DNS or /etc/hosts${suffix}`;
+  return problemOf("name_unresolved", { server, count: addresses.size });
 }

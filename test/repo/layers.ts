@@ -17,6 +17,7 @@ const KERNEL_LAYERS: Readonly<Record<string, readonly string[]>> = {
     "reconciliation/",
     "storage/disk-requests.ts",
     "storage/disk-results.ts",
+    "storage/io/error-messages.ts",
     "storage/io/syscall-types.ts",
   ],
   rpc: ["core/", "boundary/"],

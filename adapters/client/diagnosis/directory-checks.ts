@@ -1,4 +1,5 @@
 /** The checks of `ciruela doctor` that the servers can write to their base directories and start their hooks. */
+import { parseLegacyHookError } from "../../../kernel/boundary/status/legacy-problems.ts";
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import { printable } from "../report/text-formatting.ts";
 import { type ClusterFacts, type ExaminedServer, directoriesOf } from "./cluster-facts.ts";
@@ -61,18 +62,23 @@ function explainWriteError(code: string, roots: readonly string[]): readonly [fa
 export function checkHooks({ up, path }: ClusterFacts): CheckResult {
   if (up.every(({ diagnostics }) => diagnostics === null))
     return skipped("this release of the servers does not report its hooks");
-  const errorsOf = (server: ExaminedServer): readonly string[] =>
-    directoriesOf(server, path).flatMap(({ hook_errors: errors = [] }) => errors);
-  const findings = groupsOf(up, errorsOf).map(([error, members]) => {
-    const servers = [...new Set(members)];
-    const fix = error.startsWith("hook-directory ")
-      ? "create the directory for the server's user"
-      : "install the program there and make it executable with `chmod a+rx`";
+  const faults = up.flatMap((server) =>
+    directoriesOf(server, path)
+      .flatMap(({ hook_faults, hook_errors = [] }) => hook_faults ?? hook_errors.map(parseLegacyHookError))
+      .map((fault) => ({ ...fault, server })),
+  );
+  const findings = groupsOf(faults, ({ what }) => what).map(([error, members]) => {
+    const servers = [...new Set(members.map(({ server }) => server))];
+    const option = members[0]?.option;
+    const fix =
+      option === "hook-directory"
+        ? "create the directory for the server's user"
+        : "install the program there and make it executable with `chmod a+rx`";
     return failure(
       servers,
       `${subjectOf(servers, "reports", "report")} that ${printable(error)}`,
       `${fix}, or correct server.yaml and reload ciruela-server`,
-      error.startsWith("the after ") ? "hook" : error.startsWith("the check ") ? "check_failed" : undefined,
+      option === "after" ? "hook" : option === "check" ? "check_failed" : undefined,
     );
   });
   return { findings, summary: "no hook is missing or not executable" };

@@ -1,4 +1,5 @@
 /** The checks of `ciruela doctor`, and the types of their results. */
+import type { ReportedProblem } from "../../../kernel/boundary/status/reported-problem.ts";
 import { printable } from "../report/text-formatting.ts";
 import { groupBy, joinNames } from "../report/format.ts";
 
@@ -32,6 +33,8 @@ export type Finding = {
   readonly servers: readonly string[];
   /** The reason code with which a deployment would fail because of this fault. */
   readonly code?: string | undefined;
+  /** The report of the first affected server, if the servers have found the fault themselves. */
+  readonly problem?: ReportedProblem;
 };
 
 /** The result of a check. `summary` is printed only if there are no findings. */

@@ -3,6 +3,7 @@
  * knows no peers yet, so we keep the peers that it listed earlier for ten minutes. A failed request leaves the peer
  * list unchanged.
  */
+import { problemOf } from "../../../kernel/boundary/status/problem-codes/catalog.ts";
 import type { NameResolutionError } from "../../../kernel/boundary/event.ts";
 import type { Address, MonoMs } from "../../../kernel/core/model/ids.ts";
 import {
@@ -73,7 +74,9 @@ export function createCantalWatch(options: CantalWatchOptions): { close(): void 
         : []),
       ...(omitted > 0 ? [`Cantal lists ${omitted} more peers than the server can use`] : []),
     ];
-    return messages.length === 0 ? [] : [{ name: "cantal", what: messages.join("; ") }];
+    return messages.length === 0
+      ? []
+      : [{ name: "cantal", ...problemOf("cantal_failed", { detail: messages.join("; ") }) }];
   }
 
   const timer = setInterval(poll, POLL_INTERVAL_MS);

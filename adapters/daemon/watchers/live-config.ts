@@ -22,7 +22,7 @@ import {
   loadConfigDirectory,
   readPeers,
 } from "../config/load-config.ts";
-import { findHookErrors, hookWarnings } from "../config/warnings/hook-warnings.ts";
+import { findHookErrors, hookWarnings, type HookError } from "../config/warnings/hook-warnings.ts";
 import { keepListContext, readKeepList } from "../config/keep-list.ts";
 import { memoiseLast } from "../config/values/memoise.ts";
 import { type ConfigProblem, formatConfigProblem, fileProblem } from "../../config/config-problem.ts";
@@ -53,7 +53,7 @@ export type LiveConfig = {
   /** Returns the disk paths of the base directories. */
   readonly roots: () => readonly RootName[];
   /** Returns the reasons why the hooks of a base directory cannot be started now. */
-  readonly hookErrors: (key: string) => readonly string[];
+  readonly hookErrors: (key: string) => readonly HookError[];
   readonly adoptMode: LiveSecurity["adoptMode"];
   /** Called once this server holds the database lock. */
   readonly onDatabaseLocked: () => void;

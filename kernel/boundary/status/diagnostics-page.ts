@@ -17,6 +17,7 @@ import {
   textOrEmpty,
   textOrNull,
   where,
+  arrayOf,
 } from "./json-values.ts";
 import { withDefaultName } from "./status-page-parser.ts";
 
@@ -61,6 +62,8 @@ const directory = object({
   unavailable: listOf(text, ROWS_MAX),
   /** Why the directory's hooks cannot be started. The daemon adds this field, because it requires file-system calls. */
   hook_errors: optional(listOf(text, ROWS_MAX)),
+  /** The same errors, each with the option in `server.yaml` that it concerns. Absent before 1.0.0-alpha.4. */
+  hook_faults: optional(arrayOf(object({ option: text, what: text }), ROWS_MAX)),
   /** Null if no voter list is in use. Absent if the server does not have the `membership` feature. */
   voters: optional(orNull(voters)),
 });

@@ -1,9 +1,9 @@
 /**
- * The catalog of problems that a server can report to its operator, and a map that limits the number of problems per
+ * The kinds of problems that a server can report to its operator, and a map that limits the number of problems per
  * kind.
  *
  * Each problem is identified by its subject, such as `damage of /site/current`. The status page serialises the subject
- * as `about`.
+ * as `about`. Its code, from `problem-codes/catalog.ts`, names the cause within the kind.
  */
 import { keyOf, type VPath } from "../../core/model/ids.ts";
 
@@ -169,26 +169,36 @@ export type ProblemSubject = ProblemKind extends infer Each
     : never
   : never;
 
-const KIND_TEMPLATES = Object.keys(PROBLEMS);
-const KIND_PREFIXES = KIND_TEMPLATES.map((template) => template.replace(/(KEY|PATH|PLACE|ADDRESS)$/, ""));
+const KINDS = Object.keys(PROBLEMS) as readonly ProblemKind[];
+const KIND_PREFIXES = KINDS.map((kind) => kind.replace(/(KEY|PATH|PLACE|ADDRESS)$/, ""));
 
-/** Returns the general remedy for a problem's kind, or null for a kind that only a later release reports. */
-export function remedyOfProblem(about: string): string | null {
+/** Splits a subject into its kind and the value of the placeholder. The kind is null if only a later release has it. */
+export function parseSubject(about: string): { readonly kind: ProblemKind | null; readonly name: string } {
   const at = KIND_PREFIXES.findIndex((prefix) =>
     prefix.endsWith(" ") ? about.startsWith(prefix) : about === prefix,
   );
-  return Object.values(PROBLEMS)[at]?.[1] ?? null;
+  return { kind: KINDS[at] ?? null, name: about.slice(KIND_PREFIXES[at]?.length) };
+}
+
+export function isOfKind(about: string, kinds: readonly ProblemKind[]): boolean {
+  const { kind } = parseSubject(about);
+  return kind !== null && kinds.includes(kind);
+}
+
+/** Returns the values of the placeholder in all problems of one kind. */
+export function namesOfKind(
+  problems: readonly { readonly about: string }[],
+  kind: ProblemKind,
+): readonly string[] {
+  return problems
+    .map(({ about }) => parseSubject(about))
+    .flatMap((each) => (each.kind === kind ? [each.name] : []));
 }
 
 /** Returns the key of the configured directory that a problem concerns, or null if it concerns no directory. */
 export function directoryOfProblem(about: string): string | null {
-  for (const template of KIND_TEMPLATES) {
-    const kind = template.replace(/(KEY|PATH)$/, "");
-    if (kind === template || !about.startsWith(kind)) continue;
-    const name = about.slice(kind.length);
-    return template.endsWith("KEY") ? name : keyOf(name as VPath);
-  }
-  return null;
+  const { kind, name } = parseSubject(about);
+  return kind?.endsWith("KEY") ? name : kind?.endsWith("PATH") ? keyOf(name as VPath) : null;
 }
 
 /**

@@ -3,6 +3,8 @@
  *
  * `docs/reference/server.md` documents the fields of the page.
  */
+import { parseProblem, type ReportedProblem } from "./reported-problem.ts";
+import { isOfKind, parseSubject, type ProblemKind } from "./problem-catalog.ts";
 import type { ConnectivityError } from "./connectivity-errors.ts";
 import { keyOf, type VPath } from "../../core/model/ids.ts";
 import {
@@ -29,8 +31,7 @@ import { machineId, withDefaultName } from "./status-page-parser.ts";
 const ROWS_MAX = 1_000;
 const FEATURES_MAX = 64; // the most that a handshake can offer
 
-const problem = object({ about: text, what: text });
-export type ReportedProblem = Decoded<typeof problem>;
+export type { ReportedProblem };
 
 /** An address in the server's peer list from which it receives no gossip. */
 const silentPeer = withDefaultName(
@@ -97,7 +98,7 @@ export const parseServerStatus = object({
    */
   startedAt: at(["process", "start_time"], orNull(number)),
   upMs: at("process", orNull(uptime)),
-  problems: listOf(problem, ROWS_MAX),
+  problems: listOf(parseProblem, ROWS_MAX),
   /**
    * The listed peers from which the server receives no gossip. Null for releases before 1.0, which do not report them.
    */
@@ -134,15 +135,31 @@ export function asHostname(text: string | null): string | null {
   return text === null || /^[0-9.]+$|:/.test(text) ? null : text;
 }
 
-/**
- * Patterns for problem identifiers: those that name a path, those that name a directory key, and those that block no
- * image.
- */
-const DIRECTORY_PROBLEM = /^(?:upload-keys of|num-levels of|policy of|directory|images of) (.*)$/;
-const PATH_PROBLEM =
-  /^(?:download|approval of|damage of|deletion of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
-const HARMLESS_PROBLEM =
-  /^(?:keep list of|removal of|cleanup of|voter majority of|peer) |^(?:certificate|modes|page tokens)$/;
+/** How likely a kind of problem is to explain a missing version, if it concerns that version's path or directory. The default is 1. */
+const RELEVANCE: Readonly<Partial<Record<ProblemKind, number>>> = {
+  "download PATH": 3,
+  "approval of PATH": 3,
+  "damage of PATH": 3,
+  "deletion of PATH": 3,
+  "hooks of PATH": 3,
+  "listing of PATH": 3,
+  "start: PATH": 3,
+  "upload-keys of KEY": 2,
+  "num-levels of KEY": 2,
+  "directory KEY": 2,
+  "images of KEY": 2,
+  "mount in PATH": 1, // a mount rarely blocks an upload
+  "policy of KEY": 1, // a policy that blocks a version causes a problem of its path
+  "refused connections": 0.5, // peers have reserved connections, so any other cause is more likely
+  "keep list of KEY": 0,
+  "removal of PATH": 0,
+  "cleanup of PATH": 0,
+  "voter majority of KEY": 0,
+  "peer ADDRESS": 0,
+  certificate: 0,
+  modes: 0,
+  "page tokens": 0,
+};
 
 /**
  * Returns the problems that could explain why a server is missing an image, with those about the path itself first.
@@ -162,7 +179,14 @@ export function problemsRelevantTo(
 
 /** Returns true if the problem blocks downloads until an operator fixes it. */
 export function blocksDownloads({ about }: ReportedProblem): boolean {
-  return /^(?:download|upload-keys of|num-levels of|directory|space in|clocks of) /.test(about);
+  return isOfKind(about, [
+    "download PATH",
+    "upload-keys of KEY",
+    "num-levels of KEY",
+    "directory KEY",
+    "space in PLACE",
+    "clocks of peers",
+  ]);
 }
 
 /**
@@ -192,15 +216,11 @@ export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): bo
 
 /** Scores how relevant a problem is to `path`. Zero means that it is unrelated. */
 function relevanceOf(about: string, path: VPath | null): number {
-  const problemPath = PATH_PROBLEM.exec(about)?.[1];
-  if (problemPath !== undefined) {
-    if (path !== null && !`${path}/`.startsWith(`${problemPath}/`) && !problemPath.startsWith(`${path}/`))
-      return 0;
-    return about.startsWith("mount in ") ? 1 : 3; // a mount rarely blocks an upload
-  }
-  const key = DIRECTORY_PROBLEM.exec(about)?.[1];
-  const weight = about.startsWith("policy of ") ? 1 : 2; // a policy that blocks a version causes a problem of its path
-  if (key !== undefined) return path === null || key === keyOf(path) ? weight : 0;
-  if (about === "refused connections") return 0.5; // peers have reserved connections, so any other cause is more likely
-  return HARMLESS_PROBLEM.test(about) ? 0 : 1;
+  const { kind, name } = parseSubject(about);
+  const weight = kind === null ? undefined : RELEVANCE[kind];
+  if (kind === null || weight === undefined) return 1;
+  if (kind.endsWith("KEY")) return path === null || name === keyOf(path) ? weight : 0;
+  if (!kind.endsWith("PATH") || weight === 0) return weight;
+  if (!name.startsWith("/")) return 1; // a start-up problem of the database or a disk
+  return path === null || `${path}/`.startsWith(`${name}/`) || name.startsWith(`${path}/`) ? weight : 0;
 }

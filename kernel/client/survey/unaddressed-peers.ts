@@ -4,6 +4,7 @@
  * The name of a stopped container does not resolve, so a server that starts afterwards knows that peer only as a line
  * in `peers.txt`. A client that counts servers must still include it, or it could mistake a minority for a majority.
  */
+import { namesOfKind } from "../../boundary/status/problem-catalog.ts";
 import type { ServerStatus } from "../../boundary/status/server-status.ts";
 import type { SurveyState } from "./state.ts";
 
@@ -36,6 +37,6 @@ export function unaddressedPeers({ servers, sightings, silent }: SurveyState): r
 function unresolvedNamesOf({ isListResolved, unresolved, problems }: ServerStatus): readonly string[] | null {
   if (isListResolved !== false) return [];
   // Older releases report such a name only as a problem, and only after some seconds.
-  const names = unresolved ?? problems.flatMap(({ about }) => /^peer (.*)$/.exec(about)?.[1] ?? []);
+  const names = unresolved ?? namesOfKind(problems, "peer ADDRESS");
   return names.length === 0 ? null : names;
 }

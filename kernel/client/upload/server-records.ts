@@ -6,6 +6,7 @@
  *
  * The fields are independent: a server may accept an upload, then abort it, and later fetch the image from a peer.
  */
+import type { ReportedProblem } from "../../boundary/status/reported-problem.ts";
 import type { Address, MachineId, MonoMs } from "../../core/model/ids.ts";
 import type { OutstandingServer } from "../../boundary/upload-events.ts";
 
@@ -33,8 +34,12 @@ export type ServerRecord = {
   progress: number | null;
 };
 
-/** `detail` is the explanation from a server that aborted the download. */
-export type Rejection = { readonly reason: string; readonly fatal: boolean; readonly detail?: string };
+/** `problem` is the explanation from a server that aborted the download. */
+export type Rejection = {
+  readonly reason: string;
+  readonly fatal: boolean;
+  readonly problem?: ReportedProblem;
+};
 
 /** The `--confirm` requests to one server. */
 type Poll = {

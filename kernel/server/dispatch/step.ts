@@ -4,6 +4,7 @@
  * Modules request I/O by appending to one ordered list of effects. Every outstanding operation is recorded in one
  * table, which routes its result back to the module that started it.
  */
+import { problemOf } from "../../boundary/status/problem-codes/catalog.ts";
 import { unreachable } from "../../core/base/assert.ts";
 import { announceShutdown } from "../../gossip/address-aliases.ts";
 import { createCatalog } from "../../reconciliation/catalog.ts";
@@ -345,7 +346,11 @@ function handle(node: NodeState, event: Event): void {
       handleSpaceMeasurement(node, event.places);
       return recomputeReservations(node, event.places);
     case "files_kept":
-      return setProblemAndRelog(node, event.files, event.why);
+      return setProblemAndRelog(
+        node,
+        event.files,
+        event.why === null ? null : problemOf("config_file", { detail: event.why }),
+      );
     case "peers_resolved":
       replacePeerList(node, event.peers);
       updatePeerListProblems(node, event);

@@ -8,6 +8,7 @@
  * Most expiries without evidence belong to failed deployments, which have removed nothing anywhere, so the server first asks its
  * peers. Neither their responses nor a refused record are verified, and they must cause nothing but this report.
  */
+import { isSameProblem, type Problem, problemOf } from "../../boundary/status/problem-codes/catalog.ts";
 import { isJsonObject } from "../../boundary/status/json-values.ts";
 import { parsePathRules } from "../../boundary/status/record-pages.ts";
 import { historyPagePath, parseJsonPage } from "../../boundary/status/status-page-parser.ts";
@@ -81,9 +82,9 @@ export function reportRefusedRemovals(node: NodeState): void {
     const isQueryDue = isServed && !refusal.isApplied && node.now.mono >= refusal.queryAt;
     if (isQueryDue && hasExpired(node, path, refusal.expires ?? 0) && queries++ < QUERIES_PER_ROUND_MAX)
       queryPeers(node, path, refusal);
-    const message = isServed && refusal.isApplied ? describeRefusal(refusal) : null;
+    const problem = isServed && refusal.isApplied ? refusalProblem(refusal) : null;
     const subject = `deletion of ${path}` as const;
-    if ((node.problems.list.get(subject) ?? null) !== message) setProblem(node, subject, message);
+    if (!isSameProblem(node.problems.list.get(subject), problem)) setProblem(node, subject, problem);
   }
 }
 
@@ -108,13 +109,8 @@ export function handlePeerHistory(refusal: RefusedRemoval, body: Uint8Array | nu
   refusal.isApplied ||= !isServed && (parsePathRules(page)?.expiredAt ?? null) !== null;
 }
 
-function describeRefusal({ time, reason }: RefusedRemoval): string {
-  const signed = rfc3339(time).slice(0, 16).replace("T", " ");
-  const [cause, remedy] =
-    reason === UNCONFIRMED
-      ? ["has no evidence that the expiring version went live", ", or restore it with `ciruela rollback`"]
-      : reason === "signature_mismatch"
-        ? ["does not accept its key", " with a current key"]
-        : [`has a policy that rejects it (${reason})`, " after giving all servers the same server.yaml"];
-  return `another server has removed this path because of a record signed on ${signed} UTC, but this server ${cause}, and still serves the path: delete the path or deploy it again${remedy}`;
+function refusalProblem({ time, reason }: RefusedRemoval): Problem {
+  return reason === UNCONFIRMED
+    ? problemOf("expiry_unconfirmed", { time: rfc3339(time) })
+    : problemOf("removal_refused", { time: rfc3339(time), reason });
 }

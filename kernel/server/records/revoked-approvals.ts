@@ -4,6 +4,7 @@
  * The servers that have such a version keep it, but one that has missed it cannot tell it from a new deployment with a stolen key,
  * and rejects it. The others report that in advance, because one more approval prevents it.
  */
+import { type Problem, problemOf } from "../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../boundary/status/problem-catalog.ts";
 import { setNewest } from "../../core/base/bounded-map.ts";
 import { quoteShellArgument } from "../../core/base/shell-quote.ts";
@@ -26,17 +27,20 @@ export function reportRevokedApprovals(node: NodeState): void {
   const inputs = affected.length === 0 ? "" : `${state.digest} ${catalog.revision}`;
   if (state.approvalsCheckedFor === inputs) return;
   state.approvalsCheckedFor = inputs;
-  const messages = new Map<ProblemSubject, string>();
+  const problems = new Map<ProblemSubject, Problem>();
   for (const directory of affected)
     for (const path of state.directories.get(directory.key)?.log.paths.keys() ?? []) {
       const { committed } = getEntry(catalog, path);
       if (committed !== null && dependsOnRevokedKey(node, { directory, path, from: "peer" }, committed))
-        messages.set(
+        problems.set(
           `${SUBJECT}${path}`,
-          `the live version was approved with a key that has been revoked, so a server that has missed it would refuse it: ${describeRemedy(node, path, committed)}`,
+          problemOf("approval_revoked", {
+            image: committed.image,
+            command: approveCommandOf(node, path, committed),
+          }),
         );
     }
-  replaceProblems(node, SUBJECT, messages);
+  replaceProblems(node, SUBJECT, problems);
 }
 
 function dependsOnRevokedKey(node: NodeState, scope: PolicyScope, version: VersionRank): boolean {
@@ -52,18 +56,16 @@ export function noteRefusedKey({ records }: NodeState, { kind, path, image }: St
     setNewest(records.refusedApprovals, `${path} ${image}`, true, REFUSED_APPROVALS_MAX);
 }
 
-/** Returns the cause and the remedy if a revoked key explains why a peer's version has too few approvals, and otherwise null. */
-export function explainRevokedApproval(node: NodeState, path: VPath, version: VersionRank): string | null {
+/** Returns the command that fixes it if a revoked key explains why a peer's version has too few approvals, and otherwise null. */
+export function findApprovalRemedy(node: NodeState, path: VPath, version: VersionRank): string | null {
   const isRevoked =
     node.records.refusedApprovals.has(`${path} ${version.image}`) ||
     approvalsOf(node, path, version.image).some((each) => wasRevokedAfter(node, each, 0));
-  return isRevoked
-    ? `its approval is from a key that is revoked or unknown here; ${describeRemedy(node, path, version)}`
-    : null;
+  return isRevoked ? approveCommandOf(node, path, version) : null;
 }
 
-function describeRemedy(node: NodeState, path: VPath, { image }: VersionRank): string {
+function approveCommandOf(node: NodeState, path: VPath, { image }: VersionRank): string {
   const environment = policyOf(node, keyOf(path))?.environment ?? null;
   const option = environment === null ? "" : ` --environment ${environment}`;
-  return `ask the holder of another current key to run \`ciruela approve -d ${quoteShellArgument(path)}${option} --version ${image}\` with your hosts or target`;
+  return `ciruela approve -d ${quoteShellArgument(path)}${option} --version ${image}`;
 }

@@ -2,6 +2,7 @@
 import { escapeBytes } from "../../core/index/format/escape.ts";
 import { type ByteString, textOfByteString } from "../../core/base/text.ts";
 
+type DiskFailure = { readonly code: string; readonly detail: string };
 type ErrorExplanation = readonly [what: string, remedy: string];
 
 const DISK_MAY_FAIL = "check the kernel log (dmesg): the disk may be failing";
@@ -87,15 +88,18 @@ const EXPLANATIONS_BY_CODE: ReadonlyMap<string, ErrorExplanation> = new Map(
  * Formats a disk error for an operator. The error code and the operating system's message are included in brackets, so
  * that they can be searched for.
  */
-export function describeDiskError({
-  code,
-  detail,
-}: {
-  readonly code: string;
-  readonly detail: string;
-}): string {
+export function describeDiskError(failure: DiskFailure): string {
+  const { cause, remedy } = explainDiskError(failure);
+  return remedy === null ? cause : `${cause}; ${remedy}`;
+}
+
+/** Returns the two parts of `describeDiskError`. An unknown code has no remedy. */
+export function explainDiskError({ code, detail }: DiskFailure): {
+  readonly cause: string;
+  readonly remedy: string | null;
+} {
   const explanation = EXPLANATIONS_BY_CODE.get(code);
-  if (explanation === undefined) return `${code}: ${detail}`;
+  if (explanation === undefined) return { cause: `${code}: ${detail}`, remedy: null };
   const [description, remedy] = explanation;
-  return `${description} (${detail === "" ? code : `${code}: ${detail}`}); ${remedy}`;
+  return { cause: `${description} (${detail === "" ? code : `${code}: ${detail}`})`, remedy };
 }

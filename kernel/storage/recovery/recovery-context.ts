@@ -15,12 +15,7 @@ import {
 import { type DeferredDeletion, deleteLeftovers, type UndeletedEntry } from "./leftover-cleanup.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
 import type { RetainedTree } from "../disk-requests.ts";
-import {
-  type CheckedProblem,
-  describeLeftover,
-  type DirectoryPath,
-  type StartCheck,
-} from "./startup-checks.ts";
+import { type CheckedProblem, type DirectoryPath, type StartCheck } from "./startup-checks.ts";
 import { describeDiskError } from "../io/error-messages.ts";
 import type { FoundImage, DirectoryInventory, LeftoverTree } from "../disk-results.ts";
 
@@ -97,7 +92,8 @@ export function* attempt<T>(
     const { code, message } = failure;
     const what = `${about}: ${describeDiskError({ code, detail: message })}`;
     const isTransient = failure instanceof FsFailure && !PERMANENT_CODES.includes(failure.code);
-    recovery.checks.push({ what, check: recovery.failureCheck });
+    const cause = { kind: "disk", label: about, code, detail: message } as const;
+    recovery.checks.push({ what, check: recovery.failureCheck, cause });
     if (recovery.key !== null && isTransient) recovery.unread.push({ key: recovery.key, what });
     else {
       recovery.problems.push(what);
@@ -129,8 +125,10 @@ export function reportUndeleted(
   undeleted: readonly UndeletedEntry[],
 ): void {
   for (const { name, failure } of undeleted) {
-    const what = `${about}: ${describeLeftover({ code: failure.code, detail: failure.message })}`;
-    reportProblem(recovery, what, { kind: "leftover", directory, name });
+    const cause = { kind: "leftover", label: about, code: failure.code, detail: failure.message } as const;
+    const what = `${about}: cannot delete a leftover: ${describeDiskError(cause)}`;
+    recovery.problems.push(what);
+    recovery.checks.push({ what, check: { kind: "leftover", directory, name }, cause });
   }
 }
 

@@ -4,7 +4,6 @@
  */
 import { keyOf, type VPath } from "../../core/model/ids.ts";
 import { describePath, type FileName, type RootName } from "../io/syscall-types.ts";
-import { describeDiskError } from "../io/error-messages.ts";
 import { directoriesBelowRoot } from "../io/on-disk-names.ts";
 
 /** The path of a directory below the configured image directory `root`, or below the database if `root` is null. */
@@ -31,24 +30,28 @@ export type StartCheck =
   /** Checks that the server's own files in the database can be read. */
   | { readonly kind: "database" };
 
-/** Pairs the message of a startup problem (`what`) with the check that detects when it is resolved. */
-export type CheckedProblem = { readonly what: string; readonly check: StartCheck };
+/** The cause of a startup problem. `label` names the path or directory that it concerns. */
+export type StartCause = { readonly label: string } & (
+  | { readonly kind: "disk" | "leftover"; readonly code: string; readonly detail: string }
+  | { readonly kind: "foreign"; readonly place: string }
+);
 
-export function foreignTreeProblem(
-  root: RootName,
-  base: VPath,
-  name: FileName,
-): CheckedProblem & { readonly label: string } {
+/**
+ * Pairs a startup problem with the check that detects when it is resolved. `what` has the form `LABEL: TEXT`, and identifies
+ * the problem across scans. The server shows it only if there is no `cause`.
+ */
+export type CheckedProblem = {
+  readonly what: string;
+  readonly check: StartCheck;
+  readonly cause?: StartCause;
+};
+
+export function foreignTreeProblem(root: RootName, base: VPath, name: FileName): Required<CheckedProblem> {
   const label = `${base}/${describePath(name)}`;
-  const location = `${root}${label.slice(keyOf(base).length + 1)}`;
-  const what = `${label}: files that the server did not write were moved to ${location}: copy what you need, then delete it`;
+  const place = `${root}${label.slice(keyOf(base).length + 1)}`;
   return {
-    label,
-    what,
+    what: `${label}: foreign files at ${place}`,
     check: { kind: "removed", directory: { root, names: directoriesBelowRoot(base) }, name },
+    cause: { kind: "foreign", label, place },
   };
-}
-
-export function describeLeftover(failure: { readonly code: string; readonly detail: string }): string {
-  return `cannot delete a leftover file or directory: ${describeDiskError(failure)}; the server keeps trying to delete it`;
 }

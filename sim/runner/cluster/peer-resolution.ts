@@ -1,4 +1,5 @@
 /** Resolves a server's peer file as the daemon does. With `dns=yes`, the file is one name for the server and all its peers. */
+import { problemOf } from "../../../kernel/boundary/status/problem-codes/catalog.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { mergeResolvedAddresses, unexpiredAddresses } from "../../../kernel/gossip/peer-list.ts";
 import { getOrCreate } from "../../invariants/tables.ts";
@@ -20,7 +21,7 @@ export function resolvePeers({ script, model, dnsCaches }: SimulatedCluster, hos
   } = model.config(host);
   const failure = (name: string) =>
     ({
-      troubles: [{ name, what: "the name does not resolve" }],
+      troubles: [{ name, ...problemOf("name_unresolved", { server: name, count: 0 }) }],
       isPartial: true,
       unresolved: [name],
     }) as const;

@@ -4,6 +4,9 @@
  *
  * Each snapshot in the recording replaces the replayed state, so a divergence lasts only until the next snapshot.
  */
+import { parseSubject } from "../../../kernel/boundary/status/problem-catalog.ts";
+import { parseLegacyProblem } from "../../../kernel/boundary/status/legacy-problems.ts";
+import type { Problem } from "../../../kernel/boundary/status/problem-codes/catalog.ts";
 import { DEFAULT_LIMITS, DEFAULT_SETTINGS } from "../../../kernel/boundary/config.ts";
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
@@ -137,17 +140,30 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   return upgradeProblems(withDefaults(fresh, restored) as NodeState);
 }
 
-/** Earlier releases kept the findings about a copy, and the error of a removal, only in the list of problems. */
+/**
+ * Earlier releases kept each problem as its message. Some kept the findings about a copy, and the error of a removal, only
+ * in the list of problems.
+ */
 function upgradeProblems(node: NodeState): NodeState {
   const { list, startFindings } = node.problems;
-  for (const subject of startFindings.keys()) if (!list.has(subject)) startFindings.delete(subject);
-  for (const subject of list.keys()) {
-    const path = parseVPath(/^removal of (.*)/s.exec(subject)?.[1] ?? "");
-    if (path !== null) node.retention.errors.set(path, list.get(subject) ?? "");
+  const upgrade = (about: string, old: Problem | string): Problem =>
+    typeof old === "string" ? ({ ...parseLegacyProblem(about, old), what: old } as Problem) : old;
+  for (const problems of [list, node.stalls.reported])
+    for (const [subject, old] of problems) problems.set(subject, upgrade(subject, old));
+  for (const [subject, findings] of startFindings) {
+    if (!list.has(subject)) startFindings.delete(subject);
+    for (const each of findings)
+      Object.assign(each, { problem: upgrade(subject, each.problem ?? Reflect.get(each, "text")) });
+  }
+  for (const [subject, problem] of list) {
+    const { kind, name } = parseSubject(subject);
+    const path = kind === "removal of PATH" ? parseVPath(name) : null;
+    if (path !== null) node.retention.errors.set(path, problem);
   }
   for (const [path, suspect] of node.scrub.damaged) {
-    const problem = list.get(`damage of ${path}`) ?? null;
-    Object.assign(suspect, { problem, needsRepair: false, ...(suspect as object) });
+    const old = suspect.problem === undefined ? (list.get(`damage of ${path}`) ?? null) : suspect.problem;
+    const problem = old === null ? null : upgrade(`damage of ${path}`, old);
+    Object.assign(suspect, { needsRepair: false, ...(suspect as object), problem });
   }
   for (const [path, restore] of node.presence.restores)
     restore.hasOwnProblem ??= list.has(`damage of ${path}`);

@@ -145,7 +145,7 @@ describe("BG3 identity check of a listed address that sends this server's own ma
     const respond = (page: object) =>
       requests?.kind === "http_get" &&
       rig.feed({ kind: "http_got", op: requests.op, body: Buffer.from(JSON.stringify(page)) });
-    return { rig, say: respond, problem: () => rig.node.problems.list.get("machine id") };
+    return { rig, say: respond, problem: () => rig.node.problems.list.get("machine id")?.what };
   };
   test("reports no duplicate machine ID and never checks again when the sender turns out to be this server itself", () => {
     const { rig, say: respond, problem } = receiveOwnId();

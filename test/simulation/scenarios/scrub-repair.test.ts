@@ -1,4 +1,5 @@
 /** Tests that scrubbing detects bit rot and outside edits, and repairs the image by downloading it from a peer. */
+import { problemMessages } from "../../support/problems.ts";
 import { expect, test } from "vitest";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
@@ -77,7 +78,7 @@ function indexesOf(outcome: RunOutcome, host: string): ReadonlyMap<string, Uint8
 
 function problemsOf(outcome: RunOutcome, host: string) {
   const state = outcome.world.host(host)?.inspect() as NodeState | undefined;
-  return [...(state?.problems.list ?? [])];
+  return state == null ? [] : problemMessages(state);
 }
 
 test.each(["rot", "edit"])("scrub detects a bit flipped by the %s fault, and restores the image", (verb) => {

@@ -108,6 +108,8 @@ test("BI19 BF10 rejects and reports names that collide on a case-insensitive fil
   expect(await problems(3)).toEqual([
     {
       about: "download /site/app",
+      code: "download_failed",
+      fields: expect.objectContaining({ error: expect.any(String) }),
       since: ANY_TIME,
       what: expect.stringMatching(
         /\(index_conflict: \/README and \/readme collide\); rename one in the source, or move .*; the download was aborted/,
@@ -163,6 +165,8 @@ test("BF10 rejects and reports a name that is too long for the file system, whil
   expect(await problems(3)).toEqual([
     {
       about: "download /site/app",
+      code: "download_failed",
+      fields: expect.objectContaining({ error: expect.any(String) }),
       since: ANY_TIME,
       what: expect.stringMatching(
         /\(index_name_too_long: cannot create a name of 176 bytes, such as \/d\/n+\); shorten it in the source/,

@@ -1,4 +1,5 @@
 /** Finds and explains the downloads that cannot finish by themselves, which is the state after an interrupted upload. */
+import { hasCode } from "../../../../kernel/boundary/status/reported-problem.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
@@ -26,7 +27,7 @@ export function findStalledDownloads(
     const isRepair = servers.some((server) => isDamagedImage(server, path, image));
     // A server reports this only after the uploader has declined the data, so resuming cannot help.
     const isDeclined = servers.some(({ problems }) =>
-      problems.some(({ about, what }) => about === `download ${path}` && what.startsWith("no source for ")),
+      problems.some((each) => each.about === `download ${path}` && hasCode(each, "no_source")),
     );
     const isBlocked = isDeclined || servers.some((server) => hasDamagedCopy(server, path));
     return {

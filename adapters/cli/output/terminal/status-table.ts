@@ -1,4 +1,5 @@
 /** The concise output of `ciruela status`: a table with a row for each version of each path, followed by whatever needs attention. */
+import { hasCode, type ReportedProblem } from "../../../../kernel/boundary/status/reported-problem.ts";
 import type { ServerHolding } from "../../../../kernel/client/survey/survey.ts";
 import { keyOf, type VPath, levelOf } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
@@ -265,9 +266,7 @@ function describeOverdueExpiries(
 /** Lists the problems that servers report, merging identical problems from several servers into one line. */
 function describeProblems(servers: readonly SurveyedServer[], names: ServerNames): readonly string[] {
   const problems = servers.flatMap((server) => {
-    const reported = server.problems.map(({ about, what }) =>
-      printable(`${about}: ${withoutInterimId(what)}`),
-    );
+    const reported = server.problems.map((each) => printable(`${each.about}: ${withoutInterimId(each)}`));
     const connectivityProblem = server.isHeard ? null : describeUnusualOutage(server);
     return [...(connectivityProblem === null ? [] : [connectivityProblem]), ...reported].map((text) => ({
       server,
@@ -283,10 +282,10 @@ function describeProblems(servers: readonly SurveyedServer[], names: ServerNames
   return [...lines.slice(0, PROBLEMS_MAX), `The dashboard lists ${pluralise(omitted, "more problem")}.`];
 }
 
-/** No command prints the ID of an interim image. A server marks one by omitting its advice to retry. */
-function withoutInterimId(problem: string): string {
-  return problem.replace(
-    /(?<=hook rejected )[0-9a-f]{8}(?=.*; deploy a corrected version$)/s,
-    "a deployment with `retain`",
-  );
+/** No command prints the ID of an interim image. */
+function withoutInterimId(problem: ReportedProblem): string {
+  const { image, interim } = problem.fields;
+  return hasCode(problem, "check_rejected") && interim === true && image !== undefined
+    ? problem.what.replace(image.slice(0, 8), "a deployment with `retain`")
+    : problem.what;
 }

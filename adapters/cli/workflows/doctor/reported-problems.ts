@@ -2,7 +2,15 @@
  * Turns the problems that servers report about themselves into findings of `ciruela doctor`. Each problem is assigned to
  * the check that it concerns, and is left out if that check has already found the same cause from the outside.
  */
-import { directoryOfProblem, remedyOfProblem } from "../../../../kernel/boundary/status/problem-catalog.ts";
+import { splitLegacyRemedy, UNKNOWN_CODE } from "../../../../kernel/boundary/status/legacy-problems.ts";
+import { messageOf, PROBLEM_CODES } from "../../../../kernel/boundary/status/problem-codes/catalog.ts";
+import {
+  directoryOfProblem,
+  isOfKind,
+  parseSubject,
+  type ProblemKind,
+  PROBLEMS,
+} from "../../../../kernel/boundary/status/problem-catalog.ts";
 import type { ReportedProblem } from "../../../../kernel/boundary/status/server-status.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import { unwritableDirectoriesOf } from "../../../client/diagnosis/directory-checks.ts";
@@ -16,24 +24,37 @@ import {
   warning,
 } from "../../../client/diagnosis/findings.ts";
 
-/** For each pattern of problem subjects: its check, and the checks whose failures can explain it. */
-const ASSIGNMENTS: readonly (readonly [RegExp, CheckName, readonly CheckName[]])[] = [
-  [/^(?:network$|peer )/, "problems", ["dns", "tcp", "udp", "tls", "config"]],
-  [/^(?:connections of |refused connections$)/, "tcp", []],
-  [/^(?:key of |modes$)/, "tls", ["tls"]],
-  [/^(?:cluster key|certificate|page tokens)$/, "tls", []],
-  [/^clocks of peers$/, "clock", ["clock"]],
-  [/^clock$/, "clock", []],
-  [/^(?:deletion|approval) of /, "data", []],
-  [/^space in /, "space", ["space"]],
-  [/^(?:disk of|images of|frozen disk|start: directory) /, "disk", []],
-  [/^voters of /, "config", ["tcp", "udp", "config", "voters"]],
-  [/^(?:machine id$|num-levels of )/, "config", ["config"]],
-  [/^(?:(?:configuration|keys|peers)$|(?:upload-keys of|policy of|keep list of|directory) )/, "config", []],
+/** For each group of problems: its check, and the checks whose failures can explain it. The others go to `problems`. */
+const ASSIGNMENTS: readonly (readonly [readonly ProblemKind[], CheckName, readonly CheckName[]])[] = [
+  [["network", "peer ADDRESS"], "problems", ["dns", "tcp", "udp", "tls", "config"]],
+  [["connections of ADDRESS", "refused connections"], "tcp", []],
+  [["key of ADDRESS", "modes"], "tls", ["tls"]],
+  [["cluster key", "certificate", "page tokens"], "tls", []],
+  [["clocks of peers"], "clock", ["clock"]],
+  [["clock"], "clock", []],
+  [["deletion of PATH", "approval of PATH"], "data", []],
+  [["space in PLACE"], "space", ["space"]],
+  [["disk of PLACE", "images of KEY", "frozen disk PLACE"], "disk", []],
+  [["voters of KEY"], "config", ["tcp", "udp", "config", "voters"]],
+  [["machine id", "num-levels of KEY"], "config", ["config"]],
+  [["configuration", "keys", "peers"], "config", []],
+  [["upload-keys of KEY", "policy of KEY", "keep list of KEY", "directory KEY"], "config", []],
 ];
 /** Problems that do not stop the next deployment. */
-const HARMLESS =
-  /^(?:(?:certificate|page tokens|clock|refused connections)$|(?:hooks of|cleanup of|removal of|deletion of|approval of|mount in) )/;
+const HARMLESS_KINDS: readonly ProblemKind[] = [
+  "certificate",
+  "page tokens",
+  "clock",
+  "refused connections",
+  "hooks of PATH",
+  "cleanup of PATH",
+  "removal of PATH",
+  "deletion of PATH",
+  "approval of PATH",
+  "mount in PATH",
+];
+/** The start of the subject of a start-up problem that concerns a directory on the disk, and not a virtual path. */
+const START_OF_DISK = "start: directory ";
 
 export function findReportedProblems(
   { up }: ClusterFacts,
@@ -42,61 +63,59 @@ export function findReportedProblems(
   const reports = up.flatMap((server) =>
     (server.status?.problems ?? [])
       // The `voters` check assesses the majority itself, from the state of all servers.
-      .filter(({ about }) => !about.startsWith("voter majority of "))
+      .filter(({ about }) => !isOfKind(about, ["voter majority of KEY"]))
       .filter((problem) => !isConsequence(problem, server, hasFailed))
-      .map((problem) => ({ about: problem.about, ...splitRemedy(problem), server })),
+      .map((problem) => ({ problem, ...explain(problem), server })),
   );
-  return groupsOf(reports, ({ about, remedy }) => `${about}\n${remedy}`).flatMap(([, members]) => {
-    const { about = "", cause = "", remedy = "" } = members[0] ?? {};
-    const [, check = "problems", explainedBy = []] =
-      ASSIGNMENTS.find(([pattern]) => pattern.test(about)) ?? [];
+  const groups = groupsOf(reports, ({ problem, remedy }) => `${problem.about}\n${problem.code}\n${remedy}`);
+  return groups.flatMap(([, members]) => {
+    if (members[0] === undefined) return [];
+    const { problem, cause, remedy } = members[0];
+    const { about } = problem;
+    const [, check = about.startsWith(START_OF_DISK) ? "disk" : "problems", explainedBy = []] =
+      ASSIGNMENTS.find(([kinds]) => isOfKind(about, kinds)) ?? [];
     if (explainedBy.some(hasFailed)) return [];
     const servers = members.map(({ server }) => server);
     const message = `${subjectOf(servers, "reports", "report")} ${printable(`${about}: ${cause}`)}`;
-    return [
-      [check, (HARMLESS.test(about) ? warning : failure)(servers, message, printable(remedy))] as const,
-    ];
+    const finding = (isOfKind(about, HARMLESS_KINDS) ? warning : failure)(
+      servers,
+      message,
+      printable(remedy),
+    );
+    return [[check, { ...finding, problem }] as const];
   });
 }
 
 /** Returns true if a problem results from an unwritable or full base directory, which has a finding of its own. */
 function isConsequence(
-  { about, what }: ReportedProblem,
+  { about, fields }: ReportedProblem,
   server: ExaminedServer,
   hasFailed: (check: CheckName) => boolean,
 ): boolean {
-  const key = about.startsWith("download ") ? directoryOfProblem(about) : null;
+  const key = isOfKind(about, ["download PATH"]) ? directoryOfProblem(about) : null;
   const isFull = key !== null && server.diagnostics?.directories[key]?.is_full === true;
-  if (isFull && what.includes("(no_space") && hasFailed("space")) return true;
+  if (isFull && fields.error === "no_space" && hasFailed("space")) return true;
   return unwritableDirectoriesOf(server).some(
     (each) =>
       each.key === key ||
-      [`disk of ${each.root}`, `start: directory ${each.root}`, `images of ${each.key}`].includes(about),
+      [`disk of ${each.root}`, START_OF_DISK + each.root, `images of ${each.key}`].includes(about),
   );
 }
 
-/** Messages that end with their own remedy: after a disk code in parentheses, a refused deletion, a policy, a limit or the name of a key file. */
-const OWN_REMEDIES = [
-  /^(?:disk of|download|start:|removal of|cleanup of|directory) [^\n]*\n(.*?\([a-z_]+(?:: [^)]*)?\))[;:] (.+)$/,
-  /^deletion of [^\n]*\n(.* still serves the path): (.+)$/,
-  /^(?:policy of [^\n]*|refused connections)\n(.*): (.+)$/,
-  /^approval of [^\n]*\n(.*? would refuse it): (.+)$/,
-  /^upload-keys of [^\n]*\n((?:missing key file|upload-keys in) .*?): (.+)$/,
-];
-const UNKNOWN_SIGNER =
-  /^((\/.*?): another server has a version signed .*?): if you removed the key, (?:and it was not stolen, )?(.+)$/;
-
-/** Separates the specific remedy in a problem's message from its cause. Falls back on the general remedy for its kind. */
-function splitRemedy({ about, what }: ReportedProblem): { readonly cause: string; readonly remedy: string } {
-  const [, rejection, path, retire] = UNKNOWN_SIGNER.exec(what) ?? [];
-  if (rejection !== undefined) {
-    const redeploy = `if the key was revoked, deploy a trusted copy of ${path} again with a current key`;
-    return {
-      cause: rejection,
-      remedy: `${redeploy}; if it was replaced but not stolen, ${retire?.replace(/; if it was stolen[^;]*/, "")}`,
-    };
-  }
-  const [, cause = what, own] = OWN_REMEDIES.flatMap((each) => each.exec(`${about}\n${what}`) ?? []);
-  const general = remedyOfProblem(about) ?? "See the server's log.";
-  return { cause, remedy: own ?? general.replace(/^./, (first) => first.toLowerCase()).replace(/\.$/, "") };
+/**
+ * Returns a problem's cause and remedy from our own catalogue. An older server sends too few fields for that, and a later
+ * one may send a code that we do not have. Without a specific remedy, the general one for the kind applies.
+ */
+function explain({ about, what, code, fields }: ReportedProblem): {
+  readonly cause: string;
+  readonly remedy: string;
+} {
+  const isFromLaterRelease = code !== UNKNOWN_CODE && !Object.hasOwn(PROBLEM_CODES, code);
+  const message = isFromLaterRelease
+    ? what
+    : (messageOf(code, fields) ?? splitLegacyRemedy(about, what) ?? what);
+  if (typeof message !== "string") return message;
+  const { kind } = parseSubject(about);
+  const general = kind === null ? "See the server's log." : PROBLEMS[kind][1];
+  return { cause: message, remedy: general.replace(/^./, (first) => first.toLowerCase()).replace(/\.$/, "") };
 }

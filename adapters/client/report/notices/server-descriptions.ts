@@ -1,4 +1,5 @@
 /** Describes servers as text and as JSON: their names, why a server is unreachable, and why it is missing an image. */
+import { parseSubject, type ProblemKind } from "../../../../kernel/boundary/status/problem-catalog.ts";
 import { formatConnectivityError } from "../../../../kernel/boundary/status/connectivity-errors.ts";
 import type { OutstandingServer, ServerName, WaitCause } from "../../../../kernel/boundary/upload-events.ts";
 import type {
@@ -139,13 +140,20 @@ export function connectivityToJson({
 }
 
 /**
- * Matches problems that one cause repeats for every peer or every directory on a disk. Only the first of each kind is
+ * The problems that one cause repeats for every peer or every directory on a disk. Only the first of each kind is
  * printed.
  */
-const REPEATED_PROBLEM_PATTERN = /^(?:key of|space in|disk of|frozen disk) /;
+const REPEATED_KINDS: readonly ProblemKind[] = [
+  "key of ADDRESS",
+  "space in PLACE",
+  "disk of PLACE",
+  "frozen disk PLACE",
+];
 
 export function formatServerProblems(problems: readonly ReportedProblem[]): string {
-  const kinds = problems.map(({ about }) => REPEATED_PROBLEM_PATTERN.exec(about)?.[0] ?? about);
+  const kinds = problems.map(
+    ({ about }) => REPEATED_KINDS.find((kind) => kind === parseSubject(about).kind) ?? about,
+  );
   const selected = problems.filter((_, at) => kinds.indexOf(kinds[at] ?? "") === at).slice(0, PROBLEMS_MAX);
   const descriptions = selected.map(({ about, what }) => `${about}: ${what}`);
   const more = problems.length > selected.length ? [`and ${problems.length - selected.length} more`] : [];

@@ -60,6 +60,9 @@ export function hookWarnings(
   return [...warnings.values()];
 }
 
+/** `option` names the faulty option in `server.yaml`. */
+export type HookError = { readonly option: HookEvent | "hook-directory"; readonly what: string };
+
 /**
  * Returns the reasons why the hooks of one base directory cannot be started now. Programs and working directories among
  * the deployed files are not checked, because the next version may supply them.
@@ -67,20 +70,30 @@ export function hookWarnings(
 export function findHookErrors(
   { settings, directories }: Pick<LoadedConfig, "settings" | "directories">,
   key: string,
-): readonly string[] {
+): readonly HookError[] {
   const isDeployed = (file: string): boolean =>
     file.includes("{}") || directories.some(({ root }) => file.startsWith(`${root}/`));
-  return HOOK_EVENTS.flatMap((event) => {
+  return HOOK_EVENTS.flatMap((event): readonly HookError[] => {
     const hook = settingsOf(settings, key)[event];
     if (hook === null) return [];
     const [program = ""] = hook.command;
     const directory = isDeployed(hook.directory ?? "") ? null : (hook.directory ?? null);
     const directoryError = directory === null ? null : checkWorkingDirectory(directory);
     if (directoryError !== null)
-      return [`hook-directory ${quoteForMessage(directory ?? "")} cannot be used: ${directoryError}`];
+      return [
+        {
+          option: "hook-directory",
+          what: `hook-directory ${quoteForMessage(directory ?? "")} cannot be used: ${directoryError}`,
+        },
+      ];
     const error = isDeployed(program) ? null : checkExecutable(program, directory);
     return error === null
       ? []
-      : [`the ${event} hook ${quoteForMessage(program)} cannot be started: ${error}`];
+      : [
+          {
+            option: event,
+            what: `the ${event} hook ${quoteForMessage(program)} cannot be started: ${error}`,
+          },
+        ];
   });
 }

@@ -60,7 +60,7 @@ export function serversWithImage(transfer: UploadTransfer): readonly ServerName[
 }
 
 /**
- * Returns a server's problems. The detail of an abort replaces its `download PATH` problem, being newer than the last
+ * Returns a server's problems. The problem of an abort replaces its `download PATH` problem, being newer than the last
  * survey.
  */
 function problemsOf(
@@ -69,11 +69,10 @@ function problemsOf(
   surveyedServer: SurveyedServer | null,
 ): OutstandingServer["problems"] {
   const surveyed = surveyedServer?.problems ?? [];
-  const detail = address === null ? undefined : serverAt(transfer, address).rejection?.detail;
-  const about = `download ${transfer.job.path}`;
-  return detail === undefined
+  const problem = address === null ? undefined : serverAt(transfer, address).rejection?.problem;
+  return problem === undefined
     ? surveyed
-    : [{ about, what: detail }, ...surveyed.filter((each) => each.about !== about)];
+    : [problem, ...surveyed.filter(({ about }) => about !== problem.about)];
 }
 
 /** Returns the servers that are not known to have the image, with the reason for each. */

@@ -12,6 +12,7 @@
  * counts only once the server has resolved its `peers.txt`. It must occur twice because a list is read from two pages,
  * and a peer can move between them.
  */
+import { namesOfKind } from "../../../boundary/status/problem-catalog.ts";
 import type { Address, MachineId, Now } from "../../../core/model/ids.ts";
 import type { ServerStatus } from "../../../boundary/status/server-status.ts";
 import type { SurveyTarget, SurveyState } from "../../survey/state.ts";
@@ -169,7 +170,7 @@ function peerListOf({ runs }: ClusterMembership, server: SurveyTarget, now: Now)
   const before = runs.get(address);
   const since = before?.run === page.run ? before.since : now.mono;
   if (runs.size < CLUSTER_SERVERS_MAX || before !== undefined) runs.set(address, { run: page.run, since });
-  const unresolved = page.problems.flatMap(({ about }) => /^peer (.*)$/.exec(about)?.[1] ?? []);
+  const unresolved = namesOfKind(page.problems, "peer ADDRESS");
   // An older server reports its peers without their addresses, so a member may be known only by name.
   const silent = (page.silent ?? []).flatMap(({ addr, name }) => [addr, silentName(name)]);
   const copies = page.copies.flatMap(({ addr, machine }) => [addr, machine ?? addr]);

@@ -3,6 +3,10 @@
  *
  * Peers that servers have reported as configured for the path are tried before the remaining entry points.
  */
+import { utf8Encode } from "../../../core/base/text.ts";
+import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
+import { INVALID } from "../../../boundary/status/json-values.ts";
+import { parseProblem } from "../../../boundary/status/reported-problem.ts";
 import { escapeBytes } from "../../../core/index/format/escape.ts";
 import { findNonUtf8File } from "../../../core/index/format/non-utf8-names.ts";
 import type { Address, ConnId, ImageId, MachineId, MonoMs } from "../../../core/model/ids.ts";
@@ -334,7 +338,9 @@ function handleAbort(
   transfer.aborted.set(machine, reason);
   if (forwarded) return;
   transfer.conns.delete(conn);
-  recordResponse(transfer, address, { reason, fatal: true, ...explanation });
+  const codeAndFields = parseJsonPage(utf8Encode(message.problem ?? "{}"));
+  const problem = parseProblem({ ...codeAndFields, about: `download ${transfer.job.path}`, what: detail });
+  recordResponse(transfer, address, { reason, fatal: true, ...(problem === INVALID ? {} : { problem }) });
 }
 
 function handleReceipt(

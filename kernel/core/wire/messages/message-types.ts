@@ -432,6 +432,8 @@ export const NOTIFICATIONS = messages({
     reason: shortText,
     /** Explains the cause and remedy to the user. Only sent to clients that support `hooks`; older ones ignore it. */
     detail: advisory(refine(text, (detail) => truncateText(detail, DETAIL_LENGTH_MAX))),
+    /** The `code` and `fields` of the problem that `detail` describes, in JSON as on the status page. */
+    problem: advisory(text),
   },
 });
 export type Notification = Decoded<typeof NOTIFICATIONS>;

@@ -4,6 +4,7 @@
  * Anyone can forge such a datagram, so it is a problem only while the server at that address sends no authenticated
  * ones.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { peerEntryAt } from "../../../gossip/address-aliases.ts";
 import type { Address, MonoMs } from "../../../core/model/ids.ts";
@@ -79,7 +80,7 @@ export function checkPeerKeys(node: NodeState): void {
       !isExpired &&
       node.now.mono - rejected.since >= GRACE_PERIOD_MS &&
       (seenAt === undefined || !isRecent(seenAt));
-    setProblem(node, keyProblemId(address), isProblem ? keyProblemMessage(node, address, rejected) : null);
+    setProblem(node, keyProblemId(address), isProblem ? keyProblemOf(node, address, rejected) : null);
   }
 }
 
@@ -110,23 +111,12 @@ function keyProblemId(address: Address): ProblemSubject {
   return `key of ${address}`;
 }
 
-function keyProblemMessage(
-  { config, gossip, auth }: NodeState,
-  address: Address,
-  { why }: RejectedPeer,
-): string {
+function keyProblemOf({ config, gossip, auth }: NodeState, address: Address, { why }: RejectedPeer): Problem {
   const server = describeAddress(gossip.view, address);
-  if (config.security.mode === "open")
-    return `${server} uses a cluster key, but this server has none: copy cluster.key from that server`;
-  if (why === "unopened")
-    return `${server} uses a cluster key that this server does not have: give both servers the same cluster.key`;
-  const remedy = "copy cluster.key from this server, and check that the peer is not running with --mode open";
-  if (!auth.authenticated.has(address))
-    return `${server} sends datagrams without a cluster key, which a closed server ignores: ${remedy}`;
-  const message = `${server} has stopped using the cluster key, so this server ignores it and nothing is replicated between the two`;
-  const downgradeRemedy =
-    "if you downgraded the peer, reload this server (SIGHUP) so that it accepts the peer without authentication";
-  return config.security.mode === "mixed"
-    ? `${message}: ${remedy}; ${downgradeRemedy}`
-    : `${message}: ${remedy}`;
+  const { mode } = config.security;
+  if (mode === "open") return problemOf("own_key_missing", { server });
+  if (why === "unopened") return problemOf("peer_key_differs", { server });
+  return auth.authenticated.has(address)
+    ? problemOf("peer_key_dropped", { server, reloadable: mode === "mixed" })
+    : problemOf("peer_key_missing", { server });
 }

@@ -6,7 +6,7 @@
  * only to servers and to holders of a page token.
  */
 import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
-import { directoryOfProblem } from "../../../boundary/status/problem-catalog.ts";
+import { directoryOfProblem, isOfKind, type ProblemKind } from "../../../boundary/status/problem-catalog.ts";
 import { keyOf, type VPath } from "../../../core/model/ids.ts";
 import {
   INVENTORY_ROUTE,
@@ -33,12 +33,17 @@ const rows: PageFilter = (value, isVisible) =>
     isPathVisible(isVisible, Array.isArray(row) ? row[0] : isJsonObject(row) ? row["path"] : row),
   );
 /** Connectivity problems, which every user may see because they affect all directories and name none. */
-const CONNECTIVITY_PROBLEM = /^(?:network$|refused connections$|key of |connections of )/;
+const CONNECTIVITY_KINDS: readonly ProblemKind[] = [
+  "network",
+  "refused connections",
+  "key of ADDRESS",
+  "connections of ADDRESS",
+];
 const problems: PageFilter = (value, isVisible) =>
   asArray(value).filter((row) => {
     const about = isJsonObject(row) ? String(row["about"]) : "";
     const key = directoryOfProblem(about);
-    return key === null ? CONNECTIVITY_PROBLEM.test(about) : isVisible(key);
+    return key === null ? isOfKind(about, CONNECTIVITY_KINDS) : isVisible(key);
   });
 
 /** The fields of a status page that clients need, and that are therefore shown to every user. */

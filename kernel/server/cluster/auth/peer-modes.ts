@@ -4,6 +4,7 @@
  *
  * Sealed datagrams carry their sender's mode. For older releases we fetch the status page over TLS instead.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { peerEntryAt } from "../../../gossip/address-aliases.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import type { Address } from "../../../core/model/ids.ts";
@@ -11,7 +12,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { isJsonObject, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { KeyedMode, SecurityMode } from "../../../boundary/security-mode.ts";
-import { formatServerList } from "./format-server-list.ts";
+import { summariseServers } from "./format-server-list.ts";
 import type { PeerSecurityMode } from "../../state/cluster/auth.ts";
 import { requestPage } from "../../state/network-effects.ts";
 
@@ -117,17 +118,16 @@ export function checkPeerModes(node: NodeState): void {
     peerMode.differsSince ??= node.now.wall;
     if (node.now.wall - peerMode.differsSince >= MISMATCH_TOLERANCE_MS) mismatched.push(entry);
   }
-  setProblem(node, "modes", mismatched.length === 0 ? null : modeMismatchMessage(node, mismatched));
+  setProblem(node, "modes", mismatched.length === 0 ? null : modeMismatchProblem(node, mismatched));
 }
 
-function modeMismatchMessage({ config, auth }: NodeState, mismatched: readonly PeerListEntry[]): string {
-  const namesInMode = (mode: SecurityMode): string | null =>
-    formatServerList(mismatched.filter(({ address }) => auth.modes.get(address)?.mode === mode));
-  const [closed, mixed, open] = [namesInMode("closed"), namesInMode("mixed"), namesInMode("open")];
-  const since = `for more than a day this server has been in ${config.security.mode} mode`;
-  if (mixed !== null)
-    return `${since} while these servers are in mixed mode: ${mixed}; any host that can reach them can read their files: set mode: closed in their server.yaml, and reload them`;
-  if (closed !== null)
-    return `${since} while these servers are in closed mode: ${closed}; any host that can reach this server can read its files: set mode: closed in its server.yaml, and reload it`;
-  return `${since} while these servers have no cluster key: ${open}; give them cluster.key and close the cluster, or remove the key from this server and start it with --mode open`;
+function modeMismatchProblem({ config, auth }: NodeState, mismatched: readonly PeerListEntry[]): Problem {
+  const inMode = (mode: SecurityMode): readonly PeerListEntry[] =>
+    mismatched.filter(({ address }) => auth.modes.get(address)?.mode === mode);
+  const peerMode = (["mixed", "closed"] as const).find((mode) => inMode(mode).length > 0) ?? "open";
+  return problemOf("modes_differ", {
+    mode: config.security.mode,
+    peer_mode: peerMode,
+    ...summariseServers(inMode(peerMode)),
+  });
 }

@@ -9,6 +9,7 @@
  * We report a problem only if a majority of the sampled peers differ from us in the same direction. A single peer
  * decides nothing, because its own clock may be the wrong one.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { peersOf, peerAt } from "../../../gossip/peer-table.ts";
 import type { Address, MonoMs, UnixMs } from "../../../core/model/ids.ts";
 import { sample } from "../../../core/base/prng.ts";
@@ -76,11 +77,8 @@ function updateSkewProblem(node: NodeState): void {
   }
   if (clocks.reportedSkewMs !== null && Math.abs(clocks.reportedSkewMs - median) < SKEW_THRESHOLD_MS) return; // the same skew is already reported
   clocks.reportedSkewMs = median;
-  const [own, theirs] = [node.now.wall, node.now.wall + median].map((ms) => `${rfc3339(ms).slice(0, 19)}Z`);
-  const message = `this server's clock shows ${own}, but ${skewed.length} of ${offsets.length} peers show about ${theirs}`;
-  setProblem(
-    node,
-    "clocks of peers",
-    `${message}: correct this server's clock, and keep it synchronised with chrony or systemd-timesyncd`,
-  );
+  const toSecond = (ms: number): string => `${rfc3339(ms).slice(0, 19)}Z`;
+  const times = { time: toSecond(node.now.wall), peer_time: toSecond(node.now.wall + median) };
+  const problem = problemOf("clock_skewed", { ...times, count: skewed.length, total: offsets.length });
+  setProblem(node, "clocks of peers", problem);
 }

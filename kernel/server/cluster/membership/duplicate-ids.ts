@@ -11,6 +11,7 @@
  * Each duplicate is then tracked by its address. Otherwise peers would see one server jumping between addresses. The
  * duplicates ignore each other, because each takes the other's datagrams for its own.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { sendChallenge } from "../../../gossip/address-aliases.ts";
 import { type PeerListEntry, setDuplicateId } from "../../../gossip/peer-table.ts";
 import type { Address, MachineId } from "../../../core/model/ids.ts";
@@ -149,13 +150,12 @@ function reportDuplicateIds({ config, gossip: { view }, membership, problems, no
     if (!servers.has(server)) servers.set(server, address);
     byMachine.set(lastMachine, servers);
   }
-  const groups = Array.from(byMachine.values(), (servers) => [...servers.values()]).filter(
-    ({ length }) => length > 1,
+  const groups = Array.from(byMachine.values(), (servers) =>
+    [...servers.values()].slice(0, NAMED_SERVERS_MAX),
+  ).filter(({ length }) => length > 1);
+  setProblem(
+    { problems },
+    "machine id",
+    groups.length === 0 ? null : problemOf("machine_id_shared", { groups }),
   );
-  const messages = groups.map(
-    (servers) => `${servers.slice(0, NAMED_SERVERS_MAX).join(" and ")} have the same machine ID`,
-  );
-  const remedy =
-    "they ignore each other until you give each its own /etc/machine-id (run systemd-machine-id-setup) and restart it";
-  setProblem({ problems }, "machine id", messages.length === 0 ? null : `${messages.join("; ")}: ${remedy}`);
 }

@@ -18,11 +18,9 @@
  *
  * The IPv4 and IPv6 addresses of one name count as one server, which needs to be seen at only one of them.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
-import {
-  type ConnectivityError,
-  formatConnectivityError,
-} from "../../../boundary/status/connectivity-errors.ts";
+import { type ConnectivityError } from "../../../boundary/status/connectivity-errors.ts";
 import type { Event } from "../../../boundary/event.ts";
 import { sendChallenge, sendPing, recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import {
@@ -136,16 +134,16 @@ function reportCauses(node: NodeState, suspects: readonly PeerListEntry[]): void
         nextProbeAt: node.now.mono,
       });
     } else if (!entry.isDelisted && !problems.list.has(about))
-      setProblem(node, about, silenceMessage(node, entry, probes.reported));
+      setProblem(node, about, silenceProblem(node, entry, probes.reported));
   }
-  setProblem(node, "network", localFault?.what ?? null);
+  setProblem(node, "network", localFault?.problem ?? null);
 }
 
 /**
  * A fault of this server. Peers with the diagnosis `explains` are not reported; it is null if one peer could be the
  * cause.
  */
-type LocalFault = { readonly what: string; readonly explains: ConnectivityError | null };
+type LocalFault = { readonly problem: Problem; readonly explains: ConnectivityError | null };
 
 function diagnoseLocalFault(node: NodeState, silences: readonly ProbeState[]): LocalFault | null {
   const { lastPacketAt } = node.gossip.view;
@@ -160,7 +158,10 @@ function diagnoseLocalFault(node: NodeState, silences: readonly ProbeState[]): L
     if (node.auth.rejected.size > 0) return null; // datagrams rejected for their key prove that the port is open
     const running = silences.filter(({ successes }) => successes > 0);
     return {
-      what: isolationMessage(node, lastPacketAt),
+      problem: problemOf("udp_blocked", {
+        port: node.config.port,
+        last_seen: lastSeenTime(node, lastPacketAt),
+      }),
       explains: running.length < WITNESSES_MIN ? null : "tcp_only",
     };
   }
@@ -168,11 +169,7 @@ function diagnoseLocalFault(node: NodeState, silences: readonly ProbeState[]): L
     ({ of, failures, since }) => of === "tcp" && failures > 0 && since > node.membership.lastPageAt,
   );
   if (closed.length < WITNESSES_MIN || closed.every(({ reported }) => reported === null)) return null;
-  const remedy = `open port ${node.config.port} for TCP in both directions, starting with this server's firewall`;
-  return {
-    what: `other servers are reachable over UDP, but none is reachable over TCP: ${remedy}`,
-    explains: "udp_only",
-  };
+  return { problem: problemOf("tcp_blocked", { port: node.config.port }), explains: "udp_only" };
 }
 
 /** Starts TCP probes after a request failed to a peer whose datagrams still arrive. */
@@ -310,20 +307,16 @@ export function updatePeerListProblems(
   { peers, troubles: errors = [] }: Extract<Event, { kind: "peers_resolved" }>,
 ): void {
   const { peersMax } = node.config.limits;
-  const names = new Map<string, string>(errors.map(({ name, what: message }) => [name, message]));
+  const names = new Map<string, Problem>(errors.map(({ name, ...problem }) => [name, problem]));
   if (peers.length > peersMax)
-    names.set(
-      "list",
-      `the names in peers.txt resolve to ${peers.length} addresses, but only ${peersMax} are used: remove some entries`,
-    );
+    names.set("list", problemOf("too_many_peers", { total: peers.length, limit: peersMax }));
   for (const about of node.problems.list.keys()) {
     if (!about.startsWith(PEER_PROBLEM_PREFIX)) continue;
     const name = about.slice(PEER_PROBLEM_PREFIX.length);
     const entry = node.gossip.view.listed.get(name as Address);
     if (!names.has(name) && (entry === undefined || entry.isDelisted)) setProblem(node, about, null);
   }
-  for (const [name, message] of names)
-    setProblem(node, `${PEER_PROBLEM_PREFIX}${name}`, `${name}: ${message}`);
+  for (const [name, problem] of names) setProblem(node, `${PEER_PROBLEM_PREFIX}${name}`, problem);
 }
 const PEER_PROBLEM_PREFIX = "peer ";
 
@@ -331,26 +324,22 @@ function peerProblemId(address: Address): ProblemSubject {
   return `${PEER_PROBLEM_PREFIX}${address}`;
 }
 
-function silenceMessage(node: NodeState, entry: PeerListEntry, contact: ConnectivityError): string {
-  const { address } = entry;
-  const who = describeAddress(node.gossip.view, address);
-  const seenAt = lastSeenAtAddress(node.gossip.view, entry);
-  const lastSeen =
-    seenAt === null ? "not seen since this server started" : `last seen ${formatWallTime(node, seenAt)}`;
-  const message = `${who} ${formatConnectivityError(contact, address, contact === "udp_only" ? "" : lastSeen)}`;
-  if (contact === "udp_only") return message;
-  const key =
-    node.config.security.mode === "closed" ? ", and that both servers have the same cluster.key" : "";
-  const newcomers =
-    contact === "tcp_only" ? recentUnlistedSenders(node.gossip.view, node.runtime.clock.mono) : [];
-  const others = `; this server is dropping datagrams from ${newcomers.join(", ")}: if that is the peer's address, add it to peers.txt`;
-  return `${message}${key}${newcomers.length === 0 ? "" : others}`;
+function silenceProblem(node: NodeState, entry: PeerListEntry, contact: ConnectivityError): Problem {
+  const { view } = node.gossip;
+  const peer = { server: describeAddress(view, entry.address), address: entry.address };
+  if (contact === "udp_only") return problemOf("peer_udp_only", peer);
+  const fields = {
+    ...peer,
+    last_seen: lastSeenTime(node, lastSeenAtAddress(view, entry)),
+    mode: node.config.security.mode,
+  };
+  return contact === "tcp_only"
+    ? problemOf("peer_tcp_only", { ...fields, servers: recentUnlistedSenders(view, node.runtime.clock.mono) })
+    : problemOf("peer_unreachable", fields);
 }
 
-function isolationMessage(node: NodeState, seenAt: MonoMs | null): string {
-  const since = seenAt === null ? "since start-up" : `since ${formatWallTime(node, seenAt)}`;
-  const { port } = node.config;
-  return `no UDP traffic has arrived from any other server ${since}: check that UDP port ${port} on this server is open in both directions, and that the other servers list it in their peers.txt`;
+function lastSeenTime(node: NodeState, seenAt: MonoMs | null): string | null {
+  return seenAt === null ? null : formatWallTime(node, seenAt);
 }
 
 /** Converts a monotonic time to a wall-clock time in RFC 3339 format. */

@@ -8,6 +8,7 @@
  * A server can be downgraded at any time. Any connection with its host that opens or closes therefore invalidates the
  * result.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { type Address, type ConnId, type MonoMs, type VPath, hostOf } from "../../../core/model/ids.ts";
 import { isNonLegacyStatus, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -132,10 +133,8 @@ function isVerifiedSince({ membership: { peerVersions } }: NodeState, address: A
 }
 
 /** Returns the message that tells the operator why an image with a non-UTF-8 file name is not accepted. */
-export function nonUtf8NameMessage(node: NodeState, path: VPath, file: string): string {
+export function nonUtf8NameProblem(node: NodeState, path: VPath, file: string): Problem {
   // The list may be empty, because the peer may have identified its software version since the image was rejected.
-  const [first = "a server listed in peers.txt", ...others] = possiblyLegacyPeers(node);
-  const who = others.length === 0 ? first : `${first} and ${others.length} other servers`;
-  const why = `the file name ${file} is not valid UTF-8, and ${who} may be running ciruela 0.6.12, which crashes on such names`;
-  return `${path}: ${why}: rename the file in the source directory, or upgrade every server in peers.txt`;
+  const servers = possiblyLegacyPeers(node);
+  return problemOf("name_not_utf8", { path, file, servers: servers.slice(0, 1), count: servers.length });
 }

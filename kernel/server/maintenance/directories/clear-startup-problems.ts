@@ -5,13 +5,14 @@
  * one check runs at a time. A finding without a check concerns a single image, and is cleared when that image is stored
  * or removed.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { nextRetryAt } from "../gc/delete-queue.ts";
 import { keyOf, type MonoMs } from "../../../core/model/ids.ts";
 import { requestDisk, type NodeState } from "../../state/node-state.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import type { StartFinding } from "../../state/monitoring/problems.ts";
 import { setStartFindings } from "../../monitoring/problems/image-problems.ts";
-import { describeLeftover, type StartCheck } from "../../../storage/recovery/startup-checks.ts";
+import { type StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /**
@@ -44,9 +45,12 @@ export function handleStartupCheck(node: NodeState, check: StartCheck, result: D
     if (!isChecked(finding)) return [finding];
     if (isAwaitingRescan) return [{ ...finding, dueAt: Infinity as MonoMs }];
     if (result.ok) return [];
-    const text = check.kind === "leftover" ? describeLeftover(result) : finding.text;
+    const problem =
+      check.kind === "leftover"
+        ? problemOf("leftover_undeletable", { error: result.code, detail: result.detail })
+        : finding.problem;
     return [
-      { text, check, failures: finding.failures + 1, dueAt: nextRetryAt(finding.failures + 1, node.now) },
+      { problem, check, failures: finding.failures + 1, dueAt: nextRetryAt(finding.failures + 1, node.now) },
     ];
   };
   for (const [subject, findings] of node.problems.startFindings)

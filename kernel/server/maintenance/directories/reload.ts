@@ -10,6 +10,7 @@
  * A directory whose root or depth changes is removed and added again. Removing a directory aborts its downloads, but
  * leaves its images and state files on the disk, just as starting without it would.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { scheduleTreeDeletion } from "../gc/deferred-deletion.ts";
 import { basesOf, getEntry, setHidden, isMissingAt } from "../../../reconciliation/catalog.ts";
@@ -32,7 +33,6 @@ import { forgetKeepList, resetRetentionDecisions } from "../../state/maintenance
 import { rescheduleScrub, scrubBases } from "../../state/maintenance/scrub.ts";
 import { setUserKeys } from "../../state/cluster/auth.ts";
 import type { RetainedTree } from "../../../storage/disk-requests.ts";
-import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
 import { cancelUnservedCleanups } from "../gc/delete-queue.ts";
 import { nextScanAt, mergeScans, SCAN_RETRIES_MAX, reportScanProblems } from "./retry-scan.ts";
@@ -205,7 +205,8 @@ export function handleDirectoryScan(node: NodeState, requested: DirectoryConfig,
     const rescanAt = isStarting ? SCAN_FINISHED : nextRescanAt(since, node.now.mono);
     failures.set(key, { ...failure, since, rescanAt });
     if (isStarting) return finishStartup(node);
-    return setProblem(node, directorySubject(key), `cannot serve ${root}: ${describeDiskError(failure)}`);
+    const fields = { place: root, error: failure.code, detail: failure.detail };
+    return setProblem(node, directorySubject(key), problemOf("directory_unusable", fields));
   }
   if (failures.delete(key)) setProblem(node, directorySubject(key), null);
   const inventory = before === undefined ? after : mergeScans(before.inventory, after);
@@ -372,7 +373,7 @@ export function checkKeyNames(node: NodeState): void {
       (name) => !node.auth.keys.named.has(name) && !node.auth.keys.ending.some((each) => each.name === name),
     );
     const subject = uploadKeysSubject(key);
-    if (absent.length > 0) setProblem(node, subject, missingKeyMessage(key, absent));
+    if (absent.length > 0) setProblem(node, subject, missingKeyProblem(key, absent));
     else if (!node.problems.expiring.has(subject)) setProblem(node, subject, null);
   }
 }
@@ -381,10 +382,9 @@ function uploadKeysSubject(key: string): ProblemSubject {
   return `upload-keys of ${key}`;
 }
 
-function missingKeyMessage(key: string, absent: readonly string[]): string {
-  const withExtension = absent.find((name) => name.endsWith(".key"));
-  if (withExtension !== undefined)
-    return `upload-keys in configs/${key}.yaml lists ${withExtension}: write the name without the .key extension`;
-  const files = absent.map((name) => `keys/${name}.key`).join(", ");
-  return `missing key file ${files}: add the public key there, or remove its name from upload-keys in configs/${key}.yaml`;
+function missingKeyProblem(directory: string, absent: readonly string[]): Problem {
+  const withExtension = absent.filter((name) => name.endsWith(".key"));
+  return withExtension.length > 0
+    ? problemOf("key_name_has_extension", { directory, names: withExtension })
+    : problemOf("key_file_missing", { directory, names: absent });
 }

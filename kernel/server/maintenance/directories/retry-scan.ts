@@ -7,9 +7,15 @@
  *
  * The directory is not served between attempts, so each scan finds everything that the previous one left there.
  */
+import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
 import { disableIndexGc } from "../../state/maintenance/gc.ts";
-import { rootLabelOf, reportStartupFinding } from "../../monitoring/problems/image-problems.ts";
+import {
+  rootLabelOf,
+  reportStartupFinding,
+  startupProblemOf,
+} from "../../monitoring/problems/image-problems.ts";
 import { SCAN_FINISHED } from "../../state/maintenance/directories.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import type { DirectoryInventory } from "../../../storage/disk-results.ts";
@@ -50,8 +56,14 @@ export function reportScanProblems(
   const roots = node.config.directories.map(({ root }) => rootLabelOf(root));
   const checked = new Set(checks.map(({ what }) => what));
   const unchecked = [...problems, ...unread.map(({ what }) => what)].filter((what) => !checked.has(what));
-  for (const { what, check } of [...unchecked.map((text) => ({ what: text, check: null })), ...checks]) {
-    const part = roots.find((each) => what.startsWith(`${each}: `)) ?? what.split(": ", 1)[0];
-    reportStartupFinding(node, part ?? what, what, check);
+  const reportText = (what: string, check: StartCheck | null): void => {
+    const label = roots.find((each) => what.startsWith(`${each}: `)) ?? what.split(": ", 1)[0] ?? what;
+    const detail = what.slice(label.length + ": ".length) || what;
+    reportStartupFinding(node, label, problemOf("state_unusable", { detail }), check);
+  };
+  for (const what of unchecked) reportText(what, null);
+  for (const { what, check, cause } of checks) {
+    if (cause === undefined) reportText(what, check);
+    else reportStartupFinding(node, cause.label, startupProblemOf(cause), check);
   }
 }

@@ -2,6 +2,7 @@
  * Startup recovery: loads the state saved by the previous process, builds the catalog from the directory scans, and
  * resumes interrupted downloads and removals.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import {
   abortPendingUpload,
   getEntry,
@@ -82,12 +83,11 @@ export function loadFoundImages(node: NodeState, all: readonly FoundImage[]): vo
     const stored = found.filter(({ path, committed }) => committed !== null && keyOf(path) === key);
     const [images, gone] = [stored.length, stored.filter(({ path }) => isMissing(path)).length];
     if (gone === 0) continue;
-    const remedy =
-      gone === images
-        ? "; if the file system is not mounted, stop the server, mount it and start the server again"
-        : "";
-    const message = `${gone} of ${images} paths are missing from ${root}: the server downloads them again from its peers${remedy}`;
-    setProblem(node, missingImagesSubject(key), message);
+    setProblem(
+      node,
+      missingImagesSubject(key),
+      problemOf("paths_missing", { place: root, count: gone, total: images }),
+    );
   }
 }
 
@@ -114,8 +114,8 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
   const counts = states.map((state) => (state === null ? null : versionOf(state))?.signatures.length ?? 0);
   const capacity = checkCatalogCapacity(node.catalog, found.path, Math.max(...counts), 0);
   if (!capacity.ok) {
-    const message = `${found.path}: ${capacity.code} (${capacity.detail})`;
-    return reportStartupFinding(node, found.path, message);
+    const problem = problemOf("path_not_loaded", { reason: capacity.code, detail: capacity.detail });
+    return reportStartupFinding(node, found.path, problem);
   }
   const committed = found.committed === null ? null : versionOf(found.committed);
   if (found.committed !== null && committed !== null) {
@@ -135,10 +135,9 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
       )
     ) {
       const isSame = found.floor !== null && compareVersions(committed, found.floor) === 0;
-      const description = isSame ? "a removed version" : "a version older than the removed one";
-      const message = `${found.path}: ${description} has reappeared on the disk: deploy it again to keep it, or delete it`;
+      const problem = problemOf(isSame ? "version_reappeared" : "older_version_reappeared", {});
       const base = { root: directory.root, names: basePathOf(found.path) };
-      reportStartupFinding(node, found.path, message, {
+      reportStartupFinding(node, found.path, problem, {
         kind: "removed",
         directory: base,
         name: imageName(nameOf(found.path)),
@@ -179,16 +178,11 @@ function loadHighWaterMark(
     by !== null && published !== null && compareVersions(by, published) >= 0;
   if (published === null || isCoveredBy(stored) || isCoveredBy(floor)) return;
   updateSparseMetadata(node.catalog.sparse, path, { published });
-  const newest = `${published.image.slice(0, 8)} signed at ${rfc3339(published.timestamp)}`;
-  const symptom =
-    stored === null
-      ? `the state file of the last deployed version, ${newest}, is missing`
-      : `the version on the disk is older than the last deployed version, ${newest}`;
-  const message = `${path}: ${symptom}: the server downloads that version or a newer one from a peer; if no peer has it, deploy it again`;
   const shouldReport =
     stored === null ? promised === null : isDowngrade(sparseMetadataAt(node.catalog.sparse, path), stored);
   if (!shouldReport) return;
-  reportStartupFinding(node, path, message);
+  const newest = { image: published.image, time: rfc3339(published.timestamp) };
+  reportStartupFinding(node, path, problemOf(stored === null ? "state_missing" : "version_outdated", newest));
   noteFailedVersion(node, path, published);
 }
 

@@ -1,7 +1,7 @@
 /** Deletes unwanted trees. A failed deletion is reported as a problem and retried with exponential backoff. */
+import { problemOf, withFurtherFaults } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { keyOf, type MonoMs, type Now, type VPath } from "../../../core/model/ids.ts";
-import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import type { CleanupRequest } from "../../state/maintenance/gc.ts";
 import {
   type NodeState,
@@ -75,9 +75,9 @@ function reportCleanups(node: NodeState, path: VPath): void {
   const others = failures.slice(1, NAMED_TREES_MAX).map(({ detail }) => detail);
   if (failures.length > NAMED_TREES_MAX) others.push(`and ${failures.length - NAMED_TREES_MAX} more`);
   const more =
-    others.length === 0 ? "" : `; other old directories of this path also remain (${others.join("; ")})`;
-  const message = `${describeDiskError(first)}; the server keeps trying to delete it${more}`;
-  setProblem(node, cleanupSubject(path), message);
+    others.length === 0 ? [] : [`other old directories of this path also remain (${others.join("; ")})`];
+  const problem = problemOf("cleanup_failed", { error: first.code, detail: first.detail });
+  setProblem(node, cleanupSubject(path), withFurtherFaults(problem, more));
 }
 const NAMED_TREES_MAX = 3;
 

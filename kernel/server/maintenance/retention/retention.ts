@@ -10,6 +10,7 @@
  * return if the keep list names it. The high-water mark rejects older versions even if the state file is lost.
  * `docs/dev/architecture.md` lists the steps of a removal.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import {
   basesOf,
   type Catalog,
@@ -40,7 +41,6 @@ import { setProblem } from "../../state/monitoring/problems.ts";
 import { reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 import { evaluateNextUpload } from "../../replication/admission/admission.ts";
 import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
-import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { checkClock } from "../../state/maintenance/retention-clock.ts";
 import {
   createKeepListState,
@@ -190,8 +190,8 @@ function isClockSteady(node: NodeState): boolean {
     state.markedForRemoval.clear();
     state.waiting = [];
   }
-  const message = status.kind === "steady" ? null : status.what;
-  if (status.kind === "steady" || message !== null) setProblem(node, "clock", message);
+  const problem = status.kind === "steady" ? null : status.problem;
+  if (status.kind === "steady" || problem !== null) setProblem(node, "clock", problem);
   return status.kind === "steady";
 }
 
@@ -305,7 +305,11 @@ export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, 
   if (tries === 0 && !isKept) deferTreeDeletion(node, { path, directory, stage });
   if (!result.ok && tries === 0) logDiskFailure(node, "remove", result, path);
   if (result.ok || result.code === "state_changed") node.retention.errors.delete(path);
-  else node.retention.errors.set(path, describeDiskError(result));
+  else
+    node.retention.errors.set(
+      path,
+      problemOf("removal_failed", { error: result.code, detail: result.detail }),
+    );
   updateRemovalProblems(node, [path]);
   if (hasBegun) {
     scheduleRemovalRetry(node.gc, { ...waiting, tries: tries + 1 }, nextRetryAt(tries, node.now));

@@ -6,16 +6,13 @@
  * A restore is attempted once in any case, because local files may suffice. After that it starts only when a peer lists
  * the path. No server lists a missing path, so one that is lost everywhere causes no further work.
  */
+import { TREE_DELETED } from "../../../boundary/status/problem-codes/storage.ts";
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { type Address, type ImageId, keyOf, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { Listing } from "../../../core/wire/signed-state.ts";
 import { getEntry, removeCommitted, setMissing } from "../../../reconciliation/catalog.ts";
 import { updateSparseMetadata } from "../../../reconciliation/sparse-metadata.ts";
-import {
-  missingImagesSubject,
-  updateDamageProblem,
-  TREE_DELETED,
-  TREE_DELETED_PROBLEM,
-} from "../../monitoring/problems/image-problems.ts";
+import { missingImagesSubject, updateDamageProblem } from "../../monitoring/problems/image-problems.ts";
 import { copyStatusAt } from "../../state/copy-status.ts";
 import { PRESENCE_INTERVAL_MS } from "../../state/maintenance/presence.ts";
 import { rescheduleScrub, clearScrubState } from "../../state/maintenance/scrub.ts";
@@ -59,7 +56,11 @@ export function reportIfMissing(node: NodeState, path: VPath): void {
 export function markReturned(node: NodeState, path: VPath): void {
   if (node.presence.restores.has(path)) {
     if (getEntry(node.catalog, path).pending !== null) return;
-    setSuspect(node, path, { isDamaged: true, needsRepair: false, problem: TREE_DELETED_PROBLEM });
+    setSuspect(node, path, {
+      isDamaged: true,
+      needsRepair: false,
+      problem: problemOf("version_deleted", {}),
+    });
     rescheduleScrub(node.scrub, path, node.now.mono);
   }
   resolveMissing(node, path);

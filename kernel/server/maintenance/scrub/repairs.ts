@@ -2,6 +2,7 @@
  * Performs the disk reads for scrubbing (`scrub-scheduler.ts`) and for re-uploaded images, and repairs the damage that they
  * find. A repair is an ordinary download of the same version: intact files are linked, and the rest are fetched.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { assert } from "../../../core/base/assert.ts";
 import { canaryFieldOf } from "../../releases/canary/commit-gate.ts";
 import { getEntry, type PendingUpload, putPendingUpload } from "../../../reconciliation/catalog.ts";
@@ -29,7 +30,6 @@ import {
   finishRecheck,
 } from "../../state/maintenance/scrub-rechecks.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
-import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import { stateOf } from "../../../reconciliation/version.ts";
 import { notifyAborted } from "../../replication/receipts/receipts.ts";
@@ -91,8 +91,10 @@ function scrubResultOf(result: DiskResult): ScrubReadResult {
     return { kind: "no_index", wrong: "its index is missing", detail: result.detail };
   // An image that is itself a mount point cannot be read, but is not damaged. Its problem is `mount in PATH`.
   if (!result.ok && result.code === "other_device") return { kind: "failed", problem: null };
-  const cause = result.ok ? "unexpected" : describeDiskError(result);
-  return { kind: "failed", problem: `cannot read the stored version: ${cause}; the server retries later` };
+  const fields = result.ok
+    ? { error: "unexpected", detail: "" }
+    : { error: result.code, detail: result.detail };
+  return { kind: "failed", problem: problemOf("version_unreadable", fields) };
 }
 
 /**

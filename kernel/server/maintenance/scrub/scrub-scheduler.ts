@@ -16,11 +16,12 @@
  *
  * Scrubbing issues at most one disk request per gossip round, which leaves most of the disk bandwidth to uploads.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { basesOf, getEntry, pathsIn } from "../../../reconciliation/catalog.ts";
 import { type ImageId, type MonoMs, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
-import { updateDamageProblem, damageMessage } from "../../monitoring/problems/image-problems.ts";
+import { updateDamageProblem } from "../../monitoring/problems/image-problems.ts";
 import { imageFor, copyStatusAt } from "../../state/copy-status.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { blockAtCursor, scrubCursorAt } from "../../state/maintenance/scrub-cursor.ts";
@@ -47,7 +48,7 @@ export type ScrubReadResult =
   | { readonly kind: "blocks"; readonly wrong: string | null }
   | { readonly kind: "no_index"; readonly wrong: string; readonly detail: string }
   /** The read failed, so the image's condition is unknown. */
-  | { readonly kind: "failed"; readonly problem: string | null };
+  | { readonly kind: "failed"; readonly problem: Problem | null };
 
 /** Maximum number of suspect images remembered, unless known to be damaged. The next scrub pass finds any others. */
 export const SUSPECTS_MAX = 1_000;
@@ -192,24 +193,23 @@ function advanceProgress(
   return index !== null && from < index.blockCount ? { path, image, index, from } : null;
 }
 
-type Damage = { readonly wrong: string; readonly detail?: string; readonly remedy?: string };
+type Damage = { readonly wrong: string; readonly detail?: string; readonly isFromHook?: true };
 
 /** Records damage in the committed copy. The repair loop (`repairs.ts`) then downloads it again. */
-export function markDamaged(node: NodeState, path: VPath, { wrong, detail = "", remedy }: Damage): void {
+export function markDamaged(node: NodeState, path: VPath, { wrong, detail = "", isFromHook }: Damage): void {
   const [{ image }, known] = [copyStatusAt(node, path), node.scrub.damaged.get(path)];
   if (image === null) return;
   if (!known?.isDamaged) logEvent(node, "image_damaged", { path, image, what: wrong, detail });
   // Keep the first message, unless this finding names the cause.
-  const kept = known?.isDamaged && remedy === undefined ? known.problem : null;
-  const advice = remedy ?? "look for a program that writes there, or check the disk";
+  const kept = known?.isDamaged && isFromHook === undefined ? known.problem : null;
   setSuspect(node, path, {
     isDamaged: true,
     needsRepair: true,
-    problem: kept ?? damageMessage(wrong, advice),
+    problem: kept ?? problemOf(isFromHook ? "hook_modified_files" : "version_damaged", { detail: wrong }),
   });
 }
 
-function markSuspect(node: NodeState, path: VPath, problem: string | null): void {
+function markSuspect(node: NodeState, path: VPath, problem: Problem | null): void {
   const known = node.scrub.damaged.get(path);
   if (known === undefined && node.scrub.damaged.size >= SUSPECTS_MAX) return;
   setSuspect(node, path, known?.isDamaged ? known : { isDamaged: false, needsRepair: false, problem });

@@ -2,6 +2,7 @@
  * Detects a volume that was unmounted while the server was running. Its trees then look deleted, but restoring them would
  * fill the file system underneath, so they count as missing and nothing is written there until the volume returns.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
 import type { ByteString } from "../../../core/base/text.ts";
@@ -89,10 +90,5 @@ function isWithin(path: ByteString, directory: ByteString): boolean {
 }
 
 function report(node: NodeState, { key }: DirectoryConfig, mountPoint: string): void {
-  const remedy = "mount it again, or restart the server to download them to the file system underneath";
-  setProblem(
-    node,
-    missingImagesSubject(key),
-    `the volume at ${mountPoint}, which holds deployed paths, was unmounted: ${remedy}`,
-  );
+  setProblem(node, missingImagesSubject(key), problemOf("volume_unmounted", { place: mountPoint }));
 }

@@ -1,4 +1,5 @@
 /** Monitors free disk space. Part of each disk is kept in reserve, so that running downloads can finish. */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { basesOf } from "../../../reconciliation/catalog.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
@@ -45,14 +46,12 @@ export function handleSpaceMeasurement(node: NodeState, volumes: readonly DiskSp
   const free = node.space.unreserved.size > 0 ? freeUnretained : freeDiskSpace;
   const freed = new Set(lowRoots.filter((root) => free(node, root)));
   node.space.fullRoots = new Set(lowRoots.filter((root) => !freed.has(root)));
-  const found = new Map<ProblemSubject, string>();
+  const found = new Map<ProblemSubject, Problem>();
   for (const volume of volumes) {
     if (!node.space.fullRoots.has(volume.root)) continue;
-    const { isLow, reserve } = usageOf(volume, "bytes");
-    const message = isLow
-      ? `less than ${Math.ceil(reserve / 2 ** 20)} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`
-      : `fewer than ${usageOf(volume, "inodes").reserve} inodes are free, so deployments are rejected unless they free space: free up inodes`;
-    found.set(`space in ${volumeNameOf(volume.root)}`, message);
+    const unit = usageOf(volume, "bytes").isLow ? "bytes" : "inodes";
+    const problem = problemOf("space_low", { unit, limit: usageOf(volume, unit).reserve });
+    found.set(`space in ${volumeNameOf(volume.root)}`, problem);
   }
   replaceProblems(node, "space in ", found);
 }

@@ -12,6 +12,7 @@
  * A repair, or a version smaller than the one it replaces, may use half of all free space, including the reserve. This
  * lets a deployment free up a full disk.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { SpaceReservation } from "../../state/maintenance/space.ts";
 import { setRetryBackoff } from "../../state/replication/retry-backoff.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
@@ -180,8 +181,7 @@ export function handleFailedWrite(node: NodeState, download: Download, isLastAtt
   const isAlone = downloadsOn(node, directory.root).every(
     (each) => each.path === path || each.failures === 0,
   );
-  if (isLastAttempt)
-    reportRefusal(node, download, "the disk or a quota is full", "disk space, inodes or quota");
+  if (isLastAttempt) reportRefusal(node, download, problemOf("quota_exceeded", { error: "no_space" }));
   else if (isAlone && index !== null)
     freeSpaceFor(node, pending.stage, directory.root, fitsIn(known, NO_SPACE) ? stageSpaceMax(index) : known);
 }
@@ -246,23 +246,15 @@ export function reserveSpace(
   }
   const version = { image: pending.image, timestamp: pending.timestamp };
   space.oversized.set(path, { version, root, need, at: node.now.mono });
-  const [needed, free, resource] =
-    need.bytes > limit.bytes
-      ? [
-          `${Math.ceil(need.bytes / 2 ** 20)} MiB`,
-          `${Math.floor(available.bytes / 2 ** 20)} MiB`,
-          "disk space",
-        ]
-      : [`${need.inodes} inodes`, available.inodes, "inodes"];
-  const cause = `the version needs ${needed}, but only ${free} are free above the reserve`;
-  reportRefusal(node, download, cause, resource);
+  const unit = need.bytes > limit.bytes ? "bytes" : "inodes";
+  const fields = { error: "no_space", unit, needed: need[unit], free: available[unit] };
+  reportRefusal(node, download, problemOf("version_too_large", fields));
   return "never";
 }
 
-function reportRefusal(node: NodeState, { path }: Download, cause: string, resource: string): void {
-  const remedy = `free up ${resource}, and deploy again unless another server is serving the version`;
+function reportRefusal(node: NodeState, { path }: Download, problem: Problem): void {
   clearExpiringProblem(node, `download ${path}`);
-  reportExpiringProblem(node, `download ${path}`, `${cause} (no_space): ${remedy}`);
+  reportExpiringProblem(node, `download ${path}`, problem);
 }
 
 function downloadsOn({ space, downloads }: NodeState, root: RootName): readonly Download[] {

@@ -4,6 +4,7 @@
  *
  *   observed -> reported -> observed again, which renews it -> not observed for `problemLifetimeMs`, or cleared explicitly
  */
+import { isSameProblem, type Problem } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import type { Limits } from "../../../boundary/config.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
@@ -25,7 +26,7 @@ const EXPIRING_PROBLEMS_MAX = 100;
 export function reportExpiringProblem(
   node: NodeState,
   subject: ProblemSubject,
-  message: string,
+  problem: Problem,
   lifetimeMs = problemLifetimeMs(node.config.limits),
 ): MonoMs | null {
   if (!node.problems.expiring.hasCapacityFor(subject, EXPIRING_PROBLEMS_MAX)) return null;
@@ -34,12 +35,12 @@ export function reportExpiringProblem(
   if (
     before !== undefined &&
     before.messageUntil > node.now.mono &&
-    node.problems.list.get(subject) !== message
+    !isSameProblem(node.problems.list.get(subject), problem)
   ) {
     node.problems.expiring.set(subject, { ...before, until });
     return before.since;
   }
-  setProblem(node, subject, message);
+  setProblem(node, subject, problem);
   if (!node.problems.list.has(subject)) return null;
   const since = before?.since ?? node.now.mono;
   node.problems.expiring.set(subject, { since, until, messageUntil: until });

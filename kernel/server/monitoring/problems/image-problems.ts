@@ -1,7 +1,13 @@
 /**
- * Builds the messages of problems about images and directories, and clears those problems when the image is replaced or
+ * Reports problems about images and directories, and clears those problems when the image is replaced or
  * removed, or the directory is no longer served.
  */
+import {
+  isSameProblem,
+  type Problem,
+  problemOf,
+  withFurtherFaults,
+} from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
@@ -17,9 +23,13 @@ import {
 import type { Upload } from "../../state/replication/admission.ts";
 import { clearScrubState } from "../../state/maintenance/scrub.ts";
 import type { FileName, RootName } from "../../../storage/io/syscall-types.ts";
-import { foreignTreeProblem, type StartCheck } from "../../../storage/recovery/startup-checks.ts";
+import {
+  foreignTreeProblem,
+  type StartCheck,
+  type StartCause,
+} from "../../../storage/recovery/startup-checks.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
-import { type DISK_ERROR_EXPLANATIONS, describeDiskError } from "../../../storage/io/error-messages.ts";
+import { type DISK_ERROR_EXPLANATIONS } from "../../../storage/io/error-messages.ts";
 import { setRetryBackoff } from "../../state/replication/retry-backoff.ts";
 import { invalidateReconciledDirectory } from "../../state/replication/anti-entropy.ts";
 import { clearExpiringProblem, reportExpiringProblem } from "./expiring-problems.ts";
@@ -36,48 +46,57 @@ export function missingImagesSubject(key: string): ProblemSubject {
 /** Reports the tree that a commit or removal has preserved, if any, until the operator deletes it. */
 export function reportForeignTree(node: NodeState, place: ImageLocation, result: DiskResult): boolean {
   if (!result.ok || result.value.kind !== "done" || result.value.foreign === undefined) return false;
-  const { label, what, check } = foreignTreeProblem(
+  const { cause, check } = foreignTreeProblem(
     place.root,
     parentOf(place.path) ?? place.path,
     result.value.foreign as FileName,
   );
-  reportStartupFinding(node, label, what, check);
+  reportStartupFinding(node, cause.label, startupProblemOf(cause), check);
   return true;
+}
+
+export function startupProblemOf(cause: StartCause): Problem {
+  return cause.kind === "foreign"
+    ? problemOf("foreign_files_kept", { place: cause.place })
+    : problemOf(cause.kind === "leftover" ? "leftover_undeletable" : "recovery_failed", {
+        error: cause.code,
+        detail: cause.detail,
+      });
 }
 
 /** Reports a startup finding. All findings about the same path or directory are combined into one problem. */
 export function reportStartupFinding(
   node: NodeState,
   label: string,
-  finding: string,
+  problem: Problem,
   check: StartCheck | null = null,
 ): void {
   const isForeignTree = check?.kind === "removed" && check.name.startsWith(FOREIGN_PREFIX);
   const subject: ProblemSubject = isForeignTree ? `cleanup of ${label}` : startupSubject(label);
-  const text = finding.startsWith(`${label}: `) ? finding.slice(label.length + 2) : finding;
   const before = node.problems.startFindings.get(subject) ?? [];
   if (before.length >= START_FINDINGS_MAX) return;
   const dueAt = (node.now.mono + FIRST_CHECK_MS) as MonoMs;
-  setStartFindings(node, subject, [...before, { text, check, failures: 0, dueAt }]);
+  setStartFindings(node, subject, [...before, { problem, check, failures: 0, dueAt }]);
 }
 const FIRST_CHECK_MS = 1_000;
 /** Maximum number of startup findings per path or directory. The next startup finds any others. */
 const START_FINDINGS_MAX = 1_000;
 const START_CHARACTERS_MAX = 1_000;
 
-/** Rebuilds a startup problem's message from its findings, or clears the problem if there are none. */
+/** Rebuilds a startup problem from its findings, or clears the problem if there are none. */
 export function setStartFindings(
   node: NodeState,
   subject: ProblemSubject,
   findings: readonly StartFinding[],
 ): void {
-  let message: string | null = null;
-  for (const { text } of findings) {
-    if (message === null) message = text;
-    else if (message.length >= START_CHARACTERS_MAX) break;
-    else if (!message.includes(text)) message = `${message}; ${text}`;
+  const messages: string[] = [];
+  for (const { problem } of findings) {
+    const joined = messages.join("; ");
+    if (joined.length >= START_CHARACTERS_MAX) break;
+    if (!joined.includes(problem.what)) messages.push(problem.what);
   }
-  setProblem(node, subject, message);
+  const [first] = findings;
+  setProblem(node, subject, first === undefined ? null : withFurtherFaults(first.problem, messages.slice(1)));
   if (node.problems.list.has(subject)) node.problems.startFindings.set(subject, findings);
 }
 
@@ -106,20 +125,19 @@ export function reportInvalidListing(
   base: VPath,
   { address, code }: { readonly address: Address; readonly code: string },
 ): void {
-  const message = `${address} sent an invalid listing (${code}): upgrade or restart that server`;
-  reportExpiringProblem(node, `listing of ${base}`, message);
+  reportExpiringProblem(node, `listing of ${base}`, problemOf("listing_invalid", { address, reason: code }));
 }
 
-/** Reports that a peer has a version that this server's policy forbids. */
+/** Reports that a peer has a version that this server's policy forbids. `command` would give it a valid approval. */
 export function reportForbiddenOffer(
   node: NodeState,
   { path, version, origin }: Upload,
   reason: string,
-  advice: string | null,
+  command: string | null,
 ): void {
-  const peer = origin.kind === "peer" ? (origin.address ?? "a canary rollout") : "a client";
-  const message = `${peer} offers version ${version.image.slice(0, 8)}, which the policy of this server rejects (${reason}): ${advice ?? "give all servers the same policy in server.yaml, and deploy a version that satisfies it"}`;
-  reportExpiringProblem(node, `download ${path}`, message);
+  const server = origin.kind === "peer" ? (origin.address ?? "a canary rollout") : "a client";
+  const problem = problemOf("offer_forbidden", { server, image: version.image, reason, command });
+  reportExpiringProblem(node, `download ${path}`, problem);
 }
 
 /** Reports that a peer uses a different `num-levels` for this directory. */
@@ -128,27 +146,16 @@ export function reportLevelMismatch(
   { key, numLevels }: DirectoryConfig,
   { address, base }: { readonly address: Address; readonly base: VPath },
 ): void {
-  const theirs = `${address} stores this base directory with num-levels ${levelOf(base) + 1}`;
-  const message = `${theirs}, but this server uses ${numLevels}, so its versions are not replicated: use the same num-levels on all servers`;
-  reportExpiringProblem(node, `num-levels of ${key}`, message);
+  const problem = problemOf("levels_differ", { address, levels: numLevels, peer_levels: levelOf(base) + 1 });
+  reportExpiringProblem(node, `num-levels of ${key}`, problem);
 }
-
-export const TREE_DELETED = "its directory or an entry in it was deleted or renamed";
-export const TREE_DELETED_PROBLEM = damageMessage(TREE_DELETED, "if no other server has it, deploy it again");
-
-export function damageMessage(what: string, remedy: string): string {
-  return `the stored version is damaged, ${what}: the server downloads it again as soon as a peer has it; ${remedy}`;
-}
-
-const RESUMED_REPAIR_PROBLEM = damageMessage("as found before the restart", "see `image_damaged` in the log");
 
 /** Derives the problem `damage of PATH` from the state of the copy. No other code sets or clears it. */
 export function updateDamageProblem(node: NodeState, path: VPath): void {
   const isDeleted = node.presence.restores.get(path)?.hasOwnProblem === true;
   const suspect = node.scrub.damaged.get(path);
-  const finding = suspect?.problem ?? (suspect?.isDamaged ? RESUMED_REPAIR_PROBLEM : null);
-  const message = isDeleted ? TREE_DELETED_PROBLEM : finding;
-  setProblem(node, `damage of ${path}`, message ?? null);
+  const finding = suspect?.problem ?? (suspect?.isDamaged ? problemOf("repair_resumed", {}) : null);
+  setProblem(node, `damage of ${path}`, isDeleted ? problemOf("version_deleted", {}) : finding);
 }
 
 /** Forgets the damage that scrubbing found in a directory, except at the paths for which `shouldKeep` returns true. */
@@ -208,11 +215,10 @@ export function reportUnstorableOffer(node: NodeState, { path, version }: Upload
   };
   if (isStoredOrPending(node, path, version)) return backOff(BACKOFF_MAX_MS);
   const subject: ProblemSubject = `download ${path}`;
-  const cause = describeDiskError({ code, detail: "" });
-  const message = `other servers have this version, but this server cannot store it: ${cause}; the server retries automatically`;
-  // Replace the message: only the latest error applies.
-  if (node.problems.list.get(subject) !== message) setProblem(node, subject, null);
-  const since = reportExpiringProblem(node, subject, message);
+  const problem = problemOf("offer_unstorable", { error: code });
+  // Replace the problem: only the latest error applies.
+  if (!isSameProblem(node.problems.list.get(subject), problem)) setProblem(node, subject, null);
+  const since = reportExpiringProblem(node, subject, problem);
   backOff(
     since === null
       ? BACKOFF_MAX_MS
@@ -243,14 +249,8 @@ export function reportUnsignedOffer(node: NodeState, { path, version }: Upload):
   const subject: ProblemSubject = `upload-keys of ${keyOf(path)}`;
   // Keep an existing problem about a missing key file, because that may be why the signature was rejected.
   if (node.problems.list.has(subject) && !node.problems.expiring.has(subject)) return;
-  const signed = rfc3339(version.timestamp).slice(0, 16).replace("T", " ");
-  const message = `${path}: another server has a version signed on ${signed} UTC, but not by any key that was valid on this server at that time`;
-  const retired = `if you removed the key, and it was not stolen, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: ${retiredKeyLineOf(version.timestamp, node.now)}`;
-  reportExpiringProblem(
-    node,
-    subject,
-    `${message}: ${retired}; if it was stolen, deploy a trusted copy with a current key; otherwise give all servers the same keys and upload-keys`,
-  );
+  const times = { time: rfc3339(version.timestamp), expiry: retiredKeyExpiryOf(version.timestamp, node.now) };
+  reportExpiringProblem(node, subject, problemOf("signer_unknown", { path, ...times }));
 }
 
 /**
@@ -264,15 +264,15 @@ export function clearUnsignedOfferProblem(node: NodeState, path: VPath): void {
 }
 
 export function hasUnsignedOfferProblem({ problems }: NodeState, path: VPath): boolean {
-  return problems.list.get(`upload-keys of ${keyOf(path)}`)?.startsWith(`${path}: `) === true;
+  return problems.list.get(`upload-keys of ${keyOf(path)}`)?.fields.path === path;
 }
 
 /**
- * Returns an example `retired-keys` line. The expiry date denotes midnight, so the next midnight is the earliest that
+ * Returns the expiry for an example `retired-keys` line. Its date denotes midnight, so the next midnight is the earliest that
  * covers the signature.
  */
-function retiredKeyLineOf(timestamp: number, { wall }: Now): string {
+function retiredKeyExpiryOf(timestamp: number, { wall }: Now): string {
   const midnight = (Math.floor(Math.max(timestamp, wall) / DAY_MS) + 1) * DAY_MS;
-  return `expiry-time="${rfc3339(midnight).slice(0, 10).replaceAll("-", "")}Z" ssh-ed25519 AAAA...`;
+  return rfc3339(midnight);
 }
 const DAY_MS = 86_400_000;

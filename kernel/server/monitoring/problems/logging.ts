@@ -6,6 +6,7 @@
  *
  * A new message for an ongoing problem is logged too, unless it was logged before or differs only in its numbers.
  */
+import type { Problem } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
@@ -27,9 +28,9 @@ const CLEARED_MAX = 1_000;
  * Sets a problem and logs it even if the message is a repeat. Used after an operator's change, which always deserves
  * feedback.
  */
-export function setProblemAndRelog(node: NodeState, subject: ProblemSubject, message: string | null): void {
+export function setProblemAndRelog(node: NodeState, subject: ProblemSubject, problem: Problem | null): void {
   node.problems.log.logged.get(subject)?.texts.splice(0);
-  setProblem(node, subject, message);
+  setProblem(node, subject, problem);
 }
 
 /** Logs the problems that were raised or changed. Called after every event. */
@@ -38,7 +39,7 @@ export function logProblemChanges(node: NodeState): void {
   const { changed, logged, cleared } = log;
   if (changed.size === 0) return;
   for (const subject of changed) {
-    const message = list.get(subject);
+    const message = list.get(subject)?.what;
     const before = logged.get(subject);
     if (message === undefined) {
       if (before !== undefined && !cleared.has(subject)) cleared.set(subject, node.now.mono);

@@ -4,6 +4,7 @@
  *
  * The problem lasts until the volume is unmounted, even if its tree is renamed for deletion.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
@@ -29,8 +30,8 @@ export function reportMounts(node: NodeState, volumes: readonly DiskSpace[]): vo
       found.set(subject, [...(found.get(subject) ?? []), `${directory.root}${describePath(mount)}`]);
     }
   }
-  const messages = new Map([...found].map(([subject, mounts]) => [subject, describeMounts(mounts)]));
-  replaceProblems(node, SUBJECT_PREFIX, messages);
+  const problems = new Map([...found].map(([subject, mounts]) => [subject, mountProblem(mounts)]));
+  replaceProblems(node, SUBJECT_PREFIX, problems);
 }
 
 /**
@@ -41,12 +42,8 @@ export function refreshMounts(node: NodeState, path: VPath): void {
   if (node.problems.list.has(`${SUBJECT_PREFIX}${path}`)) node.effects.push({ kind: "measure_space" });
 }
 
-function describeMounts(mounts: readonly string[]): string {
-  const more = mounts.length > NAMED_MOUNTS_MAX ? ` and ${mounts.length - NAMED_MOUNTS_MAX} more` : "";
-  const effect =
-    "the server does not touch its files, but the mount stays with the old version after the next deployment";
-  const remedy = "unmount it, mount it outside the path, and deploy a symbolic link to it";
-  return `a volume is mounted at ${mounts.slice(0, NAMED_MOUNTS_MAX).join(", ")}${more}; ${effect}: ${remedy}`;
+function mountProblem(mounts: readonly string[]): Problem {
+  return problemOf("volume_in_path", { places: mounts.slice(0, NAMED_MOUNTS_MAX), count: mounts.length });
 }
 
 /**

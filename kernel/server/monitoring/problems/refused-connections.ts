@@ -4,6 +4,7 @@
  *
  * Anyone who can connect can raise this problem, so all addresses share one subject, and it must not affect a health probe.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { Event } from "../../../boundary/event.ts";
 import { DEFAULT_LIMITS } from "../../../boundary/config.ts";
 import type { ConnId } from "../../../core/model/ids.ts";
@@ -12,25 +13,11 @@ import { reportExpiringProblem } from "./expiring-problems.ts";
 
 const LIFETIME_MS = 60_000;
 
-const REMEDIES = {
-  websocket: {
-    address:
-      "run fewer clients at that address, or raise --max-connections, of which an address gets an eighth",
-    total: "raise --max-connections, or spread the clients over more servers",
-  },
-  tcp: {
-    address: "run fewer clients at that address, or spread them over more servers",
-    total: "spread the clients over more servers, or block unwanted ones in the firewall",
-  },
-} as const;
-
 export function reportRefusedConnection(
   node: NodeState,
   { host, limit, scope, max }: Extract<Event, { kind: "conn_refused" }>,
 ): void {
-  const connections = `${limit === "tcp" ? "TCP" : "WebSocket"} connections`;
-  const reached = `${max} ${connections} ${scope === "address" ? "per address" : "in total"}`;
-  report(node, `refused a connection from ${host} at the limit of ${reached}: ${REMEDIES[limit][scope]}`);
+  report(node, problemOf("connection_limit", { address: host, protocol: limit, scope, limit: max }));
 }
 
 /** @param limit  `watchers` for the number of watching connections, `paths` for the memory of their paths */
@@ -38,14 +25,10 @@ export function reportRefusedWatch(node: NodeState, conn: ConnId, limit: "watche
   const { watchersMax } = node.config.limits;
   // Without the port, successive refusals of one host have the same message.
   const host = node.connections.conns.get(conn)?.address.replace(/:\d+$/, "") ?? "a client";
-  const reached = limit === "watchers" ? `of ${watchersMax} watching connections` : "on watched paths";
-  const remedy =
-    limit === "watchers" && watchersMax < DEFAULT_LIMITS.watchersMax
-      ? "raise the server's limit on open files (LimitNOFILE= in the systemd unit)"
-      : "spread the watchers over more servers";
-  report(node, `refused a watch from ${host} at the limit ${reached}, so that client polls: ${remedy}`);
+  const scope = limit === "watchers" && watchersMax < DEFAULT_LIMITS.watchersMax ? "open_files" : limit;
+  report(node, problemOf("watch_limit", { address: host, scope, limit: watchersMax }));
 }
 
-function report(node: NodeState, message: string): void {
-  reportExpiringProblem(node, "refused connections", message, LIFETIME_MS);
+function report(node: NodeState, problem: Problem): void {
+  reportExpiringProblem(node, "refused connections", problem, LIFETIME_MS);
 }

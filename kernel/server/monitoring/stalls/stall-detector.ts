@@ -2,9 +2,9 @@
  * Reports disks, connections and downloads that have made no progress for minutes. Each check recomputes the full set
  * of stalls, so a problem clears itself as soon as progress resumes.
  */
+import { isSameProblem, type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { unreachable } from "../../../core/base/assert.ts";
-import { formatConnectivityError } from "../../../boundary/status/connectivity-errors.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
 import type { Address, OpId, VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -50,88 +50,84 @@ export function detectStalls(node: NodeState): void {
   updateDiskStalls(stalls.disks, elapsedMs);
   updateDownloadStalls(node, elapsedMs);
   runConnectivityProbes(node);
-  const found = new Map<ProblemSubject, string>();
+  const found = new Map<ProblemSubject, Problem>();
   const stalledDisk = findStalledDisk(stalls.disks, Math.min(FROZEN_AFTER_MS, node.config.limits.stillMs));
   for (const disk of [...stalls.disks.frozen, ...(stalledDisk === null ? [] : [stalledDisk])])
-    found.set(
-      `frozen disk ${disk}`,
-      `the disk has not responded for at least a minute: ${FROZEN_DISK_REMEDY}`,
-    );
+    found.set(`frozen disk ${disk}`, problemOf("disk_frozen", {}));
   for (const address of stalls.probes.keys()) {
     const fault = connectivityFaultOf(node, address, node.now.mono);
     // Do not report a stalled connection to a peer that is already reported as unreachable.
     const isReported =
       node.problems.list.has(`peer ${address}`) || node.membership.explainedSilences.has(address);
     if (fault !== null && !isReported)
-      found.set(`connections of ${address}`, describeFault(node, address, fault));
+      found.set(`connections of ${address}`, faultProblem(node, address, fault));
   }
   for (const path of stalls.paths.keys()) {
     if (node.problems.list.has(`damage of ${path}`)) continue; // the damage problem already covers the missing source
-    const message = downloadStallMessage(node, path);
-    if (message !== null) found.set(`${DOWNLOAD_PREFIX}${path}`, message);
+    const problem = downloadStallProblem(node, path);
+    if (problem !== null) found.set(`${DOWNLOAD_PREFIX}${path}`, problem);
   }
   syncProblems(node, found);
 }
 
-function downloadStallMessage(node: NodeState, path: VPath): string | null {
+function downloadStallProblem(node: NodeState, path: VPath): Problem | null {
   const download = node.downloads.running.get(path);
   // Keep the existing problem while the download is between an abort and its retry.
   if (download === undefined) return node.stalls.reported.get(`${DOWNLOAD_PREFIX}${path}`) ?? null;
   const cause = stallCauseOf(node, download, node.now.mono);
-  return cause === null ? null : `no data has arrived for several minutes: ${describeCause(cause, node)}`;
+  return cause === null ? null : problemOfCause(cause, node);
 }
 
 /**
  * Updates the stall problems. A problem that another module reported under the same subject is more specific, so it is
  * kept.
  */
-function syncProblems(node: NodeState, found: ReadonlyMap<ProblemSubject, string>): void {
+function syncProblems(node: NodeState, found: ReadonlyMap<ProblemSubject, Problem>): void {
   const { list } = node.problems;
   const { reported } = node.stalls;
-  for (const [subject, message] of reported) {
+  for (const [subject, problem] of reported) {
     if (found.has(subject)) continue;
-    if (list.get(subject) === message) setProblem(node, subject, null);
+    if (isSameProblem(list.get(subject), problem)) setProblem(node, subject, null);
     reported.delete(subject);
   }
-  for (const [subject, message] of found) {
+  for (const [subject, problem] of found) {
     const before = list.get(subject);
-    if (before === message || (before !== undefined && before !== reported.get(subject))) continue;
-    setProblem(node, subject, message);
-    reported.set(subject, message);
+    if (
+      isSameProblem(before, problem) ||
+      (before !== undefined && !isSameProblem(before, reported.get(subject)))
+    )
+      continue;
+    setProblem(node, subject, problem);
+    reported.set(subject, problem);
   }
 }
 
-const FROZEN_DISK_REMEDY =
-  "check the kernel log (dmesg), and whether a backup has frozen the file system (fsfreeze --unfreeze thaws it)";
+const FAULT_CODES = {
+  closed: "peer_udp_only",
+  narrow: "large_packets_lost",
+  barred: "websocket_blocked",
+} as const;
 
-function describeFault(node: NodeState, address: Address, fault: ConnectivityFault): string {
-  const server = describeAddress(node.gossip.view, address);
-  if (fault === "closed") return `${server} ${formatConnectivityError("udp_only", address)}`;
-  const port = address.slice(address.lastIndexOf(":") + 1);
-  return `${server} is reachable over UDP, but ${FAULT_MESSAGES[fault].replace("PORT", `port ${port}`)}`;
+function faultProblem(node: NodeState, address: Address, fault: ConnectivityFault): Problem {
+  return problemOf(FAULT_CODES[fault], { server: describeAddress(node.gossip.view, address), address });
 }
 
-const FAULT_MESSAGES: { readonly [Each in Exclude<ConnectivityFault, "closed">]: string } = {
-  narrow:
-    "its large packets are lost over TCP before they reach this server: allow ICMP, or lower the MTU at both ends of the tunnel",
-  barred:
-    "WebSocket connections to it fail although HTTP works: allow WebSocket on PORT in the proxies and firewalls between the two servers",
-};
-
-function describeCause(cause: StallCause, node: NodeState): string {
+function problemOfCause(cause: StallCause, node: NodeState): Problem {
   switch (cause.kind) {
     case "disk":
-      return `the disk of ${cause.disk ?? "this server"} is not responding: ${FROZEN_DISK_REMEDY}`;
+      return problemOf("stalled_by_disk", { place: cause.disk ?? "this server" });
     case "line": {
-      const networkProblem = node.membership.explainedSilences.has(cause.address)
+      const { address, fault } = cause;
+      const own = node.membership.explainedSilences.has(address)
         ? node.problems.list.get("network")
         : undefined;
-      return networkProblem ?? describeFault(node, cause.address, cause.fault);
+      const { code, what } = own ?? faultProblem(node, address, fault);
+      return problemOf("stalled_by_network", { address, reason: code, detail: what });
     }
     case "gone":
-      return "no server or client has the remaining data: deploy the version again";
+      return problemOf("stalled_without_source", {});
     case "unknown":
-      return "the servers that have the version are not sending it: check their problems with `ciruela status`";
+      return problemOf("stalled_by_peers", {});
     default:
       return unreachable(cause);
   }

@@ -21,13 +21,15 @@ import {
 import type { NodeState } from "../../state/node-state.ts";
 import { isOwnPeerEntry } from "../../cluster/membership/roster.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
-import { commitDelayFieldsOf, type Json, problemRows, progressOf } from "./status.ts";
+import { commitDelayFieldsOf, type Json, problemRows, progressOf, type ProblemRow } from "./status.ts";
 import { recordFieldOf } from "../../../boundary/status/record-pages.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
-import { compareText } from "../../../core/base/text.ts";
+import { compareText, utf8Length } from "../../../core/base/text.ts";
 
 const RUNNING_MAX = 20;
 const PROBLEMS_MAX = 50;
+/** A peer of any release discards an overview of more than 64 KiB, and shows this server as unreachable. */
+const PROBLEM_BYTES_MAX = 32 * 1024;
 const DIRECTORIES_MAX = 200;
 const ADDRESSES_MAX = 8;
 const FREE_BYTES_DIGITS = 3;
@@ -67,10 +69,21 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
         ...commitDelayFieldsOf(node, each),
       };
     }),
-    problems: rootCausesFirst(problemRows(node)).slice(0, PROBLEMS_MAX),
+    problems: leadingProblems(node),
     paths: Object.fromEntries(paths.map((path) => [path, versionAt(node, path)])),
     refused: Object.fromEntries(paths.flatMap((path) => rejectedVersionFields(node, path))),
   };
+}
+
+/** Returns the most important problems that fit into an overview, and at least one. */
+function leadingProblems(node: NodeState): readonly ProblemRow[] {
+  let bytes = 0;
+  return rootCausesFirst(problemRows(node))
+    .slice(0, PROBLEMS_MAX)
+    .filter((row, at) => {
+      bytes += utf8Length(JSON.stringify(row));
+      return at === 0 || bytes <= PROBLEM_BYTES_MAX;
+    });
 }
 
 /**

@@ -5,6 +5,7 @@
  * Pages that ciruela 0.6.12 also has keep its paths and field names, because scripts depend on them.
  * `docs/reference/compatibility.md` lists the differences.
  */
+import type { Problem } from "../../../boundary/status/problem-codes/catalog.ts";
 import { countSockets } from "../../../rpc/stream-acceptor.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { entriesOf, getEntry, headOf, advertisedHeadAt } from "../../../reconciliation/catalog.ts";
@@ -174,12 +175,13 @@ function afterPending({ hooks, catalog }: NodeState): Json {
 }
 const AFTER_PENDING_MAX = 1_000;
 
-type ProblemRow = { readonly about: string; readonly what: string; readonly since: string };
+export type ProblemRow = Problem & { readonly about: string; readonly since: string };
 
 /** Lists the current problems. `since` is when a problem was first logged, and is reset by a restart. */
 export function problemRows({ problems: { list, log }, runtime }: NodeState): readonly ProblemRow[] {
-  return Array.from(list, ([about, what]) => {
-    return { about, what, since: rfc3339((log.logged.get(about)?.since ?? runtime.clock).wall) };
+  return Array.from(list, ([about, { what, code, fields }]) => {
+    const since = rfc3339((log.logged.get(about)?.since ?? runtime.clock).wall);
+    return { about, what, since, code, fields };
   });
 }
 

@@ -6,6 +6,7 @@
  * Pending hooks and rejections are persisted, so that a restart reruns interrupted hooks but not finished ones.
  * Receipts for a version are sent only after its hooks have finished.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import type { HookRun } from "../../../boundary/effect.ts";
@@ -63,12 +64,8 @@ export function handleHookStatesLoaded(
   const subject = `hooks of /${key}` as const;
   if (!result.ok || result.value.kind !== "marks") {
     node.hooks.loadStatus.delete(key); // retry in the next gossip round
-    const detail = result.ok ? "" : `: ${result.detail}`;
-    return setProblem(
-      node,
-      subject,
-      `cannot read the hook results from the database, so new versions are on hold${detail}`,
-    );
+    const detail = result.ok ? "" : result.detail;
+    return setProblem(node, subject, problemOf("hook_results_unreadable", { detail }));
   }
   setProblem(node, subject, null);
   node.hooks.loadStatus.set(key, "known");

@@ -2,6 +2,11 @@
  * Reports failed hooks to the operator. The problem lasts as long as a rejected version is newer than the live one, or
  * the live version's `after` hook has failed. It ends when the path is deleted or expires.
  */
+import {
+  type Problem,
+  problemOf,
+  withFurtherFaults,
+} from "../../../boundary/status/problem-codes/catalog.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import type { HookOutcome } from "../../../core/model/hook-report.ts";
@@ -26,11 +31,12 @@ export function updateHookProblem(node: NodeState, path: VPath, unsaved?: HookFa
   const isObsolete = isNewer && isRejectionObsolete(node, path, refused);
   const isLive = failed !== null && failed.image === committed?.image;
   const rejection = unsaved ?? (isNewer && !isObsolete ? refused : null);
-  const messages = [
-    ...(rejection === null ? [] : [checkRejectedMessage(rejection)]),
-    ...(isLive ? [describeFailure("the `after` hook failed for", failed)] : []),
+  const [first, ...others] = [
+    ...(rejection === null ? [] : [hookProblem("check_rejected", rejection)]),
+    ...(isLive ? [hookProblem("after_failed", failed)] : []),
   ];
-  setProblem(node, `hooks of ${path}`, messages.length === 0 ? null : messages.join("; "));
+  const further = others.map(({ what }) => what);
+  setProblem(node, `hooks of ${path}`, first === undefined ? null : withFurtherFaults(first, further));
   const base = parentOf(path);
   if (isObsolete && base !== null) invalidateReconciledBase(node.antiEntropy, base); // for `reportRejectedOffer`
 }
@@ -52,18 +58,14 @@ export function isRejectionObsolete(node: NodeState, path: VPath, { timestamp }:
 export function reportRejectedOffer(node: NodeState, path: VPath): void {
   const { refused } = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
   if (refused !== null && isRejectionObsolete(node, path, refused))
-    reportExpiringProblem(node, `hooks of ${path}`, checkRejectedMessage(refused));
+    reportExpiringProblem(node, `hooks of ${path}`, hookProblem("check_rejected", refused));
 }
 
-function checkRejectedMessage(refused: HookFailureRecord): string {
-  return describeFailure("the `check` hook rejected", refused);
-}
-
-function describeFailure(what: string, { image, why, derived }: HookFailureRecord): string {
-  const detail = why === undefined ? "" : `: ${why}`;
-  // No server keeps a derived image for a retry.
-  const retry = derived === true ? "" : ", or fix the server and run `ciruela release retry`";
-  return `${what} ${image.slice(0, 8)}${detail}; deploy a corrected version${retry}`;
+function hookProblem(
+  code: "check_rejected" | "after_failed",
+  { image, why = "", derived }: HookFailureRecord,
+): Problem {
+  return problemOf(code, { image, interim: derived === true, detail: why });
 }
 
 /** Summarises a hook's exit status and last output, for the problem text and the persisted hook state. */

@@ -74,6 +74,6 @@ export function handleLinkedImageScan(
   const files = result.value.kind === "written" ? result.value.files : [];
   if (files.length === 0 || getEntry(node.catalog, path).committed?.image !== image) return;
   const wrong = `the \`check\` hook modified ${formatFileList(files)}`;
-  markDamaged(node, path, { wrong, remedy: "change the hook so that it writes elsewhere" });
+  markDamaged(node, path, { wrong, isFromHook: true });
   runRepairs(node);
 }

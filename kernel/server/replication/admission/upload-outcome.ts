@@ -21,7 +21,7 @@ import {
   reportUnstorableOffer,
 } from "../../monitoring/problems/image-problems.ts";
 import { recordRejection } from "../../records/policy-history.ts";
-import { explainRevokedApproval } from "../../records/revoked-approvals.ts";
+import { findApprovalRemedy } from "../../records/revoked-approvals.ts";
 import { reservationStatusOf } from "./reservation.ts";
 import {
   cancelDownload,
@@ -122,7 +122,7 @@ export function rejectUpload(
       node,
       upload,
       code,
-      needsApproval(code) ? explainRevokedApproval(node, path, version) : null,
+      needsApproval(code) ? findApprovalRemedy(node, path, version) : null,
     );
   }
   // Retry a peer's offer and report a problem only if the rejection is temporary. A permanently rejected offer may be

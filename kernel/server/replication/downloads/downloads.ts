@@ -5,6 +5,7 @@
  *
  * Results may arrive after a download was superseded, so they are matched by stage name and not only by path.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { assert, unreachable } from "../../../core/base/assert.ts";
 import { getEntry, newestEntriesIn, setPathActivity } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
@@ -34,7 +35,6 @@ import {
 import { cacheWrittenBlocks } from "../../../block-scheduling/blocks/block-cache.ts";
 import { grantIndexMemory } from "../../../block-scheduling/index-memory-budget.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
-import { describeDiskError } from "../../../storage/io/error-messages.ts";
 import { withRetainedTree } from "../../releases/history/restore.ts";
 import { queueCheckHook } from "../../releases/hooks/persistent-state.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
@@ -74,7 +74,7 @@ import { trackCommitDelay, withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
-import { probePeerVersions, nonUtf8NameMessage } from "../../cluster/membership/version-detection.ts";
+import { probePeerVersions, nonUtf8NameProblem } from "../../cluster/membership/version-detection.ts";
 import {
   endSubscriptions,
   refreshSubscriptions,
@@ -303,12 +303,10 @@ function reportDiskResult(
   const isFatal = !result.ok && isPermanentDiskError(download, purpose, result.code);
   if (!result.ok && result.code === "index_not_text") {
     probePeerVersions(node);
-    if (isFatal) setProblem(node, `download ${path}`, nonUtf8NameMessage(node, path, result.detail));
+    if (isFatal) setProblem(node, `download ${path}`, nonUtf8NameProblem(node, path, result.detail));
   } else if (!result.ok && !RECOVERABLE_CODES.includes(result.code)) {
-    const next = isFatal
-      ? "the download was aborted and will be retried later"
-      : "the download then resumes automatically";
-    setProblem(node, `download ${path}`, `${describeDiskError(result)}; ${next}`);
+    const fields = { error: result.code, detail: result.detail, aborted: isFatal };
+    setProblem(node, `download ${path}`, problemOf("download_failed", fields));
   } else if (result.ok && purpose.kind === "commit") setProblem(node, `download ${path}`, null);
 }
 

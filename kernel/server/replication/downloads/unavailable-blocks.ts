@@ -11,6 +11,7 @@
  * continues until `abandonMs`. Only a definitive refusal by an authorised uploader starts this process, because a read
  * error may be temporary.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { BlockSourceId } from "../../../block-scheduling/blocks/block-states.ts";
 import { retrySource } from "../../../block-scheduling/download.ts";
 import {
@@ -193,9 +194,9 @@ function reportShortage(
   const undecided = undecidedPeers(node, download, shortage);
   const hasUploader = clientsServing(node.receipts, download.pending.image).length > 0;
   const subject = `download ${download.path}` as const;
-  const text = describeShortage(node, download, missing, undecided);
-  setProblem(node, subject, text);
-  reportExpiringProblem(node, subject, text); // keep it visible for a while after the abort
+  const problem = shortageProblem(node, download, missing, undecided);
+  setProblem(node, subject, problem);
+  reportExpiringProblem(node, subject, problem); // keep it visible for a while after the abort
   shortage.isReported = true;
   return hasUploader && undecided.length === 0 && node.now.mono - shortage.since >= SHORTAGE_ABORT_MS;
 }
@@ -241,33 +242,17 @@ function undecidedPeers(
     .map(({ name }) => name);
 }
 
-function describeShortage(
+function shortageProblem(
   node: NodeState,
   download: Download,
   missing: number,
   undecided: readonly string[],
-): string {
+): Problem {
   const { index, path, pending } = download;
-  const missingItem =
-    index === null
-      ? "the index"
-      : `the file ${formatFileList([pathOf(index, locateBlock(index, missing).entry)])}`;
-  const isRetained = retainedAt(node.history, path).some(({ version }) => version.image === pending.image);
-  const localStatus = isRetained
-    ? "it is damaged or missing in the version that this server has retained"
-    : "this server has no intact copy";
-  const names = `${undecided.slice(0, NAMED_SERVERS_MAX).join(", ")}${undecided.length > NAMED_SERVERS_MAX ? ", ..." : ""}`;
-  const peers =
-    undecided.length === 0
-      ? "no other server has it"
-      : `no other server has supplied it (waiting for ${names})`;
-  const hint =
-    index === null ? "" : " (with `--retain '!FILE'` or `--drop-retained` if only `retain` keeps the file)";
-  const patch =
-    index === null ? "" : ", restore all damaged files in one `ciruela patch --put ... --put ...`";
-  // A patch changes the live version, so it does not help a rollback.
-  const remedy = isRetained
-    ? "choose another version with `ciruela rollback --to ID`, or deploy its build again"
-    : `upload the complete directory with \`ciruela sync\`${hint}${patch}, or choose another version with \`ciruela rollback --to ID\``;
-  return `no source for ${missingItem}: ${localStatus}, the client does not have it, and ${peers}; ${remedy}`;
+  return problemOf("no_source", {
+    file: index === null ? null : formatFileList([pathOf(index, locateBlock(index, missing).entry)]),
+    retained: retainedAt(node.history, path).some(({ version }) => version.image === pending.image),
+    servers: undecided.slice(0, NAMED_SERVERS_MAX),
+    count: undecided.length,
+  });
 }

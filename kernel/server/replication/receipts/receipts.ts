@@ -66,7 +66,9 @@ export function notifyAborted(
   for (const conn of clientsServing(node.receipts, image)) {
     if (onlyWith !== undefined && !connSupports(node.connections, conn, onlyWith)) continue;
     const detail =
-      problem !== undefined && connSupports(node.connections, conn, "hooks") ? { detail: problem } : {};
+      problem !== undefined && connSupports(node.connections, conn, "hooks")
+        ? { detail: problem.what, problem: JSON.stringify({ code: problem.code, fields: problem.fields }) }
+        : {};
     notifyClient(
       node,
       conn,

@@ -1,7 +1,8 @@
 /** Reports voters that have no majority, or none to spare. `review.ts` keeps the poll behind these figures current. */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { compareText } from "../../../core/base/text.ts";
 import type { VPath } from "../../../core/model/ids.ts";
-import { type Member, majorityOf, type VoterListMode } from "../../../core/model/votes.ts";
+import { type Member, majorityOf } from "../../../core/model/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes } from "../../state/replication/votes.ts";
@@ -38,20 +39,13 @@ export function reportMajority(node: NodeState, directory: DirectoryVotes): void
   directory.endangeredSince = isEndangered ? (directory.endangeredSince ?? mono) : null;
   if (missing === null || mono - (directory.endangeredSince ?? mono) < REPORT_AFTER_MS)
     return setProblem(node, `voter majority of ${key}`, null);
-  const names = missing.map(({ hostname, name }) => hostname ?? name).toSorted(compareText);
-  const count = `${available} of ${size} voters available; missing: ${names.join(", ")}`;
-  const replacement = REPLACEMENT_REMEDIES[voterListModeOf(node, directory)];
+  const servers = missing.map(({ hostname, name }) => hostname ?? name).toSorted(compareText);
+  const fields = { directory: key, servers, total: size };
   setProblem(
     node,
     `voter majority of ${key}`,
     available < majorityOf(size)
-      ? `conditional changes of /${key} are blocked on this server (${count}): start the missing voters and list them in peers.txt; if they are permanently lost, run \`ciruela voters reset\``
-      : `one more failure would block conditional changes of /${key} (${count}): start the missing voters, or ${replacement}`,
+      ? problemOf("majority_lost", fields)
+      : problemOf("majority_at_risk", { ...fields, mode: voterListModeOf(node, directory) }),
   );
 }
-
-const REPLACEMENT_REMEDIES: Readonly<Record<VoterListMode, string>> = {
-  automatic: "replace them in peers.txt",
-  manual: "run `ciruela voters replace`",
-  pinned: "change `voters` in server.yaml",
-};

@@ -2,6 +2,7 @@
  * Decides from gossip when the voters need a poll, and which peers it includes. A healthy cluster sends none.
  * A poll decides what follows, so a wrong suspicion costs only its messages.
  */
+import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { sample } from "../../../core/base/prng.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
@@ -54,21 +55,15 @@ export function reviewEpoch(node: NodeState, directory: LoadedVotes): void {
   const unsettledMs = mono - (directory.unsettledSince ?? mono);
   if (isUnsettled || isSweepDue(node, directory)) schedulePollOfVoters(node.votes, directory, mono);
   directory.reviewAt = (mono + Math.min(REVIEW_DELAY_MS_MAX, REVIEW_DELAY_MS + unsettledMs / 4)) as MonoMs;
-  const names = (servers: readonly { readonly name: string }[]): string =>
-    servers.map(({ name }) => name).join(", ");
-  const problems = [
-    ...(directory.foreign.size === 0
-      ? []
-      : [
-          `another cluster has the listed address ${[...directory.foreign].join(", ")}: remove it from peers.txt or, to merge the clusters, run \`ciruela voters reset\` with servers of both`,
-        ]),
-    ...(differs && unsettledMs >= STUCK_MS
-      ? [
-          `the voters are still ${names(epoch.members)}, but server.yaml pins ${names(pinned)}: give a majority of the current voters the same value, and start the new ones; if most voters are permanently lost, run \`ciruela voters reset\``,
-        ]
-      : []),
-  ];
-  setProblem(node, `voters of ${directory.key}`, problems[0] ?? null);
+  const names = (servers: readonly { readonly name: string }[]): readonly string[] =>
+    servers.map(({ name }) => name);
+  const problem =
+    directory.foreign.size > 0
+      ? problemOf("foreign_cluster", { servers: [...directory.foreign] })
+      : differs && unsettledMs >= STUCK_MS
+        ? problemOf("voters_differ", { servers: names(epoch.members), names: names(pinned) })
+        : null;
+  setProblem(node, `voters of ${directory.key}`, problem);
 }
 
 function mayNeedRepair(node: NodeState, directory: LoadedVotes, { members }: Epoch): boolean {

@@ -10,6 +10,7 @@
  * While the clock is trusted, its reading is saved periodically, so that the next startup knows when the server last
  * ran.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { MonoMs, Now, UnixMs } from "../../../core/model/ids.ts";
 import type { PreviousRunState } from "../../../storage/disk-results.ts";
 
@@ -42,35 +43,35 @@ export function createRetentionClock(now: Now): RetentionClock {
 /**
  * Compares the clock with the time that the previous run saved, and pauses removals if it looks wrong.
  *
- * @returns A message for the operator, or null if the clock is plausible.
+ * @returns The problem to report, or null if the clock is plausible.
  */
 export function checkClockAtStartup(
   state: RetentionClock,
   ranUntil: PreviousRunState["ranUntil"],
   now: Now,
-): string | null {
+): Problem | null {
   state.last = now;
   if (ranUntil === null) return null;
   if (ranUntil === "unknown") {
     state.pausedUntil = (now.mono + PAUSE_MS) as MonoMs;
-    return `cannot read the time of the last run: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
+    return problemOf("last_run_unknown", { pause_s: PAUSE_MS / 1000 });
   }
   if (now.wall < ranUntil - CLOCK_JUMP_MAX_MS) {
     state.behind = ranUntil;
-    return clockBehindMessage(ranUntil, now);
+    return clockBehindProblem(ranUntil, now);
   }
   if (now.wall <= ranUntil + DOWNTIME_MAX_MS) return null;
   state.pausedUntil = (now.mono + PAUSE_MS) as MonoMs;
-  const days = Math.floor((now.wall - ranUntil) / 86_400_000);
-  return `this server last ran ${days} days ago: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
+  const seconds = Math.floor((now.wall - ranUntil) / 1000);
+  return problemOf("last_run_long_ago", { seconds, pause_s: PAUSE_MS / 1000 });
 }
 
 export type ClockStatus =
   | { readonly kind: "steady" }
-  /** Removals are still paused. `what` is the problem message, or null to keep the previous message. */
-  | { readonly kind: "paused"; readonly what: string | null }
+  /** Removals are still paused. `problem` is null to keep the previous one. */
+  | { readonly kind: "paused"; readonly problem: Problem | null }
   /** The clock has just jumped, so earlier retention decisions are invalid. */
-  | { readonly kind: "set"; readonly what: string };
+  | { readonly kind: "set"; readonly problem: Problem };
 
 /** Checks the wall clock for jumps. Called before each retention pass. */
 export function checkClock(state: RetentionClock, now: Now): ClockStatus {
@@ -80,13 +81,12 @@ export function checkClock(state: RetentionClock, now: Now): ClockStatus {
   if (Math.abs(jumpMs) > CLOCK_JUMP_MAX_MS) {
     state.pausedUntil = (now.mono + PAUSE_MS) as MonoMs;
     const seconds = Math.round(jumpMs / 1000);
-    const what = `the clock jumped by ${seconds} s: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
-    return { kind: "set", what };
+    return { kind: "set", problem: problemOf("clock_jumped", { seconds, pause_s: PAUSE_MS / 1000 }) };
   }
-  if (now.mono < state.pausedUntil) return { kind: "paused", what: null };
+  if (now.mono < state.pausedUntil) return { kind: "paused", problem: null };
   return state.behind === null
     ? { kind: "steady" }
-    : { kind: "paused", what: clockBehindMessage(state.behind, now) };
+    : { kind: "paused", problem: clockBehindProblem(state.behind, now) };
 }
 
 /**
@@ -114,7 +114,7 @@ function clockJumpOf({ last }: RetentionClock, now: Now): number {
   return now.wall - last.wall - (now.mono - last.mono);
 }
 
-function clockBehindMessage(ranUntil: UnixMs, now: Now): string {
+function clockBehindProblem(ranUntil: UnixMs, now: Now): Problem {
   const seconds = Math.ceil((ranUntil - now.wall) / 1000);
-  return `the clock is ${seconds} s behind this server's last run: auto-clean is paused until the clock catches up; correct the clock or, if it is right, stop the server, delete the file "time" from its database directory and start it again`;
+  return problemOf("clock_before_last_run", { seconds });
 }

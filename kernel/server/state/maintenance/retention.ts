@@ -1,6 +1,7 @@
 /**
  * State of retention (`auto-clean`): the keep lists and pending removals, with helpers that select the images to keep.
  */
+import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import {
   type Catalog,
   entriesOf,
@@ -43,7 +44,7 @@ export type RetentionState = {
   /** Running removals that a disk error interrupted partway. They are retried indefinitely. */
   readonly stuck: Set<VPath>;
   /** The error of the last attempt to remove each path. */
-  readonly errors: Map<VPath, string>;
+  readonly errors: Map<VPath, Problem>;
   waiting: ImageRemoval[];
   /** Base directories that the current retention cycle has not evaluated yet. */
   queue: VPath[];
@@ -77,17 +78,17 @@ export function isInKeepList(state: RetentionState, path: VPath): boolean {
   return listed !== undefined && isProtectedByList(listed, path);
 }
 
-/** Returns the problem message if an error in the directory's keep list suspends removals, and otherwise null. */
+/** Returns the problem if an error in the directory's keep list suspends removals, and otherwise null. */
 export function keepListProblemOf(
   state: RetentionState,
   { key, keepListFile }: DirectoryConfig,
-): string | null {
+): Problem | null {
   if (keepListFile === null) return null;
   const listed = state.keepLists.get(key);
   const error = listed === undefined ? "the file has not been read yet" : listed.error;
   return error === null
     ? null
-    : `${keepListFile}: ${error}; nothing is removed from ${key} until you fix this`;
+    : problemOf("keep_list_unusable", { directory: key, place: keepListFile, detail: error });
 }
 
 /** Returns the names in the keep list that are direct children of a base directory. */

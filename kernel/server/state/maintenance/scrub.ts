@@ -1,4 +1,5 @@
 /** State of scrubbing: the position in the current pass, and the images that are suspected of damage. */
+import type { Problem } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import type { ScrubCursor } from "./scrub-cursor.ts";
@@ -61,8 +62,8 @@ export type ScrubProgress = {
 export type SuspectImage = {
   at: MonoMs;
   readonly isDamaged: boolean;
-  /** The message for the operator, if there is a finding. */
-  readonly problem: string | null;
+  /** The problem to report, if there is a finding. */
+  readonly problem: Problem | null;
   /** Set whenever damage is found. A failed repair clears it, so that the next attempt waits for a scrub or a returning peer. */
   needsRepair: boolean;
 };

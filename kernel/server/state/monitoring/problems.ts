@@ -1,11 +1,12 @@
 /** The current problems that need an operator's attention, and which of them have been logged. */
+import type { Problem } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 import { type ProblemSubject, ProblemMap } from "../../../boundary/status/problem-catalog.ts";
 import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 
 export type ProblemsState = {
-  readonly list: ProblemMap<string>;
+  readonly list: ProblemMap<Problem>;
   readonly log: ProblemLogState;
   /** Expiry times of the problems that last only while they keep being observed. */
   readonly expiring: ProblemMap<ProblemExpiry>;
@@ -20,7 +21,7 @@ export type ProblemsState = {
  * `dueAt`.
  */
 export type StartFinding = {
-  readonly text: string;
+  readonly problem: Problem;
   readonly check: StartCheck | null;
   readonly failures: number;
   readonly dueAt: MonoMs;
@@ -60,17 +61,17 @@ export function createProblemsState(): ProblemsState {
   };
 }
 
-/** Raises or updates a problem, or clears it if `message` is null. Changes are logged by `problems/logging.ts`. */
+/** Raises or updates a problem, or clears it if `problem` is null. Changes are logged by `problems/logging.ts`. */
 export function setProblem(
   { problems }: { readonly problems: ProblemsState },
   subject: ProblemSubject,
-  message: string | null,
+  problem: Problem | null,
 ): void {
   problems.expiring.delete(subject);
-  if (message === null) {
+  if (problem === null) {
     problems.startFindings.delete(subject);
     if (!problems.list.delete(subject)) return;
-  } else if (problems.list.hasCapacityFor(subject, PROBLEMS_MAX)) problems.list.set(subject, message);
+  } else if (problems.list.hasCapacityFor(subject, PROBLEMS_MAX)) problems.list.set(subject, problem);
   else return;
   problems.log.changed.add(subject);
 }
@@ -79,9 +80,9 @@ export function setProblem(
 export function replaceProblems(
   node: { readonly problems: ProblemsState },
   prefix: string,
-  found: ReadonlyMap<ProblemSubject, string> = new Map(),
+  found: ReadonlyMap<ProblemSubject, Problem> = new Map(),
 ): void {
   for (const subject of node.problems.list.keys())
     if (subject.startsWith(prefix) && !found.has(subject)) setProblem(node, subject, null);
-  for (const [subject, message] of found) setProblem(node, subject, message);
+  for (const [subject, problem] of found) setProblem(node, subject, problem);
 }

@@ -2,6 +2,7 @@
  * State of stall detection: disk activity, probes of peers that are unreachable over TCP, and the progress of
  * downloads.
  */
+import type { Problem } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import type { Address, ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 import { createDiskActivity, type DiskActivity } from "./stalls-disk.ts";
@@ -14,8 +15,8 @@ export type StallsState = {
   readonly paths: Map<VPath, DownloadStallTimers>;
   /** Paths for which a disk request has made progress since the last stall check. */
   readonly diskProgress: Set<VPath>;
-  /** The problems that this module has reported, with their messages. */
-  readonly reported: Map<ProblemSubject, string>;
+  /** The problems that this module has reported. */
+  readonly reported: Map<ProblemSubject, Problem>;
   checkedAt: MonoMs;
 };
 

@@ -92,6 +92,8 @@ test("a reload keeps the old configuration when one file is invalid, and reports
   const [problem, ...more] = await problemsOf(3);
   expect(problem).toEqual({
     about: "configuration",
+    code: "config_file",
+    fields: { detail: problem?.what },
     since: ANY_TIME,
     what: expect.stringContaining("site.yaml:3:13: "),
   });

@@ -69,7 +69,12 @@ test("the peer list merges successive partial DNS results for a name, and report
   const truncated = takePeerListUpdate(list, at(1));
   expect(truncated?.peers).toHaveLength(ADDRESSES_PER_NAME_MAX);
   expect(truncated?.troubles).toEqual([
-    { name: "all", what: expect.stringMatching(/1200 addresses, but only 1000/) },
+    {
+      name: "all",
+      code: "too_many_addresses",
+      fields: { server: "all", total: 1_200, limit: 1_000 },
+      what: expect.stringMatching(/1200 addresses, but only 1000/),
+    },
   ]);
   recordResolution(list, "all", addressRange(0, 1_200).toReversed(), at(2)); // DNS servers rotate their results.
   expect(takePeerListUpdate(list, at(2))).toBeNull();

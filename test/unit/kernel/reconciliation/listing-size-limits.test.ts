@@ -1,6 +1,7 @@
 /**
  * Tests that a server can encode, and a peer can decode, the listing of any base directory that the catalog accepts.
  */
+import { problemMessages } from "../../../support/problems.ts";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
@@ -169,12 +170,12 @@ test("a server reports a problem when a peer sends an invalid listing, and the p
   const frame = encodeFrame({ ...listingResponse([]), id: call ?? 0 } as Message);
   frame[frame.length - 1] = 0x80; // Replace the map with an array.
   rig.feed({ kind: "frame", conn, bytes: frame });
-  expect([...rig.node.problems.list]).toEqual([
+  expect(problemMessages(rig.node)).toEqual([
     [
       "listing of /site",
       "10.0.0.1:24783 sent an invalid listing (bad_field): upgrade or restart that server",
     ],
   ]);
   for (let minute = 0; minute < 26; minute++) rig.wait(60_000);
-  expect([...rig.node.problems.list]).toEqual([]);
+  expect(problemMessages(rig.node)).toEqual([]);
 });

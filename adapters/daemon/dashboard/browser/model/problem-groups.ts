@@ -2,6 +2,7 @@
  * Builds the "Needs attention" list from unreachable servers and reported problems. A problem that many servers share
  * becomes one row, and root causes are listed before their consequences.
  */
+import { hasCode } from "../../../../../kernel/boundary/status/reported-problem.ts";
 import { formatConnectivityError } from "../../../../../kernel/boundary/status/connectivity-errors.ts";
 import { isSecondaryProblem } from "../../../../../kernel/boundary/status/secondary-problems.ts";
 import type { ServerProblem } from "./response-parser.ts";
@@ -50,11 +51,11 @@ export function groupProblems(servers: readonly ServerInfo[]): readonly ProblemG
     add(key, server, { tone: "bad", about, what, since: server.lastSeen }, Math.max);
   }
   for (const server of servers) {
-    for (const problem of mergeDiskProblems(server.problems)) {
-      if (keysOfSilent.has(problem.about)) continue;
+    for (const { about, what, since } of mergeDiskProblems(server.problems)) {
+      if (keysOfSilent.has(about)) continue;
       // Group messages that differ only in times or numbers.
-      const key = `${problem.about}\0${problem.what.replace(/\d+/g, "0")}`;
-      add(key, server, { tone: "warn", ...problem }, Math.min);
+      const key = `${about}\0${what.replace(/\d+/g, "0")}`;
+      add(key, server, { tone: "warn", about, what, since }, Math.min);
     }
   }
   return [...found.values()].toSorted((a, b) => rankOf(a) - rankOf(b));
@@ -62,13 +63,13 @@ export function groupProblems(servers: readonly ServerInfo[]): readonly ProblemG
 
 /**
  * Disk problems that a server reports once per directory. Each entry has the prefix of the problem's subject, and a
- * regular expression that matches the error of a download blocked by that problem.
+ * function that recognises a download blocked by that problem.
  */
-const DISK_PROBLEMS = [
-  ["space in ", /\(no_space\b/],
-  ["disk of ", /\(read_only\b/],
-  ["frozen disk ", /the disk of .* is not responding/],
-] as const;
+const DISK_PROBLEMS: readonly (readonly [string, (download: ServerProblem) => boolean])[] = [
+  ["space in ", ({ fields }) => fields.error === "no_space"],
+  ["disk of ", ({ fields }) => fields.error === "read_only"],
+  ["frozen disk ", (download) => hasCode(download, "stalled_by_disk")],
+];
 const DOWNLOAD = "download ";
 
 /**
@@ -80,7 +81,7 @@ function mergeDiskProblems(all: readonly ServerProblem[]): readonly ServerProble
     const [first] = diskProblems;
     if (first === undefined) return problems;
     const identical = diskProblems.filter(({ what }) => what === first.what);
-    const waiting = problems.filter(({ about, what }) => about.startsWith(DOWNLOAD) && waits.test(what));
+    const waiting = problems.filter((each) => each.about.startsWith(DOWNLOAD) && waits(each));
     const names = (some: readonly ServerProblem[], before: string): string =>
       abbreviateNames(some.map(({ about }) => ({ name: about.slice(before.length) })));
     const more = waiting.length === 0 ? "" : `; this blocks ${names(waiting, DOWNLOAD)}`;

@@ -2,6 +2,10 @@
  * Parses the JSON responses of servers into typed values. Responses are untrusted: a field of the wrong type is
  * replaced with a default, and strings are only ever rendered as text (`components/dom.ts`).
  */
+import {
+  parseProblem,
+  type ReportedProblem,
+} from "../../../../../kernel/boundary/status/reported-problem.ts";
 import { isConnectivityError } from "../../../../../kernel/boundary/status/connectivity-errors.ts";
 import { SECURITY_MODES } from "../../../../../kernel/boundary/security-mode.ts";
 import {
@@ -39,8 +43,11 @@ const record = object({
 });
 const version = object({ image: text, signed: at("timestamp", time), record: optional(record) });
 export type VersionInfo = Decoded<typeof version>;
-const problem = object({ about: textOrEmpty, what: textOrEmpty, since: time });
-export type ServerProblem = Decoded<typeof problem>;
+export type ServerProblem = ReportedProblem & { readonly since: number | null };
+const problem = transform(
+  object({ reported: at([], parseProblem), since: time }),
+  ({ reported, since }): ServerProblem => ({ ...reported, since }),
+);
 
 const progress = transform(
   object({ newBlocks: finite, missingBlocks: numberOrZero }),

@@ -1,4 +1,5 @@
 /** Tests the findings and remedies of `ciruela doctor` for given responses of three servers. */
+import { legacyProblem } from "../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import type { ClusterFacts, ExaminedServer } from "../../../../../adapters/client/diagnosis/cluster-facts.ts";
 import { predictDeployment } from "../../../../../adapters/client/diagnosis/predict-deployment.ts";
@@ -46,7 +47,7 @@ function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[]
     });
     const status = {
       ...parseServerStatus({}),
-      problems: Object.entries(problems).map(([about, what]) => ({ about, what })),
+      problems: Object.entries(problems).map(([about, what]) => legacyProblem(about, what)),
     };
     const holdings = [{ path: "/site/current", image: "1", since: "", state }];
     const survey = { address, addresses: [address], machine: null, answered: true, denial: null, holdings };

@@ -96,7 +96,7 @@ test("the Cantal poller reports the peer list only when it changes, and keeps th
   expect(await collectUpdates(["broken", ONE_PEER, "broken", ONE_PEER], 1)).toEqual(["10.0.0.1:1"]);
   expect(await collectUpdates([ONE_PEER, "", "", ""], 1)).toEqual([
     "10.0.0.1:1",
-    expect.stringMatching(/^10\.0\.0\.1:1 no response from/),
+    expect.stringMatching(/^10\.0\.0\.1:1 cantal: no response from/),
   ]);
 });
 
@@ -104,7 +104,7 @@ test("the Cantal poller warns and keeps the previous peers for ten minutes when 
   const other = JSON.stringify({ peers: [peer({ primary_addr: "10.0.0.2:1" })] });
   expect(await collectUpdates([ONE_PEER, NO_PEERS, NO_PEERS, other], 100)).toEqual([
     "10.0.0.1:1",
-    expect.stringMatching(/^10\.0\.0\.1:1 Cantal no longer lists any peers/),
+    expect.stringMatching(/^10\.0\.0\.1:1 cantal: Cantal no longer lists any peers/),
     "10.0.0.1:1 10.0.0.2:1",
   ]);
   expect((await collectUpdates([ONE_PEER, NO_PEERS, NO_PEERS], 600)).at(-1)).toBe("");

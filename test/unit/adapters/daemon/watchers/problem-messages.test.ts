@@ -4,6 +4,7 @@
  *
  * Configuration problems come from real files. The others come from a node whose disk and peers the test simulates.
  */
+import { problemMessages } from "../../../../support/problems.ts";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -421,7 +422,7 @@ test.each(Object.keys(PROBLEMS) as readonly ProblemKind[])(
     const [trigger, pattern] = PROBLEM_CASES[kind];
     const name = /(KEY|PATH|PLACE|ADDRESS)$/.exec(kind)?.[0] ?? "";
     const start = kind.slice(0, kind.length - name.length);
-    const reported = [...trigger().node.problems.list].filter(([subject]) =>
+    const reported = problemMessages(trigger().node).filter(([subject]) =>
       name === "" ? subject === start : subject.startsWith(start),
     );
     expect(reported).toEqual([[expect.any(String), expect.stringMatching(pattern)]]);

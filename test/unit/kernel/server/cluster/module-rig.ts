@@ -1,4 +1,5 @@
 /** Calls one cluster module at exact times, without the gossip rounds that would also run all the others. */
+import { problemMessages } from "../../../../support/problems.ts";
 import type { ListedPeer } from "../../../../../kernel/boundary/event.ts";
 import type { Now } from "../../../../../kernel/core/model/ids.ts";
 import { type Peer, type PeerListEntry, recordPeerSeen } from "../../../../../kernel/gossip/peer-table.ts";
@@ -43,7 +44,7 @@ export function createModuleRig(options: RigOptions = {}) {
     take,
     see: (peer: number, machine = peer): Peer =>
       recordPeerSeen(view, machineOf(machine), entry(peer), node.now.mono),
-    problems: (): Record<string, string> => Object.fromEntries(node.problems.list),
+    problems: (): Record<string, string> => Object.fromEntries(problemMessages(node)),
     /** Runs `action` at each time, and returns the peers that it contacted each time. */
     contactsAt: (
       kind: "http_get" | "send_datagram",

@@ -1,4 +1,5 @@
 /** Tests what clients, peers and operators observe when a version or a directory goes away. */
+import { problemSaying } from "../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import { getEntry } from "../../../../../kernel/reconciliation/catalog.ts";
 import { gossipPayloadOf } from "../../../../../kernel/server/dispatch/datagrams.ts";
@@ -20,7 +21,7 @@ test.each([
   "ends a download, clears its problem and notifies its client: %s (%#)",
   (kind, fields, commands, expected) => {
     const { node, download, take } = serverAfter(PENDING, commands);
-    setProblem(node, PROBLEM, "why");
+    setProblem(node, PROBLEM, problemSaying("why"));
     take();
     emitDomainEvent(node, { kind, download, directory: download.directory, ...fields });
     const names = take().flatMap(

@@ -31,7 +31,7 @@ export function serverWith(commands: string, condition: keyof typeof CONDITIONS 
     ...server,
     enter,
     directory: server.node.config.directories[0],
-    problem: (about: string): string | undefined => server.node.problems.list.get(about),
+    problem: (about: string): string | undefined => server.node.problems.list.get(about)?.what,
     /** Removes all effects, and returns the names of the log events and disk requests among them. */
     takeNames: (): string =>
       server

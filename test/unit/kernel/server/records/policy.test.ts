@@ -11,7 +11,7 @@ import {
 import { reportPolicyProblems } from "../../../../../kernel/server/records/policy-problems.ts";
 import { judgeRemoval, judgeVersion } from "../../../../../kernel/server/records/policy.ts";
 import {
-  explainRevokedApproval,
+  findApprovalRemedy,
   noteRefusedKey,
   reportRevokedApprovals,
 } from "../../../../../kernel/server/records/revoked-approvals.ts";
@@ -190,7 +190,7 @@ test.each<[string, Step[], RegExp]>([
 ])("reports a policy that has too few keys or that a peer ignores (%#)", (features, steps, expected) => {
   const node = serverAfter(`start; gossip n1 ConfigSync features=${features}`, ...steps);
   reportPolicyProblems(node);
-  expect(node.problems.list.get("policy of site") ?? "").toMatch(expected);
+  expect(node.problems.list.get("policy of site")?.what ?? "").toMatch(expected);
 });
 
 test("reports a live version whose approver is revoked until another key approves it", () => {
@@ -217,6 +217,6 @@ test.each<[Step[], SignedRecord, string | undefined]>([
   const node = serverAfter("start", ...steps);
   noteRefusedKey(node, refused.statement);
   expect(
-    explainRevokedApproval(node, PATH, versionOf(B, 10))?.match(/approve -d \/site\/a(.*) --version/)?.[1],
+    findApprovalRemedy(node, PATH, versionOf(B, 10))?.match(/approve -d \/site\/a(.*) --version/)?.[1],
   ).toBe(option);
 });

@@ -180,7 +180,7 @@ test.each<[string, SignedRecord[], RegExp]>([
   for (const [at, { statement }] of records.entries())
     noteRefusedRecord(node, statement, at === 0 ? "signature_mismatch" : "record_missing");
   reportRefusedRemovals(node);
-  expect(node.problems.list.get(`deletion of ${PATH}`) ?? "").toMatch(expected);
+  expect(node.problems.list.get(`deletion of ${PATH}`)?.what ?? "").toMatch(expected);
   reportRefusedRemovals(apply(node, deletion(12)));
   expect(node.problems.list.size).toBe(0);
 });
@@ -208,7 +208,7 @@ test.each([
   for (const body of [new TextEncoder().encode(page), null])
     handlePeerHistory(node.records.refusedRemovals.get(PATH)!, body);
   reportRefusedRemovals(node);
-  expect(node.problems.list.get(`deletion of ${PATH}`) ?? "").toMatch(expected);
+  expect(node.problems.list.get(`deletion of ${PATH}`)?.what ?? "").toMatch(expected);
 });
 
 test.each<[string, Step[], boolean]>([

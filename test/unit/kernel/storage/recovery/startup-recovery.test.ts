@@ -181,6 +181,7 @@ test.each([
   expect(result.checks?.[0]).toEqual({
     what: result.unread[0]?.what,
     check: { kind: "readable", ...CONFIGURED },
+    cause: expect.objectContaining({ kind: "disk", code: "io" }),
   });
   expect(listPath(world, BASE)).toEqual([".tmp.app.s2", "app"]);
 });

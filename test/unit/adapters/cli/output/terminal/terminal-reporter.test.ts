@@ -2,6 +2,7 @@
  * Tests the concise terminal format in cases that are slow or hard to produce on real servers.
  * `test/integration/e2e/cli/terminal-output.test.ts` covers the others.
  */
+import { legacyProblem } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import {
   formatDuration,
@@ -287,7 +288,7 @@ test("after SIGINT, the terminal output says whether the servers will continue t
 
 test("`status` output shows a canary rollout in progress and prints a problem that several servers share only once", () => {
   const hold = { waitsFor: ["web1.example.org"], step: 1, steps: 2, isChecked: false };
-  const problems = [{ about: "space in /srv", what: "2% free" }];
+  const problems = [legacyProblem("space in /srv", "2% free")];
   const facts: StatusView = {
     servers: [
       surveyedServer(1, [holding(IMAGE, 1)], { problems }),
@@ -320,7 +321,7 @@ test.each([
   ["damage of /site/current", /^No reachable server has all the files .*ciruela sync.*ciruela rollback/],
   ["damage of /site/other", /^Nothing is deployed/],
 ])("status distinguishes a lost path from a new one, given the problem %s", (about, line) => {
-  const servers = [surveyedServer(1, [], { problems: [{ about, what: "deleted" }] })];
+  const servers = [surveyedServer(1, [], { problems: [legacyProblem(about, "deleted")] })];
   const view = { mode: null, signers: new Map(), configured: new Map(), servers, nowMs: NOW };
   expect(renderStatus({ ...view, path: REPORT_SUBJECT.path }, 80).at(-1)).toMatch(line);
 });
@@ -349,7 +350,7 @@ test.each([
   ["has no source", { state: "downloading", hasSource: false }, /web1: damaged.*repair the damaged copy/s],
   ["is running", { state: "downloading", hasSource: true }, /web1: damaged, repairing/],
 ] as const)("status reports a damaged copy whose repair %s", (_, state, expected) => {
-  const problems = [{ about: "damage of /site/current", what: "/file differs" }];
+  const problems = [legacyProblem("damage of /site/current", "/file differs")];
   const servers = [surveyedServer(1, [holding(IMAGE, 1, state)], { problems })];
   const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
   expect(renderStatus(view, 120).join("\n")).toMatch(expected);
@@ -357,8 +358,8 @@ test.each([
 });
 
 test.each([
-  { about: "damage of /site/current", what: "/file differs" },
-  { about: "download /site/current", what: "no source for the file a.js" },
+  legacyProblem("damage of /site/current", "/file differs"),
+  legacyProblem("download /site/current", "no source for the file a.js"),
 ])("status does not advise resuming an upload if a server reports $about", (problem) => {
   const servers = [
     surveyedServer(1, [], { problems: [problem] }),
@@ -369,7 +370,7 @@ test.each([
 });
 
 test("the progress display wraps a long reason for a wait", async () => {
-  const problems = [{ about: "download /site/current", what: `${"no source ".repeat(20)}remedy` }];
+  const problems = [legacyProblem("download /site/current", `${"no source ".repeat(20)}remedy`)];
   await screenAfter(3, (reporter, current) => {
     reporter.report(progress({ missing: [missing(1, { cause: "no_source", problems }), DOWN] }));
     expect(current()).toContain("remedy)\n  Waiting for web3");

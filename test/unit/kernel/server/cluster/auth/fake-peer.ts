@@ -102,4 +102,4 @@ export function createFakePeer(rig: Rig, peer: number, run = `run ${peer}`) {
 export const isKnownPeer = (rig: Rig, peer: number): boolean =>
   rig.node.gossip.view.peers.has(machineOf(peer));
 export const keyProblemOf = (rig: Rig, peer: number): string | null =>
-  rig.node.problems.list.get(`key of ${addressOf(peer)}`) ?? null;
+  rig.node.problems.list.get(`key of ${addressOf(peer)}`)?.what ?? null;

@@ -165,7 +165,7 @@ function problemAfter(rig: Rig, ms: number, sendFromPeer: () => void): string | 
   rig.setClock(ms);
   sendFromPeer();
   rig.wait(1_500);
-  return rig.node.problems.list.get("modes");
+  return rig.node.problems.list.get("modes")?.what;
 }
 
 test.each([

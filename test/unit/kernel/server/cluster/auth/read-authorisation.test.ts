@@ -1,4 +1,5 @@
 /** Tests read and upload authorisation for users and servers in a closed cluster. */
+import { problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import { DEFAULT_SETTINGS, type ExpiringKey } from "../../../../../../kernel/boundary/config.ts";
 import type { Address, ConnId, VPath } from "../../../../../../kernel/core/model/ids.ts";
@@ -131,12 +132,12 @@ test("a user needs read access to every directory for the unfiltered `/status/` 
 
 test("filters server-wide pages down to the directories that the user may read", () => {
   const { node } = serverWithKeys();
-  setProblem(node, "download /site/a", "its disk is full");
-  setProblem(node, "upload-keys of secret", "none");
-  setProblem(node, "configuration", "configs/secret.yaml is wrong");
-  setProblem(node, "space in /srv/secret", "free some space");
-  setProblem(node, "key of 10.0.0.9:1", "it differs");
-  setProblem(node, "network", "none is heard");
+  setProblem(node, "download /site/a", problemSaying("its disk is full"));
+  setProblem(node, "upload-keys of secret", problemSaying("none"));
+  setProblem(node, "configuration", problemSaying("configs/secret.yaml is wrong"));
+  setProblem(node, "space in /srv/secret", problemSaying("free some space"));
+  setProblem(node, "key of 10.0.0.9:1", problemSaying("it differs"));
+  setProblem(node, "network", problemSaying("none is heard"));
   const page = (proof: AuthProof, target: string) => {
     const filtered = authorisePageRequest(node, proof, target);
     return filtered === null ? null : statusPage(node, filtered);

@@ -2,6 +2,7 @@
  * Tests the `security` field of the status page, and the key problems that tell an operator which server to fix and
  * how.
  */
+import { problemMessages } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import type { UnixMs } from "../../../../../../kernel/core/model/ids.ts";
 import type { KeyId } from "../../../../../../kernel/boundary/security-mode.ts";
@@ -193,7 +194,7 @@ test("mentions the cluster key as a possible cause of a silent peer in closed mo
     for (const each of rig.all.splice(0))
       if (each.kind === "http_get") rig.feed({ kind: "http_got", op: each.op, body: null });
   });
-  const problems = [...rig.node.problems.list].filter(([about]) => about.startsWith("peer "));
+  const problems = problemMessages(rig.node).filter(([about]) => about.startsWith("peer "));
   expect(problems.length).toBe(2);
   for (const [, message] of problems) expect(message).toContain("both servers have the same cluster.key");
 });
@@ -211,7 +212,7 @@ test("a closed-mode server uses TLS for the requests that check its peers' clock
       rig.feed({ kind: "http_got", op: each.op, body: new Uint8Array([0x7b, 0x7d]), date });
     }
   });
-  expect(rig.node.problems.list.get("clocks of peers")).toMatch(
+  expect(rig.node.problems.list.get("clocks of peers")?.what).toMatch(
     /2 of 2 peers show about .*correct this server's clock/,
   );
 });

@@ -2,6 +2,7 @@
  * Tests the failure detector with IPv6 addresses, large clusters and cluster keys. `gossip/silent-peers.story` covers the common
  * cases.
  */
+import { problemMessages } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import type { Effect } from "../../../../../../kernel/boundary/effect.ts";
 import type { Address, MachineId } from "../../../../../../kernel/core/model/ids.ts";
@@ -51,7 +52,7 @@ function advance(
   }
 }
 
-const problemsOf = (rig: Rig) => Object.fromEntries(rig.node.problems.list);
+const problemsOf = (rig: Rig) => Object.fromEntries(problemMessages(rig.node));
 const silentOf = (rig: Rig) =>
   (statusPage(rig.node, "/status/") as { peers: { silent: readonly object[] } }).peers.silent;
 /** Returns the log messages of newly reported problems. */

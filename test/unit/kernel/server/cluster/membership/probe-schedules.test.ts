@@ -1,4 +1,5 @@
 /** Tests the intervals and limits of the failure detector's probes and of version probes. */
+import { problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import { recordOwnPacket } from "../../../../../../kernel/gossip/peer-table.ts";
 import {
@@ -13,7 +14,7 @@ import {
   forgetUnlistedPeerVersions,
   handleVersionProbe,
   invalidatePeerVersions,
-  nonUtf8NameMessage,
+  nonUtf8NameProblem,
   probePeerVersions,
 } from "../../../../../../kernel/server/cluster/membership/version-detection.ts";
 import { addressOf, pathOf } from "../../../node-rig.ts";
@@ -82,7 +83,7 @@ test("reports unresolved names and an oversized peer list until they are correct
   updatePeerListProblems(node, {
     kind: "peers_resolved",
     peers: listedPeers([1, 2, 3]),
-    troubles: [{ name: "a", what: "b" }],
+    troubles: [{ name: "a", ...problemSaying("a: b") }],
   });
   expect(problems()).toEqual({
     "peer a": "a: b",
@@ -105,7 +106,7 @@ test("keeps 32 version probes in flight", () => {
   expect(take("http_get")).toHaveLength(32);
   handleVersionProbe(node, PEER, PAGE);
   expect(take("http_get")).toHaveLength(1);
-  expect(nonUtf8NameMessage(node, pathOf("a"), "f")).toContain(`${addressOf(10)} and 38 other servers`);
+  expect(nonUtf8NameProblem(node, pathOf("a"), "f").what).toContain(`${addressOf(10)} and 38 other servers`);
 });
 
 test.each([

@@ -44,7 +44,7 @@ test.each<[string, object[], string[], string?]>([
     [],
     unavailable,
   ]);
-  expect(node.problems.list.get("images of site")?.match(/volume at (.*?),/)?.[1]).toBe(mountPoint);
+  expect(node.problems.list.get("images of site")?.what?.match(/volume at (.*?),/)?.[1]).toBe(mountPoint);
   expect(isOnUnmountedVolume(node, pathOf("x/a"))).toBe(mountPoint !== undefined);
   if (name.endsWith("remount"))
     expect(rig.wait(1_000).some((each) => each.kind === "disk" && each.request.kind === "find_deleted")).toBe(

@@ -1,4 +1,5 @@
 /** Tests when problems are logged, renewed and cleared. */
+import { problemMessages, problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../../../../kernel/boundary/config.ts";
 import {
@@ -32,8 +33,8 @@ test("keeps the first message of an expiring problem for one lifetime, and the p
   const node = serverAfter("start");
   const messageAt = (time: number, observed?: string) => {
     expireProblems(apply(node, time));
-    if (observed !== undefined) expect(reportExpiringProblem(node, SUBJECT, observed)).toBe(0);
-    return node.problems.list.get(SUBJECT);
+    if (observed !== undefined) expect(reportExpiringProblem(node, SUBJECT, problemSaying(observed))).toBe(0);
+    return node.problems.list.get(SUBJECT)?.what;
   };
   expect([messageAt(0, "x"), messageAt(1, "x"), messageAt(LIFETIME_MS, "y")]).toEqual(["x", "x", "x"]);
   expect([
@@ -50,7 +51,7 @@ test.each([
 ])("logs at most eight messages of a problem that differ in more than a count: %j", (messages, lines) => {
   const node = serverAfter("start");
   for (const message of messages) {
-    setProblem(node, SUBJECT, message);
+    setProblem(node, SUBJECT, message === null ? null : problemSaying(message));
     logProblemChanges(node);
   }
   expect(node.effects).toHaveLength(lines);
@@ -82,7 +83,7 @@ test.each([
     const node = serverAfter(commands);
     reportUnsignedOffer(node, OFFER);
     clearUnsignedOfferProblem(node, pathOf("b"));
-    expect(node.problems.list.get("upload-keys of site") ?? "").toMatch(expected);
+    expect(node.problems.list.get("upload-keys of site")?.what ?? "").toMatch(expected);
   },
 );
 
@@ -104,6 +105,6 @@ test.each([
 
 test("combines distinct start-up findings until the message has 1,000 characters", () => {
   const [node, long] = [serverAfter("start"), "y".repeat(997)];
-  for (const finding of ["/site: x", "x", long, "z"]) reportStartupFinding(node, "/site", finding);
-  expect([...node.problems.list]).toEqual([["start: /site", `x; ${long}`]]);
+  for (const finding of ["x", "x", long, "z"]) reportStartupFinding(node, "/site", problemSaying(finding));
+  expect(problemMessages(node)).toEqual([["start: /site", `x; ${long}`]]);
 });

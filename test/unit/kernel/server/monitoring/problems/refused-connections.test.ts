@@ -6,7 +6,7 @@ import { createRig, pathOf, type Rig, sentFrames } from "../../../node-rig.ts";
 
 const REFUSAL = { kind: "conn_refused", limit: "tcp", host: "10.9.9.8", scope: "total", max: 2_000 } as const;
 
-const problemOf = (rig: Rig): string | undefined => rig.node.problems.list.get("refused connections");
+const problemOf = (rig: Rig): string | undefined => rig.node.problems.list.get("refused connections")?.what;
 
 function advance(rig: Rig, seconds: number): void {
   for (let second = 0; second < seconds; second++) rig.wait(1_000);

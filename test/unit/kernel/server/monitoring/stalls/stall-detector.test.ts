@@ -1,3 +1,4 @@
+import { problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import { detectStalls } from "../../../../../../kernel/server/monitoring/stalls/stall-detector.ts";
 import { setProblem } from "../../../../../../kernel/server/state/monitoring/problems.ts";
@@ -25,7 +26,7 @@ test.each([
 
 test("neither replaces nor clears another module's message about a stall", () => {
   const { node, run } = serverAfter("start; space isFrozen=true; wait 2s");
-  setProblem(node, "frozen disk /srv/site", "specific");
+  setProblem(node, "frozen disk /srv/site", problemSaying("specific"));
   run("wait 2s; space; wait 2s");
-  expect(node.problems.list.get("frozen disk /srv/site")).toBe("specific");
+  expect(node.problems.list.get("frozen disk /srv/site")?.what).toBe("specific");
 });

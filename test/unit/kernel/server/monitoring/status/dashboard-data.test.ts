@@ -1,4 +1,5 @@
 /** Tests the summary that a server provides to the dashboard. */
+import { problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import { overviewOf, pathsAfter } from "../../../../../../kernel/server/monitoring/status/dashboard-data.ts";
 import { setProblem } from "../../../../../../kernel/server/state/monitoring/problems.ts";
@@ -75,8 +76,9 @@ test("keeps a problem's start time when its message changes", () => {
 test("the dashboard summary still shows the `network` problem when problems for a hundred silent peers exceed its limit", () => {
   const rig = createRig();
   rig.start();
-  for (let at = 0; at < 100; at++) setProblem(rig.node, `peer 10.0.1.${at}:1`, "does not answer");
-  setProblem(rig.node, "network", "no other server has been heard");
+  for (let at = 0; at < 100; at++)
+    setProblem(rig.node, `peer 10.0.1.${at}:1`, problemSaying("does not answer"));
+  setProblem(rig.node, "network", problemSaying("no other server has been heard"));
   const { problems } = overviewOf(rig.node, []) as { problems: readonly { about: string }[] };
   expect([problems.length, problems[0]?.about]).toEqual([50, "network"]);
 });

@@ -1,4 +1,5 @@
 /** Tests the `/metrics`, `/livez` and `/readyz` endpoints of one server. */
+import { problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import {
   healthOf,
@@ -66,9 +67,9 @@ test("counts transferred bytes from the start of the process, excluding totals f
 test("`/metrics` counts problems by kind, and reports 0 for a kind that has no problems", () => {
   const rig = createRig();
   rig.start();
-  rig.node.problems.list.set("space in /srv", "little");
-  rig.node.problems.list.set("space in /var", "little");
-  rig.node.problems.list.set("clocks of peers", "off");
+  rig.node.problems.list.set("space in /srv", problemSaying("little"));
+  rig.node.problems.list.set("space in /var", problemSaying("little"));
+  rig.node.problems.list.set("clocks of peers", problemSaying("off"));
   expect(valueOf(rig, "ciruela_problems", "space")).toBe(2);
   expect(valueOf(rig, "ciruela_problems", "clocks_of_peers")).toBe(1);
   expect(valueOf(rig, "ciruela_problems", "clock")).toBe(0);

@@ -1,4 +1,5 @@
 /** Tests what the operator and anti-entropy learn from a decision on an upload. */
+import { problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import { clearUnsignedOfferProblem } from "../../../../../../kernel/server/monitoring/problems/image-problems.ts";
 import {
@@ -60,13 +61,13 @@ test.each([
 
 test("suggests a retired key for an unsigned offer until its path changes, unless a key file is missing", () => {
   const { node } = serverAfter(START);
-  const message = () => node.problems.list.get("upload-keys of site");
+  const message = () => node.problems.list.get("upload-keys of site")?.what;
   rejectUpload(node, uploadOf(PEER), UNSIGNED);
   clearUnsignedOfferProblem(node, "/site/b");
   expect(message()).toMatch(/signed on 2023-11-14 22:13 UTC.*expiry-time="20231115Z"/);
   clearUnsignedOfferProblem(node, PATH);
   expect(message()).toBeUndefined();
-  setProblem(node, "upload-keys of site", "no key file");
+  setProblem(node, "upload-keys of site", problemSaying("no key file"));
   rejectUpload(node, uploadOf(PEER), UNSIGNED);
   expect(message()).toBe("no key file");
 });

@@ -1,4 +1,5 @@
 /** Tests which receipts and rejections reach a client, and when a peer's receipt is acknowledged. */
+import { problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import { EMPTY_HOOK_REPORT } from "../../../../../../kernel/core/model/hook-report.ts";
 import {
@@ -27,7 +28,7 @@ test.each([
   "sends an abort and its detail only to a client that understands them (%#)",
   (offer, reason, feature, details) => {
     const { node, takeMessages } = uploaded(offer);
-    setProblem(node, `download ${PATH}`, "why");
+    setProblem(node, `download ${PATH}`, problemSaying("why"));
     notifyAborted(node, PATH, A, reason, feature);
     expect(takeMessages().map(({ detail }) => detail)).toEqual(details);
   },

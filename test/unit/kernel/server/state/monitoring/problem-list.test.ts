@@ -1,4 +1,5 @@
 /** Tests that the problem list is bounded, and that thousands of problems of one kind cannot hide those of another. */
+import { problemSaying } from "../../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import type { ProblemSubject } from "../../../../../../kernel/boundary/status/problem-catalog.ts";
 import { setProblem } from "../../../../../../kernel/server/state/monitoring/problems.ts";
@@ -46,7 +47,7 @@ test("the message of an existing problem is updated even when the problem list i
   const { rig } = rigWithFullProblemList();
   for (const why of ["peers.txt:1: wrong", "peers.txt:9: wrong"]) {
     rig.feed({ kind: "files_kept", files: "peers", why });
-    expect(rig.node.problems.list.get("peers")).toBe(why);
+    expect(rig.node.problems.list.get("peers")?.what).toBe(why);
   }
 });
 
@@ -54,7 +55,7 @@ test("the problem list silently drops further problems of a kind that has reache
   const { rig, lines } = rigWithFullProblemList();
   const older = "start: /site/one-more";
   const report = (about: ProblemSubject, message: string) => {
-    setProblem(rig.node, about, message);
+    setProblem(rig.node, about, message === null ? null : problemSaying(message));
     rig.wait(1_000);
   };
   for (let time = 0; time < 10; time++) report(older, "one more");
@@ -66,7 +67,8 @@ test("the problem list silently drops further problems of a kind that has reache
 test("adding 100,000 start-up problems to a full problem list takes less than three seconds", () => {
   const { rig } = rigWithFullProblemList();
   const start = process.cpuUsage();
-  for (let at = 0; at < 100_000; at++) setProblem(rig.node, `start: /site/more-${at}`, "older");
+  for (let at = 0; at < 100_000; at++)
+    setProblem(rig.node, `start: /site/more-${at}`, problemSaying("older"));
   // Recounting the list for each problem would take many seconds.
   expect(process.cpuUsage(start).user / 1_000).toBeLessThan(3_000);
 });
@@ -78,7 +80,7 @@ test.each([
 ])("does not flood the log when an ongoing problem's message %s", (_, textAt, lines) => {
   const script = createStory("start; watch log:problem log:problem_over");
   for (let at = 0; at < 50; at++) {
-    setProblem(script.scene.rig.node, "download /site/a", textAt(at));
+    setProblem(script.scene.rig.node, "download /site/a", problemSaying(textAt(at)));
     script.run("wait 1s");
   }
   expect(script.lines).toHaveLength(lines);

@@ -1,0 +1,282 @@
+/** The codes of problems with a server's disks, and with the versions that it stores or downloads. */
+import type { ProblemFields } from "../problem-fields.ts";
+import {
+  define,
+  diskMessage,
+  listWithRest,
+  type Message,
+  MIB,
+  textOf,
+  toMinute,
+  withRemedy,
+} from "./definition.ts";
+
+export const STORAGE_CODES = {
+  directory_unusable: define("directory KEY", ["place", "error", "detail"], (fields) =>
+    diskMessage(fields, `cannot serve ${fields.place}: `),
+  ),
+  paths_missing: define("images of KEY", ["place", "count", "total"], ({ place, count, total }) => {
+    const remedy =
+      "; if the file system is not mounted, stop the server, mount it and start the server again";
+    return `${count} of ${total} paths are missing from ${place}: the server downloads them again from its peers${count === total ? remedy : ""}`;
+  }),
+  volume_unmounted: define(
+    "images of KEY",
+    ["place"],
+    ({ place }) =>
+      `the volume at ${place}, which holds deployed paths, was unmounted: mount it again, or restart the server to download them to the file system underneath`,
+  ),
+  space_low: define("space in PLACE", ["unit", "limit"], ({ unit, limit }) =>
+    unit === "bytes"
+      ? `less than ${Math.ceil(limit / MIB)} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`
+      : `fewer than ${limit} inodes are free, so deployments are rejected unless they free space: free up inodes`,
+  ),
+  disk_unwritable: define("disk of PLACE", ["error", "detail"], (fields) =>
+    diskMessage(fields, "cannot write new files there: "),
+  ),
+  disk_frozen: define(
+    "frozen disk PLACE",
+    [],
+    () => `the disk has not responded for at least a minute: ${FROZEN_DISK_REMEDY}`,
+  ),
+
+  recovery_failed: define("start: PATH", ["error", "detail"], (fields) => diskMessage(fields)),
+  leftover_undeletable: define("start: PATH", ["error", "detail"], (fields) =>
+    diskMessage(fields, "cannot delete a leftover file or directory: ", KEEPS_DELETING),
+  ),
+  state_unusable: define("start: PATH", ["detail"], ({ detail }) => detail),
+  path_not_loaded: define(
+    "start: PATH",
+    ["reason", "detail"],
+    ({ reason, detail }) => `${reason} (${detail})`,
+  ),
+  version_reappeared: define("start: PATH", [], () => `a removed version ${REAPPEARED}`),
+  older_version_reappeared: define(
+    "start: PATH",
+    [],
+    () => `a version older than the removed one ${REAPPEARED}`,
+  ),
+  state_missing: define(
+    "start: PATH",
+    ["image", "time"],
+    (fields) =>
+      `the state file of the last deployed version, ${describeVersion(fields)}, is missing: ${RESTORE_REMEDY}`,
+  ),
+  version_outdated: define(
+    "start: PATH",
+    ["image", "time"],
+    (fields) =>
+      `the version on the disk is older than the last deployed version, ${describeVersion(fields)}: ${RESTORE_REMEDY}`,
+  ),
+
+  download_failed: define("download PATH", ["error", "detail", "aborted"], (fields) =>
+    diskMessage(
+      fields,
+      "",
+      fields.aborted
+        ? "; the download was aborted and will be retried later"
+        : "; the download then resumes automatically",
+    ),
+  ),
+  offer_unstorable: define("download PATH", ["error"], ({ error }) =>
+    diskMessage(
+      { error, detail: "" },
+      "other servers have this version, but this server cannot store it: ",
+      "; the server retries automatically",
+    ),
+  ),
+  offer_forbidden: define(
+    "download PATH",
+    ["server", "image", "reason", "command"],
+    ({ server, image, reason, command }) =>
+      withRemedy(
+        `${server} offers version ${image.slice(0, 8)}, which the policy of this server rejects (${reason})`,
+        command === null
+          ? "give all servers the same policy in server.yaml, and deploy a version that satisfies it"
+          : `its approval is from a key that is revoked or unknown here; ${describeApproval(command)}`,
+      ),
+  ),
+  version_too_large: define(
+    "download PATH",
+    ["error", "unit", "needed", "free"],
+    ({ error, unit, needed, free }) => {
+      const [need, available, resource] =
+        unit === "bytes"
+          ? [`${Math.ceil(needed / MIB)} MiB`, `${Math.floor(free / MIB)} MiB`, "disk space"]
+          : [`${needed} inodes`, free, "inodes"];
+      return withRemedy(
+        `the version needs ${need}, but only ${available} are free above the reserve (${error})`,
+        `free up ${resource}, ${DEPLOY_AGAIN}`,
+      );
+    },
+  ),
+  quota_exceeded: define("download PATH", ["error"], ({ error }) =>
+    withRemedy(
+      `the disk or a quota is full (${error})`,
+      `free up disk space, inodes or quota, ${DEPLOY_AGAIN}`,
+    ),
+  ),
+  name_not_utf8: define(
+    "download PATH",
+    ["path", "file", "servers", "count"],
+    ({ path, file, servers: [first = "a server listed in peers.txt"], count }) =>
+      `${path}: the file name ${file} is not valid UTF-8, and ${count > 1 ? `${first} and ${count - 1} other servers` : first} may be running ciruela 0.6.12, which crashes on such names: rename the file in the source directory, or upgrade every server in peers.txt`,
+  ),
+  no_source: define("download PATH", ["file", "retained", "servers", "count"], describeShortage),
+  stalled_by_disk: define(
+    "download PATH",
+    ["place"],
+    ({ place }) => `${STALLED}: the disk of ${place} is not responding: ${FROZEN_DISK_REMEDY}`,
+  ),
+  /** `reason` is the code of the network fault. */
+  stalled_by_network: define(
+    "download PATH",
+    ["address", "reason", "detail"],
+    ({ detail }) => `${STALLED}: ${detail}`,
+  ),
+  stalled_without_source: define(
+    "download PATH",
+    [],
+    () => `${STALLED}: no server or client has the remaining data: deploy the version again`,
+  ),
+  stalled_by_peers: define(
+    "download PATH",
+    [],
+    () =>
+      `${STALLED}: the servers that have the version are not sending it: check their problems with \`ciruela status\``,
+  ),
+
+  approval_revoked: define("approval of PATH", ["image", "command"], ({ command }) =>
+    withRemedy(
+      "the live version was approved with a key that has been revoked, so a server that has missed it would refuse it",
+      describeApproval(command),
+    ),
+  ),
+  removal_failed: define("removal of PATH", ["error", "detail"], (fields) => diskMessage(fields)),
+  removal_refused: define("deletion of PATH", ["time", "reason"], ({ time, reason }) =>
+    reason === "signature_mismatch"
+      ? describeRefusedRemoval(time, "does not accept its key", " with a current key")
+      : describeRefusedRemoval(
+          time,
+          `has a policy that rejects it (${reason})`,
+          " after giving all servers the same server.yaml",
+        ),
+  ),
+  expiry_unconfirmed: define("deletion of PATH", ["time"], ({ time }) =>
+    describeRefusedRemoval(
+      time,
+      "has no evidence that the expiring version went live",
+      ", or restore it with `ciruela rollback`",
+    ),
+  ),
+  cleanup_failed: define("cleanup of PATH", ["error", "detail"], (fields) =>
+    diskMessage(fields, "", KEEPS_DELETING),
+  ),
+  foreign_files_kept: define(
+    "cleanup of PATH",
+    ["place"],
+    ({ place }) =>
+      `files that the server did not write were moved to ${place}: copy what you need, then delete it`,
+  ),
+  volume_in_path: define(
+    "mount in PATH",
+    ["places", "count"],
+    ({ places, count }) =>
+      `a volume is mounted at ${listWithRest(places, count)}; the server does not touch its files, but the mount stays with the old version after the next deployment: unmount it, mount it outside the path, and deploy a symbolic link to it`,
+  ),
+
+  version_damaged: define("damage of PATH", ["detail"], ({ detail }) =>
+    describeDamage(detail, "look for a program that writes there, or check the disk"),
+  ),
+  version_deleted: define("damage of PATH", [], () =>
+    describeDamage(TREE_DELETED, "if no other server has it, deploy it again"),
+  ),
+  hook_modified_files: define("damage of PATH", ["detail"], ({ detail }) =>
+    describeDamage(detail, "change the hook so that it writes elsewhere"),
+  ),
+  repair_resumed: define("damage of PATH", [], () =>
+    describeDamage("as found before the restart", "see `image_damaged` in the log"),
+  ),
+  version_unreadable: define("damage of PATH", ["error", "detail"], (fields) =>
+    textOf(diskMessage(fields, "cannot read the stored version: ", "; the server retries later")),
+  ),
+
+  check_rejected: define("hooks of PATH", ["image", "interim", "detail"], (fields) =>
+    describeHookFailure("the `check` hook rejected", fields),
+  ),
+  after_failed: define("hooks of PATH", ["image", "interim", "detail"], (fields) =>
+    describeHookFailure("the `after` hook failed for", fields),
+  ),
+  hook_results_unreadable: define(
+    "hooks of PATH",
+    ["detail"],
+    (fields) =>
+      `cannot read the hook results from the database, so new versions are on hold${detailOf(fields)}`,
+  ),
+} as const;
+
+export const TREE_DELETED = "its directory or an entry in it was deleted or renamed";
+const FROZEN_DISK_REMEDY =
+  "check the kernel log (dmesg), and whether a backup has frozen the file system (fsfreeze --unfreeze thaws it)";
+const DEPLOY_AGAIN = "and deploy again unless another server is serving the version";
+const KEEPS_DELETING = "; the server keeps trying to delete it";
+const REAPPEARED = "has reappeared on the disk: deploy it again to keep it, or delete it";
+const RESTORE_REMEDY =
+  "the server downloads that version or a newer one from a peer; if no peer has it, deploy it again";
+const STALLED = "no data has arrived for several minutes";
+
+function describeVersion({ image, time }: Pick<ProblemFields, "image" | "time">): string {
+  return `${image.slice(0, 8)} signed at ${time}`;
+}
+
+function describeApproval(command: string | null): string {
+  return `ask the holder of another current key to run \`${command}\` with your hosts or target`;
+}
+
+function describeShortage({
+  file,
+  retained,
+  servers,
+  count,
+}: Pick<ProblemFields, "file" | "retained" | "servers" | "count">): string {
+  const localStatus = retained
+    ? "it is damaged or missing in the version that this server has retained"
+    : "this server has no intact copy";
+  const peers =
+    count === 0
+      ? "no other server has it"
+      : `no other server has supplied it (waiting for ${servers.join(", ")}${count > servers.length ? ", ..." : ""})`;
+  const otherWays =
+    file === null
+      ? ""
+      : " (with `--retain '!FILE'` or `--drop-retained` if only `retain` keeps the file), restore all damaged files in one `ciruela patch --put ... --put ...`";
+  // A patch changes the live version, so it does not help a rollback.
+  const remedy = retained
+    ? "choose another version with `ciruela rollback --to ID`, or deploy its build again"
+    : `upload the complete directory with \`ciruela sync\`${otherWays}, or choose another version with \`ciruela rollback --to ID\``;
+  return `no source for ${file === null ? "the index" : `the file ${file}`}: ${localStatus}, the client does not have it, and ${peers}; ${remedy}`;
+}
+
+function describeRefusedRemoval(time: string, cause: string, remedy: string): Message {
+  return withRemedy(
+    `another server has removed this path because of a record signed on ${toMinute(time)}, but this server ${cause}, and still serves the path`,
+    `delete the path or deploy it again${remedy}`,
+  );
+}
+
+function describeDamage(finding: string, remedy: string): string {
+  return `the stored version is damaged, ${finding}: the server downloads it again as soon as a peer has it; ${remedy}`;
+}
+
+function describeHookFailure(
+  event: string,
+  fields: Pick<ProblemFields, "image" | "interim" | "detail">,
+): string {
+  // No server keeps an interim image for a retry.
+  const retry = fields.interim ? "" : ", or fix the server and run `ciruela release retry`";
+  return `${event} ${fields.image.slice(0, 8)}${detailOf(fields)}; deploy a corrected version${retry}`;
+}
+
+function detailOf({ detail }: Pick<ProblemFields, "detail">): string {
+  return detail === "" ? "" : `: ${detail}`;
+}
