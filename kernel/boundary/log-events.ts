@@ -44,6 +44,7 @@ export const LOG_EVENTS = {
   // its previous contents stay in effect.
   config_warning: { level: "warn", members: ["warning"] },
   configuration_kept: { level: "info", members: ["problem"] },
+  keys_loaded: { level: "info", members: ["keys"] },
   keys_kept: { level: "info", members: ["problem"] },
   peers_kept: { level: "info", members: ["problem"] },
   cluster_key_kept: { level: "info", members: ["problem"] },

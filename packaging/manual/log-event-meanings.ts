@@ -19,6 +19,8 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
   problem_over: "A problem has cleared, and has not returned for 10 seconds.",
   config_warning: "A configuration file has a suspicious line that does not prevent start-up.",
   configuration_kept: "A [reload](configuration.md#reloading) failed.",
+  keys_loaded:
+    "The key files have taken effect, at start-up or after a change. `keys` is the number of distinct keys.",
   keys_kept: "See the problem `keys`.",
   peers_kept: "`peers.txt` is invalid. The previous peers stay active.",
   cluster_key_kept: "See the problem `cluster key`.",

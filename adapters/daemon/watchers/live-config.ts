@@ -148,6 +148,8 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
     const listEvents = [...security.poll(log), ...lists.flatMap((each) => pollKeepList(each, log))];
     const isHeldBack = isReloadPending && !recheckAfterFailedReload(log);
     const { ring, problems, warnings, lingering } = keys.poll(!isHeldBack);
+    if (ring !== null)
+      log.trace("keys_loaded", { keys: new Set([ring.master, ...ring.named.values()].flat()).size });
     const keyEvents = ring === null ? [] : [{ kind: "keys_changed", keys: ring } as const];
     // Do not repeat key file errors that a failed reload has already reported, unless they are preventing a key from
     // being revoked.
