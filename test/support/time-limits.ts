@@ -4,9 +4,13 @@
 export const WAIT_TIMEOUT_MS = 55_000;
 export const TEST_TIMEOUT_MS = 300_000;
 
+/** The deadline of a command that is meant to reach it. The test waits this long, and runs the command only once. */
+export const EXPIRING_DEADLINE_MS = 15_000;
+export const EXPIRING_DEADLINE = `${EXPIRING_DEADLINE_MS / 1_000}s`;
+
 /**
- * Runs a command that must get to a certain point before a period ends, such as its deadline. The period starts short,
- * because the test waits for its end, and doubles until `wasLongEnough` accepts the result. Returns the last result.
+ * Repeats a scenario whose set-up must finish within a period, and doubles the period each time. Returns the last
+ * result. `wasLongEnough` may examine only the set-up: if it looked at the outcome, it would retry a wrong one.
  */
 export async function withGrowingPeriod<Result>(
   seconds: number,

@@ -1,11 +1,11 @@
 /** End-to-end test harness that runs real servers and clients, built from this checkout, on loopback addresses. */
 import { type ChildProcess, spawn } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { shellQuote } from "../../../adapters/client/report/text-formatting.ts";
 import { findCommandName } from "../../../adapters/cli/command-list.ts";
 import { createLoopbackNetwork } from "./test-network.ts";
-import { type ProcessResult, collectOutput, type Environment } from "./child-processes.ts";
+import { type ProcessResult, collectOutput, type Environment, until } from "./child-processes.ts";
 import { CLIENT_PROGRAM, type DirectoryOptions, serverCommand } from "./server-config.ts";
 import { ServerProcesses } from "./server-processes.ts";
 
@@ -66,6 +66,17 @@ export class ClusterRig extends ServerProcesses {
     const numbers = Array.from({ length: count }, (_, at) => at + 1);
     for (const each of numbers) if (!existsSync(this.configOf(each))) this.configure(each, numbers);
     await Promise.all(numbers.map((each) => this.start(each)));
+  }
+
+  /** Replaces a key file of a running server, and waits until the server has loaded it. */
+  async changeKeys(server: number, name: string, content: string): Promise<void> {
+    const countLoads = (): number => this.logOf(server).split('"keys_loaded"').length - 1;
+    await until("the server has loaded its keys", () => countLoads() > 0);
+    const before = countLoads();
+    const file = join(this.configOf(server), name);
+    writeFileSync(`${file}.new`, content);
+    renameSync(`${file}.new`, file);
+    await until("the server has loaded the new keys", () => countLoads() > before);
   }
 
   /** Returns the arguments for a client command that signs with the rig's upload key. */

@@ -11,7 +11,7 @@ import type { Response } from "../../../../kernel/core/wire/messages/message-typ
 import { build } from "../../../support/ensure-built.ts";
 import { digestBytes } from "../../../support/reference-hashes.ts";
 import { ClusterRig, type JsonRow, parseJsonRows } from "../../../support/rig/cluster-rig.ts";
-import { withGrowingPeriod } from "../../../support/time-limits.ts";
+import { EXPIRING_DEADLINE } from "../../../support/time-limits.ts";
 
 let rig: ClusterRig;
 let source: string;
@@ -97,11 +97,7 @@ test("`audit` reports a suspended server as silent and exits with status 75", {
 }, async () => {
   process.kill(rig.pidOf(2), "SIGSTOP");
   try {
-    const { status, rows } = await withGrowingPeriod(
-      4,
-      (seconds) => audit("-t", `${seconds}s`, rig.addressOf(1)),
-      (result) => states(result.rows).includes("ok"),
-    );
+    const { status, rows } = await audit("-t", EXPIRING_DEADLINE, rig.addressOf(1));
     // A shell that started the tests in the background can send SIGCONT to its jobs when it exits.
     const processStatus = readFileSync(`/proc/${rig.pidOf(2)}/status`, "utf8");
     expect(processStatus, "another process has resumed the server").toMatch(/^State:\s+T/m);
@@ -153,10 +149,13 @@ test("`audit` reports how a server tampered with its index: wrong image ID, miss
   const found: string[] = [];
   for (const [at, [sent, listed, state, entries]] of cases.entries()) {
     const address = await startFakeServer(50 + at, sent, listed);
-    const { status, rows } = await withGrowingPeriod(
-      2,
-      (seconds) => audit("--expect", image, "-t", `${seconds}s`, rig.addressOf(1), address),
-      (result) => result.status !== 69 && !states(result.rows).includes("silent"),
+    const { status, rows } = await audit(
+      "--expect",
+      image,
+      "-t",
+      EXPIRING_DEADLINE,
+      rig.addressOf(1),
+      address,
     );
     expect(status, state).toBe(2);
     const own = rows.filter((row) => String(row["address"]).startsWith(`${address}:`));

@@ -25,23 +25,23 @@ test("a delayed client names mtime-step", async () => {
   onTestFinished(() => cluster.close());
   await cluster.deploy("/site/flags", { files: { count: "0" } });
 
-  /** Dates the tree as a burst of versions would. A slow attempt may not have to wait, so the next gets more time. */
-  async function repeatUntilDelayed(change: (content: string) => Promise<unknown>): Promise<void> {
-    let aheadSeconds = 60;
-    output = "";
-    await until("a version is delayed", async () => {
-      const time = Math.floor(Date.now() / 1_000) + aheadSeconds++;
+  /** Keeps the tree dated as a burst of versions would, until the server has started the download. */
+  async function delay<Result>(change: () => Promise<Result>): Promise<Result> {
+    // The next time must be later. It may lead the clock by a minute, and a commit waits at most five seconds for that.
+    const dateAhead = (time = Math.floor(Date.now() / 1_000) + 64): void =>
       utimesSync(`${rig.rootOf(1)}/flags`, time, time);
-      await change(`${Date.now()}`);
-      return output.includes("mtime-step");
+    dateAhead();
+    const result = change();
+    await until("the download has started", async () => {
+      dateAhead();
+      return "/site/flags" in ((await rig.page(1, "/downloading/")) as object);
     });
+    return result;
   }
 
-  await repeatUntilDelayed((count) => cluster.update("/site/flags", "count", () => count));
+  await delay(() => cluster.update("/site/flags", "count", () => "1"));
   expect(output).toMatch(/^version_delayed: \S+ delayed \/site\/flags, .* `mtime-step: 1ms`/);
-  await repeatUntilDelayed(async (count) => {
-    const source = writeFileTree(rig.path("source"), { count });
-    output = (await rig.sync("--replace", `${source}:/site/flags`, rig.addressOf(1))).stderr;
-  });
-  expect(output).toMatch(/^warning: \S+ delayed \/site\/flags, .* `mtime-step: 1ms`/m);
+  const source = writeFileTree(rig.path("source"), { count: "2" });
+  const { stderr } = await delay(() => rig.sync("--replace", `${source}:/site/flags`, rig.addressOf(1)));
+  expect(stderr).toMatch(/^warning: \S+ delayed \/site\/flags, .* `mtime-step: 1ms`/m);
 });

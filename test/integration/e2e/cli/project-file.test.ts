@@ -14,7 +14,7 @@ import {
 } from "../../../support/rig/cluster-rig.ts";
 import { type ConnectProxy, startConnectProxy } from "../../../support/rig/connect-proxy.ts";
 import { CLIENT_PROGRAM } from "../../../support/rig/server-config.ts";
-import { withGrowingPeriod } from "../../../support/time-limits.ts";
+import { EXPIRING_DEADLINE } from "../../../support/time-limits.ts";
 
 const OPEN_SERVER = 4;
 let rig: ClusterRig;
@@ -149,11 +149,7 @@ test("the last line of `doctor` names a proxy that rejects the password", { tags
 test("the project file cannot override a remembered fingerprint", async () => {
   const remembered = `${hosts.join(",")} SHA256:${"A".repeat(43)}\n`;
   const XDG_CONFIG_HOME = writeFileTree(rig.path("config"), { "ciruela/known_clusters": remembered });
-  const ended = await withGrowingPeriod(
-    2,
-    (seconds) => run(["ls", "--json", "-t", `${seconds}s`], { XDG_CONFIG_HOME }),
-    ({ stdout }) => stdout.includes("other_cluster_key"),
-  );
+  const ended = await run(["ls", "--json", "-t", EXPIRING_DEADLINE], { XDG_CONFIG_HOME });
   expect(parseJsonResult(ended)).toMatchObject({
     reason: "other_cluster_key",
     message: expect.stringContaining("known_clusters"),

@@ -6,7 +6,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
-import { withGrowingPeriod } from "../../../support/time-limits.ts";
+import { EXPIRING_DEADLINE } from "../../../support/time-limits.ts";
 
 test("doctor and put-file name a line whose server has never run", async () => {
   await build();
@@ -17,27 +17,10 @@ test("doctor and put-file name a line whose server has never run", async () => {
   const source = writeFileTree(rig.path("source"), { file: "content" });
   const host = rig.addressOf(1);
   expect((await rig.sync("--confirm=2", `--replace=${source}:/site/a`, host)).status).toBe(0);
+  const file = ["-d", "/site/a", "-s", `${source}/file`, "-f", "/b"];
   const [doctor, change] = await Promise.all([
     rig.client(rig.signed("doctor", host)),
-    withGrowingPeriod(
-      8,
-      (seconds) =>
-        rig.client(
-          rig.signed(
-            "put-file",
-            "-t",
-            `${seconds}s`,
-            "-d",
-            "/site/a",
-            "-s",
-            `${source}/file`,
-            "-f",
-            "/b",
-            host,
-          ),
-        ),
-      ({ stderr }) => stderr.includes("waiting for every listed server"),
-    ),
+    rig.client(rig.signed("put-file", "-t", EXPIRING_DEADLINE, ...file, host)),
   ]);
   const remedy = `correct the line "${rig.addressOf(3)}" in peers.txt`;
   const lines = change.stderr.trimEnd().split("\n");

@@ -12,7 +12,7 @@ import {
   parseJsonRows,
   writeFileTree,
 } from "../../../support/rig/cluster-rig.ts";
-import { withGrowingPeriod } from "../../../support/time-limits.ts";
+import { EXPIRING_DEADLINE } from "../../../support/time-limits.ts";
 
 const SERVERS = [1, 2, 3];
 let rig: ClusterRig;
@@ -111,11 +111,7 @@ test("--without-majority succeeds on one server, where a rollback goes live but 
   expect([forced.status, has(1, "forced")]).toEqual([0, true]);
   const rollBack = (...more: readonly string[]) =>
     rig.client(rig.signed("rollback", "--json", "-d", "/site/current", ...more, rig.addressOf(1)));
-  const rollback = await withGrowingPeriod(
-    5,
-    (seconds) => rollBack("-t", `${seconds}s`),
-    () => !has(1, "forced"),
-  );
+  const rollback = await rollBack("-t", EXPIRING_DEADLINE);
   expect(warningsOf(rollback)).toContainEqual(expect.objectContaining({ reason: "unconditional" }));
   expect([rollback.status, has(1, "forced")]).toEqual([3, false]);
   expect(parseJsonResult(rollback)).toMatchObject({ ok: false, uploads: [{ reason: "deadline" }] });

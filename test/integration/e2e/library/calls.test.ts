@@ -6,7 +6,7 @@ import type * as api from "../../../../adapters/client/api/declarations.d.ts";
 import { build } from "../../../support/ensure-built.ts";
 import { pause, until } from "../../../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
-import { withGrowingPeriod } from "../../../support/time-limits.ts";
+import { EXPIRING_DEADLINE_MS, withGrowingPeriod } from "../../../support/time-limits.ts";
 
 const SERVERS = [1, 2, 3];
 let rig: ClusterRig;
@@ -363,11 +363,8 @@ test("a watch loop can read while its host is down, and that host later passes o
   await Promise.all([rig.stop(2), rig.stop(3)]);
   await rig.start(1);
   expect(
-    await withGrowingPeriod(
-      4,
-      (seconds) =>
-        failureOf(cluster.update("/site/switch", "state", () => "off", { timeoutMs: seconds * 1_000 })),
-      ({ code }) => code !== "deadline" && code !== "unreachable",
+    await failureOf(
+      cluster.update("/site/switch", "state", () => "off", { timeoutMs: EXPIRING_DEADLINE_MS }),
     ),
   ).toMatchObject({ code: "no_majority", outcome: "not_applied" });
   await rig.stop(1);

@@ -1,7 +1,6 @@
 /** Tests what the calls of one `Cluster` share, on a closed cluster. */
 import { randomBytes } from "node:crypto";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import { writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { clusterKeyOf } from "../../../../adapters/crypto/auth/cluster-key.ts";
@@ -45,13 +44,16 @@ async function socketsOpenedBy(work) {
   return sockets;
 }
 
-// After the timeout of a page, the pool dials again, so a single count would depend on the machine's load.
+// The pool dials again if a request times out on a loaded machine. The limits allow that once for each server.
 test.each([
   ["update", () => increment()],
   ["history", () => cluster.history(PATH)],
   ["batch of 200 reads", () => Promise.all(Array.from({ length: 200 }, () => cluster.read(PATH, "other")))],
-])("a repeated %s opens no connection", { tags: "extended" }, async (_, call) => {
-  await expect.poll(() => socketsOpenedBy(call), { timeout: 50_000 }).toEqual([]);
+])("a %s reuses its connections in 20 turns", { tags: "extended" }, async (_, call) => {
+  const sockets = await socketsOpenedBy(async () => {
+    for (let turn = 0; turn < 20; turn++) await call();
+  });
+  expect(sockets.length).toBeLessThanOrEqual(SERVERS.length);
 });
 
 test("watches, deploys and reads over one connection to each server, and closes them all", async () => {
@@ -62,8 +64,10 @@ test("watches, deploys and reads over one connection to each server, and closes 
     await Promise.all([deploy("a"), deploy("b"), own.read(PATH, "other"), own.history(PATH)]);
     await own.close();
   }
-  const closed = async () => (await socketsOpenedBy(session)).map(({ destroyed }) => destroyed);
-  await expect.poll(closed, { timeout: 50_000 }).toEqual([true, true, true]);
+  const sockets = await socketsOpenedBy(session);
+  expect(sockets.length).toBeGreaterThanOrEqual(SERVERS.length);
+  expect(sockets.length).toBeLessThan(2 * SERVERS.length);
+  expect(sockets.filter(({ destroyed }) => !destroyed)).toEqual([]);
 });
 
 test("downloads and uploads large files over one connection at once", { tags: "extended" }, async () => {
@@ -118,20 +122,19 @@ test("waits again for a server that has returned", { tags: "extended" }, async (
   await rig.stop(3, "SIGKILL");
   for (let at = 0; at < 2; at++) expect((await increment()).servers).toHaveLength(2);
   await rig.start(3);
-  // The first change may be decided before the server has completed its handshake.
-  await expect.poll(async () => (await increment()).servers, { timeout: 50_000 }).toHaveLength(3);
+  await cluster.deploy("/site/returned", { files: { a: "" } }, { confirm: "all" }); // This connects to the third server.
   expect((await increment()).servers).toHaveLength(3);
 });
 
 test("loses its access when its key is revoked", async () => {
   await increment();
   const { publicLine } = rig.newKey("successor");
-  for (const server of SERVERS) writeFileSync(`${rig.configOf(server)}/master.key`, publicLine);
+  await Promise.all(SERVERS.map((server) => rig.changeKeys(server, "master.key", publicLine)));
   const codeOf = (call) =>
     call.then(
       () => "ok",
       ({ code }) => code,
     );
-  await expect.poll(() => codeOf(cluster.read(PATH, "a/count")), { timeout: 20_000 }).toBe("key_not_allowed");
+  expect(await codeOf(cluster.read(PATH, "a/count"))).toBe("key_not_allowed");
   expect(await codeOf(cluster.history(PATH))).toBe("key_not_allowed");
 });

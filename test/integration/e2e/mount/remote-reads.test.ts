@@ -19,6 +19,7 @@ import { build } from "../../../support/ensure-built.ts";
 import { until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
 import { ClusterAccess } from "../../../../adapters/client/connection/cluster-access.ts";
+import { EXPIRING_DEADLINE_MS } from "../../../support/time-limits.ts";
 
 const PATH = "/site/current" as VPath;
 const LARGE = randomBytes(3_000_000).toString("latin1");
@@ -128,13 +129,11 @@ test("an open version stays fully readable after it is replaced, if a server ret
 });
 
 test("times out a read when all servers are down, and recovers when one restarts", async () => {
-  const later = await open(2_000);
+  const later = await open(EXPIRING_DEADLINE_MS);
   for (const server of [1, 2, 3]) await rig.stop(server, "SIGKILL");
   await expect(read(later, "text")).rejects.toEqual(new ErrnoError("ETIMEDOUT"));
   await rig.start(2);
-  let bytes: Buffer | null = null;
-  while (bytes === null) bytes = await read(later, "text").catch(() => null);
-  expect(String(bytes)).toBe("three");
+  expect(String(await read(later, "text"))).toBe("three");
   later.close();
 });
 

@@ -13,7 +13,7 @@ import {
   parseJsonRows,
   writeFileTree,
 } from "../../../support/rig/cluster-rig.ts";
-import { withGrowingPeriod } from "../../../support/time-limits.ts";
+import { WAIT_TIMEOUT_MS } from "../../../support/time-limits.ts";
 
 // A test starts up to four clients. With more at once, a busy machine misses their fixed timeouts for a response.
 vi.setConfig({ maxConcurrency: 2 });
@@ -122,15 +122,10 @@ test.concurrent("a project records its Git commit, and an earlier commit names t
 });
 
 test.concurrent("a preview expires on every server", { tags: "extended" }, async () => {
-  let attempts = 0;
-  const deploy = (seconds: number) =>
-    sync("/site/preview", `preview${++attempts}`, "--expires", `${seconds}s`);
-  await succeed(
-    withGrowingPeriod(8, deploy, ({ status, stderr }) => status === 0 || !/expir|delet/.test(stderr)),
-  );
+  await succeed(sync("/site/preview", "preview", "--expires", `${Math.floor(WAIT_TIMEOUT_MS / 2_000)}s`));
   await until("the preview has expired", () => pagesOf("/site/preview").every((page) => page === null));
   const log = await logOf("/site/preview");
-  expect(log.length).toBeLessThanOrEqual(attempts);
+  expect(log).toHaveLength(1);
   expect(log[0]).toMatchObject({ record: { expires: expect.any(String) } });
   expect((await run("status", "-d", "/site/preview", "--concise")).stdout).toContain(
     "/site/preview expired at ",

@@ -20,7 +20,7 @@ import {
 } from "../../../support/rig/cluster-rig.ts";
 import { finalScreen } from "../../../support/rig/terminal-emulator.ts";
 import type { UploadKeyPair } from "../../../support/rig/server-processes.ts";
-import { withGrowingPeriod } from "../../../support/time-limits.ts";
+import { EXPIRING_DEADLINE } from "../../../support/time-limits.ts";
 
 const SERVERS = [1, 2, 3];
 const OTHER_CLUSTER_KEY = clusterKeyOf(Buffer.alloc(32, 34));
@@ -219,10 +219,13 @@ test("a closed server returns key_not_allowed and no other details to a client w
     expect(parseJsonRows(ended)[0]).toMatchObject({ type: "error", reason: "key_not_allowed" });
     expect(parseJsonResult(ended)).toMatchObject({ reason: "key_not_allowed" });
   }
-  const upload = await withGrowingPeriod(
-    3,
-    (seconds) => runAs(unknownKey, "sync", "-t", `${seconds}s`, "--replace", `${rig.path("source")}:/site/b`),
-    ({ status, stderr }) => status === 0 || stderr.includes("the cluster is closed"),
+  const upload = await runAs(
+    unknownKey,
+    "sync",
+    "-t",
+    EXPIRING_DEADLINE,
+    "--replace",
+    `${rig.path("source")}:/site/b`,
   );
   expect(upload.status).toBe(3);
   expect(upload.stderr).toContain("the cluster is closed and accepts none of your keys");

@@ -33,12 +33,13 @@ test("a new server replicates an image signed before its key was retired, but on
     rig.sync("--append", `${rig.path("source")}:/site/${name}`, rig.addressOf(1));
   expect((await upload("old")).status).toBe(0);
 
-  retire(1, dayOf(Date.now() + DAY_MS)); // Today's date would mean the past midnight.
-  await until(
-    "the retired key is rejected",
-    async () => (await upload(`new${performance.now()}`)).status === 3,
-  );
-  retire(2, dayOf(Date.now() + DAY_MS));
+  // Today's date would mean the past midnight.
+  const tomorrow = dayOf(Date.now() + DAY_MS);
+  mkdirSync(rig.path("server-1/config/retired-keys"));
+  await rig.changeKeys(1, "retired-keys/master.key", `expiry-time="${tomorrow}Z" ${rig.publicKey}\n`);
+  await rig.changeKeys(1, "master.key", "");
+  expect((await upload("new")).status).toBe(3);
+  retire(2, tomorrow);
   retire(3, dayOf(Date.now() - DAY_MS));
   retire(4, null);
   await Promise.all([2, 3, 4].map((each) => rig.start(each)));

@@ -386,7 +386,11 @@ test("the server checks upload timestamps against a clock shifted by the --overr
   const early = await upload();
   expect(early).toMatchObject({ status: 3, stderr: expect.stringContaining("timestamp_in_future") });
   writeFileSync(file, "0\n");
-  await until("the clock has stepped", async () => (await upload()).status === 0);
+  await until("the clock has stepped", async () => {
+    const { headers } = await fetch(`http://${rig.addressOf(5)}:${rig.port}/status/`, { method: "HEAD" });
+    return Date.now() - Date.parse(headers.get("date")) < 3_600_000;
+  });
+  expect((await upload()).status).toBe(0);
   await rig.stop(5);
 });
 
@@ -461,10 +465,10 @@ test("applies added and removed keys without a restart, and keeps the old keys w
       `${rig.addressOf(5)}:${rig.port}`,
     );
   const master = rig.path("server-5/config/master.key");
-  writeFileSync(master, "");
-  await until("the removed key is rejected", async () => (await upload()).status === 3);
-  appendFileSync(master, `${keys.public}\n`);
-  await until("the new key is accepted", async () => (await upload()).status === 0);
+  await rig.changeKeys(5, "master.key", "");
+  expect((await upload()).status).toBe(3);
+  await rig.changeKeys(5, "master.key", `${keys.public}\n`);
+  expect((await upload()).status).toBe(0);
   writeFileSync(master, `${keys.public}\nnonsense\n`);
   await until("the error is logged", () => rig.logOf(5).includes("keys_kept"));
   expect((await upload()).status).toBe(0);

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { type ProcessResult, pause, until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, ClusterRig } from "../../../support/rig/cluster-rig.ts";
-import { withGrowingPeriod } from "../../../support/time-limits.ts";
+import { EXPIRING_DEADLINE } from "../../../support/time-limits.ts";
 
 const SERVERS = [1, 2, 3] as const;
 /** Longer than the interval at which a waiting client polls the servers. */
@@ -126,11 +126,7 @@ test("a patch succeeds with two of three servers running, and fails with only on
   await rig.stop(3);
   expect(await change("patch", "few", put("two"))).toMatchObject({ status: 0 });
   await rig.stop(2);
-  expect(
-    await withGrowingPeriod(
-      4,
-      (seconds) => change("patch", "few", `${put("one")} --deadline ${seconds}s`),
-      ({ status }) => status !== 69,
-    ),
-  ).toMatchObject({ status: 75 });
+  expect(await change("patch", "few", `${put("one")} --deadline ${EXPIRING_DEADLINE}`)).toMatchObject({
+    status: 75,
+  });
 });

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { type ProcessResult, collectOutput, until } from "../../../support/rig/child-processes.ts";
 import { writeFileTree, parseJsonResult, ClusterRig } from "../../../support/rig/cluster-rig.ts";
-import { withGrowingPeriod } from "../../../support/time-limits.ts";
+import { EXPIRING_DEADLINE } from "../../../support/time-limits.ts";
 
 let rig: ClusterRig;
 let source: string;
@@ -56,17 +56,11 @@ test("--confirm all waits for a dead server to restart, while 2 and majority suc
   expect([two.status, parseJsonResult(two)]).toMatchObject([0, withoutThird]);
   const majority = await client("sync", ...replace, "--confirm", "majority");
   expect([majority.status, parseJsonResult(majority)]).toMatchObject([0, withoutThird]);
-  for (const [command, status, ...args] of [
-    ["sync", 3, ...replace],
-    ["patch", 75, "-d", "/site/current", "--remove", "/c"],
-  ] as const)
-    expect(
-      await withGrowingPeriod(
-        4,
-        (seconds) => client(command, ...args, "--confirm", "all", "--deadline", `${seconds}s`),
-        (result) => result.status !== 69,
-      ),
-    ).toMatchObject({ status });
+  const onAll = ["--confirm", "all", "--deadline", EXPIRING_DEADLINE] as const;
+  expect(await client("sync", ...replace, ...onAll)).toMatchObject({ status: 3 });
+  expect(await client("patch", "-d", "/site/current", "--remove", "/c", ...onAll)).toMatchObject({
+    status: 75,
+  });
   writeFileSync(`${source}/c`, "five");
   const args = rig.signed("sync", ...replace, "--confirm", "all", "--json", rig.addressOf(1));
   const waiting = rig.spawnClient(args);

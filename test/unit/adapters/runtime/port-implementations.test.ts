@@ -63,13 +63,23 @@ test("the clock postpones an alarm whose timer fires early", async () => {
   expect(await firedAt).toBeGreaterThanOrEqual(at);
 });
 
-test("the clock fires an overdue alarm immediately, and never fires one set to infinity", async () => {
+test("the clock fires an overdue alarm", async () => {
   const clock = createClock();
   cleanups.push(() => clock.close());
-  clock.setAlarm(Number.POSITIVE_INFINITY as MonoMs, () => {
-    throw new Error("rang");
-  });
-  await new Promise<void>((done) => clock.setAlarm(0 as MonoMs, done));
+  const ring = vi.fn();
+  clock.setAlarm(0 as MonoMs, ring);
+  await new Promise((done) => setTimeout(done, 20)); // Timers fire in the order of their times.
+  expect(ring).toHaveBeenCalledOnce();
+});
+
+test("the clock never fires an alarm that is set to infinity", async () => {
+  const clock = createClock();
+  cleanups.push(() => clock.close());
+  const ring = vi.fn();
+  clock.setAlarm(Number.POSITIVE_INFINITY as MonoMs, ring);
+  // Node.js turns an infinite delay into 1 ms, so such a timer would fire before this one.
+  await new Promise((done) => setTimeout(done, 20));
+  expect(ring).not.toHaveBeenCalled();
 });
 
 test("the signature verifier rejects a wrong key, payload or signature, and returns the same results from its cache", async () => {
