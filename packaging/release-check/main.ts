@@ -12,6 +12,7 @@ import { type ReleaseCheck, reportParts, runParts } from "./run-parts.ts";
 type Options = {
   readonly parts: readonly Part[];
   readonly list?: boolean | undefined;
+  readonly json?: boolean | undefined;
   readonly report?: boolean | undefined;
   readonly "keep-passed"?: boolean | undefined;
 };
@@ -24,6 +25,7 @@ names start with a PREFIX. A part that has passed on the same sources does not r
 requirement is missing. Logs and results are in ${RESULTS}/; delete that directory to start again.
 
   --list          print the parts and their requirements
+  --json          print the parts as JSON, with their commands and Debian packages
   --report        print the results so far, and run nothing
   --keep-passed   also accept parts that passed before the sources changed
   --help          print this help
@@ -36,7 +38,7 @@ function parseOptions(args: readonly string[]): Options {
   const { values, positionals } = parseArgs({
     args: [...args],
     allowPositionals: true,
-    options: { list: flag, report: flag, "keep-passed": flag },
+    options: { list: flag, json: flag, report: flag, "keep-passed": flag },
   });
   const all = listParts();
   const selected = positionals.flatMap((prefix) => {
@@ -62,10 +64,15 @@ const print = (line: string): void => void process.stdout.write(`${line}\n`);
 const {
   parts,
   list,
+  json,
   report,
   "keep-passed": keepPassed = false,
 } = parseScriptOptions("release-check", HELP, parseOptions);
-if (list) {
+if (json) {
+  const packagesOf = (name: string): readonly string[] =>
+    requirementsOf(name).flatMap(({ debianPackage }) => debianPackage ?? []);
+  print(JSON.stringify(parts.map((part) => ({ ...part, packages: packagesOf(part.name) }))));
+} else if (list) {
   for (const { name } of parts) {
     const needs = requirementsOf(name).map((each) => each.name);
     print(needs.length === 0 ? name : `${name}: ${needs.join(", ")}`);

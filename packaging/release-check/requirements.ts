@@ -7,7 +7,12 @@ import { existsSync, statfsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, resolve } from "node:path";
 
-type Requirement = { readonly name: string; readonly isMet: () => boolean };
+type Requirement = {
+  readonly name: string;
+  readonly isMet: () => boolean;
+  /** The Debian package that meets the requirement. */
+  readonly debianPackage?: string;
+};
 
 const LARGE_DISK_BYTES = 12e9;
 
@@ -20,7 +25,11 @@ function isInstalled(file: string): boolean {
 
 /** A Debian package, which counts as installed if any of the files is. */
 function debian(name: string, ...files: readonly string[]): Requirement {
-  return { name: `package ${name}`, isMet: () => (files.length > 0 ? files : [name]).some(isInstalled) };
+  return {
+    name: `package ${name}`,
+    debianPackage: name,
+    isMet: () => (files.length > 0 ? files : [name]).some(isInstalled),
+  };
 }
 
 function outputOf(program: string, ...args: readonly string[]): string {
@@ -106,7 +115,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   "record-compatibility": [HISTORY],
   "script-compatibility": [HISTORY],
   "stored-data": [HISTORY],
-  "windows/": [debian("wine (with wine64)", "wine"), WINDOWS_NODE],
+  "windows/": [debian("wine"), debian("wine64", "wine64", "/usr/lib/wine/wine64"), WINDOWS_NODE],
 };
 
 export function requirementsOf(part: string): readonly Requirement[] {

@@ -85,3 +85,12 @@ test("names the package of a missing program", () => {
   writeFileSync(join(directory, "php"), "");
   expect(() => expectRequirements("reader-examples")).toThrow(/needs Go 1.25$/);
 });
+
+test("the nightly workflow leaves out only the parts that other workflows run", () => {
+  const workflow = readFileSync(".github/workflows/nightly.yml", "utf8");
+  const omitted = Array.from(workflow.matchAll(/\.name != "(.+?)"/g), ([, name]) => name);
+  const commands = listParts().flatMap(({ name, command }) =>
+    omitted.includes(name) ? [command.join(" ")] : [],
+  );
+  expect(commands).toEqual([".ci/run", expect.stringMatching(/^npm run sim -- hunt /)]);
+});
