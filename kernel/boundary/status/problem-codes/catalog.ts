@@ -14,7 +14,10 @@ import { STORAGE_CODES } from "./storage.ts";
 export const PROBLEM_CODES = { ...CLUSTER_CODES, ...STORAGE_CODES } as const;
 export type ProblemCode = keyof typeof PROBLEM_CODES;
 
-type FieldsOf<Code extends ProblemCode> = Pick<ProblemFields, (typeof PROBLEM_CODES)[Code]["fields"][number]>;
+export type FieldsOf<Code extends ProblemCode> = Pick<
+  ProblemFields,
+  (typeof PROBLEM_CODES)[Code]["fields"][number]
+>;
 
 /** One of this server's problems. `what` is rendered from the code and the fields, and is only for people. */
 export type Problem = {

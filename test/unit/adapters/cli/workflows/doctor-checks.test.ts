@@ -1,4 +1,5 @@
 /** Tests the findings and remedies of `ciruela doctor` for given responses of three servers. */
+import { SAMPLE_PROBLEMS } from "../../../../support/sample-problems.ts";
 import { legacyProblem } from "../../../../support/problems.ts";
 import { expect, test } from "vitest";
 import type { ClusterFacts, ExaminedServer } from "../../../../../adapters/client/diagnosis/cluster-facts.ts";
@@ -376,6 +377,50 @@ test.each([
   const up = createServers([{ directory }]).map((each) => ({ ...each, status: { unresolved: ["wbe4"] } }));
   const { findings } = checkVoters({ servers: up, up, path: null } as unknown as ClusterFacts);
   expect(findings.map(({ message }) => message)).toEqual(expected);
+});
+
+/** Returns the findings for one row of `/status/` on the first server. */
+function diagnosisOf(problem: object, directory: object = {}): readonly string[] {
+  const [first, ...others] = createServers([{ directory }]);
+  return findingsOf([{ ...first, status: parseServerStatus({ problems: [problem] }) }, ...others]);
+}
+
+test.each([
+  ["healthy", {}],
+  ["full", { is_full: true }],
+])("rewording a problem changes no finding, if the server's disk is %s", (_, directory) => {
+  for (const problem of SAMPLE_PROBLEMS) {
+    const findings = diagnosisOf(problem, directory);
+    // The second text has the phrases by which the problems of older servers are recognised.
+    for (const what of ["blah", "no source for it (no_space): blah"])
+      expect(diagnosisOf({ ...problem, what }, directory), problem.code).toEqual(findings);
+  }
+});
+
+test("a problem has the same finding without its code, as an older server reports it", () => {
+  for (const { about, what, code, fields } of SAMPLE_PROBLEMS.filter(
+    (each) => each.about !== "refused connections",
+  ))
+    for (const directory of [{}, { is_full: true }])
+      expect(diagnosisOf({ about, what }, directory), code).toEqual(
+        diagnosisOf({ about, what, code, fields }, directory),
+      );
+});
+
+test("shows the message of a later release's code as it is, with the general remedy", () => {
+  expect(diagnosisOf({ about: "download /site/a", what: "it rains (wet): wait", code: "flooded" })).toEqual([
+    expect.stringMatching(
+      /^failed problems web1 reports download \/site\/a: it rains \(wet\): wait => follow the message/,
+    ),
+  ]);
+});
+
+test.each([
+  ["hook-directory", /=> create the directory/],
+  ["after", /=> install the program/],
+])("chooses the remedy for a faulty `%s` by the option, and not by the message", (option, remedy) => {
+  const directory = { hook_errors: ["blah"], hook_faults: [{ option, what: "blah" }] };
+  expect(findingsOf(createServers([{ directory }]))).toEqual([expect.stringMatching(remedy)]);
 });
 
 test("ignores the servers' own reports about the voter majority", () => {

@@ -4,6 +4,7 @@
  *
  * Configuration problems come from real files. The others come from a node whose disk and peers the test simulates.
  */
+import { PROBLEM_CODES } from "../../../../../kernel/boundary/status/problem-codes/catalog.ts";
 import { problemMessages } from "../../../../support/problems.ts";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -422,11 +423,13 @@ test.each(Object.keys(PROBLEMS) as readonly ProblemKind[])(
     const [trigger, pattern] = PROBLEM_CASES[kind];
     const name = /(KEY|PATH|PLACE|ADDRESS)$/.exec(kind)?.[0] ?? "";
     const start = kind.slice(0, kind.length - name.length);
-    const reported = problemMessages(trigger().node).filter(([subject]) =>
+    const { node } = trigger();
+    const reported = problemMessages(node).filter(([subject]) =>
       name === "" ? subject === start : subject.startsWith(start),
     );
     expect(reported).toEqual([[expect.any(String), expect.stringMatching(pattern)]]);
     const [[subject, message] = ["", ""]] = reported;
+    expect(PROBLEM_CODES[node.problems.list.get(subject).code].kinds).toContain(kind);
     expect(message.startsWith(`${subject.slice(start.length)}: `), `${subject}: ${message}`).toBe(false);
   },
 );

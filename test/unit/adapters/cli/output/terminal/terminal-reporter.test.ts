@@ -360,6 +360,7 @@ test.each([
 test.each([
   legacyProblem("damage of /site/current", "/file differs"),
   legacyProblem("download /site/current", "no source for the file a.js"),
+  { about: "download /site/current", what: "blah", code: "no_source", fields: {} },
 ])("status does not advise resuming an upload if a server reports $about", (problem) => {
   const servers = [
     surveyedServer(1, [], { problems: [problem] }),
@@ -367,6 +368,16 @@ test.each([
   ];
   const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
   expect(renderStatus(view, 120).join("\n")).toContain("may need a damaged file");
+});
+
+test.each([
+  [true, "blah a deployment with `retain`"],
+  [false, "blah abababab"],
+])("status hides the ID of a rejected image only if it is an interim image: %s", (interim, expected) => {
+  const problem = { about: "hooks of /site/current", what: "blah abababab", code: "check_rejected" };
+  const servers = [surveyedServer(1, [], { problems: [{ ...problem, fields: { image: IMAGE, interim } }] })];
+  const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
+  expect(renderStatus(view, 120).join("\n")).toContain(expected);
 });
 
 test("the progress display wraps a long reason for a wait", async () => {

@@ -83,6 +83,16 @@ test("the dashboard summary still shows the `network` problem when problems for 
   expect([problems.length, problems[0]?.about]).toEqual([50, "network"]);
 });
 
+test("the dashboard summary stays below the 64 KiB that peers accept, however long its problems are", () => {
+  const rig = createRig();
+  rig.start();
+  for (let at = 0; at < 50; at++)
+    setProblem(rig.node, `start: /site/${at}`, problemSaying("é".repeat(1_000)));
+  const overview = overviewOf(rig.node, []);
+  expect(overview).toHaveProperty("problems.0.code", "config_file");
+  expect(Buffer.byteLength(JSON.stringify(overview))).toBeLessThan(64 * 1024);
+});
+
 test("the dashboard summary includes the addresses in the peer list that the server has identified as its own", () => {
   const rig = createRig();
   rig.start();

@@ -30,7 +30,10 @@ test.each([
     const { node, takeMessages } = uploaded(offer);
     setProblem(node, `download ${PATH}`, problemSaying("why"));
     notifyAborted(node, PATH, A, reason, feature);
-    expect(takeMessages().map(({ detail }) => detail)).toEqual(details);
+    const problem = JSON.stringify({ code: "config_file", fields: { detail: "why" } });
+    expect(takeMessages().map((each) => [each.detail, each.problem])).toEqual(
+      details.map((detail) => [detail, detail && problem]),
+    );
   },
 );
 

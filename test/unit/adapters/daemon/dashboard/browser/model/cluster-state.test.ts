@@ -239,6 +239,26 @@ test.each([
   },
 );
 
+test.each([
+  ["space in", { code: "version_too_large", fields: { error: "no_space" } }],
+  ["disk of", { code: "download_failed", fields: { error: "read_only" } }],
+  ["frozen disk", { code: "stalled_by_disk", fields: {} }],
+])("the dashboard finds the downloads that `%s` blocks by their code and fields", (kind, cause) => {
+  const problems = [
+    { about: `${kind} /a`, what: "so" },
+    { about: "download /a/x", what: "blah", ...cause },
+    {
+      about: "download /a/y",
+      what: "(no_space) (read_only) the disk of /a is not responding",
+      code: "no_source",
+    },
+  ];
+  expect(groupProblems(clusterOf({ problems }).servers)).toMatchObject([
+    { what: "so; this blocks /a/x" },
+    { about: "download /a/y" },
+  ]);
+});
+
 test("the dashboard's connection-lost message distinguishes a rejected access token from a server that does not respond", () => {
   expect(formatConnectionLost("n1", "noon", 401)).toMatch(
     /^Your token is no longer valid: n1 .* enter a valid token\.$/,
