@@ -1,4 +1,5 @@
 /** Tests how the completion rules treat a server whose disk cannot store the version. */
+import { serversMissingImage } from "../../../../../../kernel/client/upload/cluster/report-server-lists.ts";
 import { expect, test } from "vitest";
 import type { ConfirmRequirement } from "../../../../../../kernel/client/upload/uploader.ts";
 import { fromHex } from "../../../../../../kernel/core/base/text.ts";
@@ -48,4 +49,27 @@ test("reports a server's disk error once if a peer forwards it too", () => {
   bench.sendReceipt(second, 2, null);
   expect(bench.reports.filter((each) => "reason" in each).map(({ type }) => type)).toEqual(["rejected"]);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false });
+});
+
+test.each([
+  [
+    "its code",
+    '{"code":"quota_exceeded","fields":{"error":"no_space"}}',
+    "quota_exceeded",
+    { error: "no_space" },
+  ],
+  ["its message, if an older server sends no code", undefined, "no_source", {}],
+  ["its message, if the code is malformed", "{", "no_source", {}],
+])("identifies the problem of an abort by %s", (_, problem, code, fields) => {
+  const bench = new UploaderTestBench(["a"]);
+  const [first] = [bench.accept(0), bench.accept(1)];
+  const receipt = { image: IMAGE, path: PATH, machine: "1".padStart(32, "0") as MachineId, hostname: "n1" };
+  const detail = "no source for the index";
+  bench.deliver(first, {
+    kind: "notification",
+    notification: { type: "AbortedImage", reason: "no_space", forwarded: false, detail, problem, ...receipt },
+  });
+  expect(serversMissingImage(bench.state.transfers[0]!).flatMap(({ problems }) => problems)).toEqual([
+    { about: `download ${PATH}`, what: detail, code, fields },
+  ]);
 });
