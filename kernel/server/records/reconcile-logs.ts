@@ -12,6 +12,7 @@ import { sample } from "../../core/base/prng.ts";
 import { BUCKETS_PER_REQUEST_MAX } from "../../core/wire/limits.ts";
 import type { Request, Response } from "../../core/wire/messages/message-types.ts";
 import { recordIdOf } from "../../core/wire/record-codec.ts";
+import { peerAt } from "../../gossip/peer-table.ts";
 import { combineDigests, EMPTY_LOG_DIGEST } from "../../reconciliation/record-log.ts";
 import { connectionTo, connSupports } from "../../rpc/connections.ts";
 import { sendPeerRequest } from "../state/network-effects.ts";
@@ -25,6 +26,8 @@ import { markReconciled } from "./log-store.ts";
 import { receiveRecords } from "./receive-records.ts";
 
 export const REPORTED_MAX = 16;
+/** Differs from every digest of a log. */
+const UNKNOWN_DIGEST = "unknown";
 
 /** Returns the field with the digest of all logs. It is absent if they are empty. */
 export function logDigestFieldOf({ records, config }: NodeState): { readonly log?: string } {
@@ -44,6 +47,13 @@ export function handlePeerLogDigest(node: NodeState, address: Address, digest: s
     return;
   if (state.reported.size < REPORTED_MAX) state.reported.set(address, digest);
   if (!node.antiEntropy.catchUp.isDone && state.reconciliation === null) compareLogs(node);
+}
+
+/** Compares our logs with those of a peer that has not sent their digest. Only a peer that lists this server gossips it. */
+export function requestLogComparison(node: NodeState, address: Address): void {
+  const seenAt = peerAt(node.gossip.view, address)?.lastSeenAt ?? -Infinity;
+  if (node.now.mono - seenAt > node.config.limits.silenceMs)
+    handlePeerLogDigest(node, address, UNKNOWN_DIGEST);
 }
 
 function isReconciled({ reconciled }: RecordsState, theirs: string, ours: string | undefined): boolean {

@@ -48,7 +48,7 @@ import {
   LAG_NOTICE_INTERVAL_MS,
 } from "../../state/replication/anti-entropy.ts";
 import { receivePeerRecords } from "../../records/receive-records.ts";
-import { handlePeerLogDigest } from "../../records/reconcile-logs.ts";
+import { handlePeerLogDigest, requestLogComparison } from "../../records/reconcile-logs.ts";
 import { forgetHolder, recordHolder } from "../../maintenance/scrub/missing-paths.ts";
 import { requestPage, sendGossip, sendPeerRequest } from "../../state/network-effects.ts";
 
@@ -77,6 +77,9 @@ export function readBaseDirsPage(node: NodeState, address: Address, body: Uint8A
   const digests = parseBaseDirsPage(body);
   recordPolledDigests(node, address, digests);
   for (const [path, digest] of digests) handlePeerDigest(node, path, digest, address);
+  // The page omits a base directory whose last path was deleted, so no listing would bring us the digest of the peer's log.
+  const listed = new Set(digests.map(([base]) => base));
+  if ([...node.catalog.bases.keys()].some((base) => !listed.has(base))) requestLogComparison(node, address);
 }
 
 export function parseBaseDirsPage(body: Uint8Array): readonly (readonly [VPath, Digest])[] {
