@@ -91,6 +91,11 @@ export function finalTimestampOf({ timestamp }: Pick<VersionRank, "timestamp">):
   return timestamp + FINAL_OFFSET_MS;
 }
 
+/** Returns the timestamp up to which the final signature of a version, should it be a rollout, can replace a successor. */
+export function finalisableUntil({ timestamp }: Pick<VersionRank, "timestamp">): number {
+  return timestamp % 2 === 0 ? finalTimestampOf({ timestamp }) : 0;
+}
+
 /** Returns true if `version` cancels `before`, as a failed canary rollout and `ciruela release stop` do. */
 export function isRollbackOf(version: VersionRank, before: VersionRank): boolean {
   return version.timestamp === before.timestamp + ROLLBACK_OFFSET_MS && version.image !== before.image;
@@ -105,8 +110,8 @@ type SigningIntent = {
 };
 
 /**
- * Chooses the timestamp for an upload: the current time or the start of its command, but later than the `newest` version and its possible rollback.
- * Deployments are even, so that two concurrent ones are never mistaken for a version and its rollback.
+ * Chooses the timestamp for an upload: the current time or the start of its command, but later than the `newest` version and its possible
+ * rollback and final signature. Deployments are even, so that two concurrent ones are never mistaken for a version and its rollback.
  */
 export function nextUploadTimestamp(now: number, newest: number, intent: SigningIntent = {}): number {
   const { role = "deploy", known, canary, startedAt } = intent;
@@ -115,7 +120,7 @@ export function nextUploadTimestamp(now: number, newest: number, intent: Signing
   const parity = Number(
     ROLES[role].author && canary === undefined && (known !== undefined || role === "assets"),
   );
-  const earliest = newest + ROLLBACK_OFFSET_MS + 1;
+  const earliest = newest + FINAL_OFFSET_MS + 1;
   const offset = parity * ODD_SLOT_OFFSET_MS;
   if (startedAt !== undefined)
     return Math.ceil((Math.max(startedAt, earliest) - offset) / SLOT_MS) * SLOT_MS + offset;

@@ -3,7 +3,7 @@
  *
  * Listings expose the rollback's signature, so any host that saved it could later roll back the finished release. To
  * prevent that, we re-sign the new version with a timestamp just after the rollback's. Any newer upload still takes
- * precedence.
+ * precedence, so the signature cannot erase a conditional change, and does not consult the voters.
  */
 import { annotationsOf } from "../../core/model/record.ts";
 import { finalTimestampOf, ROLES } from "../../reconciliation/version-role.ts";
@@ -40,7 +40,7 @@ export function finalisationJobsOf(transfers: Readonly<UploaderState["transfers"
       const image = source.index?.image;
       if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
       if (!plan.steps.flat().every((machine) => receipts.has(machine))) return [];
-      // If the voters need another timestamp, the current time would supersede the jobs that started during the rollout.
+      // The current time would supersede the jobs that started during the rollout.
       const timestamps = {
         signedAt: finalTimestampOf(signed),
         newest: signed.timestamp,

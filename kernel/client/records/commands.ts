@@ -12,7 +12,7 @@ import {
   type SignedPayload,
   type Statement,
 } from "../../core/model/record.ts";
-import { nextUploadTimestamp, finalTimestampOf } from "../../reconciliation/version-role.ts";
+import { nextUploadTimestamp } from "../../reconciliation/version-role.ts";
 import { recordPayload } from "../../signatures/payload.ts";
 import {
   mergeReleaseHistories,
@@ -193,8 +193,7 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
   }
   const older = findOlderServers(servers, settings.allowsOlderServers);
   if (older !== null) return older;
-  // The deletion also outranks the final signature of a canary rollout.
-  const time = nextUploadTimestamp(Math.floor(startedAt), finalTimestampOf(newest ?? { timestamp: 0 }));
+  const time = nextUploadTimestamp(Math.floor(startedAt), newest?.timestamp ?? 0);
   if (time > startedAt + FUTURE_TOLERANCE_MS) return { kind: "slow_clock", behindMs: time - startedAt };
   if (!(yield* settings.confirm(image, servers))) return { kind: "declined" };
   const outcome = yield* publishRecords(settings, servers, [{ kind: RECORD_KINDS.delete, time }]);

@@ -226,7 +226,7 @@ function newTransfer(
     source,
     condition:
       job.mode === "replace" && job.oldImage !== null
-        ? createConditionState(job.oldImage, job.attempt, prng)
+        ? createConditionState(job.oldImage, job.attempt, prng, job.role === "finalise")
         : null,
     verifiedTimestamp: 0,
     replacesRetained: false,

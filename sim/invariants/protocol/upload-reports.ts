@@ -29,8 +29,8 @@ type Context = {
 };
 type ReportLaws<Type> = Laws<Extract<UploaderReport, { type: Type }> & Context>;
 
-/** A client whose clock is behind the current version signs after that version's rollback, at an even time. */
-const SUPERSEDE_GAP_MS = 3;
+/** A client whose clock is behind the current version signs after its rollback and final signature, at an even time. */
+const SUPERSEDE_GAP_MS = 5;
 /** A client explains its wait long before this many progress reports have listed an unreachable server. */
 const UNEXPLAINED_REPORTS_MAX = 20;
 const { earlyHosts, earlyMs, deadlineMs } = UPLOADER_DEFAULTS;

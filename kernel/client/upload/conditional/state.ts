@@ -14,8 +14,8 @@ export type QueryResult = OutcomeResponse | { readonly kind: "error"; readonly r
 export type ConditionState = {
   /** Identifies the change to the voters, across all of its signatures. */
   readonly attempt: string;
-  /** Why the upload proceeds without the guarantee, or null while it has it. */
-  unguarded: UnguardedReason | null;
+  /** Why the upload proceeds without the guarantee, or null while it has it. A rollout's final signature needs none. */
+  unguarded: UnguardedReason | "final_signature" | null;
   /** The next request, or `sign` while a new signature is being made. Null if there is nothing to find out. */
   next: "offer" | "query" | "sign" | null;
   nextAt: MonoMs;
@@ -55,11 +55,12 @@ export function createConditionState(
   oldImage: ImageId,
   attempt: string | undefined,
   prng: Prng,
+  isFinalSignature: boolean = false,
 ): ConditionState {
   const randomWord = (): string => nextUint32(prng).toString(16).padStart(8, "0");
   return {
     attempt: attempt ?? Array.from({ length: VOTE_ID_BYTES / 4 }, randomWord).join(""),
-    unguarded: null,
+    unguarded: isFinalSignature ? "final_signature" : null,
     next: "offer",
     nextAt: 0 as MonoMs,
     inFlight: null,

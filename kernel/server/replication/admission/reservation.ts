@@ -7,6 +7,7 @@ import { keyOf } from "../../../core/model/ids.ts";
 import type { ReservationStatus } from "../../../core/wire/messages/vote-types.ts";
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type Version, rankOf } from "../../../reconciliation/version.ts";
+import { finalisableUntil, isRollbackOf } from "../../../reconciliation/version-role.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { IncomingUpload, ReservationResult, Upload } from "../../state/replication/admission.ts";
 import { CONSULTATION_MS_MAX, consultVoters, openDirectoryVotes } from "../../state/replication/votes.ts";
@@ -30,11 +31,13 @@ export function reservationBaseOf(
   const base = [entry.pending, entry.committed].find(isExpected);
   // An older client may sign the image that is already here, whatever it expected.
   if (change === undefined) return compareVersions(version, head) < 0 ? null : (base ?? head);
-  return !base
-    ? "replace_doesnt_match_index"
-    : compareVersions(version, head) < 0
-      ? "older_than_present"
-      : base;
+  if (!base) return "replace_doesnt_match_index";
+  // The final signature of a rollout bypasses the voters. An older client with a slow clock may sign a time below it.
+  const mayBeErased =
+    version.timestamp <= finalisableUntil(base) &&
+    version.image !== base.image &&
+    !isRollbackOf(version, base);
+  return compareVersions(version, head) < 0 || mayBeErased ? "older_than_present" : base;
 }
 
 export function requestReservation(node: NodeState, upload: IncomingUpload, base: Version): void {

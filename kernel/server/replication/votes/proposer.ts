@@ -16,6 +16,7 @@ import type {
 } from "../../../core/wire/messages/vote-types.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
+import { finalisableUntil } from "../../../reconciliation/version-role.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { ReservationResult } from "../../state/replication/admission.ts";
 import {
@@ -187,13 +188,16 @@ function outcomeOf(
   const verdict = attempt === null ? "lost" : judgeAttempt(readings, attempt);
   // Voters remember a deleted version. If we named it, the client would keep offering its change on that base.
   const isRemoved = committed === null && newest !== null && removalCauseOf(node, path, newest) !== null;
+  // A client whose change is lost may sign it again, and must then pass the possible final signature of its base.
+  const head = arriving ?? newest;
+  const finalTimestamp = verdict === "lost" && head !== null ? finalisableUntil(head) : 0;
   return {
     kind: "read",
     verdict,
     newest: isRemoved && verdict === "lost" ? null : newest,
     arriving:
       arriving !== null && (newest === null || compareVersions(arriving, newest) > 0) ? arriving : null,
-    reserved: Math.max(...voters.map(({ record }) => record.reserved)),
+    reserved: Math.max(finalTimestamp, ...voters.map(({ record }) => record.reserved)),
     isHeld: voters.some(({ isHeld }) => isHeld),
   };
 }

@@ -12,8 +12,8 @@ test("no step of one command looks like the cancellation or the final signature 
   const step = fc.record({ startedAt: time, newest: time, role: fc.constantFrom("assets", "deploy") });
   const property = fc.property(step, step, (one, other) => {
     const [timestamp, rival] = [one, other].map((each) => nextUploadTimestamp(9_000, each.newest, each));
-    expect(timestamp).toBeGreaterThan(one.newest + 1);
-    expect(timestamp).toBeLessThan(Math.max(one.startedAt, one.newest) + 10);
+    expect(timestamp).toBeGreaterThan(finalTimestampOf({ timestamp: one.newest }));
+    expect(timestamp).toBeLessThan(Math.max(one.startedAt, one.newest) + 12);
     expect(rival).not.toBe(rollbackTimestampOf({ timestamp }));
     if (one.role === "deploy") expect(rival).not.toBe(finalTimestampOf({ timestamp }));
   });

@@ -5,8 +5,8 @@ import { nextUploadTimestamp } from "../../../../kernel/reconciliation/version-r
 test.each([
   [100, 0, 100, 99],
   [101, 0, 100, 101],
-  [100, 200, 202, 203],
-  [100, 201, 204, 203],
+  [100, 200, 204, 205],
+  [100, 201, 206, 205],
 ])(
   "at %i after a version of %i, signs a deployment for %i and a rollback for %i",
   (now, newest, ...times) => {

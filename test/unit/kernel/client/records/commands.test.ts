@@ -58,9 +58,9 @@ test.each([
   [[{ ...DELETED, refused: { image: BASE, timestamp: WALL + 2 } }], { kind: "declined" }],
   [[{ versions: [versionOf(BASE, { isPresent: false })] }], { kind: "nothing_there" }],
   [[{}, serverOf(2, BASE, OLDER)], { kind: "older_servers" }],
-  [[{ versions: [versionOf(BASE, { timestamp: WALL + 299_994 })] }], { kind: "declined" }],
+  [[{ versions: [versionOf(BASE, { timestamp: WALL + 299_996 })] }], { kind: "declined" }],
   [
-    [{ versions: [versionOf(BASE, { timestamp: WALL + 299_996 })] }],
+    [{ versions: [versionOf(BASE, { timestamp: WALL + 299_998 })] }],
     { kind: "slow_clock", behindMs: 300_002 },
   ],
 ])("a deletion submits nothing without a version, a usable clock and consent (%#)", (servers, expected) => {

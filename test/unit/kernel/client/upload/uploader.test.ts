@@ -275,7 +275,7 @@ test("the uploader signs with a timestamp later than the newest one on the serve
   for (const newest of [0, 1_600_000_000_000])
     expect(new UploaderTestBench(["a"], [], newest).signedAt).toBe(1_700_000_000_000);
   for (const newest of [1_700_000_000_000, 1_700_000_123_456])
-    expect(new UploaderTestBench(["a", "b"], [], newest).signedAt).toBe(newest + 2);
+    expect(new UploaderTestBench(["a", "b"], [], newest).signedAt).toBe(newest + 4);
 });
 
 const INDEX = new Uint8Array(3); // the index text that the test bench produces

@@ -56,8 +56,8 @@ test("signs after the newest listed timestamp and warns when the local clock is 
   expect(bench.signedAt).toBe(0);
   bench.respondWithPage("/list-dir/site", listing(WALL_CLOCK_MS + 6_000));
   expect([bench.signedAt, warnings(bench)]).toEqual([
-    WALL_CLOCK_MS + 6_002,
-    [{ type: "slow_clock", behindMs: 6_002 }],
+    WALL_CLOCK_MS + 6_004,
+    [{ type: "slow_clock", behindMs: 6_004 }],
   ]);
 });
 
@@ -82,12 +82,12 @@ test.each([
   [
     "the other server lists a plausible one",
     [signedBy(OTHER, FAR_FUTURE_MS), listing(WALL_CLOCK_MS + 5)],
-    WALL_CLOCK_MS + 8,
+    WALL_CLOCK_MS + 10,
   ],
   [
     "the other server lists a trusted one",
     [signedBy(OTHER, FAR_FUTURE_MS + 9), signedBy(TRUSTED, FAR_FUTURE_MS)],
-    FAR_FUTURE_MS + 2,
+    FAR_FUTURE_MS + 4,
   ],
   [
     "it is later than the trusted key's expiry",
@@ -110,13 +110,13 @@ test("accepts a far-future timestamp signed by a trusted key, even if only one s
   for (let remaining = 2; remaining > 0; remaining--) bench.respondWithPage("/base-dirs/", BASE_DIRECTORIES);
   for (const page of [{}, signedBy(TRUSTED, FAR_FUTURE_MS)]) bench.respondWithPage("/list-dir/site", page);
   expect([bench.signedAt, warnings(bench)]).toEqual([
-    FAR_FUTURE_MS + 2,
-    [{ type: "slow_clock", behindMs: 400_002 }],
+    FAR_FUTURE_MS + 4,
+    [{ type: "slow_clock", behindMs: 400_004 }],
   ]);
 });
 
 test.each([
-  [TRUSTED, FAR_FUTURE_MS + 2],
+  [TRUSTED, FAR_FUTURE_MS + 4],
   [OTHER, WALL_CLOCK_MS],
 ])(
   "the uploader verifies the signature of a far-future timestamp even if the command read that timestamp earlier (key %i)",
@@ -143,7 +143,7 @@ test("the uploader looks up the servers' newest timestamps after it has scanned 
     bench.respondWithPage("/list-dir/site", listing(WALL_CLOCK_MS + 1));
   expect(bench.signedAt).toBe(0);
   bench.completeDiskRequests();
-  expect(bench.signedAt).toBe(WALL_CLOCK_MS + 4);
+  expect(bench.signedAt).toBe(WALL_CLOCK_MS + 6);
 });
 
 test("the timestamp lookup before signing requests no listing from a server that does not have the base directory", () => {
@@ -160,7 +160,7 @@ test("the timestamp lookup before signing waits only 250 ms for the other server
   bench.wait(200);
   expect(bench.signedAt).toBe(0);
   bench.wait(50);
-  expect(bench.signedAt).toBe(WALL_CLOCK_MS + 4);
+  expect(bench.signedAt).toBe(WALL_CLOCK_MS + 6);
   if (silent === undefined) throw new Error("expected requests to two servers");
   bench.feed({
     kind: "http_got",
@@ -198,7 +198,7 @@ test.each([
 
 test("the uploader skips the timestamp lookup when the command has already read the cluster's newest timestamp", () => {
   const bench = createLegacyBench([], WALL_CLOCK_MS + 7);
-  expect([bench.pageRequests, bench.signedAt]).toEqual([[], WALL_CLOCK_MS + 10]);
+  expect([bench.pageRequests, bench.signedAt]).toEqual([[], WALL_CLOCK_MS + 12]);
 });
 
 test("the timestamp lookup before signing waits for a slow DNS response as it does for a slow server", () => {
@@ -215,14 +215,14 @@ test("the timestamp lookup before signing requests no listings from a server tha
   const bench = new UploaderTestBench(["a"], [], null, null, LOOKUP_TIMEOUT_MS);
   for (const page of [{}, { "/site/current": listing(WALL_CLOCK_MS + 5).current }])
     bench.respondWithPage(NEWEST_URL, page);
-  expect([bench.signedAt, bench.pageRequests]).toEqual([WALL_CLOCK_MS + 8, []]);
+  expect([bench.signedAt, bench.pageRequests]).toEqual([WALL_CLOCK_MS + 10, []]);
 });
 
 test("the uploader accepts a far-future timestamp from the /newest/ endpoint only if a trusted key signed it", () => {
   const bench = new UploaderTestBench(["a"], [], null, null, LOOKUP_TIMEOUT_MS);
   for (const { current } of [signedBy(OTHER, FAR_FUTURE_MS + 9), signedBy(TRUSTED, FAR_FUTURE_MS)])
     bench.respondWithPage(NEWEST_URL, { "/site/current": current });
-  expect(bench.signedAt).toBe(FAR_FUTURE_MS + 2);
+  expect(bench.signedAt).toBe(FAR_FUTURE_MS + 4);
 });
 
 test("the timestamp lookup for many paths sends them in escaped batches, and falls back to one /base-dirs/ request per server", () => {

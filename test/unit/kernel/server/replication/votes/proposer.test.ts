@@ -134,6 +134,12 @@ test.each([
     {},
     { verdict: "open", newest: located(5, 1), reserved: 5 },
   ],
+  [
+    "has a version that its final signature may follow",
+    readingOf({ base: versionAt(2) }),
+    {},
+    { newest: located(2, 1), reserved: 5 },
+  ],
   ["has counted the change", COUNTED, {}, { verdict: "made", newest: located(5, 1, true), reserved: 5 }],
 ])("the outcome locates the newest version if each peer %s", (_, result, options, expected) => {
   const cluster = startCluster({
