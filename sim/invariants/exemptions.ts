@@ -24,6 +24,60 @@ export const EXEMPTIONS = {
   },
 
   // Conditional changes and voters
+  votes_unsigned: {
+    page: "guarantees.md",
+    sentence: "They hold if no server is compromised and the network delivers messages unaltered.",
+  },
+  separate_clusters: {
+    page: "guarantees.md",
+    sentence: "You send changes to two clusters, and join them later.",
+  },
+  voters_lost: {
+    page: "guarantees.md",
+    sentence:
+      "You reset the voters, a majority of them loses its databases, or one is restored from a snapshot.",
+  },
+  votes_of_removed_path: {
+    page: "guarantees.md",
+    sentence:
+      "Auto-clean has removed the path from every voter, which deletes its votes one or two minutes later.",
+  },
+  unconditional_rollback: {
+    page: "versions.md",
+    sentence:
+      "Without a majority of the voters, it warns with `unconditional`, and goes live on the reachable servers.",
+  },
+  unguarded_change_erases: {
+    page: "reference/voters.md",
+    sentence:
+      "Even if its command fails, it can erase a concurrent change or deployments that this server has missed.",
+  },
+  unguarded_change_carries: {
+    page: "reference/voters.md",
+    sentence: "It can also build on a change whose client then reports a failure",
+  },
+  unguarded_change_fails: {
+    page: "reference/voters.md",
+    sentence: "or succeed on only one of two servers.",
+  },
+  unused_list_of_two: {
+    page: "migrate.md",
+    sentence: "An unpinned list of two stays unused until `voters init`.",
+  },
+  dns_lost_most_addresses: {
+    page: "reference/voters.md",
+    sentence:
+      "If a DNS name has lost more than half of its addresses, those servers are needed while they still count.",
+  },
+  unlisted_holder: {
+    page: "reference/voters.md",
+    sentence: "so it can succeed while an unlisted server has the only copy of a version.",
+  },
+  new_database_loses_seat: {
+    page: "reference/voters.md",
+    sentence:
+      "A server with a new, restored or copied database does not vote until a majority of the old list has given it a new seat.",
+  },
 
   // The servers' own accounting
 

@@ -85,7 +85,7 @@ export type Deployment = Pick<Change, "client" | "path" | "to" | "startedAt"> & 
 /** A seat in a list of voters. The token identifies a database. */
 export type Member = { readonly machine: string | null; readonly token: string | null };
 
-/** An agreed list of voters. It is forced unless a majority of the previous list has chosen it. */
+/** An agreed list of voters. It is forced unless a majority of the previous list has chosen it, and empty if it has dissolved. */
 export type Epoch = {
   readonly number: number;
   readonly id: string;
@@ -104,7 +104,7 @@ export type VoterState = {
   readonly accepted: { readonly epoch: Epoch } | null;
 };
 
-/** The start of a cluster: a first epoch, or a reset. */
+/** The start of a cluster: a first epoch, a reset, or the first epoch after a dissolution. */
 export type Founding = {
   readonly at: number;
   /** When the first server accepted it. A server that loses its database after that may have forgotten its consent. */
@@ -113,6 +113,7 @@ export type Founding = {
   readonly servers: readonly string[];
   /** True if the guarantee of conditional changes does not span this cluster and the earlier ones. */
   readonly isSeparate: boolean;
+  isDissolved: boolean;
 };
 
 /** What an application finds at a path. */

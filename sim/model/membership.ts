@@ -37,6 +37,12 @@ export function holderOf(model: Model, { machine, token }: Member): string | und
   )?.name;
 }
 
+/** Returns a server's list of voters, or null if it has none or the list has dissolved. */
+export function voterListOf(model: Model, host: string): Epoch | null {
+  const epoch = model.host(host).votes?.epoch ?? null;
+  return epoch?.members.length === 0 ? null : epoch;
+}
+
 export function foundingOf(model: Model, host: string): Founding | undefined {
   return model.foundings.get(model.host(host).votes?.epoch?.id ?? "");
 }
@@ -52,6 +58,7 @@ export function recordCluster(
   const founding = model.foundings.get(epoch.id) ?? traceFounding(model, host, epoch);
   model.foundings.set(epoch.id, founding);
   model.host(host).clusters.add(founding);
+  founding.isDissolved ||= epoch.members.length === 0;
 }
 
 /** Returns the cluster of a new epoch, which `host` is the first to store. */
@@ -69,12 +76,16 @@ function traceFounding(model: Model, host: string, epoch: Epoch): Founding {
         foundingOf(model, name) === earlier ||
         (earlier.servers.includes(name) && model.host(name).diskReplacedAt < earlier.proposedAt),
     );
+  // After a dissolution, the servers start again as if no earlier cluster had existed.
+  const dissolvedAt = model.foundings.get(epoch.previous?.id ?? "")?.at ?? -1;
   const isSeparate =
     hasCommand(model, host, "reset") ||
-    (epoch.previous === null
-      ? ![...model.foundings.values()].some(reaches)
+    (epoch.previous === null || epoch.previous.members.length === 0
+      ? ![...model.foundings.values()].some(
+          (each) => each.at > dissolvedAt && !each.isDissolved && reaches(each),
+        )
       : mayReset(model, host, epoch.previous.members));
-  return { at, proposedAt: model.proposals.get(epoch.id) ?? at, servers, isSeparate };
+  return { at, proposedAt: model.proposals.get(epoch.id) ?? at, servers, isSeparate, isDissolved: false };
 }
 
 /** Returns true if the holder of a master key has sent one of these `voters` commands to the server's cluster. */

@@ -37,6 +37,8 @@ const voters = object({
   mode: textOrEmpty,
   /** True if this server has a seat in the list, and has copied the records of the previous one. */
   is_voting: isTrue,
+  /** True if this server consents to the end of the list, should the cluster shrink to two servers. */
+  supports_dissolution: optional(isTrue),
   members: listOf(object({ machine_id: textOrNull, name: textOrEmpty, addr: textOrNull }), VOTERS_MAX),
 });
 export type VoterDiagnostics = Decoded<typeof voters>;
@@ -66,6 +68,8 @@ const directory = object({
   hook_faults: optional(arrayOf(object({ option: text, what: text }), ROWS_MAX)),
   /** Null if no voter list is in use. Absent if the server does not have the `membership` feature. */
   voters: optional(orNull(voters)),
+  /** Present if `voters` is null because the list has dissolved. */
+  voters_dissolved: optional(isTrue),
 });
 export type DirectoryDiagnostics = Decoded<typeof directory>;
 

@@ -239,7 +239,7 @@ function sendRequest(state: VotersState, command: VotersCommand | null, now: Now
   const { links, conn, config } = state;
   if (conn === null || !isConnOpen(links, conn)) return;
   const withPeers = command !== null || state.signed === null;
-  const request = { type: "Voters", path: config.path, withPeers, command } as const;
+  const request = { type: "Voters", path: config.path, withPeers, command, keepsMode: true } as const;
   sendRpcRequest(links, conn, request, (now.mono + RESPONSE_TIMEOUT_MS) as MonoMs, command !== null, out);
 }
 
@@ -294,11 +294,16 @@ function advanceChange(
   const kept = action === "change" ? current.filter((machine) => !selection.remove.includes(machine)) : [];
   const machines = [...new Set([...kept, ...selection.add])].filter((machine) => machine !== null);
   if (machines.length === 0 || machines.length > VOTERS_MAX) return { code: "invalid_list" };
+  const isSeated = (machine: MachineId): boolean => current.includes(machine);
+  // After a reset, an automatic list may have grown or replaced a voter already.
+  const hasMembers =
+    action === "reset" && view.mode === "automatic"
+      ? machines.some(isSeated)
+      : machines.length === current.length && machines.every(isSeated);
   state.isListAsWanted =
     view.isGuarded &&
     !(action === "init" && view.isProvisional) &&
-    machines.length === current.length &&
-    machines.every((machine) => current.includes(machine)) &&
+    hasMembers &&
     (action !== "reset" || (state.commands > 0 && cluster !== state.signed?.cluster));
   if (state.isListAsWanted) {
     const servers = voters.filter((voter) => voter.state !== "ready");

@@ -47,7 +47,10 @@ export type Member = {
   readonly hostname: string | null;
 };
 
-/** An agreed voter list of one configured directory. The epochs of a cluster are ordered by `number`, and then by `id`. */
+/**
+ * An agreed voter list of one configured directory. The epochs of a cluster are ordered by `number`, and then by `id`.
+ * An epoch without members has dissolved its cluster, and its `id` is the cluster ID.
+ */
 export type Epoch = {
   readonly number: number;
   readonly id: string;
@@ -62,7 +65,18 @@ export type Epoch = {
   readonly replaces: readonly string[];
   /** True if an operator chose the members with `ciruela voters`. */
   readonly isManual: boolean;
+  /** True if `ciruela voters reset` created this epoch. Older releases omit it, but their resets are manual. */
+  readonly isReset?: boolean;
 };
+
+export function isDissolved(epoch: Epoch | null | undefined): boolean {
+  return epoch?.members.length === 0;
+}
+
+/** Returns the epoch unless it is dissolved. A directory without one follows the rules for creating a first list. */
+export function unlessDissolved(epoch: Epoch | null | undefined): Epoch | null {
+  return isDissolved(epoch) ? null : (epoch ?? null);
+}
 
 export const REPLACED_CLUSTERS_MAX = 32;
 

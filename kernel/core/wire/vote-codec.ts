@@ -6,13 +6,24 @@ import {
   type EpochProposal,
   type Grant,
   GRANTS_MAX,
+  isDissolved,
+  type Member,
   REPLACED_CLUSTERS_MAX,
   type VersionId,
   type VoteRecord,
   VOTERS_MAX,
   type VoterState,
 } from "../model/votes.ts";
-import { type Codec, listOf, nullable, scalar, struct, withDefault } from "./cbor/schema.ts";
+import {
+  type Codec,
+  convert,
+  listOf,
+  nullable,
+  optional,
+  scalar,
+  struct,
+  withDefault,
+} from "./cbor/schema.ts";
 import { fixedHex, flag, image, machine, path, shortText, unsigned } from "./cbor/value-codecs.ts";
 
 /** Size of the random IDs of attempts, epochs and databases. */
@@ -38,7 +49,7 @@ const members = listOf(
   }),
   VOTERS_MAX,
 );
-export const epoch: Codec<Epoch> = struct({
+const storedEpoch: Codec<Epoch> = struct({
   number: unsigned,
   id,
   members,
@@ -47,7 +58,28 @@ export const epoch: Codec<Epoch> = struct({
   cluster: nullable(id),
   replaces: withDefault(listOf(id, REPLACED_CLUSTERS_MAX), []),
   isManual: withDefault(flag, false),
+  isReset: optional(flag),
 });
+/**
+ * A dissolved epoch is encoded as two vacant seats without a cluster ID. Older releases take that for an unused list of two, so
+ * they also proceed without voters, and they preserve it when they store it or pass it on. The name is frozen.
+ */
+const VACANT_SEAT: Member = {
+  machine: null,
+  token: null,
+  name: "(dissolved)",
+  address: null,
+  hostname: null,
+};
+export const epoch: Codec<Epoch> = convert(
+  storedEpoch,
+  (stored): Epoch =>
+    stored.members.length === 2 &&
+    stored.members.every(({ machine, name }) => machine === null && name === VACANT_SEAT.name)
+      ? { ...stored, members: [], cluster: stored.id }
+      : stored,
+  (value) => (isDissolved(value) ? { ...value, members: [VACANT_SEAT, VACANT_SEAT], cluster: null } : value),
+);
 export const ballot: Codec<Ballot> = struct({ round: unsigned, machine });
 export const proposal: Codec<EpochProposal> = struct({ ballot, epoch });
 

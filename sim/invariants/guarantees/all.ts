@@ -11,6 +11,7 @@ import { durable } from "./durable.ts";
 import { gated } from "./gated.ts";
 import { isolated } from "./isolated.ts";
 import { monotonic } from "./monotonic.ts";
+import { pairDissolution } from "./pair-dissolution.ts";
 import { quorate } from "./quorate.ts";
 import { retained } from "./retained.ts";
 import { reversible } from "./reversible.ts";
@@ -35,6 +36,7 @@ export const GUARANTEES: readonly InvariantFactory[] = [
   available,
   convergent,
   quorate,
+  pairDissolution,
   scrubbed,
 ];
 

@@ -4,7 +4,14 @@
  * Every change leaves its own file in the tree, so a version shows which changes it descends from, and no search for an
  * order is needed. An upload without the guarantee counts as unconditional: it may replace any earlier signature.
  */
-import { type Change, type Fact, type Founding, isSame, type Signature } from "../../model/facts.ts";
+import {
+  type Change,
+  type Epoch,
+  type Fact,
+  type Founding,
+  isSame,
+  type Signature,
+} from "../../model/facts.ts";
 import { foundingOf, linkedServers } from "../../model/membership.ts";
 import { countChangeFiles } from "../../world/disk/content/change-files.ts";
 import { changedEntries, type Content } from "../../world/disk/content/generated-trees.ts";
@@ -18,6 +25,8 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
   /** By server and path, the cluster to which the server belonged at each admission. */
   const admittedUnder = new Map<string, Founding[]>();
 
+  const voterLists = new Map<string, Epoch>();
+
   function isAdmitted(signature: Signature, servers: readonly string[] = [...model.servers.keys()]): boolean {
     return servers.some((host) =>
       model.replica(host, signature.path).admitted.some((each) => isSame(each, signature)),
@@ -29,16 +38,20 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
     const { committed, pending } = model.env.records(host, path);
     const present = [committed?.image, pending?.image, model.replica(host, path).download?.image];
     const signatures = model.signaturesOf(path, version);
-    const holds = ({ condition, client }: Signature): boolean =>
-      condition === null || present.includes(condition) || unguarded.has(client);
+    const holds = ({ condition }: Signature): boolean => condition === null || present.includes(condition);
     if (
       present.includes(version.image) ||
       signatures.some(holds) ||
       signatures.some((each) => isAdmitted(each))
     )
       return;
-    // The signature does not cover the condition.
-    if (!model.isImpaired(host, "corrupt_stream"))
+    if (
+      !model.excuse(
+        "unconditional_rollback",
+        signatures.some(({ client }) => unguarded.has(client)),
+      ) &&
+      !model.excuse("votes_unsigned", model.isImpaired(host, "corrupt_stream"))
+    )
       throw new Violation(
         "condition_ignored",
         `${host} admitted ${model.describe(path, version)} at ${path}, although it has ${model.describe(path, pending ?? committed)}`,
@@ -47,7 +60,27 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
 
   function spansClusters(path: string, servers: readonly string[]): boolean {
     const clusters = new Set(servers.flatMap((host) => admittedUnder.get(locationKey(host, path)) ?? []));
-    return [...clusters].toSorted((a, b) => a.at - b.at).some(({ isSeparate }, nth) => nth > 0 && isSeparate);
+    return [...clusters]
+      .filter(({ isDissolved }) => !isDissolved)
+      .toSorted((a, b) => a.at - b.at)
+      .some(({ isSeparate }, nth) => nth > 0 && isSeparate);
+  }
+
+  function wasReset(): boolean {
+    return [...voterLists.values()].some(
+      ({ isForced, previous }) => isForced && (previous?.members.length ?? 0) > 0,
+    );
+  }
+
+  /** Returns true if most voters of some list of these servers have lost their databases. */
+  function hasLostMostDatabases(servers: readonly string[]): boolean {
+    const machines = servers
+      .filter((host) => model.isImpaired(host, "disk_replaced"))
+      .flatMap((host) => model.configsSince(host, 0).map(({ machine }): string | null => machine));
+    return [...voterLists.values()].some(
+      ({ members }) =>
+        2 * members.filter(({ machine }) => machines.includes(machine)).length > members.length,
+    );
   }
 
   /** Checks the changes that were sent to a group of linked `servers`, of which `hosts` are healthy. */
@@ -58,11 +91,39 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
     const made = changes.filter(({ ending, isGuarded }) => ending === "made" && isGuarded);
     const signatures = (model.signatures.get(path) ?? []).filter((each) => isAdmitted(each, servers));
     const isGuarded = ({ client }: Signature): boolean => model.changes.get(client)?.isGuarded === true;
+    /** The end of a rollout signs its version again, which must replace nothing that the rollout did not. */
+    const isFinal = ({ client, image, timestamp }: Signature): boolean =>
+      signatures.some(
+        (each) =>
+          each.client === client &&
+          each.image === image &&
+          each.steps.length > 0 &&
+          each.timestamp < timestamp,
+      );
+    const isExcused = (): boolean =>
+      model.excuse("votes_unsigned", model.isAnyImpaired("byzantine", "corrupt_stream")) ||
+      model.excuse(
+        "voters_lost",
+        hasLostMostDatabases(servers) || (spansClusters(path, servers) && wasReset()),
+      ) ||
+      model.excuse("separate_clusters", spansClusters(path, servers));
     /** Returns a change that the tree lost, unless the tree descends from an unconditional upload that may replace it. */
     function findMissing(acknowledged: readonly Change[], tree: Content): Change | undefined {
       const bases = signatures.filter(
-        (each) => !isGuarded(each) && changedEntries(each.content, tree).size === 0,
+        (each) => !isGuarded(each) && !isFinal(each) && changedEntries(each.content, tree).size === 0,
       );
+      const unconditional = bases.filter(({ client }) => !model.changes.has(client));
+      if (findMissingAbove(unconditional, acknowledged, tree) === undefined) return undefined;
+      const missing = findMissingAbove(bases, acknowledged, tree);
+      return model.excuse("unguarded_change_erases", missing === undefined) || isExcused()
+        ? undefined
+        : missing;
+    }
+    function findMissingAbove(
+      bases: readonly Signature[],
+      acknowledged: readonly Change[],
+      tree: Content,
+    ): Change | undefined {
       const required = acknowledged.filter(({ timestamp }) =>
         bases.every((base) => base.timestamp < timestamp),
       );
@@ -96,7 +157,16 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
         const carried = signatures
           .filter((each) => !isGuarded(each))
           .map(({ content }) => countChangeFiles(content, number));
-        if (count <= allowed + Math.max(0, ...carried) || equal.some((each) => !each.isGuarded)) continue;
+        if (
+          count <= allowed ||
+          model.excuse("unguarded_change_carries", count <= allowed + Math.max(0, ...carried)) ||
+          model.excuse(
+            "unguarded_change_fails",
+            equal.some((each) => !each.isGuarded),
+          ) ||
+          isExcused()
+        )
+          continue;
         const what = allowed === 0 ? "was refused, but is in" : `was applied ${count} times to`;
         throw new Violation(
           "refusal_took_effect",
@@ -122,6 +192,8 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
     onFact(fact) {
       if (fact.kind === "deployment_updated" && fact.deployment.warnings.includes("unconditional"))
         unguarded.add(fact.deployment.client);
+      if (fact.kind === "votes_stored" && fact.state.epoch !== null)
+        voterLists.set(fact.state.epoch.id, fact.state.epoch);
       if (fact.kind !== "recording") return;
       checkCondition(fact);
       const founding = foundingOf(model, fact.host);
@@ -132,17 +204,13 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
       if (report.type === "unguarded" && report.isUnconditional) unguarded.add(name);
     },
     onConverged(healthy) {
-      // These are the documented conditions: votes are not signed, a majority of the voters keeps its databases, and the
-      // path is not shared with a cluster that was founded separately or by a reset.
-      if (model.changes.size === 0 || model.isAnyImpaired("byzantine", "corrupt_stream")) return;
+      if (model.changes.size === 0) return;
       const unchecked = new Set(healthy.map(({ name }) => name));
       for (const first of unchecked) {
         const servers = [...linkedServers(model, [first], 0)];
         const hosts = servers.filter((name) => unchecked.delete(name));
-        if (2 * servers.filter((host) => model.isImpaired(host, "disk_replaced")).length > servers.length)
-          continue;
         for (const path of new Set([...model.changes.values()].map((each) => each.path)))
-          if (!spansClusters(path, servers)) checkPath(path, servers, hosts);
+          checkPath(path, servers, hosts);
       }
     },
   };

@@ -12,6 +12,7 @@ import {
   hasCommand,
   holderOf,
   listEachOther,
+  voterListOf,
 } from "../../model/membership.ts";
 import { serves } from "../../model/configuration.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
@@ -31,8 +32,11 @@ export function quorate({ model, world }: CheckedRun): Invariant {
   /** The epoch that a server had when it received each request of a client. */
   const requestsAt = perProcess(() => new Map<string, Epoch | null>());
   let healed: { readonly at: number; readonly servers: readonly string[] } | null = null;
-  const epochOf = (host: string): Epoch | null => model.host(host).votes?.epoch ?? null;
-  const hasTrueVotes = (): boolean => !model.isAnyImpaired("byzantine", "corrupt_stream");
+  const epochOf = (host: string): Epoch | null => voterListOf(model, host);
+  const hasForgedVotes = (): boolean =>
+    model.excuse("votes_unsigned", model.isAnyImpaired("byzantine", "corrupt_stream"));
+  const isPinned = (servers: readonly string[]): boolean =>
+    servers.some((host) => model.config(host).settings?.everywhere.voters !== undefined);
   const wasPinned = (): boolean =>
     [...model.servers.keys()].some((host) =>
       model.configsSince(host, 0).some(({ settings }) => settings?.everywhere.voters !== undefined),
@@ -44,7 +48,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       const { isServing, levels, keys } = model.config(name);
       return (
         listEachOther(model, host, name) &&
-        [undefined, foundingOf(model, host)].includes(foundingOf(model, name)) &&
+        (epochOf(name) === null || foundingOf(model, name) === foundingOf(model, host)) &&
         isServing &&
         levels === model.config(host).levels &&
         keys.filter(({ until }) => until === null).length > 1 &&
@@ -76,8 +80,8 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       return (
         partners.length > peers.length &&
         hasUnresolvedName !== true &&
-        !wasPinned() &&
-        !hasLostMostAddresses(host)
+        !isPinned(partners) &&
+        !model.excuse("dns_lost_most_addresses", hasLostMostAddresses(host))
       );
     const hasMajority = (list: Pick<Epoch, "members">): boolean =>
       2 * seatedAmong(partners, list).length > list.members.length;
@@ -89,9 +93,10 @@ export function quorate({ model, world }: CheckedRun): Invariant {
 
   function findUnrepairedList(host: string): Pending | null {
     const epoch = epochOf(host);
-    if (epoch === null || epoch.isManual || !hasTrueVotes() || wasPinned() || !hasQuorum(host)) return null;
+    if (epoch === null || epoch.isManual || !hasQuorum(host)) return null;
     const partners = partnersOf(host);
     const voters = seatedAmong(partners, epoch);
+    if (isPinned(voters)) return null;
     const hasCaughtUp = (name: string, voter: string): boolean =>
       [...model.signatures.keys()].every((path) =>
         isSame(model.replica(name, path).version, model.replica(voter, path).version),
@@ -110,7 +115,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       ),
     );
     const canGrow = voters.length === size && size + 1 + (size % 2) <= Math.min(count, size + spares);
-    return count > 0 && spares > 0 && (hasDeadMember || canGrow)
+    return count > 0 && spares > 0 && (hasDeadMember || canGrow) && !hasForgedVotes()
       ? [
           "voters_stale",
           `${host} keeps a list of ${size} with ${voters.length} live voters, although ${usable.length} servers could vote`,
@@ -145,17 +150,6 @@ export function quorate({ model, world }: CheckedRun): Invariant {
     return delisted.length > 0 && members.length >= seats.length - delisted.length - 1;
   }
 
-  /** A handover stays open if most of the previous voters have left with the only copies of a version. */
-  function isHandoverStranded(partners: readonly string[], { previous }: Epoch): boolean {
-    if (previous === null || 2 * seatedAmong(partners, previous).length > previous.members.length)
-      return false;
-    const newestOn = (hosts: readonly string[], path: string): number =>
-      Math.max(...hosts.map((name) => model.replica(name, path).version?.timestamp ?? 0));
-    return [...model.signatures.keys()].some(
-      (path) => newestOn([...model.servers.keys()], path) > newestOn(partners, path),
-    );
-  }
-
   /** Checks a cluster in which every server is healthy and lists exactly the others. */
   function findMisfittingList(host: string): Pending | null {
     const [partners, epoch] = [partnersOf(host), epochOf(host)];
@@ -166,7 +160,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
         model.config(name).peers.length === partners.length - 1 &&
         partners.every((other) => listEachOther(model, name, other)),
     );
-    if (partners.length < FOUNDERS_MIN || !isWhole || !hasTrueVotes() || wasPinned()) return null;
+    if (partners.length < FOUNDERS_MIN || !isWhole || isPinned(partners)) return null;
     if (new Set(partners.map((name) => model.config(name).machine)).size < partners.length) return null;
     // A tree from an earlier `num-levels` is not a version of the directory, and no change can name it.
     const hasVersion = [...model.signatures.keys()].some(
@@ -176,7 +170,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
         model.replica(host, path).version !== null,
     );
     if (partners.every((name) => epochOf(name) === null))
-      return hasVersion
+      return hasVersion && !hasForgedVotes()
         ? ["voters_stale", `${host} has a version and ${partners.length} healthy servers, but no voters`]
         : null;
     const isAutomatic =
@@ -184,8 +178,8 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       partners.every((name) => model.config(name).settings?.everywhere.voterCount !== 0);
     return isAutomatic &&
       epoch.members.length > partners.length &&
-      !isHandoverStranded(partners, epoch) &&
-      seatedAmong(partners, epoch).length === partners.length
+      seatedAmong(partners, epoch).length === partners.length &&
+      !hasForgedVotes()
       ? [
           "voters_stale",
           `${host} keeps a list of ${epoch.members.length} for ${partners.length} listed servers`,
@@ -194,14 +188,15 @@ export function quorate({ model, world }: CheckedRun): Invariant {
   }
 
   function checkNewList({ host, state: { epoch } }: Fact<"votes_stored">): void {
-    if (epoch === null || model.foundings.has(epoch.id) || !hasTrueVotes()) return;
+    // `pair-dissolution.ts` checks an empty list.
+    if (epoch === null || epoch.members.length === 0 || model.foundings.has(epoch.id)) return;
     const isOrdered = hasCommand(model, host, "init", "change", "reset");
     const isShorter =
       !epoch.isForced &&
       epoch.members.length < (epoch.previous?.members.length ?? 0) &&
       !followsDelisting(epoch);
     const isTakenOver = epoch.isManual && epochOf(host)?.isManual !== true;
-    if (!isOrdered && !wasPinned() && (isShorter || isTakenOver))
+    if (!isOrdered && !wasPinned() && (isShorter || isTakenOver) && !hasForgedVotes())
       throw new Violation(
         "voters_seized",
         `${host} chose a ${isShorter ? "shorter" : "manual"} list of voters without an order from a master key`,
@@ -225,12 +220,11 @@ export function quorate({ model, world }: CheckedRun): Invariant {
         model.host(name).votedIn.has(epoch) &&
         model.configsSince(name, 0).some(({ machine }) => machines.includes(machine)),
     );
-    if (2 * voters.length <= machines.length)
+    if (2 * voters.length <= machines.length && !hasForgedVotes())
       throw new Violation(
         "handover_early",
         `${host} succeeded before a majority of the new voters had the records`,
       );
-    if (new Set(model.foundings.values()).size > 1) return;
     for (const { client, path, ending, endedAt, timestamp, isGuarded } of model.changes.values()) {
       const hasChange = (name: string): boolean =>
         (model.replica(name, path).floor?.timestamp ?? 0) >= timestamp ||
@@ -239,13 +233,18 @@ export function quorate({ model, world }: CheckedRun): Invariant {
         // Recovery may have completed a commit that the server never confirmed.
         [model.replica(name, path).version, model.env.records(name, path).committed].every(
           (each) => (each?.timestamp ?? 0) >= timestamp,
-        ) ||
-        model.host(name).diskReplacedAt >= startedAt;
+        );
       const isDecided = ending === "made" && isGuarded && endedAt < startedAt;
+      if (!isDecided || voters.some(hasChange)) continue;
+      // A disk that fails during the command takes its versions with it.
+      const hadChange = (name: string): boolean =>
+        hasChange(name) || model.host(name).diskReplacedAt >= startedAt;
+      const clusters = new Set([...model.foundings.values()].filter(({ isDissolved }) => !isDissolved));
       if (
-        isDecided &&
-        !voters.some(hasChange) &&
-        !isStranded(voters, [...model.servers.keys()].filter(hasChange))
+        !voters.some(hadChange) &&
+        !model.excuse("unlisted_holder", isStranded(voters, [...model.servers.keys()].filter(hadChange))) &&
+        !model.excuse("separate_clusters", clusters.size > 1) &&
+        !hasForgedVotes()
       )
         throw new Violation(
           "handover_early",
@@ -256,7 +255,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
 
   return {
     onFact(fact) {
-      if (fact.kind === "voters_confirmed" && hasTrueVotes()) checkHandover(fact);
+      if (fact.kind === "voters_confirmed") checkHandover(fact);
       if (fact.kind === "votes_stored") checkNewList(fact);
     },
     onStep(host, { received, sent }) {
@@ -268,17 +267,19 @@ export function quorate({ model, world }: CheckedRun): Invariant {
       for (const { kind, type, conn, id, body } of sent) {
         if (kind !== "response" || (type !== "ReplaceDir" && type !== "Outcome")) continue;
         const epoch = requestsAt(host).get(`${conn} ${id}`);
-        if (epoch === undefined || !hasTrueVotes()) continue;
+        if (epoch === undefined) continue;
         const status = cborFieldOf(type === "Outcome" ? body : cborFieldOf(body, "vote"), "kind");
-        // An older release's list of two stays unguarded.
+        // The list may have dissolved while the request was waiting.
         if (
           status === "unguarded" &&
           epoch !== null &&
-          (epoch.cluster !== null || epoch.members.length !== 2)
+          epochOf(host.name) !== null &&
+          !model.excuse("unused_list_of_two", epoch.cluster === null && epoch.members.length === 2) &&
+          !hasForgedVotes()
         )
           throw new Violation("guard_dropped", `${host.name} has voters, but lets a change bypass them`);
         const isRecovered = healed !== null && model.env.now() > healed.at + RECOVERY_MICROS;
-        if (status === "no_majority" && isRecovered && hasQuorum(host.name))
+        if (status === "no_majority" && isRecovered && hasQuorum(host.name) && !hasForgedVotes())
           throw new Violation(
             "change_hangs",
             `${host.name} finds no majority, although enough voters are healthy`,

@@ -31,13 +31,14 @@ export const durableVotes: InvariantFactory = ({ model }) => {
   const writtenAt = perProcess(() => new Map<string, VoteRecord>());
   const requestsAt = perProcess(() => new Map<string, Reservation>());
   function fail(host: string, detail: string): void {
-    if (hasTrueMessages(model)) throw new Violation("vote_forgotten", `${host} ${detail}`);
+    if (!model.excuse("votes_unsigned", !hasTrueMessages(model)))
+      throw new Violation("vote_forgotten", `${host} ${detail}`);
   }
 
   function checkLoaded(host: string, key: string, token: string, records: readonly VoteRecord[]): void {
     const { tokens, granted } = voterOf(host);
     if ((tokens.get(key) ?? token) !== token) {
-      if (granted.size > 0 && hasIntactDisk(model, host))
+      if (granted.size > 0 && !model.excuse("new_database_loses_seat", !hasIntactDisk(model, host)))
         fail(host, "lost its seat, although its database is intact");
       granted.clear();
     }

@@ -34,6 +34,8 @@ export const VOTERS_REQUEST = {
   /** If true, the server also polls all of its peers, so that the client can choose new voters among them. */
   withPeers: flag,
   command: nullable(command),
+  /** If true, a reset leaves an automatic list automatic. An older client would repeat its reset whenever that list grows. */
+  keepsMode: withDefault(flag, false),
 };
 export type VotersRequest = Struct<typeof VOTERS_REQUEST>;
 
@@ -84,11 +86,11 @@ export const VOTERS_RESPONSE = {
   machine,
   challenge: id,
   cluster: nullable(id),
-  /** The number of the epoch, or 0 if there is none. */
+  /** The number of the epoch, or 0 if there is none or it is dissolved. */
   epoch: unsigned,
   epochId: nullable(id),
   mode: oneOf(VOTER_LIST_MODES),
-  /** False if there is no epoch, or only an older release's list of two. */
+  /** False if there is no epoch, a dissolved one, or only an older release's list of two. */
   isGuarded: flag,
   /** True if no change has used the list, so that `init` may still replace it. */
   isProvisional: withDefault(flag, false),

@@ -47,6 +47,8 @@ const memberStatus = struct({
   isListComplete: withDefault(flag, false),
   /** True if the servers chose the responder's list themselves, and it has no record of a conditional change. */
   isProvisional: withDefault(flag, false),
+  /** True if the responder consents to the end of the list, should the cluster shrink to two servers. */
+  supportsDissolution: withDefault(flag, false),
 });
 export type MemberStatus = Decoded<typeof memberStatus>;
 

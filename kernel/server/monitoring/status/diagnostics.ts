@@ -19,6 +19,8 @@ import { isBelowReserve } from "../../maintenance/space/free-space-monitor.ts";
 import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
 import { authorisedKeysFor, everAcceptedKeysOf } from "../../cluster/auth/authorised-keys.ts";
 import { isActiveVoter } from "../../replication/votes/register.ts";
+import { isDissolved, unlessDissolved } from "../../../core/model/votes.ts";
+import { supportsDissolution } from "../../replication/votes/dissolution.ts";
 import { isUnusedPair, voterListModeOf } from "../../replication/votes/voter-list.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
@@ -85,6 +87,7 @@ function describeDirectory(node: NodeState, directory: DirectoryConfig): Directo
     write_error: volume?.refusal?.code ?? null,
     unavailable: unavailableDirectories(node).filter((each) => `${each}/`.startsWith(`/${key}/`)),
     ...(supportsFeature(node.config, "membership") ? { voters: describeVoters(node, key) } : {}),
+    ...(isDissolved(node.votes.directories.get(key)?.stored?.epoch) && { voters_dissolved: true }),
   };
 }
 
@@ -105,7 +108,7 @@ function findSelfApprovingNames(
 
 function describeVoters(node: NodeState, key: string): VoterDiagnostics | null {
   const directory = node.votes.directories.get(key);
-  const epoch = directory?.stored?.epoch ?? null;
+  const epoch = unlessDissolved(directory?.stored?.epoch);
   if (directory === undefined || epoch === null) return null;
   const mode = voterListModeOf(node, directory);
   if (isUnusedPair(epoch, mode)) return null;
@@ -114,6 +117,7 @@ function describeVoters(node: NodeState, key: string): VoterDiagnostics | null {
     epoch: epoch.number,
     mode,
     is_voting: isActiveVoter(directory),
+    supports_dissolution: supportsDissolution(node, directory),
     members: epoch.members.map(({ machine, name, address }) => ({
       machine_id: machine,
       name,

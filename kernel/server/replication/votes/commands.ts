@@ -7,6 +7,7 @@ import { directoryAt } from "../../../boundary/config.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { fromHex } from "../../../core/base/text.ts";
 import type { MachineId } from "../../../core/model/ids.ts";
+import { unlessDissolved } from "../../../core/model/votes.ts";
 import { ENTRIES_MAX } from "../../../core/wire/limits.ts";
 import type {
   PolledServer,
@@ -80,23 +81,25 @@ export function answerInquiries(
   poll: PollSummary,
 ): EpochChange | null {
   const { epoch, mode } = poll;
+  const list = unlessDissolved(epoch);
   const due = directory.inquiries.filter(({ firstRound }) => firstRound <= round.id);
   directory.inquiries = directory.inquiries.filter(({ firstRound }) => firstRound > round.id);
   let change: EpochChange | null = null;
   for (const {
     requester,
-    request: { command },
+    request: { command, keepsMode },
     isAuthorised,
   } of due) {
-    const result = command === null ? null : takeCommand(directory, poll, command, isAuthorised === true);
+    const result =
+      command === null ? null : takeCommand(directory, poll, command, isAuthorised === true, keepsMode);
     if (result !== null && "kind" in result) change = result;
     directory.challenge ??= randomVoteId(node);
     sendResponse(node, requester, {
       type: "Voters",
       machine: poll.self,
       challenge: directory.challenge,
-      cluster: epoch?.cluster ?? null,
-      epoch: epoch?.number ?? 0,
+      cluster: list?.cluster ?? null,
+      epoch: list?.number ?? 0,
       epochId: epoch?.id ?? null,
       mode,
       isGuarded: isGuarded(poll),
@@ -126,7 +129,7 @@ export function isOlderRelease({ response, status }: ServerSummary): boolean {
 }
 
 function isGuarded({ epoch, mode }: PollSummary): boolean {
-  return epoch !== null && !isUnusedPair(epoch, mode);
+  return unlessDissolved(epoch) !== null && !isUnusedPair(epoch, mode);
 }
 
 function refusal(code: VotersRefusal["code"], machine: MachineId | null = null): VotersRefusal {
@@ -139,15 +142,20 @@ function takeCommand(
   poll: PollSummary,
   command: VotersCommand,
   isAuthorised: boolean,
+  keepsMode: boolean,
 ): EpochChange | VotersRefusal {
   if (!isAuthorised) return refusal("not_master_key");
   if (command.challenge !== directory.challenge || command.epochId !== (poll.epoch?.id ?? null))
     return refusal("outdated");
   directory.challenge = null;
-  return planCommand(poll, command);
+  return planCommand(poll, command, keepsMode);
 }
 
-function planCommand(poll: PollSummary, { action, machines }: VotersCommand): EpochChange | VotersRefusal {
+function planCommand(
+  poll: PollSummary,
+  { action, machines }: VotersCommand,
+  keepsMode: boolean,
+): EpochChange | VotersRefusal {
   const { epoch, voters, peers, duplicates, voterCount = 0 } = poll;
   if (machines.length === 0 || new Set(machines).size < machines.length) return refusal("invalid_list");
   if (action === "init" && isGuarded(poll) && !isProvisional(poll)) return refusal("already_initialised");
@@ -162,10 +170,14 @@ function planCommand(poll: PollSummary, { action, machines }: VotersCommand): Ep
     const isReady = action === "reset" ? server.response?.isListed === true : mayTakeSeat(poll, server);
     if (!isReady) return refusal("server_not_ready", machine);
   }
-  if (action === "reset") return { kind: "reset", members: servers.map(seatOf), isManual: true };
+  if (action === "reset") {
+    const staysAutomatic = keepsMode && isGuarded(poll) && epoch?.isManual === false;
+    return { kind: "reset", members: servers.map(seatOf), isManual: !staysAutomatic };
+  }
   if (poll.mode === "pinned" && !isSameList(voterListOf(servers), voterListOf(poll.configured)))
     return refusal("pinned");
-  if (epoch === null) return { kind: "forced", members: servers.map(seatOf), isManual: true };
+  if (unlessDissolved(epoch) === null)
+    return { kind: "forced", members: servers.map(seatOf), isManual: true };
   if (servers.length < Math.min(voters.length, voterCount)) return refusal("below_voter_count");
   if (!isMajority(voters, isAvailable)) return refusal("no_majority");
   if (!isMajority(servers, (server) => mayTakeSeat(poll, server))) return refusal("no_new_majority");

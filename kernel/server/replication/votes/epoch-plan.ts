@@ -6,11 +6,14 @@
  */
 import {
   AUTOMATIC_VOTERS_MAX,
+  isDissolved,
   majorityOf,
   type Member,
   type UnguardedReason,
+  unlessDissolved,
 } from "../../../core/model/votes.ts";
 import type { RecordSource } from "../../state/replication/votes.ts";
+import { isDissolutionAgreed } from "./dissolution.ts";
 import { holdsSeat, isAmong, clusterOf } from "./lineage.ts";
 import {
   isAvailable,
@@ -26,7 +29,7 @@ import { isSameList, isUnusedPair, voterListOf } from "./voter-list.ts";
 export type EpochChange = {
   /**
    * A `successor` needs a majority of the members, and a `forced` epoch needs every peer that responded. A `reset` is
-   * adopted without an election.
+   * adopted without an election. A successor without members dissolves the list.
    */
   readonly kind: "successor" | "forced" | "reset";
   readonly members: readonly Member[];
@@ -57,7 +60,7 @@ export function planEpochStep(
     if (!isOfAllPeers) return { kind: "poll_all" };
     return isAllowed ? { kind: "forced", members: servers.map(seatOf), isManual } : NONE;
   };
-  if (epoch === null)
+  if (epoch === null || isDissolved(epoch))
     return hasDemand
       ? force(
           configured.every(isAvailable) && poll.duplicates.size === 0 && obstacleIn(poll) === null,
@@ -66,6 +69,12 @@ export function planEpochStep(
       : NONE;
   const own = voters.find(({ machine }) => machine === self);
   const sources = own?.state === "joining" ? sourcesOf(epoch, responses) : null;
+  // A dissolution that we accepted before a crash may have been chosen.
+  if (
+    own?.state === "joining" &&
+    (poll.hasAcceptedDissolution || (sources !== null && isDissolutionAgreed(poll)))
+  )
+    return { kind: "successor", members: [], isManual };
   if (sources !== null)
     return {
       kind: "copy",
@@ -105,7 +114,7 @@ export function obstacleIn({
 }: PollSummary): UnguardedReason | null {
   if (isUnusedPair(epoch, mode)) return "two_voters";
   const mayHaveEpoch = hasAccepted || configured.some(({ state }) => state === "other_cluster");
-  if (epoch !== null || mode === "pinned" || mayHaveEpoch) return null;
+  if (unlessDissolved(epoch) !== null || mode === "pinned" || mayHaveEpoch) return null;
   if (configured.some(({ state }) => state === "older_server")) return "older_server";
   if (duplicates.size > 0) return "duplicate_machine_id";
   // An unresolved name may stand for the whole cluster, unless this server has an entry of its own.
@@ -216,10 +225,12 @@ function planShrinking(poll: PollSummary): readonly ServerSummary[] | null {
     return null;
   // A voter that still lists a leaver would give it a seat again.
   const isReady = (voter: VoterSummary): boolean =>
-    voter.state === "ready" &&
+    isAvailable(voter) &&
     mayTakeSeat(poll, voter) &&
     voter.status?.listed.every((machine) => !isAmong(leavers, { machine })) === true;
-  const kept = stayers.toSorted((a, b) => Number(isReady(b)) - Number(isReady(a))).slice(0, size);
+  // A voter that is fetching may keep its seat, because the version may have left with its only holders.
+  const rankOf = (voter: VoterSummary): number => (isReady(voter) ? 1 + Number(voter.state === "ready") : 0);
+  const kept = stayers.toSorted((a, b) => rankOf(b) - rankOf(a)).slice(0, size);
   return isMajority(kept, isReady) ? kept : null;
 }
 

@@ -11,7 +11,13 @@
  */
 import { randomBelow } from "../../../core/base/prng.ts";
 import { keyOf } from "../../../core/model/ids.ts";
-import { type Epoch, majorityOf, REPLACED_CLUSTERS_MAX } from "../../../core/model/votes.ts";
+import {
+  type Epoch,
+  isDissolved,
+  majorityOf,
+  REPLACED_CLUSTERS_MAX,
+  unlessDissolved,
+} from "../../../core/model/votes.ts";
 import { RECORDS_PER_COPY, STATUS_MACHINES_MAX } from "../../../core/wire/messages/vote-types.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import {
@@ -23,6 +29,7 @@ import {
   type VoteTarget,
 } from "../../state/replication/votes.ts";
 import { answerInquiries, isOlderRelease } from "./commands.ts";
+import { isDissolutionPossible } from "./dissolution.ts";
 import { type EpochChange, mayTakeSeat, obstacleIn, planEpochStep } from "./epoch-plan.ts";
 import { FOUNDERS_MIN } from "./founding.ts";
 import { clusterOf, isAmong } from "./lineage.ts";
@@ -77,7 +84,7 @@ function endTask(node: NodeState, directory: LoadedVotes, pollAfterMs: number | 
 
 function pollWhenDue(node: NodeState, directory: LoadedVotes): void {
   if (directory.pollAt === null || !isDue(node, directory.pollAt)) return;
-  const { epoch } = directory.stored;
+  const epoch = unlessDissolved(directory.stored.epoch);
   if (epoch === null && node.votes.isResolving && directory.inquiries.length === 0) return;
   const isOfAllPeers =
     directory.pollsAllPeers ||
@@ -128,7 +135,8 @@ function advancePoll(
   if (!isComplete && !isDue(node, round.startedAt + STRAGGLER_WAIT_MS)) return;
   const poll = summarisePoll(node, directory, round);
   // The poll is repeated if we have learnt since its start where a voter is, or that we may contact it.
-  const needed = poll.epoch?.members ?? (isOfAllPeers ? poll.configured : []);
+  const list = unlessDissolved(poll.epoch);
+  const needed = list?.members ?? (isOfAllPeers ? poll.configured : []);
   if (targetsOf(node, directory, needed).some((target) => !round.replies.has(target))) {
     directory.pollsAllPeers ||= isOfAllPeers;
     return endTask(node, directory, RETRY_DELAY_MS);
@@ -139,8 +147,9 @@ function advancePoll(
     !poll.peers.some(isOlderRelease);
   const hasDemand = (isFounding || directory.consultations.length > 0) && !node.votes.isResolving;
   const planned = planEpochStep(poll, { hasDemand, isOfAllPeers });
-  const obstacle = poll.epoch !== null || isOfAllPeers ? obstacleIn(poll) : null;
+  const obstacle = list !== null || isOfAllPeers ? obstacleIn(poll) : null;
   const noMajority = planned.kind === "none" ? missingMajorityIn(node, directory, round) : null;
+  const awaitsConsent = planned.kind === "copy" && isDissolutionPossible(poll);
   const hasCommand = directory.inquiries.some(({ request }) =>
     request.command?.machines.some((machine) => !isAmong([...poll.responses, ...poll.voters], { machine })),
   );
@@ -151,7 +160,7 @@ function advancePoll(
     poll.peers.some(({ address }) => round.replies.get(address)?.kind === "pending");
   if (
     !isComplete &&
-    ((noMajority !== null && obstacle === null) || hasCommand || awaitsSpare) &&
+    ((noMajority !== null && obstacle === null) || hasCommand || awaitsSpare || awaitsConsent) &&
     isWorthWaiting(node, round)
   )
     return;
@@ -195,7 +204,9 @@ function nextEpoch(
     cluster: current?.cluster ?? null,
     replaces: [...absorbs, ...(current?.replaces ?? [])].slice(0, REPLACED_CLUSTERS_MAX),
     isManual,
+    ...(kind === "reset" && { isReset: true }),
   };
+  if (isDissolved(epoch) && current !== null) return { ...epoch, id: clusterOf(current) };
   const staysWithoutId =
     servers.some(isOlderRelease) || (!isManual && isUnusedPair(current, mode) && isUnusedPair(epoch, mode));
   if (epoch.cluster === null ? staysWithoutId : !epoch.isForced) return epoch;
@@ -231,9 +242,10 @@ function beginElection(
   directory.task = { kind: "prepare", round: prepare, ballot, epoch, isForced, quorum };
 }
 
-/** Adopts an epoch that we have chosen. The next poll notifies the members, and every peer of a new cluster ID. */
+/** Adopts an epoch that we have chosen. The next poll notifies the members, and every peer of a new or ended cluster. */
 function concludeElection(node: NodeState, directory: LoadedVotes, epoch: Epoch): void {
-  directory.pollsAllPeers ||= epoch.cluster !== directory.stored.epoch?.cluster || directory.foreign.size > 0;
+  directory.pollsAllPeers ||=
+    isDissolved(epoch) || epoch.cluster !== directory.stored.epoch?.cluster || directory.foreign.size > 0;
   adoptEpoch(node, directory, epoch);
   schedulePollOfVoters(node.votes, directory, node.now.mono);
 }

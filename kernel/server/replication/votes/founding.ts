@@ -8,6 +8,7 @@
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { keyOf, type VPath } from "../../../core/model/ids.ts";
+import { unlessDissolved } from "../../../core/model/votes.ts";
 import { mayServePath, exceedsGossipFanout } from "../../../gossip/peer-table.ts";
 import { addressesOfServers } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
@@ -34,7 +35,7 @@ export function reviewFoundings(node: NodeState): void {
 
 export function foundWhenDue(node: NodeState, key: string): void {
   const { votes, now } = node;
-  const turn = votes.directories.get(key)?.stored?.epoch ? null : turnOf(node, key);
+  const turn = unlessDissolved(votes.directories.get(key)?.stored?.epoch) ? null : turnOf(node, key);
   if (turn === null) return void votes.foundings.delete(key);
   const turnMs = TURN_MS + TURN_MS_PER_PEER * node.gossip.view.peers.size;
   const founding = votes.foundings.get(key) ?? { at: now.mono + turn * turnMs, attempts: 0 };

@@ -5,7 +5,7 @@
  * gives one server a route to another, but does not make both list each other.
  */
 import { compareText } from "../../../core/base/text.ts";
-import type { Epoch, Member } from "../../../core/model/votes.ts";
+import { type Epoch, isDissolved, type Member } from "../../../core/model/votes.ts";
 
 export type EpochOrder = "older" | "same" | "newer" | "foreign";
 
@@ -18,6 +18,12 @@ export function compareEpochs(theirs: Epoch | null, ours: Epoch | null, isMutual
     return "foreign";
   if (ours === null || theirs.replaces.includes(clusterOf(ours))) return isMutual ? "newer" : "foreign";
   if (ours.replaces.includes(clusterOf(theirs))) return isMutual ? "older" : "foreign";
+  // A dissolved cluster has nothing to protect, so its servers follow another cluster like servers without a list.
+  const areUnrelated = theirs.cluster !== null && ours.cluster !== null && theirs.cluster !== ours.cluster;
+  if (areUnrelated && isMutual && (isDissolved(ours) || isDissolved(theirs))) {
+    const order = Number(isDissolved(ours)) - Number(isDissolved(theirs)) || compareText(theirs.id, ours.id);
+    return order > 0 ? "newer" : "older";
+  }
   if ((theirs.number - ours.number || compareText(theirs.id, ours.id)) > 0)
     return descendsFrom(theirs, ours, isMutual) ? "newer" : "foreign";
   return descendsFrom(ours, theirs, isMutual) ? "older" : "foreign";
@@ -59,6 +65,7 @@ export function isAmong(servers: readonly Identity[], { machine }: Identity): bo
   return machine !== null && servers.some((each) => each.machine === machine);
 }
 
-export function isFirstEpoch({ previous, replaces }: Epoch): boolean {
-  return previous === null && replaces.length === 0;
+/** Returns true for an epoch that inherits no records: the first of a directory, or the first after a dissolution. */
+export function isFirstEpoch({ previous, replaces, isReset }: Epoch): boolean {
+  return previous === null ? replaces.length === 0 : previous.members.length === 0 && isReset !== true;
 }

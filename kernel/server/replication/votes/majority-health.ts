@@ -2,7 +2,7 @@
 import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { compareText } from "../../../core/base/text.ts";
 import type { VPath } from "../../../core/model/ids.ts";
-import { type Member, majorityOf } from "../../../core/model/votes.ts";
+import { type Member, majorityOf, unlessDissolved } from "../../../core/model/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryVotes } from "../../state/replication/votes.ts";
@@ -20,7 +20,7 @@ export type VoterTally = {
 
 export function tallyVoters(node: NodeState, key: string): VoterTally {
   const directory = node.votes.directories.get(key);
-  const epoch = directory?.stored?.epoch ?? null;
+  const epoch = unlessDissolved(directory?.stored?.epoch);
   if (directory === undefined || epoch === null || isUnusedPair(epoch, voterListModeOf(node, directory)))
     return { size: 0, missing: null };
   const { lastPoll } = directory;

@@ -3,10 +3,12 @@ import { settingsOf } from "../../../boundary/config.ts";
 import type { MachineId } from "../../../core/model/ids.ts";
 import {
   type Epoch,
+  isDissolved,
   majorityOf,
   type Member,
   type MissingMajority,
   type MissingVoter,
+  unlessDissolved,
   type VoterListMode,
   VOTERS_MAX,
 } from "../../../core/model/votes.ts";
@@ -63,6 +65,7 @@ export type PollSummary = {
   readonly isResolved: boolean;
   /** True if we have accepted a proposal, which may have been chosen. */
   readonly hasAccepted: boolean;
+  readonly hasAcceptedDissolution: boolean;
   readonly isInvited: boolean;
   /** The number of servers that our peer list currently names, including those that have never responded. */
   readonly listedCount: number;
@@ -170,6 +173,7 @@ export function summarisePoll(node: NodeState, directory: DirectoryVotes, round:
     listedCount: configured.filter(({ machine }) => current.has(machine)).length,
     isResolved: node.auth.isPeerListResolved,
     hasAccepted: (directory.stored?.accepted ?? null) !== null,
+    hasAcceptedDissolution: isDissolved(directory.stored?.accepted?.epoch),
     duplicates: new Set([
       ...copies,
       ...entries.filter(({ address }) => duplicateIds.has(address)).flatMap(({ machine }) => machine ?? []),
@@ -255,7 +259,8 @@ export function missingMajorityIn(
   directory: DirectoryVotes,
   round: Round,
 ): MissingMajority | null {
-  const { epoch, voters, configured, responses } = summarisePoll(node, directory, round);
+  const { voters, configured, responses } = summarisePoll(node, directory, round);
+  const epoch = unlessDissolved(round.request.epoch);
   const canJoin =
     epoch !== null && (round.request.operation.kind !== "status" || sourcesOf(epoch, responses) !== null);
   const servers = epoch === null ? configured : voters.map(asSeenByClients);

@@ -8,7 +8,7 @@
 import { removalCauseOf } from "../../records/removal-rules.ts";
 import { randomBelow } from "../../../core/base/prng.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
-import { type Epoch, majorityOf, type VersionId } from "../../../core/model/votes.ts";
+import { type Epoch, majorityOf, unlessDissolved, type VersionId } from "../../../core/model/votes.ts";
 import type {
   LocatedVersion,
   OutcomeRequest,
@@ -52,7 +52,7 @@ export function advanceConsultation(
   consultation: Consultation,
 ): void {
   const { lastPoll, diskError } = directory;
-  const epoch = directory.stored?.epoch ?? null;
+  const epoch = unlessDissolved(directory.stored?.epoch);
   // A poll must first show that no newer epoch has replaced the pair.
   const isUnused = isUnusedPair(epoch, voterListModeOf(node, directory));
   // A server that cannot write its database could not store the upload either, so the client should go elsewhere.
@@ -222,7 +222,7 @@ function finishReservation(
 ): void {
   const { purpose, path } = consultation;
   if (purpose.kind !== "reserve") return;
-  const epoch = directory.stored?.epoch ?? null;
+  const epoch = unlessDissolved(directory.stored?.epoch);
   if (result.kind !== "reserved" && epoch !== null) {
     const release = { kind: "release", version: purpose.operation.grant.version } as const;
     endRound(

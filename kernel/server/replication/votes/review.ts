@@ -6,13 +6,14 @@ import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { sample } from "../../../core/base/prng.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import type { MonoMs } from "../../../core/model/ids.ts";
-import { type Epoch, VOTERS_MAX } from "../../../core/model/votes.ts";
+import { type Epoch, isDissolved, VOTERS_MAX } from "../../../core/model/votes.ts";
 import { sendPing } from "../../../gossip/address-aliases.ts";
 import { type PeerListEntry, exceedsGossipFanout } from "../../../gossip/peer-table.ts";
 import { isWithdrawn, isSelfListed } from "../../cluster/membership/roster.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { schedulePollOfVoters } from "../../state/replication/votes.ts";
+import { isHandoverToOne } from "./dissolution.ts";
 import { roundDownToOdd } from "./epoch-plan.ts";
 import { isAmong } from "./lineage.ts";
 import { type LoadedVotes, updateVoterState } from "./persistence.ts";
@@ -20,6 +21,7 @@ import { isSilent, isMajority } from "./poll-summary.ts";
 import { awaitsImages, isObsolete } from "./unbacked-records.ts";
 import {
   configuredServersOf,
+  hasMorePeersThanSeats,
   isSameList,
   listedMachinesOf,
   machineAt,
@@ -46,7 +48,7 @@ export function reviewEpoch(node: NodeState, directory: LoadedVotes): void {
   }
   const pinned =
     voterListModeOf(node, directory) === "pinned" ? configuredServersOf(node, directory) : epoch.members;
-  const differs = !isSameList(voterListOf(pinned), voterListOf(epoch.members));
+  const differs = !isDissolved(epoch) && !isSameList(voterListOf(pinned), voterListOf(epoch.members));
   const isUnsettled =
     differs ||
     directory.foreign.size > 0 ||
@@ -82,8 +84,13 @@ function awaitsHandover(node: NodeState, directory: LoadedVotes): boolean {
 }
 
 /** Returns true if a server without a seat may have lost most of the voters, or has to take over from them. */
-function mayBeStranded(node: NodeState, directory: LoadedVotes, { members }: Epoch): boolean {
-  if (directory.lastPoll?.noMajority || (directory.isInvited && awaitsHandover(node, directory))) return true;
+function mayBeStranded(node: NodeState, directory: LoadedVotes, epoch: Epoch): boolean {
+  const { lastPoll } = directory;
+  const { members } = epoch;
+  if (isDissolved(epoch)) return false;
+  if (lastPoll?.noMajority || (directory.isInvited && awaitsHandover(node, directory))) return true;
+  // A member that has not joined yet may dissolve the list, which we must learn before that member fails.
+  if (isHandoverToOne(epoch) && !hasMorePeersThanSeats(node) && lastPoll?.laggards.length !== 0) return true;
   const { peers, listed } = node.gossip.view;
   return !isMajority(members, (member) => {
     const peer = member.machine === null ? undefined : peers.get(member.machine);

@@ -12,6 +12,7 @@ import {
   AUTOMATIC_VOTERS_MAX,
   type Epoch,
   type Member,
+  unlessDissolved,
   type VoterList,
   type VoterListMode,
   VOTERS_MAX,
@@ -149,7 +150,7 @@ export function isSameList(a: VoterList, b: VoterList | null): boolean {
  */
 export function wantedListOf(node: NodeState, directory: DirectoryVotes): VoterList {
   const isPinned = voterListModeOf(node, directory) === "pinned";
-  const members = directory.stored?.epoch?.members;
+  const members = unlessDissolved(directory.stored?.epoch)?.members;
   if (!isPinned && members !== undefined) return voterListOf(members);
   const list = voterListOf(configuredServersOf(node, directory));
   return isPinned || list.size <= AUTOMATIC_VOTERS_MAX ? list : { machines: [], size: AUTOMATIC_VOTERS_MAX };

@@ -10,7 +10,7 @@ import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { unreachable } from "../../../core/base/assert.ts";
 import { compareText, fromHex } from "../../../core/base/text.ts";
 import { compareVPath, keyOf, type MachineId, type ConnId, hostOf } from "../../../core/model/ids.ts";
-import { type Ballot, type Epoch } from "../../../core/model/votes.ts";
+import { type Ballot, type Epoch, isDissolved } from "../../../core/model/votes.ts";
 import {
   RECORDS_PER_COPY,
   type VoteOperation,
@@ -28,6 +28,7 @@ import {
   type DirectoryVotes,
 } from "../../state/replication/votes.ts";
 import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
+import { isHandoverToOne, supportsDissolution } from "./dissolution.ts";
 import { type LoadedVotes, respondWhenDurable, respondWithError, updateVoterState } from "./persistence.ts";
 import { currentRecordOf, isActiveVoter, readPath, release, reserve } from "./register.ts";
 import {
@@ -149,7 +150,7 @@ function perform(
       return isVoter ? { kind: "reading", ...readPath(node, directory, path, operation.attempt) } : NO_RESULT;
     case "prepare":
     case "accept":
-      return isListed && (operation.isForced || isActiveVoter(directory))
+      return isListed && (operation.isForced || isActiveVoter(directory) || isSoleMember(node, directory))
         ? castBallot(directory, operation)
         : NO_RESULT;
     case "copy": {
@@ -193,8 +194,15 @@ function statusOf(
     held: held.map(({ path }) => path),
     isListComplete: isPeerListComplete(node) && !mayListVoter,
     isProvisional: directory.stored.epoch?.isManual !== true && directory.records.size === 0,
+    supportsDissolution: supportsDissolution(node, directory),
   };
   return { kind: "status", listedAs, member };
+}
+
+/** The only member of a list decides on its dissolution before it has joined. */
+function isSoleMember(node: NodeState, directory: LoadedVotes): boolean {
+  const { epoch } = directory.stored;
+  return epoch !== null && isHandoverToOne(epoch) && isMemberOf(node, directory, epoch);
 }
 
 /** Acts as a Paxos acceptor for the choice of the next epoch. */
@@ -262,16 +270,17 @@ export function adoptEpoch(node: NodeState, directory: LoadedVotes, chosen: Epoc
   directory.lastPoll = null;
   directory.unsettledSince = null;
   directory.isInvited &&= cluster === before?.cluster;
-  if (epoch.isForced && isManual && before !== null) node.votes.resetAt = node.now.mono;
+  const isForced = epoch.isForced && !isFirstEpoch(epoch);
+  if (isForced && (isManual || epoch.isReset === true) && before !== null) node.votes.resetAt = node.now.mono;
   directory.isAttached &&= cluster === before?.cluster;
   // Counts of the old epoch decide nothing in the new one, but no later base may be below them.
   for (const [path, activity] of directory.activity) {
     if (directory.records.has(path)) directory.records.set(path, currentRecordOf(node, directory, path));
     activity.counted = [];
   }
-  const voters = epoch.members.map(({ name }) => name).join(", ");
+  const voters = isDissolved(epoch) ? "none" : epoch.members.map(({ name }) => name).join(", ");
   logEvent(node, "voters_changed", { directory: directory.key, epoch: epoch.number, voters });
-  if (epoch.isForced && !isFirstEpoch(epoch))
+  if (isForced)
     logEvent(node, "voters_forced", {
       directory: directory.key,
       epoch: epoch.number,

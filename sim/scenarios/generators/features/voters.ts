@@ -86,6 +86,45 @@ const scaleIn: Transition = (step, members) => [
   ...retire(step, members, step.shuffled([...members]).slice(0, step.pick(1, 2, 2))),
 ];
 
+/** Retires all but two servers. A change or a failure may coincide with the handover, and the cluster may grow again. */
+const shrinkToPair: Transition = (step, members) => {
+  const { servers, newServer, shuffled, pick, oneIn, below } = step;
+  const [first = "", second = "", ...removed] = shuffled(servers);
+  const [pair, victim] = [[first, second], pick(...servers)];
+  for (const name of removed) members.delete(name);
+  const isDownEarly = oneIn(6);
+  const incident = (): Sequence =>
+    pick<Sequence>(
+      [],
+      [edit(step, pick(...servers))],
+      [`crash ${victim} disk=${pick("kept", "weak")}`, below(3_000), `start ${victim}`],
+      [`split ${victim} ${servers.filter((name) => name !== victim).join()}`, below(3_000), "heal"],
+    );
+  const lines = [
+    3_000,
+    isDownEarly ? `crash ${victim} disk=kept` : "",
+    ...listAll(shuffled(servers), pair).flatMap((line) => [line, pick(0, 0, 0, below(300))]),
+    below(pick(30, 100, 300)),
+    ...incident(),
+    below(100),
+    ...incident(),
+    pick(500, 6_000),
+    isDownEarly ? `start ${victim}` : "",
+  ];
+  if (oneIn(2))
+    return [...lines, edit(step, first), edit(step, second), ...removed.map((name) => `leave ${name}`)];
+  const added = oneIn(2) ? [newServer()] : removed;
+  for (const name of added) members.add(name);
+  return [
+    ...lines,
+    edit(step, pick(...pair)),
+    ...(added === removed ? [] : [`join ${added.join()} peers=${[...members].join()}`]),
+    ...listAll([...members], members),
+    below(3_000),
+    edit(step, pick(...members)),
+  ];
+};
+
 const switchBlueGreen: Transition = (step, members) => [
   ...addServers(step, members, 3),
   ...retire(step, members, step.servers),
@@ -271,6 +310,7 @@ function transitionsFor(size: number): readonly Transition[] {
     replace,
     replace,
     scaleIn,
+    shrinkToPair,
     switchBlueGreen,
     readdressInTurn,
     partitionWithDns,
@@ -294,12 +334,19 @@ const changeMembership: Operation = (first) => {
     const others = servers.filter((name) => name !== server);
     return { ...first, servers, server, others, other: pick(...(others.length > 0 ? others : servers)) };
   }
+  // Only a list that no change has used can dissolve.
+  const opening =
+    members.size >= 3 && oneIn(6)
+      ? shrinkToPair(nextStep(), members)
+      : [
+          oneIn(members.size === 1 ? 2 : 6)
+            ? !oneIn(3)
+              ? ""
+              : first.voters(`init add=${first.servers.join()}`)
+            : edit(first, first.server),
+        ];
   return [
-    oneIn(members.size === 1 ? 2 : 6)
-      ? !oneIn(3)
-        ? ""
-        : first.voters(`init add=${first.servers.join()}`)
-      : edit(first, first.server),
+    ...opening,
     pick(below(100), 1_000, 1_000),
     ...repeated(pick(1, 2, 2, 3), (nth) => [
       nth > 0 && oneIn(2) ? edit(first, pick(...members)) : "",

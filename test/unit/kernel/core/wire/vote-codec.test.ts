@@ -2,7 +2,7 @@ import { decode } from "cbor-x";
 import { expect, test } from "vitest";
 import { encodeCbor } from "../../../../../kernel/core/wire/cbor/codec.ts";
 import { decodeFrame, encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
-import { VOTE_RECORD, VOTER_STATE } from "../../../../../kernel/core/wire/vote-codec.ts";
+import { epoch as epochCodec, VOTE_RECORD, VOTER_STATE } from "../../../../../kernel/core/wire/vote-codec.ts";
 
 const [id, machine, image, path] = ["1".repeat(32), "2".repeat(32), "3".repeat(64), "/site/a"];
 const version = { timestamp: 1_800_000_000_000, image };
@@ -17,6 +17,7 @@ const epoch = {
   cluster: id,
   replaces: [id],
   isManual: true,
+  isReset: true,
 };
 const server = { machine, name: "web1", hostname: null, address: null, state: "ready" };
 const ballot = { round: 7, machine };
@@ -56,6 +57,7 @@ const MESSAGES = [
       type: "Voters",
       path,
       withPeers: true,
+      keepsMode: true,
       command: {
         action: "reset",
         epochId: id,
@@ -100,6 +102,7 @@ const MESSAGES = [
           held: [path],
           isListComplete: true,
           isProvisional: true,
+          supportsDissolution: true,
         },
       },
     },
@@ -163,10 +166,17 @@ test("the field names of messages and files are the released ones, although they
   ).toBe(
     "accepted action active_in address after arriving attempt ballot base cause challenge change cluster code " +
       "command counted epoch epoch_id first forgotten grant grants held hostname hosts id identities image " +
-      "is_fetching is_forced is_guarded is_held is_list_complete is_listed is_manual is_own is_provisional is_unguarded key kind last listed " +
+      "is_fetching is_forced is_guarded is_held is_list_complete is_listed is_manual is_own is_provisional is_reset is_unguarded keeps_mode key kind last listed " +
       "listed_as machine machines member members missing mode name needs_images newer_epoch newest number old_image old_timestamp " +
       "operation other_cluster path peers previous promised proposal record records refusal reject_reason replaces " +
-      "reserved result round sender signature signatures size state timestamp token verdict version versions vote " +
+      "reserved result round sender signature signatures size state supports_dissolution timestamp token verdict version versions vote " +
       "voter_count voters wait_ms wanted was_self_listed with_peers",
   );
+});
+
+test("stores a dissolved list as the unused list of two that older releases know", () => {
+  const dissolved = { ...epoch, members: [], isManual: false };
+  const stored = decode(encodeCbor(epochCodec.encode(dissolved)));
+  expect(stored).toMatchObject({ cluster: null, members: [{ machine: null }, { machine: null }] });
+  expect(epochCodec.decode(epochCodec.encode(dissolved))).toEqual(dissolved);
 });

@@ -17,7 +17,7 @@ const RECORD = { path: "/key/group/app" as VPath, reserved: 10, base: null, gran
 const EPOCH = {
   number: 1,
   id: "1".repeat(32),
-  members: [],
+  members: [{ machine: null, token: null, name: "web1", address: null, hostname: null }],
   previous: null,
   isForced: true,
   cluster: "2".repeat(32),

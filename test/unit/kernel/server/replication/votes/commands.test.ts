@@ -119,3 +119,23 @@ test("fails the waiting requests when the directory leaves the configuration", (
   cluster.settle();
   expect(cluster.responses).toMatchObject([{ outcome: { kind: "busy" } }, { text: "no_config" }]);
 });
+
+test.each([
+  ["an automatic list", {}, true, false],
+  ["a manual list", { epoch: epochOf([0, 1, 2], { isManual: true }) }, true, true],
+  ["an automatic list by an older client", {}, false, true],
+])(
+  "a reset of %s declares the silent servers lost, and keeps the mode if the client can follow it",
+  (_, options, keepsMode, isManual) => {
+    const cluster = startCluster(options);
+    const { challenge, epochId } = inquire(cluster);
+    const machines = [0, 1, 2].map(machineOf);
+    const command = { action: "reset", challenge, epochId, machines, signatures: [new Uint8Array(64)] };
+    cluster.request(
+      { type: "Voters", path: "/site", withPeers: true, command, keepsMode },
+      { waitMs: 2_000 },
+    );
+    expect(cluster.directory.stored.epoch).toMatchObject({ isForced: true, isManual });
+    expect(cluster.node.votes.resetAt).toBeGreaterThan(0);
+  },
+);
