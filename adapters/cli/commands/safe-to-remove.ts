@@ -18,7 +18,7 @@ export default defineCommand({
     "ciruela safe-to-remove --deadline 0s web3   # check once",
   ],
   remarks: [
-    "Remove the SERVERs from peers.txt on every server, including themselves, and keep them running until this command succeeds. It changes nothing, and prints each obstacle once, with its remedy.",
+    "Remove the SERVERs from peers.txt on every server, including themselves, and keep them running until this command succeeds. It changes nothing, and prints each obstacle once, with its remedy. It warns if conditional changes will depend on one server.",
     "It waits until no remaining server lists a SERVER, no SERVER is a voter, a majority of each directory's voters is voting, and most of the remaining servers that respond have every version that a SERVER has, or a newer one. A version that is deployed during this last wait needs only one remaining copy.",
     "SERVER is a host name, address, machine ID or ID prefix. Once no server lists it, use a name or address that this machine can reach. Without HOST or a project file, the client discovers the cluster through the SERVERs. In a closed cluster, your keys must have read access to every base directory.",
   ],
@@ -27,7 +27,8 @@ export default defineCommand({
     [SYSEXIT.ok]: "the servers can be switched off permanently",
     [SYSEXIT.usage]: "an option or host is invalid, or a name does not select one server",
     [SYSEXIT.unreachable]: "no server responded, or a server is too old to report its voters",
-    [SYSEXIT.again]: "an obstacle remained at the deadline",
+    [SYSEXIT.again]:
+      "an obstacle remained at the deadline, or a SERVER that is no longer listed does not respond",
     [SYSEXIT.refused]: "your keys may not read every base directory of every server",
   },
   locateHosts(_, words) {

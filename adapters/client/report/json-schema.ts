@@ -184,6 +184,7 @@ export const JSON_SCHEMAS = {
     "behind_ms?": "number",
     "cause?": "string",
     "cluster?": "string",
+    "depends_on?": "string[]",
     "path?": "string",
     "image?": "string",
     "key?": "string or null",

@@ -85,7 +85,7 @@ export const WARNING_REASONS = {
     "upgrade all servers",
   ],
   voters_at_risk: [
-    "`status`, `voters`: one more failure of a voter would block conditional changes",
+    "`status`, `voters`, `safe-to-remove`: one more failure of a voter would block conditional changes; after a removal, they depend on the servers in `depends_on`",
     "start or replace the voters in `hosts`, or add voters",
   ],
   voters_blocked: [

@@ -42,7 +42,23 @@ export type NamedServer = {
 type Versions = ReadonlyMap<VPath, VersionRank>;
 
 /** The state that is carried from one survey to the next. */
-export type RemovalProgress = { readonly named: readonly NamedServer[]; readonly baseline: Versions | null };
+export type RemovalProgress = {
+  readonly named: readonly NamedServer[];
+  readonly baseline: Versions | null;
+  /** The number of consecutive surveys in which a leaving server was neither listed nor responding. */
+  readonly absences?: number;
+};
+
+/** After this many surveys, a server that is neither listed nor responding counts as lost. It may only be restarting before. */
+const ABSENCES_MAX = 6;
+
+/** A directory whose conditional changes will tolerate no failure, although several servers remain. */
+export type VoterDependency = {
+  readonly key: string;
+  /** The voters, or the servers from which the only voter will be chosen. */
+  readonly servers: readonly string[];
+  readonly isChosen: boolean;
+};
 
 export type RemovalObstacle = { readonly servers: readonly string[] } & (
   | { readonly kind: "may_not_read" | "older_server" | "unreachable" | "none_remaining" }
@@ -55,6 +71,9 @@ export type RemovalObstacle = { readonly servers: readonly string[] } & (
 export type RemovalVerdict = RemovalProgress & {
   /** Empty if the removal is safe. */
   readonly obstacles: readonly RemovalObstacle[];
+  readonly dependencies: readonly VoterDependency[];
+  /** True if waiting is pointless, because a leaving server is lost. */
+  readonly isLost: boolean;
   /** The paths that a server may be missing only because it has removed them, which its history page would show. */
   readonly lookups: readonly { readonly server: string; readonly path: VPath }[];
 };
@@ -77,17 +96,39 @@ export function assessRemoval(servers: Servers, progress: RemovalProgress): Remo
     return each;
   });
   obstacles.push(...findMissingInformation(servers, selected));
-  if (obstacles.length > 0) return { named, baseline: null, obstacles, lookups: [] };
+  const absences = named.some((each) => isAbsent(servers, each)) ? (progress.absences ?? 0) + 1 : 0;
+  const isLost = absences >= ABSENCES_MAX;
+  const undecided = { named, baseline: null, absences, isLost, dependencies: [], lookups: [] };
+  if (obstacles.length > 0) return { ...undecided, obstacles };
 
   const leaving = [...selected];
   const remaining = servers.filter((each) => each.answered && !selected.has(each));
-  if (remaining.length === 0)
-    return { named, baseline: null, obstacles: [{ kind: "none_remaining", servers: [] }], lookups: [] };
+  if (remaining.length === 0) return { ...undecided, obstacles: [{ kind: "none_remaining", servers: [] }] };
   obstacles.push(...checkPeerLists(leaving, remaining, named), ...checkVoterLists(leaving, remaining));
   const current = newestVersionsOf(leaving);
   const baseline = obstacles.length > 0 ? null : (progress.baseline ?? current);
   const data = checkVersions(current, baseline ?? current, remaining);
-  return { named, baseline, obstacles: [...data.obstacles, ...obstacles], lookups: data.lookups };
+  return {
+    ...undecided,
+    baseline,
+    obstacles: [...data.obstacles, ...obstacles],
+    dependencies: findDependencies(leaving, remaining),
+    lookups: data.lookups,
+  };
+}
+
+/** Returns true if a leaving server does not respond, and the servers that do respond no longer list it. */
+function isAbsent(servers: Servers, named: NamedServer): boolean {
+  const matches = selectNamed(servers, named);
+  const isListed = peersOf(servers).some(
+    (peer) =>
+      matches.some((each) => refersTo(peer, each)) || named.addresses.some((each) => each === peer.addr),
+  );
+  return (
+    !isListed &&
+    servers.some(({ diagnostics }) => diagnostics !== null) &&
+    !matches.some(({ answered, isUntried }) => answered || isUntried === true)
+  );
 }
 
 /** Accepts the same names as `ciruela voters remove`. */
@@ -140,23 +181,69 @@ function checkPeerLists(
   return [...obstacles, { kind: "unreachable", servers: down.map(({ addr }) => addr) }];
 }
 
-function checkVoterLists(leaving: Servers, remaining: Servers): readonly RemovalObstacle[] {
+/** Returns each directory's newest list. A dissolved one counts only until every remaining server has learnt of its end. */
+function newestListsOf(leaving: Servers, remaining: Servers): ReadonlyMap<string, VoterDiagnostics> {
   const newest = new Map<string, VoterDiagnostics>();
-  for (const { diagnostics } of [...remaining, ...leaving])
-    for (const [key, { voters }] of Object.entries(diagnostics?.directories ?? {}))
-      if (voters && voters.epoch > (newest.get(key)?.epoch ?? 0)) newest.set(key, voters);
-  return [...newest].flatMap(([key, { members, mode, epoch, cluster_id }]): readonly RemovalObstacle[] => {
-    const seated = leaving.filter((server) => members.some((member) => refersTo(member, server)));
-    if (seated.length > 0) return [{ kind: "voter", key, mode, servers: namesOf(seated) }];
-    // A server that still votes in an earlier list may need the leaving servers' records to join this one.
-    const voting = remaining.filter(({ diagnostics }) => {
-      const own = diagnostics?.directories[key]?.voters;
-      return own?.is_voting === true && own.epoch === epoch && own.cluster_id === cluster_id;
-    });
-    const missing = members.filter((member) => !voting.some((server) => refersTo(member, server)));
-    if (members.length - missing.length >= majorityOf(members.length)) return [];
-    return [{ kind: "no_majority", key, servers: namesOf(missing) }];
-  });
+  const isDissolved = (key: string): boolean =>
+    remaining.some(({ diagnostics }) => diagnostics?.directories[key]?.voters_dissolved === true);
+  for (const server of [...remaining, ...leaving])
+    for (const [key, { voters }] of Object.entries(server.diagnostics?.directories ?? {}))
+      if (
+        voters &&
+        voters.epoch > (newest.get(key)?.epoch ?? 0) &&
+        !(leaving.includes(server) && isDissolved(key))
+      )
+        newest.set(key, voters);
+  return newest;
+}
+
+/** Finds the lists that tolerate no failure, and those that will shrink to one voter because they cannot dissolve. */
+function findDependencies(leaving: Servers, remaining: Servers): readonly VoterDependency[] {
+  const running = [...leaving, ...remaining];
+  const listed = new Map(peersOf(remaining).map((peer) => [peer.addr, peer]));
+  const down = [...listed.values()].filter((peer) => !running.some((each) => refersTo(peer, each)));
+  return [...newestListsOf(leaving, remaining)].flatMap(
+    ([key, { members, mode }]): readonly VoterDependency[] => {
+      const directoryOf = ({ diagnostics }: InspectedServer) => diagnostics?.directories[key];
+      const serving = remaining.filter((each) => directoryOf(each) !== undefined);
+      const servers = namesOf([...serving, ...down]);
+      if (servers.length < 2) return [];
+      const holders = members.map((member) => running.find((server) => refersTo(member, server)));
+      if (leaving.some((server) => holders.includes(server))) {
+        const consents = (server: InspectedServer | undefined): boolean =>
+          server !== undefined && directoryOf(server)?.voters?.supports_dissolution === true;
+        const mayDissolve = down.length === 0 && [...holders, ...serving].every(consents);
+        return mode === "automatic" && servers.length === 2 && !mayDissolve
+          ? [{ key, servers, isChosen: false }]
+          : [];
+      }
+      // A list without an active voter may still dissolve, and an automatic one grows if it can.
+      const isActive = holders.some(
+        (server) => server !== undefined && directoryOf(server)?.voters?.is_voting === true,
+      );
+      if (members.length > 2 || !isActive || (mode === "automatic" && servers.length > 2)) return [];
+      return [
+        { key, servers: namesOf(members.map((member, nth) => holders[nth] ?? member)), isChosen: true },
+      ];
+    },
+  );
+}
+
+function checkVoterLists(leaving: Servers, remaining: Servers): readonly RemovalObstacle[] {
+  return [...newestListsOf(leaving, remaining)].flatMap(
+    ([key, { members, mode, epoch, cluster_id }]): readonly RemovalObstacle[] => {
+      const seated = leaving.filter((server) => members.some((member) => refersTo(member, server)));
+      if (seated.length > 0) return [{ kind: "voter", key, mode, servers: namesOf(seated) }];
+      // A server that still votes in an earlier list may need the leaving servers' records to join this one.
+      const voting = remaining.filter(({ diagnostics }) => {
+        const own = diagnostics?.directories[key]?.voters;
+        return own?.is_voting === true && own.epoch === epoch && own.cluster_id === cluster_id;
+      });
+      const missing = members.filter((member) => !voting.some((server) => refersTo(member, server)));
+      if (members.length - missing.length >= majorityOf(members.length)) return [];
+      return [{ kind: "no_majority", key, servers: namesOf(missing) }];
+    },
+  );
 }
 
 function checkVersions(

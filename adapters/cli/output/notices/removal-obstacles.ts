@@ -1,14 +1,24 @@
 /** The messages and remedies of `ciruela safe-to-remove`. */
-import type { RemovalObstacle } from "../../../../kernel/client/survey/safe-removal.ts";
+import type { RemovalObstacle, VoterDependency } from "../../../../kernel/client/survey/safe-removal.ts";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import { joinNames } from "../../../client/report/format.ts";
 import type { JsonFields } from "../../../client/report/json-schema.ts";
+import type { Warning } from "../../../client/report/reporter.ts";
 import { printable, quoted, shellQuote } from "../../../client/report/text-formatting.ts";
 
 export function describeObstacle(obstacle: RemovalObstacle): JsonFields<"obstacle"> {
   const { kind, servers } = obstacle;
   const [message, remedy] = textsOf(obstacle, joinNames(servers));
   return { kind, message: printable(message), remedy: printable(remedy), servers };
+}
+
+export function describeDependency({ key, servers, isChosen }: VoterDependency): Warning {
+  const path = `/${key}`;
+  const voters = !isChosen
+    ? `one of ${joinNames(servers)}, and wait while it is down`
+    : `${joinNames(servers)}, and wait while ${servers.length === 1 ? "it" : "either"} is down`;
+  const message = `conditional changes of ${path}, such as \`patch\`, will depend on ${voters}: keep three voters to avoid that`;
+  return { reason: "voters_at_risk", message: printable(message), path, depends_on: servers };
 }
 
 function textsOf(obstacle: RemovalObstacle, servers: string): readonly [message: string, remedy: string] {

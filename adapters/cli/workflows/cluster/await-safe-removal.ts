@@ -15,10 +15,10 @@ import {
   mapConcurrently,
 } from "../../../client/connection/status-client.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
-import type { Reporter } from "../../../client/report/reporter.ts";
+import { printWarning, type Reporter } from "../../../client/report/reporter.ts";
 import type { ReadOptions } from "../../args/options.ts";
 import { failWithReason } from "../../output/failures.ts";
-import { describeObstacle } from "../../output/notices/removal-obstacles.ts";
+import { describeDependency, describeObstacle } from "../../output/notices/removal-obstacles.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import type { ExaminedServer } from "../../../client/diagnosis/cluster-facts.ts";
 import { examineCluster } from "../../../client/diagnosis/examine-cluster.ts";
@@ -58,6 +58,10 @@ export async function awaitSafeRemoval(options: RemovalOptions, reporter: Report
       return failWithReason(reporter, "unreachable", `no server responded: ${advice}`);
     }
     const verdict = await assessWithLookups(servers, progress, removals, pages);
+    for (const warning of verdict.dependencies.map(describeDependency)) {
+      if (!printed.has(warning.message)) printWarning(reporter, warning);
+      printed.add(warning.message);
+    }
     const obstacles = verdict.obstacles.map(describeObstacle);
     const [first] = obstacles;
     if (first === undefined) break;
@@ -74,7 +78,7 @@ export async function awaitSafeRemoval(options: RemovalOptions, reporter: Report
       reporter.note(`Waiting: ${each.message}: ${each.remedy}.`, jsonObject("obstacle", each));
     }
     const leftMs = deadline - performance.now();
-    if (leftMs <= 0) {
+    if (leftMs <= 0 || verdict.isLost) {
       const others = obstacles.length > 1 ? ` (and ${obstacles.length - 1} more)` : "";
       const message = `it is not safe to remove ${listOf(names)}: ${first.message}${others}`;
       return failWithReason(reporter, "deadline", message);

@@ -144,3 +144,59 @@ test.each([
   const named = [{ name: "alias", addresses: [peer(n).addr] }];
   expect(assessRemoval(cluster({}), { named, baseline: null }).obstacles).toEqual(obstacles);
 });
+
+/** Returns the verdict for a cluster in which only web2 and web3 remain. */
+function shrinkToPair(voters: object, differences: Differences = {}) {
+  const each = (n: number): Difference => ({ page: { peers: [2, 3].map(peer) }, voters, ...differences[n] });
+  return assessRemoval(cluster({ 1: each(1), 2: each(2), 3: each(3) }).slice(0, 3), start());
+}
+const THREE = {
+  mode: "automatic",
+  members: [1, 2, 3].map(peer),
+  is_voting: true,
+  supports_dissolution: true,
+};
+const ONE = { mode: "automatic", members: [peer(2)] };
+const DISSOLVED = { site: { voters: null, voters_dissolved: true } };
+const UNDECIDED = [{ key: "site", servers: ["web2", "web3"], isChosen: false }];
+
+test.each<[string, object, Differences, readonly object[], string]>([
+  ["the list will dissolve", THREE, {}, [], "voter"],
+  [
+    "a voter objects",
+    THREE,
+    { 1: { voters: { ...THREE, supports_dissolution: undefined } } },
+    UNDECIDED,
+    "voter",
+  ],
+  ["the only voter may still dissolve it", { ...ONE, is_voting: false }, {}, [], "no_majority"],
+  ["one server has not learnt of its end", ONE, { 2: DISSOLVED }, [], "no_majority"],
+  ["only the leaving server has not", THREE, { 2: DISSOLVED, 3: DISSOLVED }, [], ""],
+  ["one voter stays", ONE, {}, [{ key: "site", servers: ["web2"], isChosen: true }], ""],
+  [
+    "both servers vote",
+    { mode: "manual", members: [2, 3].map(peer) },
+    {},
+    [{ key: "site", servers: ["web2", "web3"], isChosen: true }],
+    "",
+  ],
+])("reports what a pair will depend on when %s", (_, voters, differences, dependencies, obstacles) => {
+  const verdict = shrinkToPair(voters, differences);
+  expect([verdict.dependencies, verdict.obstacles.map(({ kind }) => kind).join()]).toEqual([
+    dependencies,
+    obstacles,
+  ]);
+});
+
+test.each<[string, Differences, boolean]>([
+  ["no server lists", { 1: DOWN }, true],
+  ["is still listed", { 1: DOWN, 2: { page: { peers: [peer(1)] } } }, false],
+])(
+  "gives up after a few surveys on a silent server only if it is delisted: one that %s",
+  (_, differences, isLost) => {
+    let verdict = assessRemoval(cluster(differences), start());
+    expect(verdict.isLost).toBe(false);
+    for (let surveys = 1; surveys < 10; surveys++) verdict = assessRemoval(cluster(differences), verdict);
+    expect(verdict.isLost).toBe(isLost);
+  },
+);
