@@ -327,8 +327,8 @@ function skipCauseOf(version: VersionSummary): SkipCause {
 }
 
 /**
- * Returns the version that can be released again. This is the current version if some server is behind. Otherwise it is
- * the version that was last refused or rolled back, unless there has been a newer upload since.
+ * Returns the version that can be released again. This is the current version if it is unverified or some server is behind.
+ * Otherwise it is the version that was last refused or rolled back, unless there has been a newer upload since.
  *
  * @param isRollout  true if the user repeats a canary rollout. The fault that failed it usually also fails the `after` hook
  *   of its rollback, and the user does not mean that version.
@@ -342,7 +342,7 @@ export function findVersionToRerelease<Version extends VersionSummary>(
   const current = versions.find(({ isPresent }) => isPresent) ?? null;
   const reverted = isRollout && current !== null ? findVersionRolledBackBy({ versions }, current) : null;
   const isRepeated = reverted !== null && behind.every((server) => servedImageOf(server) === current?.image);
-  if (!isRepeated && behind.length > 0 && current !== null) return current;
+  if (!isRepeated && current !== null && (behind.length > 0 || current.isUnverified)) return current;
   if (refused !== null && refused.timestamp > (current?.timestamp ?? 0))
     return versions.find(({ image }) => image === refused.image) ?? null;
   if (isRepeated) return reverted;

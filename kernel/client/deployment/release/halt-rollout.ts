@@ -54,8 +54,10 @@ export function* haltRollout(
     const result = haltedOutcomeOf(view, image);
     const isEverywhere = result.holders.length === view.responding.length && view.silent.length === 0;
     if (view.responding.length > 0 && arriving?.image !== image) {
-      const hasPassed = versions.some((each) => each.image === image && each.isPresent && !each.isUnverified);
-      if (hasPassed || isEverywhere) return refuse(place, { kind: "halt_too_late", image });
+      // If every server is a canary, as a single server is, the version can be everywhere before it has passed.
+      const live = versions.find((each) => each.image === image && each.isPresent);
+      if (live === undefined ? isEverywhere : !live.isUnverified)
+        return refuse(place, { kind: "halt_too_late", image });
       // `release stop` only asks that the version spreads no further, but `--from` that it is not live.
       const others = view.responding.length - result.holders.length;
       return request.intent === "stop" || isConfirmed(request, others, view)

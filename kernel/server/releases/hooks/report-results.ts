@@ -3,11 +3,14 @@ import { getEntry } from "../../../reconciliation/catalog.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
+import { isRollbackOf } from "../../../reconciliation/version-role.ts";
+import { canaryOf } from "../canary/commit-gate.ts";
+import { isHalted } from "../../state/releases/halted-rollouts.ts";
 import { imageFor } from "../../state/copy-status.ts";
 import type { NodeState } from "../../state/node-state.ts";
-import { delayFieldOf, sendReceipts } from "../../replication/receipts/receipts.ts";
+import { delayFieldOf, notifyAborted, sendReceipts } from "../../replication/receipts/receipts.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
-import { type VersionHookReport, hookReportOf } from "../../state/releases/hooks.ts";
+import { type VersionHookReport, hasAfterHookFailed, hookReportOf } from "../../state/releases/hooks.ts";
 import { AFTER_FAILED, type HookReport } from "../../../core/model/hook-report.ts";
 import { broadcastGossip, sendGossip } from "../../state/network-effects.ts";
 
@@ -19,8 +22,19 @@ const REJECTIONS_PER_ROUND_MAX = 8;
 /** Sends receipts and gossips completion once the live image's hooks have finished. */
 export function announceHookResults(node: NodeState, path: VPath, image: ImageId): void {
   if (imageFor(node, path, "confirm") !== image) return; // the hook, verification or repair reports it later
+  // If no other server is running, a receipt would let the client report the success of a cancelled deployment.
+  if (isCancelledByUser(node, path)) return notifyAborted(node, path, image, "taken_back");
   sendReceipts(node, path, image);
   broadcastGossip(node, path, completeMessageOf(node, path, image));
+}
+
+/** Returns true if the live version was stopped during its `after` hook. The receipt of a failed hook reports that failure instead. */
+function isCancelledByUser(node: NodeState, path: VPath): boolean {
+  const { committed, pending } = getEntry(node.catalog, path);
+  if (committed === null || hasAfterHookFailed(node, path, committed)) return false;
+  if (isHalted(node, path, committed)) return true;
+  const hasRolloutFailed = (canaryOf(node, path, committed)?.failed ?? null) !== null;
+  return pending !== null && isRollbackOf(pending, committed) && !hasRolloutFailed;
 }
 
 export function completeMessageOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {
