@@ -91,6 +91,8 @@ export type ReplaceResult = {
   readonly image: ImageId | null;
   /** The version that the servers converged on instead of ours. If the change was made, that version contains it. */
   readonly winner: ImageId | null;
+  /** Set if the upload has failed without voters, but the servers serve its image, which another client may have signed. */
+  readonly isUnconfirmed?: true;
   /** The uploader's final report, or null if it was stopped before it made one. */
   readonly finished: FinishedReport | null;
   /** The reason codes of rejections, aborted downloads and client errors. */
@@ -168,6 +170,7 @@ export function* replaceVersion(
   const isShortOfMajority = finished?.ok === true && raced?.succeeded === false;
   return {
     outcome: outcome.kind === "failed" && isAbsent ? { kind: "failed", isAbsent } : outcome,
+    ...(outcome.kind === "failed" && raced?.convergence.kind === "ours" && { isUnconfirmed: true }),
     image: ours,
     winner: convergence.kind === "superseded" ? convergence.by : null,
     finished: isShortOfMajority

@@ -2,7 +2,7 @@
 import { findLeaf } from "../../../core/index/accessors.ts";
 import { readManifest } from "../../../core/index/retain-manifest.ts";
 import { minimumConfirmations } from "../../../core/model/confirm-requirement.ts";
-import { isConflict } from "../../upload/replace-outcome.ts";
+import { areAllConflicts, isConflict } from "../../upload/replace-outcome.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
 import type { ImageId, MonoMs } from "../../../core/model/ids.ts";
 import { annotationsOf } from "../../../core/model/record.ts";
@@ -176,8 +176,10 @@ export function* switchServers(
   const result = yield* upload(run, "next", next, replaced, fallback);
   // A version that was rolled back has not lost a race, and must not be deployed again.
   const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
+  // The rival had the same build. The next round signs it again, which gets the confirmations that `--confirm` needs.
+  const isTied = result.isUnconfirmed === true && run.redosLeft > 0 && areAllConflicts(result.refusals);
   if (result.outcome.kind === "made") notifyOnce(run, retainedNoticeOf(run.original ?? base.index, next));
-  return hasLostRace ? redo(run, base) : { kind: "uploaded", step: "next", result };
+  return hasLostRace || isTied ? redo(run, base) : { kind: "uploaded", step: "next", result };
 }
 
 export function retainedNoticeOf(original: IndexBody, next: IndexBody): RetainNotice {
