@@ -82,6 +82,75 @@ export const EXEMPTIONS = {
   // The servers' own accounting
 
   // The model of commands
+  first_canary_stays: {
+    page: "versions.md",
+    sentence:
+      "A path's first version, including an append or the first after a deletion, has no fallback, so it stays on the canaries that activated it.",
+  },
+  first_rollout_has_no_fallback: {
+    page: "versions.md",
+    sentence:
+      "A path's first rollout has no previous version, so `release stop` and `rollback --from` only halt it",
+  },
+  loser_has_finished: {
+    page: "versions.md",
+    sentence: "Unless it has already finished, the losing `sync` exits with status 3",
+  },
+  second_rollback_repeats: {
+    page: "versions.md",
+    sentence:
+      "While a server is missing a rollback or does not respond, a second command within 30 minutes is not ambiguous: it repeats the first",
+  },
+  second_rollback_ambiguous: {
+    page: "versions.md",
+    sentence: "a rollback is *ambiguous* if a rollback has restored the live version",
+  },
+  unknown_commit_refused: {
+    page: "versions.md",
+    sentence:
+      "A full ID or commit only warns, because its job may have failed before the upload, unless the live version records no commit.",
+  },
+  preview_made_permanent: {
+    page: "versions.md",
+    sentence:
+      "A later signature replaces or cancels the expiry, unless its role inherits it. `rollback` and changes to files warn with `expiry_cancelled`.",
+  },
+  missed_expiry_unconfirmed: {
+    page: "versions.md",
+    sentence: "A server that has missed the version removes its older one only if the command succeeded",
+  },
+  missed_expiry_revoked: {
+    page: "guarantees.md",
+    sentence: "A deletion or an expiry reaches every server that permits it and still accepts its key",
+  },
+  revoked_version_not_fetched: {
+    page: "reference/doctor.md",
+    sentence:
+      "A current version was signed by a revoked key, so it may be forged and a new server would never fetch it.",
+  },
+  revoked_approval_not_fetched: {
+    page: "reference/server.md",
+    sentence: "This server keeps it and can return to it, but a server that has missed it would refuse it.",
+  },
+  rollback_as_kept: {
+    page: "reference/retain.md",
+    sentence:
+      "It does so if it cannot read the current version and the target, cannot deploy the assets first, finds another deployment running, or would need a new approval.",
+  },
+  interim_image_skipped: {
+    page: "reference/retain.md",
+    sentence: "The client skips the interim image if the build has no new asset.",
+  },
+  switch_restarts_period: {
+    page: "reference/retain.md",
+    sentence:
+      "Every server keeps serving the old assets for the period, counted from the switch of the last reachable server.",
+  },
+  policy_delays_expiry: {
+    page: "reference/records.md",
+    sentence:
+      "a deployment removes only the retained files that had expired when the current version was signed, and none if that is an interim image.",
+  },
 } as const satisfies Record<string, Exemption>;
 
 export type ExemptionName = keyof typeof EXEMPTIONS;

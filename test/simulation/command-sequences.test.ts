@@ -9,3 +9,11 @@ test("every pair of operations has the result that the manual describes", async 
   const { code, out } = await sim("sequences", "--length", "2", "--jobs", "1");
   expect({ code, out }).toEqual({ code: 0, out: "512 of 512 sequences run, 0 failed\n" });
 }, 1_200_000);
+
+test.each([
+  ["one server", "1", 16],
+  ["a pair, also with a server down", "2", 32],
+])("every operation has that result with %s", { timeout: 1_200_000 }, async (_, servers, count) => {
+  const { code, out } = await sim("sequences", "--length", "1", "--servers", servers, "--jobs", "1");
+  expect({ code, out }).toEqual({ code: 0, out: `${count} of ${count} sequences run, 0 failed\n` });
+});

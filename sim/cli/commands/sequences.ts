@@ -6,6 +6,7 @@ import {
   drawSequences,
   type CommandSequence,
   scriptOfSequence,
+  SEQUENCE_SERVERS_MAX,
   shrinkSequence,
 } from "../../scenarios/fast-check/command-sequences.ts";
 import { defineCommand, optional, flag, SimUsageError, printLine, EXIT } from "../command-spec.ts";
@@ -20,7 +21,7 @@ const LENGTH_MAX = 4;
 
 export const sequences = defineCommand({
   summary: "Check sequences of release commands against a model of the manual",
-  examples: ["--length 3", "--random 5000 --seed 7"],
+  examples: ["--length 3", "--servers 2", "--random 5000 --seed 7"],
   about: `Runs the production routines for every sequence of ${BASIC_OPERATIONS.length} basic operations, with all servers up and with one down,
 or for longer sequences that fast-check draws. A failure is reduced, and printed as a script for \`run\` and \`why\`.`,
   options: {
@@ -31,6 +32,11 @@ or for longer sequences that fast-check draws. A failure is reduced, and printed
     ),
     "--random": optional("N", asInteger(1, 1_000_000), "run this many random sequences instead"),
     "--seed": optional("SEED", asSeed, "the seed of the random sequences (default: 1)"),
+    "--servers": optional(
+      "N",
+      asInteger(1, SEQUENCE_SERVERS_MAX),
+      `the number of servers (default: ${SEQUENCE_SERVERS_MAX}, but each random sequence draws its own)`,
+    ),
     "--keep-going": flag("continue after a failure"),
     "--fast": flag("do not reduce failures"),
     "--mutant": PROTOCOL_OPTIONS["--mutant"],
@@ -44,7 +50,9 @@ or for longer sequences that fast-check draws. A failure is reduced, and printed
   run: (args) =>
     withWarmWorkers([], async () => {
       const all =
-        args.random === null ? allSequences(args.length ?? 2) : drawSequences(args.seed ?? 1, args.random);
+        args.random === null
+          ? allSequences(args.length ?? 2, args.servers ?? SEQUENCE_SERVERS_MAX)
+          : drawSequences(args.seed ?? 1, args.random, args.servers);
       const taskOf = (sequence: CommandSequence): SimTask => ({
         of: { script: scriptOfSequence(sequence) },
         shrinkRunsMax: 0,

@@ -2,13 +2,17 @@
  * A model of one path, as the manual describes it to a user: docs/versions.md, docs/reference/retain.md and
  * docs/reference/records.md. It knows builds and commands, and no timestamps, image IDs or messages.
  */
+import type { ExemptionLog } from "../../invariants/exemptions.ts";
 import { type CommandOperation, isInterruption } from "./operations.ts";
 
 /** The content of each file, by its name. */
 export type Files = Readonly<Record<string, string>>;
 
-/** A retained file is `due` until its period ends, and `expired` until the next deployment with `retain` removes it. */
-type Retention = "due" | "expired" | "unspecified";
+/**
+ * A retained file is `due` until its period ends, and `expired` until the next deployment with `retain` removes it. Under a
+ * policy, it is first `overdue` for one such deployment. An `unspecified` one may stay or go.
+ */
+type Retention = "due" | "overdue" | "expired" | "unspecified";
 
 type PathEvent = "deployed" | "assets" | "rejected" | "rollback" | "cancelled" | "removed";
 
@@ -32,6 +36,7 @@ type Release = {
   /** True if the client has not confirmed the version, because it was killed or has failed. */
   isUnconfirmed?: boolean;
   isByColleague: boolean;
+  hasRevokedApproval?: boolean;
   /** The state to which a revocation returns, if the colleague has added assets. */
   withoutColleague?: Pick<Release, "retained" | "health"> | undefined;
   /** An `unverified` version has failed or was stopped on its canary, which had nothing to return to. */
@@ -44,6 +49,8 @@ export type Prediction = {
   readonly warning?: string;
   /** Whether the command warns that it is ambiguous. */
   readonly isAmbiguous?: boolean;
+  /** True if the command makes a preview permanent, and must warn about that. */
+  readonly cancelsExpiry?: boolean;
   /** True if the command is refused once another one has had the same effect. */
   readonly mayFailAgain?: boolean;
 };
@@ -51,7 +58,12 @@ export type Prediction = {
 export type DeploymentPrediction = Prediction & { readonly resume?: () => Prediction };
 /** A server has exactly these files, and may have the `optional` ones. */
 export type ServedFiles = { readonly files: Files; readonly optional: readonly string[] };
-export type ClusterConditions = { readonly hasServerDown: boolean; readonly needsApproval: boolean };
+export type ClusterConditions = {
+  /** The number of servers, including one that is down. */
+  readonly servers: number;
+  readonly hasServerDown: boolean;
+  readonly needsApproval: boolean;
+};
 
 const [OK, FAILED, EITHER] = [{ statuses: [0] }, { statuses: [3] }, { statuses: [0, 3] }];
 
@@ -71,6 +83,7 @@ const unspecified = (retained: Release["retained"]): readonly (readonly [string,
 
 export class PathModel {
   readonly #conditions: ClusterConditions;
+  readonly #exemptions: ExemptionLog;
   #live: Release | null = null;
   /** The earlier versions that `rollback` considers, newest first. */
   #kept: Release[] = [];
@@ -89,7 +102,8 @@ export class PathModel {
   readonly #deployed: Release[] = [];
   #deployments = 0;
 
-  constructor(conditions: ClusterConditions) {
+  constructor(conditions: ClusterConditions, exemptions: ExemptionLog) {
+    this.#exemptions = exemptions;
     this.#conditions = conditions;
   }
 
@@ -97,6 +111,7 @@ export class PathModel {
   servedBy(isCanary: boolean): ServedFiles | null {
     const live = this.#live;
     if (live === null || (live.health === "unverified" && !isCanary)) return null;
+    this.#exemptions.excuse("first_canary_stays", live.health === "unverified");
     const retained = [...(live.retained ?? [])];
     const due = retained.flatMap(([name, state]) => (state === "due" ? [[name, name]] : []));
     return { files: { ...Object.fromEntries(due), ...live.files }, optional: retained.map(([name]) => name) };
@@ -123,9 +138,14 @@ export class PathModel {
 
   /** Returns false if a server that has missed the live version cannot get it, or one that has missed an expiry keeps its files. */
   canCatchUp(): boolean {
-    const missesExpiry = this.#expired?.isUnconfirmed === true || this.#isRevoked(this.#expired);
-    if (missesExpiry && this.servedBy(false) === null) return false;
-    return !this.#isRevoked(this.#live) && !(this.#isColleagueRevoked && this.#conditions.needsApproval);
+    const [log, served] = [this.#exemptions, this.servedBy(false) && this.#live];
+    const missed = served === null && this.#conditions.hasServerDown ? this.#expired : null;
+    return !(
+      log.excuse("missed_expiry_unconfirmed", missed?.isUnconfirmed === true) ||
+      log.excuse("missed_expiry_revoked", this.#isRevoked(missed)) ||
+      log.excuse("revoked_version_not_fetched", this.#isRevoked(served)) ||
+      log.excuse("revoked_approval_not_fetched", served?.hasRevokedApproval === true)
+    );
   }
 
   deploy(
@@ -156,11 +176,8 @@ export class PathModel {
       isPlain: retained === null,
     };
     if (variant === "withdrawn") return this.#withdraw(release, isRollout);
-    // The first step repeats a failed `after` hook, so the user cannot wait for that of the new build.
-    const fate =
-      retained !== null && live?.health === "unhealthy" && isInterruption(variant) ? undefined : variant;
     const hasTwoSteps = retained !== null && this.#addAssets(release, isExcluded);
-    const finish = (): DeploymentPrediction => this.#activate(release, isRollout, fate);
+    const finish = (): DeploymentPrediction => this.#activate(release, isRollout, variant);
     if (variant === "doubted") return { ...FAILED, resume: finish };
     if (variant !== "killed" && variant !== "paused") {
       const result = finish();
@@ -174,7 +191,8 @@ export class PathModel {
     const resume = (): Prediction => {
       if (changes !== this.#changes) release.isUnconfirmed = true;
       // A job that started earlier never replaces a later release, and a later rejected one can still be retried.
-      if (changes !== this.#changes) return hasTwoSteps ? FAILED : EITHER;
+      if (changes !== this.#changes)
+        return this.#exemptions.excuse("loser_has_finished", !hasTwoSteps) ? EITHER : FAILED;
       const [rejected, result] = [this.#failed, hasTwoSteps ? finish() : OK];
       if (rejected === failed) return result;
       this.#failed = rejected;
@@ -190,9 +208,9 @@ export class PathModel {
    */
   startStuckRollout({ options, variant }: CommandOperation, files: Files): boolean {
     const [live, isRetaining] = [this.#live, options.includes("retain")];
-    // The first step repeats a failed `after` hook, and no rollout starts without a fallback that may be signed.
-    if (live?.health === "unhealthy" || this.#isRevoked(live)) return false;
-    const canReturn = live?.health === "healthy";
+    // No rollout starts without a fallback that may be signed.
+    if (this.#isRevoked(live)) return false;
+    const canReturn = live !== null && live.health !== "unverified";
     // A job that needs an approval first leaves time for the hook to end.
     if (variant === "overtaken" && !canReturn) return false;
     if (variant === "replacing" && this.#conditions.needsApproval && !(isRetaining && canReturn))
@@ -225,6 +243,8 @@ export class PathModel {
       return new Map([...staying, ...assets].filter(([name]) => !(name in own)));
     };
     release.retained = retainedBeside(release.files, live.files);
+    for (const [name, state] of isSameBuild(live.files, release.files) ? [] : release.retained)
+      if (state === "overdue") release.retained.set(name, "expired");
     release.outgoing = assetsOf(live.files);
     if (assetsOf(release.files).every((name) => name in live.files)) return false;
     const { retained, health } = live;
@@ -239,10 +259,11 @@ export class PathModel {
       assetsOf(release.files).every((name) => name in live.files || live.outgoing?.includes(name));
     if (isSkipped && health === "unhealthy") return false;
     live.retained = new Map([
-      ...(isOptional ? unspecified(retained) : []),
+      ...(this.#exemptions.excuse("interim_image_skipped", isOptional) ? unspecified(retained) : []),
       ...retainedBeside(live.files, release.files),
     ]);
     live.health = "healthy"; // A failed `after` hook runs again.
+    live.hasRevokedApproval = false;
     this.#record("assets");
     return true;
   }
@@ -263,6 +284,7 @@ export class PathModel {
         this.#switchTo(healthy, "cancelled");
       // The cancellation signs the previous version again, so its failed `after` hook runs again.
       else if (canReturn) previous.health = "healthy";
+      if (canReturn) this.#restartPeriods(previous);
       this.#failed = release;
       return isInterrupted ? { ...OK, resume: () => FAILED } : FAILED;
     }
@@ -279,7 +301,8 @@ export class PathModel {
     }
     if (variant === "stopped") return { ...OK, resume: () => FAILED };
     // Deleted content stays deleted, so a plain `rollback` has nothing to return to, and the rollout continues.
-    if (isInterrupted) return { ...FAILED, resume: () => OK };
+    if (this.#exemptions.excuse("first_rollout_has_no_fallback", isInterrupted))
+      return { ...FAILED, resume: () => OK };
     const isDropping = previous?.retained && release.retained === null && previous.health !== "unverified";
     return variant === "unhealthy" ? FAILED : { ...OK, ...(isDropping && { warning: "assets_deleted" }) };
   }
@@ -294,13 +317,15 @@ export class PathModel {
     const release: Release = { ...origin, files, retained, expires: false, health: "healthy" };
     this.#deployed.push(release);
     this.#switchTo(release, "deployed");
-    return OK;
+    this.#restartPeriods(release);
+    return { ...OK, cancelsExpiry: this.#exemptions.excuse("preview_made_permanent", live.expires) };
   }
 
   rollBack(refusesAmbiguity: boolean): Prediction {
     const target = this.#chooseRollback();
     if (target === null) return FAILED;
-    if (target === this.#live) return { ...OK, warning: "rollback_repeated", isAmbiguous: false };
+    if (this.#exemptions.excuse("second_rollback_repeats", target === this.#live))
+      return { ...OK, warning: "rollback_repeated", isAmbiguous: false };
     const isAmbiguous = this.#latest !== "deployed" && this.#latest !== "removed";
     return isAmbiguous && refusesAmbiguity ? FAILED : { ...this.#restore(target), isAmbiguous };
   }
@@ -340,8 +365,9 @@ export class PathModel {
 
   #restore(target: Release): Prediction {
     const warning = this.#restoreAssets(target);
+    const cancelsExpiry = this.#exemptions.excuse("preview_made_permanent", target.expires);
     this.#switchTo({ ...target, expires: false, health: "healthy" }, "rollback");
-    return { ...OK, ...warning };
+    return { ...OK, ...warning, cancelsExpiry };
   }
 
   #chooseRollback(): Release | null {
@@ -364,10 +390,17 @@ export class PathModel {
     const isUsable = live.health !== "unverified" && !this.#isRevoked(live);
     const due = assetsOf(isUsable ? served : {}).filter((name) => !(name in target.files));
     if (this.#conditions.needsApproval)
-      return due.every((name) => target.retained?.has(name)) ? {} : { warning: "not_retained" };
+      return this.#exemptions.excuse(
+        "rollback_as_kept",
+        due.some((name) => !target.retained?.has(name)),
+      )
+        ? { warning: "not_retained" }
+        : {};
     const added = assetsOf(target.files).filter((name) => !(name in served));
     if (target.retained === null && due.length + added.length + (live.retained?.size ?? 0) === 0) return {};
-    const returning = isUsable ? [...(live.retained ?? [])] : own;
+    const returning = this.#exemptions.excuse("rollback_as_kept", !isUsable)
+      ? own
+      : [...(live.retained ?? [])];
     const others = returning.map(([name, state]) => [name, isUsable ? state : "unspecified"] as const);
     target.retained = new Map(
       [...others, ...due.map((name) => [name, "due"] as const)].filter(([name]) => !(name in target.files)),
@@ -386,6 +419,8 @@ export class PathModel {
     if (target === null || this.#isRevoked(target) || (isRollout && this.#isRevoked(live))) return FAILED;
     const warning = target === live ? {} : this.#restoreAssets(target);
     const { statuses, resume } = this.#activate(target, isRollout, target === live ? undefined : variant);
+    this.#restartPeriods(target);
+    if (target !== live) target.hasRevokedApproval = false;
     return { statuses, ...(resume ? { resume } : warning) };
   }
 
@@ -423,13 +458,19 @@ export class PathModel {
         .toSorted((a, b) => placeOf(b) - placeOf(a))
         .flatMap((each) => (each.expires ? (each.permanent ?? []) : each));
     }
-    // Under a policy, expired files may stay for further deployments.
-    const state = this.#conditions.needsApproval ? "unspecified" : "expired";
     for (const { retained } of this.#releases())
-      for (const name of retained?.keys() ?? []) retained?.set(name, state);
+      for (const [name, state] of retained ?? []) {
+        const isDelayed = this.#conditions.needsApproval && state !== "expired";
+        retained?.set(
+          name,
+          this.#exemptions.excuse("policy_delays_expiry", isDelayed) ? "overdue" : "expired",
+        );
+      }
   }
 
   revoke(): void {
+    if (!this.#isColleagueRevoked)
+      for (const release of this.#releases()) release.hasRevokedApproval = this.#conditions.needsApproval;
     this.#isColleagueRevoked = true;
     // A rollback does not vouch for the colleague's interim image, but the author's own one remains.
     if (this.#live?.withoutColleague !== undefined) {
@@ -472,6 +513,7 @@ export class PathModel {
       this.#failed = this.#live;
     if (release !== null) release.liveSince = this.#changes;
     this.#live = release;
+    if (event !== "deployed") this.#restartPeriods(release);
     this.#record(event);
   }
 
@@ -479,8 +521,15 @@ export class PathModel {
     if (event !== "rejected" || this.#latest !== "rollback") this.#latest = event;
     this.#isRejectionLast = event === "rejected";
     this.#changes += Number(event !== "rejected");
-    // A period counts from the last switch to a version, so it may start again.
-    for (const { retained } of this.#releases())
-      for (const [name, state] of retained ?? []) if (state === "expired") retained?.set(name, "unspecified");
+    // Under a policy, only the signature's time counts, and nothing expires on top of an interim image.
+    if (this.#conditions.needsApproval && (event === "assets" || event === "cancelled"))
+      this.#restartPeriods(this.#live);
+  }
+
+  /** The servers have switched to an image whose retained files no deployment has planned anew. */
+  #restartPeriods(release: Release | null): void {
+    for (const [name, state] of release?.retained ?? [])
+      if (this.#exemptions.excuse("switch_restarts_period", state === "expired" || state === "overdue"))
+        release?.retained?.set(name, "unspecified");
   }
 }

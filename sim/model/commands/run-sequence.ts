@@ -48,7 +48,7 @@ export function* runSequence<Wait>(
   driver: SequenceDriver<Wait>,
   operations: readonly CommandOperation[],
 ): Waiting<Wait, void> {
-  const model = new PathModel(driver);
+  const model = new PathModel(driver, driver.exemptions);
   const run: Sequence<Wait> = {
     driver,
     model,
@@ -202,16 +202,17 @@ function* runToExit<Wait>(
   const second = yield* run.driver.startBeside(invocation);
   const results = [yield* first.exit(), yield* second.exit()].toSorted((a, b) => a.status - b.status);
   const { statuses } = predicted;
-  for (const [at, { statement, ...result }] of results.entries())
-    expectResult(
-      run,
-      // The report of a failure may describe the other command while that is still running.
-      result.status === 0 && statement?.succeeded ? { ...result, statement } : result,
-      {
-        statuses:
-          at > 0 && (invocation.refusesAmbiguity || predicted.mayFailAgain) ? [...statuses, 3] : statuses,
-      },
-    );
+  const log = run.driver.exemptions;
+  for (const [at, { statement, ...result }] of results.entries()) {
+    const isRefused = at > 0 && result.status === 3 && !statuses.includes(3);
+    const isExcused =
+      log.excuse("second_rollback_ambiguous", isRefused && invocation.refusesAmbiguity === true) ||
+      log.excuse("unknown_commit_refused", isRefused && predicted.mayFailAgain === true);
+    // The report of a failure describes the servers while the other command may be running, but is checked afterwards.
+    const lasting =
+      statement?.succeeded === false ? { ...statement, live: new Map(), mayGoLive: false } : statement;
+    expectResult(run, { ...result, statement: lasting }, isExcused ? { statuses: [3] } : { statuses });
+  }
 }
 
 /** Leaves a rollout in its canary's `after` hook, without a client. Returns false if the operation needs none. */
@@ -326,13 +327,13 @@ function* deploy<Wait>(
 function expectResult<Wait>(
   { driver, step, statements }: Sequence<Wait>,
   { status, warnings, output, statement }: CommandResult,
-  { statuses, warning, isAmbiguous }: Prediction,
+  { statuses, warning, isAmbiguous, cancelsExpiry }: Prediction,
 ): void {
   statements.record(statement);
   if (!statuses.includes(status))
     driver.fail(`${step}: exit status ${status} instead of ${statuses.join(" or ")}: ${output}`);
-  if (warning !== undefined && !warnings.includes(warning))
-    driver.fail(`${step}: no warning ${warning}: ${output}`);
+  for (const each of [warning ?? [], cancelsExpiry ? "expiry_cancelled" : []].flat())
+    if (!warnings.includes(each)) driver.fail(`${step}: no warning ${each}: ${output}`);
   if (isAmbiguous !== undefined && warnings.includes("ambiguous_rollback") !== isAmbiguous)
     driver.fail(`${step}: ${isAmbiguous ? "no" : "a needless"} warning ambiguous_rollback: ${output}`);
 }

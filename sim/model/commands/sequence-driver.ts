@@ -3,6 +3,7 @@
  * `npm run deployments` with the command line. Each yields its own kind of `Wait`.
  */
 import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
+import type { ExemptionLog } from "../../invariants/exemptions.ts";
 import type { CommandOption } from "./operations.ts";
 import type { Files, ClusterConditions } from "./path-model.ts";
 
@@ -53,9 +54,20 @@ export type RunningCommand<Wait> = {
   exit(): Waiting<Wait, CommandResult>;
 };
 
+/** One or two servers have the setting that `init` writes. Three have it only if one is down, and otherwise the default rule. */
+export function confirmOf({ servers, hasServerDown }: ClusterConditions): "auto" | "majority" | null {
+  return servers === 2 ? "auto" : servers === 1 || hasServerDown ? "majority" : null;
+}
+
+/** Returns the build whose `after` hook is held, if the command names one. The first step of `retain` can repeat an earlier build's. */
+export function heldBuildOf(invocation: Invocation, held: HookEvent): string | undefined {
+  return held === "after" && "files" in invocation ? invocation.files["number"] : undefined;
+}
+
 export type SequenceDriver<Wait> = ClusterConditions & {
+  readonly exemptions: ExemptionLog;
   /**
-   * Starts a command, with `--confirm majority` if a server is down. A held hook ends after the next command has
+   * Starts a command, with the `--confirm` of `confirmOf`. A held hook ends after the next command has
    * exited or a server has accepted it. A `check` hook also ends after the next signal.
    */
   start(invocation: Invocation, held?: HookEvent): RunningCommand<Wait>;

@@ -53,6 +53,7 @@ export function createRoutineMachine<Result>(
   machines: Partial<TaskMachineFactories>,
   onResult: (result: Result) => readonly Effect[],
   counter: MachineCounter = { count: 0 },
+  onNotice?: (kind: string) => void,
 ): Machine & { inspect(): object } {
   const factories: { readonly [Kind in TaskKind]?: MachineFactory<Kind> } = {
     ...machines,
@@ -143,8 +144,10 @@ export function createRoutineMachine<Result>(
         case "local":
           step.work();
           break;
-        case "now":
         case "notify":
+          onNotice?.(step.notice.kind);
+          break;
+        case "now":
           break;
         default:
           unreachable(step);

@@ -45,6 +45,7 @@ export type UpdateObserver = {
   /** Lets a script line set what no option of a command can. */
   rewrite?(job: uploader.UploadJob): uploader.UploadJob;
   surveyed?(servers: readonly survey.SurveyedServer[]): void;
+  noticed?(kind: string): void;
   ended(ending: Change["ending"]): void;
 };
 
@@ -67,6 +68,7 @@ export function updateProcess(
       return [{ kind: "trace", mark: "upload_ended", fields: { ok: ending === "made", ending } }];
     },
     counter,
+    observer.noticed,
   );
   return {
     machine,

@@ -91,7 +91,7 @@ export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
   readonly commandKeys: Map<string, SigningKey>;
   /** Lets a `commands` line delay the hooks of one kind, or fail them for one content number. */
   readonly hookControl: {
-    hold: { readonly event: HookEvent; hasStarted: boolean } | null;
+    hold: { readonly event: HookEvent; readonly build: string | undefined; hasStarted: boolean } | null;
     failure: { readonly event: HookEvent; readonly number: number } | null;
   };
   readonly readers: ReadingClients;

@@ -45,10 +45,11 @@ export function simulateHook(
   const timesOut = limit !== null && micros >= limit;
   if (!healed) cluster.busyUntil = Math.max(cluster.busyUntil, world.timeline.now() + micros);
   const { hold, failure } = cluster.hookControl;
-  if (hold?.event === run.event) hold.hasStarted = true;
+  const isHeld = hold?.event === run.event && (hold.build === undefined || Number(hold.build) === number);
+  if (isHeld) hold.hasStarted = true;
   const failing = failure === null ? rules : { ...rules, [failure.event]: [failure.number] };
   return {
-    micros: hold?.event === run.event ? HELD_RUN_MICROS : timesOut ? limit : micros,
+    micros: isHeld ? HELD_RUN_MICROS : timesOut ? limit : micros,
     end() {
       const end = timesOut ? timeoutResult(run) : hookResult(failing, run, number);
       monitor.record({ kind: "hook_ended", ...subject, result: end.kind });

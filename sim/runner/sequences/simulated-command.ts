@@ -7,6 +7,7 @@ import { applyChange } from "../../../kernel/client/update/change.ts";
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
 import { okResult } from "../../../kernel/core/base/result.ts";
 import { utf8Encode } from "../../../kernel/core/base/text.ts";
+import type { ConfirmRequirement } from "../../../kernel/core/model/confirm-requirement.ts";
 import type { VPath, ImageId } from "../../../kernel/core/model/ids.ts";
 import { annotationsOf } from "../../../kernel/core/model/record.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
@@ -43,7 +44,7 @@ export type CommandSettings = {
   readonly client: string;
   readonly to: readonly string[];
   readonly periodMs: number;
-  readonly hasServerDown: boolean;
+  readonly confirm: ConfirmRequirement | null;
   readonly dryRun?: boolean;
 };
 /** `target` is the image that a dry run has chosen. */
@@ -65,7 +66,7 @@ export function startCommand(
   const result: SimulatedResult = { status: -1, warnings: [], unapproved: [], output: "" };
   const [key, path] = [SEQUENCE_KEYS[invocation.signer], SEQUENCE_PATHS[invocation.path]];
   const line = { ...settings, path, content: 0, skew: 0, deadline: DEADLINE_MS * MILLISECOND };
-  const confirm = settings.hasServerDown ? "majority" : null;
+  const { confirm } = settings;
   const reports = new CommandReports();
   let nextImage: ImageId | undefined;
 
@@ -176,6 +177,7 @@ export function startCommand(
           ({ nextImage } = job);
           return job;
         },
+        noticed: (kind) => void result.warnings.push(kind),
         indexed: (index) => recordIndex(reports.builds, index),
         surveyed: (servers) => recordSurvey(reports.builds, servers),
         reported(report, isSilent) {

@@ -5,11 +5,13 @@ import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { Violation } from "../../invariants/violation.ts";
 import type { Files } from "../../model/commands/path-model.ts";
 import { runSequence } from "../../model/commands/run-sequence.ts";
-import type {
-  Waiting,
-  Invocation,
-  RunningCommand,
-  SequenceDriver,
+import {
+  confirmOf,
+  heldBuildOf,
+  type Waiting,
+  type Invocation,
+  type RunningCommand,
+  type SequenceDriver,
 } from "../../model/commands/sequence-driver.ts";
 import { parseVerbText } from "../../scenarios/generators/generator-context.ts";
 import { type VerbOf, actionOfVerb } from "../../scenarios/script/script.ts";
@@ -60,13 +62,13 @@ export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">)
     const client = `c${++commands}`;
     // The seed and the position decide which server the user names.
     const to = [servers[(script.seed + commands) % (servers.length - Number(hasServerDown))] ?? ""];
-    const hold = held && { event: held, hasStarted: false };
+    const hold = held && { event: held, build: heldBuildOf(invocation, held), hasStarted: false };
     hookControl.hold = hold ?? null;
     world.trace.note([invocation.command, invocation.path, ...invocation.options].join(" "), client);
     const result = startCommand(cluster, invocation, {
       client,
       to,
-      hasServerDown,
+      confirm: confirmOf(driver),
       dryRun,
       periodMs: periodMicros / MILLISECOND,
     });
@@ -90,6 +92,8 @@ export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">)
     [...nodes.keys()].flatMap((name) => world.host(name) ?? []).filter((host) => host.state() === "running");
 
   const driver: SequenceDriver<number> = {
+    exemptions: model.exemptions,
+    servers: servers.length,
     hasServerDown,
     needsApproval: (script.cluster.requiredSignatures ?? 1) > 1,
     start,

@@ -16,13 +16,22 @@ export type CommandSequence = ClusterConditions & {
   readonly operations: readonly CommandOperation[];
 };
 
-/** Returns every sequence of this many basic operations, with all servers up and with one down. */
-export function allSequences(length: number): readonly CommandSequence[] {
+export const SEQUENCE_SERVERS_MAX = 3;
+const DRAWN_SIZES = [1, 2, 2, 3, 3, 3];
+
+/** Returns every sequence of this many basic operations, with all servers up and, unless there is only one, with one down. */
+export function allSequences(length: number, servers: number): readonly CommandSequence[] {
   const basic = BASIC_OPERATIONS.flatMap((word) => parseOperation(word) ?? []);
   let all: readonly (readonly CommandOperation[])[] = [[]];
   for (let at = 0; at < length; at++) all = all.flatMap((prefix) => basic.map((next) => [...prefix, next]));
   return all.flatMap((operations, at) =>
-    [false, true].map((hasServerDown) => ({ seed: at + 1, operations, hasServerDown, needsApproval: false })),
+    (servers > 1 ? [false, true] : [false]).map((hasServerDown) => ({
+      seed: at + 1,
+      operations,
+      servers,
+      hasServerDown,
+      needsApproval: false,
+    })),
   );
 }
 
@@ -41,41 +50,54 @@ const operationArbitrary: fc.Arbitrary<CommandOperation> = fc
   )
   .filter((operation) => parseOperation(printOperation(operation)) !== null);
 
-const sequenceArbitrary: fc.Arbitrary<CommandSequence> = fc.record({
+const sequenceArbitrary: fc.Arbitrary<Omit<CommandSequence, "servers">> = fc.record({
   seed: fc.noShrink(fc.integer({ min: 1, max: 1_000_000 })),
   operations: fc.array(operationArbitrary, { minLength: 1, maxLength: 6 }),
   hasServerDown: fc.boolean(),
   needsApproval: fc.constantFrom(false, false, true),
 });
 
-/** Draws sequences of four to six operations. */
-export function drawSequences(seed: number, count: number): readonly CommandSequence[] {
+/** Draws sequences of four to six operations. The size of the cluster is drawn separately, so `servers` changes no operation. */
+export function drawSequences(
+  seed: number,
+  count: number,
+  servers: number | null = null,
+): readonly CommandSequence[] {
   const long = sequenceArbitrary.filter(({ operations }) => operations.length >= 4);
-  return fc.sample(long, { seed, numRuns: count, unbiased: true });
+  const parameters = { seed, numRuns: count, unbiased: true };
+  const sizes = fc.sample(fc.constantFrom(...DRAWN_SIZES), { ...parameters, seed: ~seed });
+  return fc.sample(long, parameters).map((sequence, at) => {
+    const size = servers ?? sizes[at] ?? SEQUENCE_SERVERS_MAX;
+    return { ...sequence, servers: size, hasServerDown: sequence.hasServerDown && size > 1 };
+  });
 }
 
 /** Returns the simplest sequence that fast-check finds to fail like this one. */
 export async function shrinkSequence(
-  sequence: CommandSequence,
+  { servers, ...sequence }: CommandSequence,
   fails: (candidate: CommandSequence) => Promise<boolean>,
 ): Promise<CommandSequence> {
-  const property = fc.asyncProperty(sequenceArbitrary, async (candidate) => !(await fails(candidate)));
+  const property = fc.asyncProperty(
+    sequenceArbitrary,
+    async (candidate) => !(await fails({ ...candidate, servers })),
+  );
   const { counterexample } = await fc.check(property, {
     seed: sequence.seed,
     numRuns: 1,
     examples: [[sequence]],
   });
-  return counterexample?.[0] ?? sequence;
+  return { ...(counterexample?.[0] ?? sequence), servers };
 }
 
 export function scriptOfSequence({
   seed,
   operations,
+  servers,
   hasServerDown,
   needsApproval,
 }: CommandSequence): string {
   return `seed ${seed}
-cluster 3 versions=20 check=yes after=yes${needsApproval ? " signatures=2 delete=yes" : ""}
+cluster ${servers} versions=20 check=yes after=yes${needsApproval ? " signatures=2 delete=yes" : ""}
 at 2s commands ${operations.map(printOperation).join(",")}${hasServerDown ? " down=yes" : ""}
 `;
 }

@@ -16,7 +16,7 @@ type CommandSettings = {
   readonly host: string;
   readonly periodMs: number;
   readonly deadlineMs: number;
-  readonly hasServerDown: boolean;
+  readonly confirm: string | null;
 };
 type OutputRow = {
   readonly type: string;
@@ -32,7 +32,7 @@ type OutputRow = {
 
 /** Writes the files that the command reads, and returns its arguments without the key. */
 export function prepareCommand(invocation: Invocation, settings: CommandSettings): readonly string[] {
-  const { directory, host, periodMs, deadlineMs, hasServerDown } = settings;
+  const { directory, host, periodMs, deadlineMs, confirm } = settings;
   const [path, period] = [PATHS[invocation.path], `${periodMs / 1_000}s`];
   const flags: Record<CommandOption, readonly string[]> = {
     retain: ["--retain", "assets/**", "--retain-for", period],
@@ -45,7 +45,7 @@ export function prepareCommand(invocation: Invocation, settings: CommandSettings
   const deadline = ["--deadline", `${deadlineMs / 1_000}s`];
   const options = [
     ...invocation.options.flatMap((option) => flags[option]),
-    ...(hasServerDown ? ["--confirm", "majority"] : []),
+    ...(confirm === null ? [] : ["--confirm", confirm]),
     ...deadline,
   ];
   mkdirSync(join(directory, "build"), { recursive: true });

@@ -11,7 +11,7 @@ const SCRIPT = `{ read -r number < "$CIRUELA_DIR/number"; read -r page < "$CIRUE
 echo "$number:$page" >> "$CIRUELA_IMAGE"
 IFS=: read -r number page < "$CIRUELA_IMAGE"
 hold=hold.\${CIRUELA_PATH##*/}.$CIRUELA_EVENT
-[ -d "$hold" ] && echo > "$hold/$1"
+[ -e "$hold/any" ] || [ -e "$hold/build.$number" ] && echo > "$hold/$1"
 while [ -e "$hold/$1" ]; do sleep 0.1; done
 [ ! -e "fail.$CIRUELA_EVENT.$number" ]`;
 
@@ -33,11 +33,12 @@ export class ControlledHooks {
     return { "hook-directory": this.#directory, "hook-timeout": "10min", check: command, after: command };
   }
 
-  /** Keeps every run of this hook from ending until the hold is released. */
-  hold(path: string, event: HookEvent): HookHold {
+  /** Keeps every run of this hook, or only those for one build, from ending until the hold is released. */
+  hold(path: string, event: HookEvent, build?: string): HookHold {
     const directory = join(this.#directory, `hold.${basename(path)}.${event}`);
     let isReleased = false;
     mkdirSync(directory);
+    writeFileSync(join(directory, build === undefined ? "any" : `build.${build}`), "");
     return {
       hasStartedOn: (server) => existsSync(join(directory, String(server))),
       release() {

@@ -8,20 +8,23 @@ import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import type { HookEvent } from "../../../../kernel/core/model/hook-events.ts";
+import { ExemptionLog } from "../../../../sim/invariants/exemptions.ts";
 import type { Files } from "../../../../sim/model/commands/path-model.ts";
 import { runSequence } from "../../../../sim/model/commands/run-sequence.ts";
-import type {
-  CommandResult,
-  Invocation,
-  RunningCommand,
-  SequenceDriver,
-  Waiting,
+import {
+  confirmOf,
+  heldBuildOf,
+  type CommandResult,
+  type Invocation,
+  type RunningCommand,
+  type SequenceDriver,
+  type Waiting,
 } from "../../../../sim/model/commands/sequence-driver.ts";
 import type { CommandSequence } from "../../../../sim/scenarios/fast-check/command-sequences.ts";
 import { pause, type RunningProcess } from "../../../support/rig/child-processes.ts";
 import { findRows, parseResult, PATHS, prepareCommand, parseStatement } from "./command-line.ts";
 import type { HookFailure, HookHold } from "./controlled-hooks.ts";
-import { INITIAL_SERVERS, NEW_SERVER, type SequenceCluster } from "./sequence-cluster.ts";
+import type { SequenceCluster } from "./sequence-cluster.ts";
 
 const POLL_MS = 100;
 const DEADLINE_MS = 120_000;
@@ -52,6 +55,8 @@ type DriverOptions = {
 export class PeriodOverrun extends Error {}
 
 export class ProcessDriver implements SequenceDriver<Wait> {
+  readonly exemptions = new ExemptionLog();
+  readonly servers: number;
   readonly hasServerDown: boolean;
   readonly needsApproval: boolean;
   readonly transcript: TranscriptEntry[] = [];
@@ -71,12 +76,13 @@ export class ProcessDriver implements SequenceDriver<Wait> {
     this.#cluster = cluster;
     this.#sequence = sequence;
     this.#options = options;
+    this.servers = sequence.servers;
     this.hasServerDown = sequence.hasServerDown;
     this.needsApproval = sequence.needsApproval;
   }
 
   async run(): Promise<void> {
-    await Promise.all(INITIAL_SERVERS.map((server) => this.#cluster.start(server)));
+    await Promise.all(this.#cluster.servers.slice(0, -1).map((server) => this.#cluster.start(server)));
     await this.#expect("the servers never found each other", () => this.#cluster.isConnected());
     for (const wait of runSequence(this, this.#sequence.operations)) await wait;
     this.#checkRun();
@@ -84,7 +90,7 @@ export class ProcessDriver implements SequenceDriver<Wait> {
 
   start(invocation: Invocation, held?: HookEvent): RunningCommand<Wait> {
     const [cluster, path, interrupted] = [this.#cluster, PATHS[invocation.path], this.#held];
-    const hold = held === undefined ? null : cluster.hooks.hold(path, held);
+    const hold = held === undefined ? null : cluster.hooks.hold(path, held, heldBuildOf(invocation, held));
     const acceptedBefore = cluster.countAcceptedChanges();
     const client = this.#spawn(invocation, held === "check" ? PAUSED_DEADLINE_MS : DEADLINE_MS);
     const name = `command ${this.#commands}`;
@@ -210,11 +216,12 @@ export class ProcessDriver implements SequenceDriver<Wait> {
   }
 
   *changeServers(change: "stop" | "start" | "join"): Waiting<Wait, void> {
-    const [cluster, server] = [this.#cluster, change === "join" ? NEW_SERVER : INITIAL_SERVERS[2]];
+    const [cluster, server] = [this.#cluster, this.servers + Number(change === "join")];
     this.#note(`${change} n${server}`);
     if (change === "stop") {
-      // Creating the voter list needs every server.
-      yield this.#expect("the servers never chose their voters", () => cluster.hasVoters());
+      // Creating the voter list needs every server. A pair has none.
+      if (this.servers > 2)
+        yield this.#expect("the servers never chose their voters", () => cluster.hasVoters());
       yield cluster.shutDown(server, "SIGTERM");
       return;
     }
@@ -235,15 +242,14 @@ export class ProcessDriver implements SequenceDriver<Wait> {
   ): RunningProcess {
     const [cluster, number, { path, signer, options }] = [this.#cluster, ++this.#commands, invocation];
     // The simulator chooses the same entry point.
-    const entryPoint =
-      1 + ((this.#sequence.seed + number) % (INITIAL_SERVERS.length - Number(this.hasServerDown)));
+    const entryPoint = 1 + ((this.#sequence.seed + number) % (this.servers - Number(this.hasServerDown)));
     const directory = cluster.path(`command-${number}`);
     const args = prepareCommand(invocation, {
       directory,
       deadlineMs,
       host: `${cluster.addressOf(entryPoint)}:${cluster.port}`,
       periodMs: this.#options.periodMs,
-      hasServerDown: this.hasServerDown,
+      confirm: confirmOf(this),
     }).concat(more);
     this.#hasUsedPeriod ||= path === "site" && (options.includes("retain") || options.includes("expires"));
     if (this.#hasUsedPeriod) this.#periodStartedAt ??= performance.now();

@@ -5,12 +5,13 @@ import {
   type CommandSequence,
   drawSequences,
   scriptOfSequence,
+  SEQUENCE_SERVERS_MAX,
 } from "../../../../sim/scenarios/fast-check/command-sequences.ts";
 import { pause } from "../../../support/rig/child-processes.ts";
 import { createLoopbackNetwork } from "../../../support/rig/test-network.ts";
 import { summariseOutput } from "./command-line.ts";
 import { PeriodOverrun, ProcessDriver, type TranscriptEntry } from "./process-driver.ts";
-import { NEW_SERVER, SequenceCluster } from "./sequence-cluster.ts";
+import { SequenceCluster } from "./sequence-cluster.ts";
 import { printSequence } from "./sequence-text.ts";
 
 const CLUSTERS_MAX = 16;
@@ -109,12 +110,13 @@ function initialPeriodOf({ operations, needsApproval }: CommandSequence): number
 
 async function createCluster(
   { index, checkout }: Worker,
-  { needsApproval }: CommandSequence,
+  sequence: CommandSequence,
 ): Promise<SequenceCluster> {
   const network = await createLoopbackNetwork("127.0.76");
   // Two clusters can get the same port, so each worker has its own addresses.
-  const addressOf = (server: number): string => network.addressOf(index * NEW_SERVER + server);
-  return new SequenceCluster({ ...network, addressOf }, checkout, needsApproval);
+  const addressOf = (server: number): string =>
+    network.addressOf(index * (SEQUENCE_SERVERS_MAX + 1) + server);
+  return new SequenceCluster({ ...network, addressOf }, checkout, sequence);
 }
 
 function formatFailure(

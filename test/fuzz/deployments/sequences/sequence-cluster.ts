@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isInManifest } from "../../../../kernel/core/index/retain-manifest.ts";
-import type { Files } from "../../../../sim/model/commands/path-model.ts";
+import type { ClusterConditions, Files } from "../../../../sim/model/commands/path-model.ts";
 import type { Signer } from "../../../../sim/model/commands/sequence-driver.ts";
 import type { PageResponse } from "../../../support/rig/closed-mode.ts";
 import type { UploadKeyPair } from "../../../support/rig/server-processes.ts";
@@ -11,8 +11,6 @@ import { DeploymentCluster } from "../cluster.ts";
 import { PATHS } from "./command-line.ts";
 import { ControlledHooks } from "./controlled-hooks.ts";
 
-export const INITIAL_SERVERS = [1, 2, 3] as const;
-export const NEW_SERVER = 4;
 const PAGE_RETRIES = 10;
 
 type DirectoryDiagnostics = { deploy_keys: string[]; voters: { is_voting: boolean } | null };
@@ -27,14 +25,15 @@ export class SequenceCluster extends DeploymentCluster {
     approver: this.newKey("approver"),
   };
 
-  constructor(network: TestNetwork, checkout: string, needsApproval: boolean) {
-    super(network, NEW_SERVER, checkout, ["site"]);
+  /** The last of `servers` is the one that joins. */
+  constructor(network: TestNetwork, checkout: string, { servers, needsApproval }: ClusterConditions) {
+    super(network, servers + 1, checkout, ["site"]);
     const policy = needsApproval && { "required-signatures": 2, "allow-delete": true };
     for (const server of this.servers) {
       const settings = { "keep-versions": 20, ...this.hooks.settingsOf(server), ...policy };
       writeFileSync(join(this.configOf(server), "server.yaml"), JSON.stringify(settings));
     }
-    this.setPeers(INITIAL_SERVERS);
+    this.setPeers(this.servers.slice(0, -1));
     this.setSigners(["owner", "colleague", "approver"]);
   }
 
