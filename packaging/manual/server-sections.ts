@@ -1,4 +1,5 @@
 /** The generated sections of `docs/reference/server.md`: metrics, problems, disk codes and log events. */
+import { PROBLEM_CODES } from "../../kernel/boundary/status/problem-codes/catalog.ts";
 import { PROBLEMS } from "../../kernel/boundary/status/problem-catalog.ts";
 import { logEventSpecOf } from "../../kernel/boundary/log-events.ts";
 import { DISK_ERROR_EXPLANATIONS } from "../../kernel/storage/io/error-messages.ts";
@@ -15,9 +16,24 @@ export async function serverSections(): Promise<Readonly<Record<string, string>>
   return {
     metrics: table(["Metric", "Labels", "Meaning"], await metricRows()),
     problems: table(["Problem", "Cause", "What to do"], remedyRows(PROBLEMS)),
+    "problem codes": table(["Problem", "Code", "Fields"], problemCodeRows()),
     "disk codes": table(["Code", "Cause", "What to do"], mergeEqualRows(remedyRows(DISK_ERROR_EXPLANATIONS))),
     "log events": logEventTables(),
   };
+}
+
+/** Lists the codes by kind of problem, and joins those that have the same fields. */
+function problemCodeRows(): readonly MarkdownRow[] {
+  const rows = Object.entries(PROBLEM_CODES).map(([name, { kinds, fields }]) => [
+    code(name),
+    kinds.map(code).join(", "),
+    fields.map(code).join(", "),
+  ]);
+  return mergeEqualRows(rows).map(([codes = "", kinds = "", fields = ""], at, all) => [
+    all[at - 1]?.[1] === kinds ? "" : kinds,
+    codes,
+    fields,
+  ]);
 }
 
 function logEventTables(): string {

@@ -37,7 +37,7 @@ const FILE_CHANGE_FIELDS = {
 
 /** Schemas of the objects that are nested inside other objects. */
 export const NESTED_JSON_SCHEMAS = {
-  problem: { about: "string", what: "string" },
+  problem: { about: "string", what: "string", code: "string", fields: "object" },
   hooks: { ...byHookEvent(() => "string or null" as const), how: "string", output: "string" },
   holder: { ...SERVER_NAME_FIELDS, hooks: "hooks or null" },
   live: { ...SERVER_FIELDS, address: "string or null", image: "string or null" },
@@ -235,6 +235,7 @@ export const JSON_SCHEMAS = {
     message: "string",
     remedy: "string or null",
     servers: "string[]",
+    "problem?": "problem",
   },
   obstacle: { kind: "string", message: "string", remedy: "string", servers: "string[]" },
   voters: {
@@ -372,6 +373,7 @@ type PrimitiveTypes = {
   readonly string: string;
   readonly number: number;
   readonly boolean: boolean;
+  readonly object: object;
   readonly "map of strings": Readonly<Record<string, string>>;
   readonly "map of lists": Readonly<Record<string, readonly string[]>>;
 };
