@@ -40,7 +40,7 @@ import { SCAN_FINISHED } from "../../state/maintenance/directories.ts";
 import { forgetDamage, clearDirectoryProblems } from "../../monitoring/problems/image-problems.ts";
 import { clearExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
 import { logProblemChanges } from "../../monitoring/problems/logging.ts";
-import { openLog } from "../../records/log-store.ts";
+import { closeLog, openLog } from "../../records/log-store.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { diskFailureOf, failStartup, loadFoundImages } from "./startup-recovery.ts";
 import {
@@ -330,7 +330,8 @@ export function rescanPartlyRead(node: NodeState): void {
       node,
       directories.filter((each) => each !== directory),
     );
-    if (!isInUse) return;
+    // The scan opens the log again. Left open, it would stay for good if a reload removed the directory meanwhile.
+    if (!isInUse) return void closeLog(node, key);
     dropDirectory(node, directory);
     return cancelUnservedCleanups(node);
   }
