@@ -1,13 +1,16 @@
 /**
  * Interpreter for `.story` files. Each story consists of a title, commands, a `----` line, and the indented output of
- * those commands.
+ * those commands. The server must pass its self-check between them.
  */
+import { assertInvariants } from "../../../kernel/server/dispatch/invariants.ts";
 import { COMMANDS, type Story } from "./commands.ts";
 import { requireKnownName, parseArguments } from "./notation.ts";
 import type { StoryHarness } from "./server-harness.ts";
 
 const OUTPUT_SEPARATOR = "----";
 const INDENT = "  ";
+/** After this many commands, the self-check runs only once in as many, because `repeat` can build a large state. */
+const CHECK_ALL_COMMANDS = 200;
 /** A command ends at a semicolon. If it ends at a colon instead, the rest of the line is its body. */
 const COMMAND = /^\s*([^\s;:]*)((?:"[^"]*"|[^;:"]|:\S)*)([;:]?)(.*)$/;
 
@@ -36,7 +39,12 @@ export function splitSections(text: string): readonly StorySection[] {
  * file's `define` lines.
  */
 export function runStory(file: string, preface: StorySection, part: StorySection): readonly string[] {
-  const story = createStory();
+  let commands = 0;
+  const story = createInterpreter((scene) => {
+    commands += 1;
+    if (commands < CHECK_ALL_COMMANDS || commands % CHECK_ALL_COMMANDS === 0)
+      assertInvariants(scene.rig.node);
+  });
   const replay = ({ first, lines }: StorySection): readonly string[] =>
     lines.flatMap((line, at) => {
       if (line.startsWith(INDENT)) return [];
@@ -64,6 +72,11 @@ export function runStory(file: string, preface: StorySection, part: StorySection
  * then inspect.
  */
 export function createStory(...commands: readonly string[]): Story {
+  // These tests may modify the state directly, so the server's self-check does not apply.
+  return createInterpreter(() => {}, commands);
+}
+
+function createInterpreter(check: (scene: StoryHarness) => void, commands: readonly string[] = []): Story {
   const defined = new Map<string, string>();
   let scene: StoryHarness | null = null;
   const story: Story = {
@@ -95,6 +108,7 @@ export function createStory(...commands: readonly string[]): Story {
         throw new Error(`a ; is missing before "${strayCommand}"`);
       command(story, given, end === ":" ? rest.trim() : "");
       scene?.processEffects();
+      if (scene !== null) check(scene);
     }
     if (end === ";") run(rest);
   }
