@@ -139,8 +139,9 @@ export function retainDeleted(
 
 function retain(node: NodeState, path: VPath, replaced: RetainedVersion): void {
   const canary = isUnverified(node, path, replaced.version) ? canaryOf(node, path, replaced.version) : null;
-  // The plan of a rollout that has passed stays until this server's own `after` hook has finished.
-  const hasPassed = !replaced.isTakenBack && canary?.plan.steps.flat().every((each) => canary.done.has(each));
+  // A server outside the plan serves a version only after every canary has passed, but keeps the plan during its own hook.
+  const hasPassed =
+    !replaced.isTakenBack && canary?.plan.steps.flat().includes(node.config.machine) === false;
   const retained = canary === null || hasPassed ? replaced : { ...replaced, canarySteps: canary.plan.steps };
   const isKnown = retainedAt(node.history, path).some(
     ({ version }) => version.image === retained.version.image,
