@@ -6,6 +6,7 @@
 import type { Limits } from "../../kernel/boundary/config.ts";
 import type { UploaderReport } from "../../kernel/boundary/upload-events.ts";
 import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
+import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import type { FsCall } from "../../kernel/storage/io/syscall-types.ts";
 import type { Fact } from "../model/facts.ts";
 import type { Model } from "../model/model.ts";
@@ -32,6 +33,8 @@ export type Invariant = {
   readonly onFact?: (fact: Fact) => void;
   /** Called after a server or client has handled an event. Datagrams are already decrypted. */
   readonly onStep?: (host: Host, step: DecodedStep) => void;
+  /** Called with the result of a disk request, before the facts of the step that handles it. */
+  readonly onDiskResult?: (host: Host, result: DiskResult) => void;
   /** Called for each event that a server or client logs, before `onStep` is called for the same step. */
   readonly onLog?: (host: Host, event: LoggedTraceEvent) => void;
   /** Called after each file-system call of a server or client. */
@@ -45,6 +48,8 @@ export type Invariant = {
    * have ended, and fails the run if a result remains at its deadline.
    */
   readonly findPending?: (healthy: readonly Host[]) => Pending | null;
+  /** The same for something that may have to wait for a server's periodic poll. Called only if nothing else is pending. */
+  readonly findDelayed?: (healthy: readonly Host[]) => Pending | null;
   /** Called once, when nothing is pending any more. */
   readonly onConverged?: (healthy: readonly Host[]) => void;
 };

@@ -161,7 +161,7 @@ type FactFields = {
   rollback_planned: AtPath & {
     from: Version | null;
     target: Version;
-    kept: readonly Version[];
+    kept: readonly (Version & { readonly holder: string })[];
   };
   watch_started: AtPath & { from: readonly string[] };
   watch_status: AtPath & { condition: "live" | "outage" | "behind" };
@@ -169,6 +169,8 @@ type FactFields = {
 
   // What servers do.
   started: AtHost;
+  /** The server has shut down in an orderly way. `exited` follows, as it does after a crash. */
+  stopped: AtHost;
   exited: AtHost;
   /** The server has read from its database when it last ran, and which paths its keep list protected then. */
   recovered: AtHost & { ranUntil: number | null; hadKeepList: boolean; protectedPaths: readonly string[] };
@@ -177,6 +179,8 @@ type FactFields = {
   /** The server has read the voters of its main directory from its database, or starts to write them. */
   votes_loaded: AtHost & { state: VoterState };
   votes_stored: AtHost & { state: VoterState };
+  /** The policy of the main directory is durable. */
+  policy_saved: AtHost & { signatures: number; environment: string | null };
   /** A record is durable in the server's log. */
   record_saved: AtPath & { statement: Statement };
   verifying: AtPath & { version: Version };
@@ -196,6 +200,8 @@ type FactFields = {
   };
   /** The server has finished a download, or has stored a newer signature of its current image. */
   committed: AtPath & { version: Version; isDownload: boolean };
+  /** The server has recorded that it keeps a version that is no longer live. */
+  kept: AtPath;
   receipt_sent: AtPath & { image: string };
   hook_started: AtPath & { hook: HookEvent; image: string; tree: Tree };
   hook_ended: AtPath & { hook: HookEvent; image: string; result: "ok" | "refused" | "failed" };
@@ -209,7 +215,8 @@ type FactFields = {
   /** `text` is null if the file is unreadable. */
   keep_list_read: AtHost & { text: string | null };
   clock_stepped: AtHost & { ms: number };
-  impaired: AtHost & { impairment: Impairment };
+  /** The fault can have effects until the time `until`. */
+  impaired: AtHost & { impairment: Impairment; until: number };
   /** A file of a live or hidden tree was modified. An edit also changes its timestamps, unlike bit rot. */
   file_damaged: AtHost & { inode: number; isEdit: boolean };
   /** `origin` names the server whose disk was cloned. */

@@ -49,6 +49,8 @@ export class Replica {
   confirmed: Version | null = null;
   /** The newest version that was ever confirmed. Unlike `confirmed`, it outlives the files. */
   floor: Version | null = null;
+  /** A floor that a fault has voided, with the exemption that permits an older version. */
+  voidedFloor: (Version & { readonly exemption: ExemptionName }) | null = null;
   /** The version that auto-clean has started to remove, and the newest that it has removed. */
   removing: Version | null = null;
   removed: Version | null = null;
@@ -62,8 +64,12 @@ export class Replica {
   readonly passed: Record<HookEvent, Set<string>> = { check: new Set(), after: new Set() };
   /** By image, the reason for which the latest download was aborted. */
   readonly aborts: Map<string, string> = new Map();
-  /** The images that the server has ever aborted, or for which a hook has ever failed. */
-  readonly failed: Set<string> = new Set();
+  /** By image, when the server last aborted it or a hook last failed for it. */
+  readonly failed: Map<string, number> = new Map();
+  /** True from a switch until the server has recorded that it keeps the replaced version. */
+  isSwitching = false;
+  /** When the server last crashed in that state. */
+  switchInterruptedAt = -1;
   /** The images that the policy has ever rejected from a peer. */
   readonly forbidden: Set<string> = new Set();
   /** True if the running process has reported that the tree is damaged or missing. */
@@ -74,12 +80,19 @@ export class Replica {
   }
 }
 
+type Recovery = Fact<"recovered"> & {
+  readonly at: number;
+  readonly wall: number;
+  readonly hadDiskError: boolean;
+};
+
 /** A server or a client. Only `impairments` has a meaning for a client. */
 export class HostState {
   readonly replicas: Map<string, Replica> = new Map();
   /** Every configuration, oldest first, with the time at which the server received a later one. */
   readonly configs: { readonly config: NodeSpec; until: number }[] = [];
-  readonly impairments: Set<Impairment> = new Set();
+  /** By impairment, the last time at which it could have an effect. */
+  readonly impairments: Map<Impairment, number> = new Map();
   /** By inode, the files that a fault has modified. */
   readonly damage: Map<number, { readonly at: number; readonly isEdit: boolean }> = new Map();
   readonly clockSteps: { readonly at: number; readonly ms: number; readonly wallBefore: number }[] = [];
@@ -91,7 +104,9 @@ export class HostState {
   /** Every cluster whose voters the server has stored. */
   readonly clusters: Set<Founding> = new Set();
   /** What the running process found in its database, and its wall clock at that time. */
-  recovery: (Fact<"recovered"> & { readonly at: number; readonly wall: number }) | null = null;
+  recovery: Recovery | null = null;
+  /** Every policy that the server has written to its present disk, oldest first. */
+  policies: (Fact<"policy_saved"> & { readonly at: number })[] = [];
   /** Every keep list that the server has read, oldest first. */
   readonly keepLists: { readonly at: number; readonly text: string | null }[] = [];
 }
@@ -173,6 +188,15 @@ export class Model {
     return impairments.some((each) => this.host(host).impairments.has(each));
   }
 
+  /** Returns true if one of the faults could have had an effect on the host at `time` or later. */
+  isImpairedSince(host: string, time: number, ...impairments: readonly Impairment[]): boolean {
+    return impairments.some((each) => (this.host(host).impairments.get(each) ?? -Infinity) >= time);
+  }
+
+  isAnyImpairedSince(time: number, ...impairments: readonly Impairment[]): boolean {
+    return [...this.hosts.keys()].some((host) => this.isImpairedSince(host, time, ...impairments));
+  }
+
   isAnyImpaired(...impairments: readonly Impairment[]): boolean {
     return [...this.hosts.keys()].some((host) => this.isImpaired(host, ...impairments));
   }
@@ -230,19 +254,24 @@ export class Model {
         return;
       case "aborted":
         replica.aborts.set(fact.image, fact.reason);
-        replica.failed.add(fact.image);
+        replica.failed.set(fact.image, at);
         if (replica.accepted?.image === fact.image || !isOlder(replica.download, replica.accepted))
           replica.accepted = null;
         replica.download = null;
         return;
       case "tree_changed":
         if (!isSameTree(replica.tree, fact.tree)) replica.history.push({ at, tree: fact.tree });
+        if (fact.by === "server" && imageOf(fact.tree) !== imageOf(replica.tree))
+          replica.isSwitching = replica.tree.kind === "image";
         replica.tree = fact.tree;
         replica.version = fact.version;
         if (fact.tree.kind !== "image") replica.confirmed = null;
         if (fact.by === "server") replica.isDamageKnown = false;
         // A server that starts without the files of its version may take whichever version its peers have.
-        if (fact.by === "recovery" && fact.version === null) replica.floor = null;
+        if (fact.by === "recovery" && fact.version === null) forgetFloor(replica, null, "lost_files");
+        return;
+      case "kept":
+        replica.isSwitching = false;
         return;
       case "committed":
         if (fact.isDownload) [replica.download, replica.removing, replica.committedAt] = [null, null, at];
@@ -253,7 +282,8 @@ export class Model {
         return confirm(replica, fact.image);
       case "hook_ended":
         replica.results[fact.hook].set(fact.image, fact.result);
-        (fact.result === "ok" ? replica.passed[fact.hook] : replica.failed).add(fact.image);
+        if (fact.result === "ok") replica.passed[fact.hook].add(fact.image);
+        else replica.failed.set(fact.image, at);
         return;
       case "damage_reported":
         replica.isDamageKnown = true;
@@ -304,12 +334,26 @@ export class Model {
         state.startedAt = at;
         return;
       case "recovered":
-        state.recovery = { ...fact, at, wall: this.env.wall(host) };
+        state.recovery = {
+          ...fact,
+          at,
+          wall: this.env.wall(host),
+          hadDiskError: this.isImpairedSince(host, state.startedAt, "disk_error"),
+        };
+        return;
+      case "policy_saved":
+        state.policies.push({ ...fact, at });
+        return;
+      case "stopped":
+        for (const replica of state.replicas.values()) replica.isSwitching = false;
         return;
       case "exited":
         state.recovery = null;
-        for (const replica of state.replicas.values())
-          [replica.download, replica.isDamageKnown] = [null, false];
+        for (const replica of state.replicas.values()) {
+          if (replica.isSwitching) replica.switchInterruptedAt = at;
+          replica.download = null;
+          replica.isDamageKnown = replica.isSwitching = false;
+        }
         return;
       case "keep_list_read":
         state.keepLists.push({ at, text: fact.text });
@@ -321,7 +365,10 @@ export class Model {
         state.damage.set(fact.inode, { at, isEdit: fact.isEdit });
         return;
       case "impaired":
-        state.impairments.add(fact.impairment);
+        state.impairments.set(
+          fact.impairment,
+          Math.max(fact.until, state.impairments.get(fact.impairment) ?? 0),
+        );
         return;
       case "voters_confirmed":
         return;
@@ -334,6 +381,7 @@ export class Model {
       }
       case "disk_replaced":
         [state.votes, state.diskReplacedAt] = [null, at];
+        state.policies = [];
         return this.replaceDisk(host, fact.origin ?? host);
       default:
         return unreachable(fact);
@@ -344,15 +392,16 @@ export class Model {
   private replaceDisk(host: string, origin: string): void {
     const { impairments, damage } = this.host(host);
     for (const [inode, fault] of this.host(origin).damage) damage.set(inode, fault);
-    impairments.add("disk_replaced");
+    impairments.set("disk_replaced", Infinity);
     for (const each of ["index_damaged", "disk_error"] as const)
-      if (this.isImpaired(origin, each)) impairments.add(each);
+      if (this.isImpaired(origin, each)) impairments.set(each, Infinity);
     for (const path of this.signatures.keys()) {
       const [replica, source] = [this.replica(host, path), this.replica(origin, path)];
       const { committed, removed } = this.env.records(host, path);
+      this.excuse("replaced_disk", isOlder(committed, replica.confirmed));
       replica.accepted = replica.confirmed = null;
       replica.saved = [];
-      replica.floor = committed;
+      forgetFloor(replica, committed, "replaced_disk");
       replica.removing = removed;
       replica.removed = isOlder(removed, replica.removed) ? null : replica.removed;
       for (const version of source.authorised) addVersion(replica.authorised, version);
@@ -367,6 +416,12 @@ function confirm(replica: Replica, image: string): void {
   if (replica.version?.image !== image) return;
   if (!isSame(replica.removing, replica.version)) replica.confirmed = replica.version;
   replica.floor = newestOf(replica.floor, replica.version);
+}
+
+function forgetFloor(replica: Replica, floor: Version | null, exemption: ExemptionName): void {
+  if (replica.floor !== null && isOlder(floor, replica.floor))
+    replica.voidedFloor = { ...replica.floor, exemption };
+  replica.floor = floor;
 }
 
 function addVersion<Each extends Version>(versions: Each[], version: Each): void {

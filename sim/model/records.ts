@@ -76,17 +76,49 @@ export function removalsOf(
   });
 }
 
+/** Returns what a server's clock shows, and what it would show without each of its steps since `time`. */
+export function continuedClocksOf(model: Model, host: string, time: number): readonly number[] {
+  const steps = model.host(host).clockSteps.filter(({ at }) => at >= time);
+  return [
+    model.env.wall(host),
+    ...steps.map(({ at, wallBefore }) => wallBefore + (model.env.now() - at) / MILLISECOND),
+  ];
+}
+
 /** Returns true if a server's clock has shown this time, or would have if it had run on from an earlier reading, as its peers assume. */
 export function hasSeenTime(model: Model, host: string, time: number): boolean {
-  const continued = model
-    .host(host)
-    .clockSteps.map(({ at, wallBefore }) => wallBefore + (model.env.now() - at) / MILLISECOND);
-  return Math.max(model.wallRangeSince(host, 0)[1], ...continued) + CLOCK_TOLERANCE_MS >= time;
+  const highest = Math.max(model.wallRangeSince(host, 0)[1], ...continuedClocksOf(model, host, 0));
+  return highest + CLOCK_TOLERANCE_MS >= time;
 }
 
 /** Returns true if a server that knows all records may take a version for deleted or expired. */
 export function mayBeRemoved(model: Model, host: string, path: string, version: Version): boolean {
   return removalsOf(model, host, path, version).some(({ expires }) => hasSeenTime(model, host, expires ?? 0));
+}
+
+/** Like `mayBeRemoved`, but only by the records that the server has stored, or may have found in its database. */
+export function mayKnowRemoval(model: Model, host: string, path: string, version: Version): boolean {
+  return removalsOf(model, host, path, version).some(
+    (each) =>
+      hasSeenTime(model, host, each.expires ?? 0) &&
+      (hasSaved(model, host, each) || model.host(host).startedAt > each.signedAt),
+  );
+}
+
+/** Returns true if the policy of a configuration permit a deletion or an expiry with these signers. */
+export function permitsRemoval(
+  config: NodeSpec,
+  record: Statement,
+  signers: readonly SignedStatement[],
+): boolean {
+  return (
+    namesEnvironment(policyOf(config), record) &&
+    (config.settings?.everywhere.allowDelete === true || hasEnoughKeys(config, signers))
+  );
+}
+
+export function allowsDeletion({ settings, append }: NodeSpec): boolean {
+  return settings?.everywhere.allowDelete ?? !append;
 }
 
 export function namesEnvironment({ environment }: Policy, record: Statement): boolean {
@@ -116,11 +148,20 @@ export function hasEnoughKeys(config: NodeSpec, signers: readonly { readonly key
 
 /** Returns true if the server may have begun to enforce its policy only after this timestamp. */
 export function mayPredatePolicy(model: Model, host: string, timestamp: number): boolean {
-  const { configs, recovery, clockSteps } = model.host(host);
+  const { configs, recovery, policies, diskReplacedAt } = model.host(host);
   const keys = configs.map(({ config }) => JSON.stringify([policyOf(config), layoutOf(config)]));
   const changedAt = configs.findLast((_, at) => keys[at] !== keys.at(-1))?.until ?? 0;
-  if (recovery === null || clockSteps.length > 0 || model.isImpaired(host, "disk_error")) return true;
-  const elapsedMs = (model.env.now() - Math.max(changedAt, recovery.at)) / MILLISECOND;
-  const hasMoved = new Set(configs.map(({ config }) => layoutOf(config))).size > 1; // The directory is scanned first.
-  return hasMoved || timestamp <= model.env.wall(host) - FAST_CLOCK_SHARE * elapsedMs + 1;
+  const { signatures, environment } = policyOf(model.config(host));
+  const savedAt = policies.find(
+    (each) => each.at >= changedAt && each.signatures === signatures && each.environment === environment,
+  )?.at;
+  // A server that has not saved its policy may have found it in its database, after a scan of the directory.
+  const isScanLate =
+    model.isImpaired(host, "disk_error") ||
+    configs.some(({ config }) => layoutOf(config) !== layoutOf(model.config(host)));
+  const since = savedAt ?? (recovery === null || isScanLate ? Infinity : Math.max(changedAt, recovery.at));
+  // A copied database has the times of another clock.
+  const clocks = diskReplacedAt > 0 && savedAt === undefined ? [...model.servers.keys()] : [host];
+  const highest = Math.max(...clocks.flatMap((each) => continuedClocksOf(model, each, 0)));
+  return timestamp <= highest - (FAST_CLOCK_SHARE * (model.env.now() - since)) / MILLISECOND + 1;
 }

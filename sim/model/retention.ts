@@ -14,6 +14,9 @@ import { baseOf, layoutOf } from "./configuration.ts";
 export const FAST_CLOCK_SHARE = 0.9;
 const DELISTED_GRACE_MICROS = FAST_CLOCK_SHARE * 120 * SECOND;
 const CLOCK_PAUSE_MICROS = FAST_CLOCK_SHARE * 600 * SECOND;
+/** The same periods on a slow clock, with the two retention passes that notice their start and their end. */
+const DELISTED_GRACE_MAX_MICROS = (140 * SECOND) / FAST_CLOCK_SHARE;
+export const CLOCK_PAUSE_MAX_MICROS = (620 * SECOND) / FAST_CLOCK_SHARE;
 const CLOCK_STEP_MAX_MS = 60_000;
 export const CLOCK_TOLERANCE_MS = 1_000;
 const DOWNTIME_MAX_MS = 30 * 86_400_000;
@@ -139,19 +142,41 @@ export function findClockDoubt(
     : null;
 }
 
-/** Returns true if neither the clock nor the keep list can have paused auto-clean. */
-export function isCleanupActive(state: HostState, rules: AutoCleanRules): boolean {
-  const { clockSteps, keepLists, recovery, impairments } = state;
-  const stepped = clockSteps.reduce((sum, { ms }) => sum + Math.abs(ms), 0);
-  // A server that cannot read when it last ran distrusts its clock.
-  if (recovery === null || impairments.has("disk_error")) return false;
-  const gap = Math.abs(recovery.wall - (recovery.ranUntil ?? recovery.wall));
-  if (Math.max(stepped, gap) > CLOCK_STEP_MAX_MS - CLOCK_TOLERANCE_MS) return false;
-  if (!rules.list) return true;
+/** Returns true if a clock may have paused auto-clean and expiry. */
+export function isClockPaused(model: Model, host: string): boolean {
+  const { clockSteps, recovery } = model.host(host);
+  if (recovery === null) return true;
+  const pausedSince = model.env.now() - CLOCK_PAUSE_MAX_MICROS;
+  // The server sees only the sum of the steps since it last looked at its clock.
+  const stepped = clockSteps
+    .filter(({ at }) => at >= Math.max(pausedSince, model.host(host).startedAt))
+    .reduce((sum, { ms }) => sum + Math.abs(ms), 0);
+  const ranUntil = recovery.ranUntil ?? recovery.wall;
+  const isLarge = (ms: number): boolean => ms > CLOCK_STEP_MAX_MS - CLOCK_TOLERANCE_MS;
+  const isDowntimeDoubtful =
+    recovery.hadDiskError || recovery.wall - ranUntil > DOWNTIME_MAX_MS - CLOCK_TOLERANCE_MS;
   return (
-    (!recovery.hadKeepList && keepLists.every(({ text }) => text === "")) ||
-    keepLists.every(
-      ({ text }, at) => (text === "" && at < keepLists.length - 1) || /^(\w[\w./-]*\n)+$/.test(text ?? ""),
-    )
+    model.excuse(
+      "clock_changed",
+      isLarge(stepped) || (isLarge(ranUntil - recovery.wall) && model.env.wall(host) < ranUntil),
+    ) || model.excuse("unknown_downtime", isDowntimeDoubtful && recovery.at >= pausedSince)
+  );
+}
+
+/** Returns true if the keep list may protect a path from auto-clean and expiry, or may have paused both. */
+export function mayKeepListProtect(model: Model, host: string, path: string): boolean {
+  const state = model.host(host);
+  const { keepLists, recovery } = state;
+  if (model.config(host).clean?.list !== true) return false;
+  const { at = 0, text = null } = keepLists.at(-1) ?? {};
+  const isUsable =
+    text === ""
+      ? recovery?.hadKeepList === false && keepLists.every((each) => each.text === "")
+      : /^(\w[\w./-]*\n)+$/.test(text ?? "");
+  const isChanged = model.env.now() - Math.max(at, recovery?.at ?? 0) < DELISTED_GRACE_MAX_MICROS;
+  return (
+    isListed(state, path) ||
+    model.excuse("keep_list_unusable", !isUsable) ||
+    model.excuse("recently_delisted", isChanged && wasEverListed(state, path))
   );
 }

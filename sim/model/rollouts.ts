@@ -64,20 +64,33 @@ export function isHalted(model: Model, { path, image, timestamp }: Signature): b
   return statements.some((each) => each.kind === "stop" && each.image === image && each.time >= timestamp);
 }
 
+/** Returns the servers that are canaries of a version. */
+export function canariesOf(model: Model, { steps }: Signature): readonly string[] {
+  return steps.flat().flatMap((id) => serversWithId(model, id));
+}
+
 export function hasRolloutFailed(model: Model, signature: Signature): boolean {
-  const { path, image, steps } = signature;
-  if (isHalted(model, signature)) return true;
-  return steps
-    .flat()
-    .some((id) => serversWithId(model, id).some((host) => model.replica(host, path).failed.has(image)));
+  const { path, image, signedAt } = signature;
+  return (
+    isHalted(model, signature) ||
+    canariesOf(model, signature).some(
+      (host) => (model.replica(host, path).failed.get(image) ?? -1) >= signedAt,
+    )
+  );
 }
 
 /** A rollout's plan and progress are not signed, so they hold only if every server relays them faithfully. */
-export function relaysRollouts(model: Model): boolean {
+export function excuseUnrelayedRollout(model: Model, { signedAt }: Pick<Signature, "signedAt">): boolean {
   const configs = [...model.servers.keys()].flatMap((host) => model.configsSince(host, 0));
   return (
-    configs.every(({ features }) => features.includes("canary")) &&
-    !model.isAnyImpaired("byzantine", "corrupt_message")
+    model.excuse(
+      "rollout_unsupported",
+      configs.some(({ features }) => !features.includes("canary")),
+    ) ||
+    model.excuse(
+      "unsigned_steps_and_votes",
+      model.isAnyImpairedSince(signedAt, "byzantine", "corrupt_message"),
+    )
   );
 }
 

@@ -17,6 +17,8 @@ const TIMEOUT_SECONDS = {
   expireSilentPeer: 60,
 };
 const DEADLINE_MICROS = Object.values(TIMEOUT_SECONDS).reduce((sum, each) => sum + each) * SECOND;
+/** A server polls three random peers every ten minutes. The deadline is postponed while only such a poll is awaited. */
+const PEER_POLLS_MICROS = 3 * 600 * SECOND;
 const UNLIMITED_BITS_PER_SECOND = 10_000_000;
 /** Nothing may be pending at two polls that are this far apart, because a message may still be in flight at the first. */
 const STABLE_MICROS = SECOND;
@@ -33,13 +35,16 @@ export function awaitConvergence(cluster: SimulatedCluster): number {
   const [healthy, healedAt] = [healthyServers(cluster), world.timeline.now()];
   const pollMin = POLL_MIN_MICROS * Math.ceil(nodes.size / POLLED_SERVERS_MAX);
   let convergedAt: number | null = null;
+  let countedFrom: number = healedAt;
   monitor.onHealed(healthy);
   for (let now: number = healedAt; ; world.runUntil(now)) {
     const forgetExemptions = cluster.model.exemptions.checkpoint();
-    const pending = changes.findPending(cluster) ?? monitor.findPending(healthy);
+    const urgent = changes.findPending(cluster) ?? monitor.findPending(healthy);
+    const pending = urgent ?? monitor.findDelayed(healthy);
+    if (pending !== urgent) countedFrom = Math.min(now, healedAt + PEER_POLLS_MICROS);
     if (
       pending !== null &&
-      now >= Math.max(healedAt, cluster.busyUntil) + DEADLINE_MICROS + transferMicros(cluster)
+      now >= Math.max(countedFrom, cluster.busyUntil) + DEADLINE_MICROS + transferMicros(cluster)
     )
       throw new Violation(...pending);
     if (pending === null && convergedAt !== null && readers.endsAt() === 0) break;

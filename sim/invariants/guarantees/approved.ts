@@ -19,7 +19,7 @@ export function approved({ model }: CheckedRun): Invariant {
   function findObjection({ host, path, version }: Fact<"recording">, config: NodeSpec): string | null {
     const isExempt = (each: Version): boolean =>
       wasAdmitted(path, each) && records.mayPredatePolicy(model, host, each.timestamp);
-    if (!records.hasPolicy(config) || isExempt(version)) return null;
+    if (!records.hasPolicy(config)) return null;
     const policy = records.policyOf(config);
     // The record of a canary rollout also covers its rollback, one millisecond later.
     const isNamed = records
@@ -27,19 +27,27 @@ export function approved({ model }: CheckedRun): Invariant {
       .some(
         (each) => [0, 1].includes(version.timestamp - each.time) && records.namesEnvironment(policy, each),
       );
-    if (policy.environment !== null && !isNamed) return `no record names ${policy.environment}`;
+    if (policy.environment !== null && !isNamed)
+      return model.excuse("predates_policy", isExempt(version))
+        ? null
+        : `no record names ${policy.environment}`;
     const { admitted } = model.replica(host, path);
-    // A rollback relies on an earlier deployment of the image, and so does a new signature for the live one.
-    const isApproved = model.signaturesOf(path, version.image).some((each) => {
-      if (!isSame(each, version) && (isExempt(each) || admitted.some((other) => isSame(other, each))))
-        return true;
+    const isApproved = (each: Version): boolean => {
       const signers = model.signaturesOf(path, each).filter((other) => trusts(config, other));
       return records.hasEnoughKeys(config, [
         ...signers,
         ...records.approvalsOf(model, config, path, each.image, each.timestamp),
       ]);
-    });
-    return isApproved ? null : `fewer than ${policy.signatures} keys have signed or approved it`;
+    };
+    // A rollback relies on an earlier deployment of the image, and so does a new signature for the live one.
+    const wasPermitted = (each: Version): boolean =>
+      !isSame(each, version) &&
+      (isExempt(each) || admitted.some((other) => isSame(other, each)) || isApproved(each));
+    const isPermitted =
+      isApproved(version) ||
+      model.excuse("predates_policy", isExempt(version)) ||
+      model.excuse("returns_to_version", model.signaturesOf(path, version.image).some(wasPermitted));
+    return isPermitted ? null : `fewer than ${policy.signatures} keys have signed or approved it`;
   }
 
   return {

@@ -12,7 +12,6 @@ import { getOrCreate, locationKey } from "../tables.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 
-/** A server keeps this many unused trees per path. The stage of a download that did not finish is one of them. */
 const REPLACED_TREES_MAX = 8;
 
 type ReplacedTree = {
@@ -24,12 +23,13 @@ type ReplacedTree = {
   readonly by: string;
   /** False while the switch has not succeeded. After a disk error, the tree is deleted as a stage. */
   isCommitted: boolean;
+  hasRestarted: boolean;
 };
 
 export function atomic({ model, world, limits }: CheckedRun): Invariant {
   const grace = FAST_CLOCK_SHARE * (limits.oldTreeGraceMs - 1) * MILLISECOND;
   const live = new Map<string, Subtree | null>();
-  /** By server, the trees that its running process has replaced. */
+  /** By server, the trees that it has replaced. */
   const replaced = new Map<string, ReplacedTree[]>();
 
   function checkChange({ host, path, tree, by }: Fact<"tree_changed">): void {
@@ -47,6 +47,7 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
         until: model.env.now() + grace,
         by: tree.image,
         isCommitted: false,
+        hasRestarted: false,
       });
     live.set(
       locationKey(host, path),
@@ -63,25 +64,42 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
     return [...subtree.entries.keys()].every((name) => same?.entries.has(name) === true);
   }
 
+  function mayDeleteEarly(
+    { name, disk }: Host,
+    { path, since, isCommitted, hasRestarted }: ReplacedTree,
+  ): boolean {
+    const prefix = `.tmp.${diskPathOf(path)[1].split("/").at(-1)}.`;
+    const hidden = disk.names(...diskPathOf(baseOf(path))).filter((each) => each.startsWith(prefix));
+    return (
+      model.excuse("replaced_version_limit", hidden.length >= REPLACED_TREES_MAX) ||
+      model.excuse(
+        "replaced_version_deleted_early",
+        hasRestarted ||
+          model.isImpairedSince(name, since, "disk_full") ||
+          new Set(model.configsSince(name, since).map(layoutOf)).size > 1 ||
+          (!isCommitted && model.isImpairedSince(name, since, "disk_error")),
+      )
+    );
+  }
+
   return {
     onFact(fact) {
       if (fact.kind === "tree_changed") checkChange(fact);
-      if (fact.kind === "exited") replaced.delete(fact.host);
+      if (fact.kind === "exited") for (const tree of replaced.get(fact.host) ?? []) tree.hasRestarted = true;
       if (fact.kind !== "committed") return;
       const tree = replaced.get(fact.host)?.findLast(({ path }) => path === fact.path);
       if (tree?.by === fact.version.image) tree.isCommitted = true;
     },
     onFsCall(host, { call }) {
-      // A server deletes all replaced trees when a reload moves or removes their directory, and when it runs out of space.
-      if (call !== "unlink" || model.isImpaired(host.name, "disk_full")) return;
-      for (const tree of replaced.get(host.name) ?? []) {
-        if (!tree.isCommitted || tree.until <= model.env.now() || isIntact(host, tree)) continue;
-        if (new Set(model.configsSince(host.name, tree.since).map(layoutOf)).size > 1) continue;
-        if (model.replica(host.name, tree.path).admitted.length <= REPLACED_TREES_MAX)
+      const trees = call === "unlink" ? replaced.get(host.name) : undefined;
+      for (const tree of trees ?? []) {
+        if (tree.until > model.env.now() && isIntact(host, tree)) continue;
+        if (tree.until > model.env.now() && !mayDeleteEarly(host, tree))
           throw new Violation(
             "reader_robbed",
             `${host.name} deleted files of the tree that it has just replaced at ${tree.path}`,
           );
+        replaced.set(host.name, replaced.get(host.name)?.filter((each) => each !== tree) ?? []);
       }
     },
   };

@@ -2,11 +2,12 @@
  * Available: a server rejects an upload or aborts a download only for a reason that is true. Without this invariant, a
  * server that refused everything would satisfy all the others.
  */
-import { type Fact, isOlder, newestOf, type Signature } from "../../model/facts.ts";
+import { type Fact, imageOf, isOlder, isSame, newestOf, type Signature } from "../../model/facts.ts";
 import { FUTURE_SIGNATURE_MAX_MS, layoutOf, serves, trusts } from "../../model/configuration.ts";
 import * as records from "../../model/records.ts";
-import { isHalted, precedesCancellation, precedesRollback } from "../../model/rollouts.ts";
+import { canariesOf, isHalted, precedesCancellation, precedesRollback } from "../../model/rollouts.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
+import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "../protocol/preconditions.ts";
 import { Violation } from "../violation.ts";
 import { FAST_CLOCK_SHARE } from "../../model/retention.ts";
 import { hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
@@ -21,12 +22,64 @@ const RETRYABLE_REASONS: readonly string[] = [
   "no_majority",
 ];
 
-export function available({ model, limits }: CheckedRun): Invariant {
-  /** Returns true if a reload has removed, moved or restructured the directory, which is then out of service for a while. */
-  function hasMoved(host: string): boolean {
+export function available({ model, limits, clients }: CheckedRun): Invariant {
+  /** By server and code, when a disk request last failed. */
+  const diskFailures = new Map<string, number>();
+
+  /** Returns true if a fault has made a disk request fail with one of the codes since `time`. */
+  function hasDiskFailed(host: string, time: number, ...codes: readonly string[]): boolean {
     return (
-      new Set(model.configsSince(host, 0).map(layoutOf)).size > 1 ||
-      model.isImpaired(host, "disk_error", "disk_replaced")
+      codes.some((code) => (diskFailures.get(`${host} ${code}`) ?? -1) >= time) &&
+      !(hasIntactDisk(model, host) && hasFixedLayout(model, host))
+    );
+  }
+
+  /** Returns true if the server or a voter may have a version other than the one that the signature expects. */
+  function mayMismatch(host: string, signature: Signature, expected: string): boolean {
+    const { path, signedAt } = signature;
+    const { history, admitted } = model.replica(host, path);
+    const first = history.findLastIndex(({ at }) => at < signedAt);
+    const base = admitted.find(({ image }) => image === expected) ?? null;
+    return (
+      first < 0 ||
+      history.slice(first).some(({ tree }) => imageOf(tree) !== expected) ||
+      model.env.records(host, path).committed?.image !== expected ||
+      (base !== null && records.mayBeRemoved(model, host, path, base)) ||
+      otherSignatures(signature).some((each) => each.image !== expected && !isOlder(each, base))
+    );
+  }
+
+  /** A rollout also fails if a canary's disk reports an error, or if the version is removed. */
+  function hasCanaryFailed(signature: Signature): boolean {
+    const { path, image, signedAt } = signature;
+    return (
+      isHalted(model, signature) ||
+      canariesOf(model, signature).some(
+        (host) =>
+          model.replica(host, path).failed.has(image) ||
+          model.isImpairedSince(host, signedAt, "disk_error", "disk_full", "disk_replaced") ||
+          records.mayBeRemoved(model, host, path, signature),
+      )
+    );
+  }
+
+  /** The pre-signed rollback of a version is no rival of it. */
+  function otherSignatures(own: Signature): readonly Signature[] {
+    return (model.signatures.get(own.path) ?? []).filter(
+      (each) =>
+        each !== own &&
+        !(
+          each.isAutomatic &&
+          each.client === own.client &&
+          each.timestamp === own.timestamp + 1 &&
+          !isAdmitted(each)
+        ),
+    );
+  }
+
+  function isAdmitted(signature: Signature): boolean {
+    return [...model.servers.keys()].some((host) =>
+      model.replica(host, signature.path).admitted.some((each) => isSame(each, signature)),
     );
   }
 
@@ -44,22 +97,27 @@ export function available({ model, limits }: CheckedRun): Invariant {
       .flatMap((each) => model.configsSince(each, signedAt));
     const rivals = replica.admitted.filter((each) => each.image !== image);
     // The voters may know a signature that this server has never seen.
-    const hasRival = condition !== null && (model.signatures.get(path) ?? []).length > 1;
+    const voted = condition === null ? [] : otherSignatures(signature);
+    const hasRival = voted.some((each) => each.timestamp >= timestamp);
+    const [lowest, highest] = model.wallRangeSince(host, signedAt);
+    const isRescanning = (): boolean =>
+      model.excuse("directory_rescanned", new Set(configs.map(layoutOf)).size > 1);
     switch (reason) {
       case "signature_mismatch":
         return configs.some(
-          (config) =>
-            !trusts(config, signature, "client") ||
-            config.keys.some(({ key, until }) => key === signature.key && until !== null),
+          (config) => !trusts(config, { ...signature, timestamp: Math.max(timestamp, highest) }, "client"),
         );
       case "no_config":
       case "config_level_mismatch":
+        return configs.some((config) => !serves(config, path)) || isRescanning();
       case "images_of_other_levels":
-        return hasMoved(host) || configs.some((config) => !serves(config, path));
+        return (model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host])
+          .flatMap((each) => model.configsSince(each, 0))
+          .some(({ levels }) => levels + 2 !== path.split("/").length);
       case "dir_is_append_only":
-        return model.configsSince(host, model.host(host).startedAt).some(({ append }) => append);
+        return configs.some(({ append }) => append);
       case "timestamp_in_future":
-        return timestamp > model.env.wall(host) + FUTURE_SIGNATURE_MAX_MS || hasRival;
+        return [signature, ...voted].some((each) => each.timestamp > lowest + FUTURE_SIGNATURE_MAX_MS);
       case "older_than_present":
         return isOlder(signature, newestOf(...replica.admitted)) || hasRival;
       case "taken_back":
@@ -81,17 +139,21 @@ export function available({ model, limits }: CheckedRun): Invariant {
       case "delete_not_allowed":
         return configs.some(
           (config) =>
-            records.hasPolicy(config) || !(config.settings?.everywhere.allowDelete ?? !config.append),
+            !records.allowsDeletion(config) ||
+            (records.policyOf(config).signatures > 1 && config.settings?.everywhere.allowDelete !== true),
         );
       case "record_missing":
       case "wrong_environment": {
         const own = records.statementsOf(model, path, "deploy").find(({ time }) => time === timestamp);
         const isCarried = own !== undefined && configs.every(({ features }) => features.includes("records"));
+        const mayBeStripped =
+          (fact.kind === "rejected" && fact.isFromPeer) ||
+          clients.get(signature.client)?.features.includes("records") !== true;
         return policies.some((config) => {
           const { environment } = records.policyOf(config);
           return (
             environment !== null &&
-            (!isCarried || own.environment !== environment || reason === "record_missing")
+            (!isCarried || own.environment !== environment || (reason === "record_missing" && mayBeStripped))
           );
         });
       }
@@ -107,25 +169,45 @@ export function available({ model, limits }: CheckedRun): Invariant {
               (each) =>
                 records.hasSaved(model, host, each) && config.settings?.everywhere.keepLog === undefined,
             );
-          return !records.hasEnoughKeys(config, [signature, ...(hasMoved(host) ? [] : approvals)]);
+          return !records.hasEnoughKeys(config, [signature, ...approvals]);
         });
       case "already_uploading_different_version":
         return rivals.length > 0;
       case "already_exists":
-        return rivals.length > 0 || replica.history.length > 0 || hasMoved(host);
+        return (
+          rivals.length > 0 ||
+          replica.history.some(({ tree }) => tree.kind !== "absent" && imageOf(tree) !== image) ||
+          hasDiskFailed(host, signedAt, reason)
+        );
       case "replace_doesnt_match_index":
         // A peer that pushes a version to what may be 0.6.12 adds a condition of its own.
-        return condition !== null || (fact.kind === "rejected" && fact.isFromPeer);
+        return (
+          (fact.kind === "rejected" && fact.isFromPeer) ||
+          (condition !== null && mayMismatch(host, signature, condition))
+        );
       case "check_refused":
       case "check_failed":
-        return replica.results.check.has(image) || model.isImpaired(host, "disk_error", "disk_replaced");
+        // A copied disk has the results of its origin.
+        return (
+          (model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host]).some((each) => {
+            const { results, failed } = model.replica(each, path);
+            return results.check.has(image) && failed.has(image);
+          }) ||
+          (reason === "check_failed" && model.isImpairedSince(host, signedAt, "disk_error"))
+        );
+      case "check_changed":
+        // A server cannot tell a hook's writes from those of another program.
+        return (
+          [...model.host(host).damage.values()].some(({ at }) => at >= signedAt) ||
+          model.isImpairedSince(host, signedAt, "disk_error")
+        );
       case "canary_failed":
-        return signature.steps.length > 0;
+        return signature.steps.length > 0 && hasCanaryFailed(signature);
       case "no_space":
       case "disk_full":
-        return model.isImpaired(host, "disk_full");
+        return model.isImpairedSince(host, signedAt, "disk_full");
       case "superseded_by_newer":
-        return rivals.length > 0 || hasRival;
+        return rivals.some((each) => isOlder(signature, each)) || hasRival;
       case "index_not_text":
         return !hasOnlyUtf8Names(signature.content);
       case "index_conflict":
@@ -136,28 +218,29 @@ export function available({ model, limits }: CheckedRun): Invariant {
         return (
           !signature.hasFiles ||
           replica.hasServed(image) ||
-          hasMoved(host) ||
           model.env.now() - signedAt >=
             FAST_CLOCK_SHARE * Math.min(limits.abandonMs, limits.indexFetchMs) * MILLISECOND
         );
       default:
         // Every other reason blames the disk.
         return (
-          RETRYABLE_REASONS.includes(reason) ||
-          hasMoved(host) ||
-          model.host(host).damage.size > 0 ||
-          model.isImpaired(host, "index_damaged")
+          model.excuse("temporary_rejection", RETRYABLE_REASONS.includes(reason)) ||
+          hasDiskFailed(host, signedAt, reason)
         );
     }
   }
 
   return {
+    onDiskResult({ name }, result) {
+      if (!result.ok) diskFailures.set(`${name} ${result.code}`, model.env.now());
+    },
     onFact(fact) {
       if (fact.kind !== "rejected" && fact.kind !== "aborted") return;
       const { host, path, image, reason } = fact;
       if (model.signaturesOf(path, image).some((each) => isTrue(fact, each))) return;
+      if (reason === "no_config" && !model.signatures.has(path) && !serves(model.config(host), path)) return;
       // An altered request is not the one that the client signed.
-      if (model.isAnyImpaired("corrupt_message", "byzantine") || !model.signatures.has(path)) return;
+      if (!hasTrueMessages(model, model.signaturesOf(path, image)[0]?.signedAt)) return;
       throw new Violation(
         "wrongly_refused",
         `${host} ${fact.kind} ${model.describe(path, image)} at ${path} as ${reason} without a cause`,

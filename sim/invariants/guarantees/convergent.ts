@@ -28,7 +28,7 @@ import { FUTURE_SIGNATURE_MAX_MS, serves, trusts } from "../../model/configurati
 /** After these aborts, a server takes the image again only under a newer signature. */
 const FINAL_ABORTS: readonly string[] = ["check_refused", "check_changed", "canary_failed"];
 
-/** By healthy server, the version that it can supply. */
+/** By healthy server, the version that it advertises. */
 type Offers = ReadonlyMap<string, Version | null>;
 
 export function convergent({ model, world, clients }: CheckedRun): Invariant {
@@ -57,24 +57,31 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     return pending?.image === download?.image ? newestOf(download, pending) : download;
   }
 
-  /** Returns the version that a server can supply to its peers. A download hides the version that it will replace. */
-  function offerOf(host: Host, path: string): Version | null {
-    const { name } = host;
-    const [{ tree, version }, download] = [model.replica(name, path), downloadOf(name, path)];
-    const isIntact =
-      download === null
-        ? tree.kind === "image" && !tree.isDamaged
-        : model.host(name).damage.size === 0 && hasHeldDownload(host, path);
-    const offer = model.excuse("download_blocks_older", download !== null) ? download : version;
-    if (offer === null || !isIntact || model.isImpaired(name, "index_damaged")) return null;
+  /** Returns the version that a server advertises. A download hides the version that it will replace. */
+  function offerOf(host: string, path: string): Version | null {
+    return serves(model.config(host), path)
+      ? (downloadOf(host, path) ?? model.replica(host, path).version)
+      : null;
+  }
+
+  const offersOf = (path: string): Offers =>
+    new Map(Array.from(healthyNames, (host) => [host, offerOf(host, path)]));
+
+  function isIntact(host: string, path: string, offer: Version): boolean {
+    const { tree, download } = model.replica(host, path);
+    if (model.isImpaired(host, "index_damaged")) return false;
+    if (download !== null)
+      return model.host(host).damage.size === 0 && hasHeldDownload(world.host(host) as Host, path);
     // A restored database may not record the tree.
-    if (
-      model.isImpaired(name, "disk_replaced") &&
-      (download ?? model.env.records(name, path).committed)?.image !== offer.image
-    )
-      return null;
-    if (records.mayBeRemoved(model, name, path, offer)) return null;
-    return serves(model.config(name), path) && retains(name, path, offer) ? offer : null;
+    const isRecorded =
+      !model.isImpaired(host, "disk_replaced") ||
+      model.env.records(host, path).committed?.image === offer.image;
+    return tree.kind === "image" && !tree.isDamaged && isRecorded;
+  }
+
+  /** Returns false if the server is about to remove the version. */
+  function keeps(host: string, path: string, version: Version): boolean {
+    return !records.mayKnowRemoval(model, host, path, version) && retains(host, path, version);
   }
 
   /** Returns true if the server's policy permits a version with the records that the peer has. */
@@ -89,9 +96,11 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
           JSON.stringify(records.policyOf(config)) !== JSON.stringify(records.policyOf(model.config(host))),
       );
     return (
-      !records.mayBeRemoved(model, host, path, signature) &&
-      satisfies(model.config(host), host, peer, signature) &&
-      earlier.every((config) => satisfies(config, host, peer, signature, 0))
+      !model.excuse("not_approved", !satisfies(model.config(host), host, peer, signature)) &&
+      !model.excuse(
+        "rejected_by_earlier_policy",
+        !earlier.every((config) => satisfies(config, host, peer, signature, 0)),
+      )
     );
   }
 
@@ -105,9 +114,9 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
   ): boolean {
     const { path, image, timestamp } = signature;
     if (!records.hasPolicy(config)) return true;
-    const { clockSteps } = model.host(host);
-    if (clockSteps.length === 0 && timestamp < model.wallRangeSince(host, openUntil)[0] - CLOCK_TOLERANCE_MS)
-      return true;
+    // A copied disk has the policies of its origin.
+    const isCopy = model.isImpaired(host, "disk_replaced");
+    if (timestamp < model.wallRangeSince(host, isCopy ? 0 : openUntil)[0] - CLOCK_TOLERANCE_MS) return true;
     const isOffered = (each: SignedStatement): boolean =>
       records.hasSaved(model, peer, each) &&
       model
@@ -120,11 +129,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     const policy = records.policyOf(config);
     const own = records.statementsOf(model, path, "deploy").filter(({ time }) => time === timestamp);
     return (
-      [host, peer].every(
-        (each) =>
-          model.config(each).features.includes("records") &&
-          !model.isImpaired(each, "disk_error", "index_damaged"),
-      ) &&
+      [host, peer].every((each) => model.config(each).features.includes("records")) &&
       (policy.environment === null ||
         own.some((each) => isOffered(each) && records.namesEnvironment(policy, each))) &&
       records.hasEnoughKeys(config, [
@@ -134,27 +139,50 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     );
   }
 
-  function admits(host: string, signature: Signature): boolean {
-    const { path, image, timestamp, content } = signature;
-    const [config, { tree, aborts }] = [model.config(host), model.replica(host, path)];
+  /** Returns true if the rules on the order of versions let the server take this one. */
+  function isWanted(host: string, signature: Signature): boolean {
+    const { path } = signature;
+    const config = model.config(host);
     const { committed, published, removed } = model.env.records(host, path);
-    if (!serves(config, path) || !trusts(config, signature) || !retains(host, path, signature)) return false;
-    if (timestamp > model.env.wall(host) + FUTURE_SIGNATURE_MAX_MS) return false;
-    if (isOlder(signature, newestOf(committed, published, removed))) return false;
+    if (!serves(config, path) || isOlder(signature, newestOf(committed, published, removed))) return false;
     if (isSame(signature, removed) && !(config.clean?.list === true && isListed(model.host(host), path)))
       return false;
-    if (config.append && (committed === null ? tree.kind !== "absent" : committed.image !== image))
-      return false;
-    if (rollouts.failsHook(config, "check", content) || FINAL_ABORTS.includes(aborts.get(image) ?? ""))
-      return false;
-    if (rollouts.hasRolloutFailed(model, signature)) return false;
-    if (config.folds === true && hasCollidingNames(content)) return false;
-    if (!hasOnlyUtf8Names(content) && !supportsAnyName()) return false;
+    return (
+      !records.mayKnowRemoval(model, host, path, signature) && !rollouts.hasRolloutFailed(model, signature)
+    );
+  }
+
+  function admits(host: string, signature: Signature): boolean {
+    const { path, image, timestamp, content, signedAt } = signature;
+    const config = model.config(host);
+    const { tree, aborts, failed, download } = model.replica(host, path);
+    const { committed } = model.env.records(host, path);
+    const isRetry =
+      (failed.get(image) ?? Infinity) < signedAt &&
+      model
+        .signaturesOf(path, image)
+        .every((each) => each.signedAt >= signedAt || each.timestamp < timestamp);
     // An image from an earlier `num-levels` blocks the paths above and below it.
-    return ![...model.host(host).replicas].some(
+    const isBlocked = [...model.host(host).replicas].some(
       ([other, { admitted, history }]) =>
         (other.startsWith(`${path}/`) || path.startsWith(`${other}/`)) &&
         admitted.length + history.length > 0,
+    );
+    const hasOther =
+      download !== null || (committed === null ? tree.kind !== "absent" : committed.image !== image);
+    return !(
+      model.excuse("append_only", config.append && hasOther) ||
+      model.excuse("future_signature", timestamp > model.env.wall(host) + FUTURE_SIGNATURE_MAX_MS) ||
+      model.excuse(
+        "not_admitted",
+        !trusts(config, signature) ||
+          !retains(host, path, signature) ||
+          rollouts.failsHook(config, "check", content) ||
+          (FINAL_ABORTS.includes(aborts.get(image) ?? "") && !isRetry) ||
+          (config.folds === true && hasCollidingNames(content)),
+      ) ||
+      model.excuse("name_not_utf8", !hasOnlyUtf8Names(content) && !supportsAnyName()) ||
+      model.excuse("other_levels", isBlocked)
     );
   }
 
@@ -165,43 +193,68 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
 
   /** Returns true if a rollout has no verdict for the server, because one of its canaries cannot pass the version. */
   function awaitsCanary(host: string, signature: Signature): boolean {
-    if (signature.steps.length > 0 && !rollouts.relaysRollouts(model)) return true;
+    const { path, image, steps } = signature;
+    if (steps.length === 0) return false;
     // Progress travels by gossip, which a server exchanges only with the peers that it lists.
     const isUnlisted = (name: string): boolean =>
       healthyNames.size > 1 &&
-      ![...healthyNames].some((other) => model.config(other).peers.some((peer) => peer.name === name));
-    if (signature.steps.flat().some((id) => rollouts.serversWithId(model, id).some(isUnlisted))) return true;
-    if (isUnlisted(host) && rollouts.hasRolloutFailed(model, signature)) return true;
-    const canaries = rollouts
-      .canariesBefore(signature, model.config(host).machine)
-      .map((id) => [...healthyNames].find((name) => model.config(name).machine === id));
-    return canaries.some((canary) => {
-      if (canary === undefined || !serves(model.config(canary), signature.path)) return true;
+      ![...healthyNames].some(
+        (other) => other !== name && model.config(other).peers.some((peer) => peer.name === name),
+      );
+    const isBlocking = (id: string): boolean => {
+      const canary = [...healthyNames].find((name) => model.config(name).machine === id);
+      if (canary === undefined || isUnlisted(canary) || !serves(model.config(canary), path)) return true;
       // A canary that lists no other server sends no gossip, so its peers report it as down.
       if (model.config(canary).peers.every(({ name }) => name === canary)) return true;
-      const { version, aborts } = model.replica(canary, signature.path);
-      return !isSame(version, signature) && aborts.get(signature.image) !== "check_refused";
-    });
+      // `findLag` checks that a canary without the version cannot take it.
+      const { version, aborts } = model.replica(canary, path);
+      return !isSame(version, signature) && aborts.get(image) !== "check_refused";
+    };
+    const isCanary = rollouts.canariesOf(model, signature).includes(host);
+    return (
+      model.excuse(
+        "canary_unavailable",
+        rollouts.canariesBefore(signature, model.config(host).machine).some(isBlocking) ||
+          (isCanary && isUnlisted(host)),
+      ) ||
+      model.excuse(
+        "unlisted_misses_failure",
+        isUnlisted(host) && rollouts.hasRolloutFailed(model, signature),
+      ) ||
+      rollouts.excuseUnrelayedRollout(model, signature)
+    );
   }
 
   /**
-   * Returns true if a download may last for ever. A complete one waits for canaries. One without a source is started again
-   * for as long as it would repair a damaged copy, a broken server advertises it, or a canary needs it as its rollback.
+   * Returns true if a download may be running at any time. A complete one waits for canaries. One without a source must be
+   * aborted, but starts again if it would repair a damaged copy, a broken server advertises it, or a canary needs it as its rollback.
    */
-  function mayWait(host: Host, path: string, download: Version, offers: Offers): boolean {
+  function mayWait(host: Host, path: string, download: Version): boolean {
     const signatures = model.signaturesOf(path, download);
     if (hasHeldDownload(host, path)) return signatures.some((each) => awaitsCanary(host.name, each));
-    if (model.config(host.name).peers.some(({ name }) => offers.get(name)?.image === download.image))
-      return false;
-    if (model.env.records(host.name, path).committed?.image === download.image) return true;
-    return [...model.servers.keys()].some((name) => {
-      const { version, admitted } = model.replica(name, path);
-      if (healthyNames.has(name))
-        return (
-          version?.timestamp === download.timestamp - 1 && signatures.some(({ isAutomatic }) => isAutomatic)
-        );
-      return world.host(name)?.state() === "running" && admitted.some((each) => isSame(each, download));
-    });
+    const isSource = (name: string): boolean =>
+      healthyNames.has(name) &&
+      offerOf(name, path)?.image === download.image &&
+      isIntact(name, path, download) &&
+      keeps(name, path, download);
+    if (model.config(host.name).peers.some(({ name }) => isSource(name))) return false;
+    if (!model.replica(host.name, path).failed.has(download.image)) return false;
+    const isRepair = model.env.records(host.name, path).committed?.image === download.image;
+    const servers = [...model.servers.keys()];
+    const isAdvertised = servers.some(
+      (name) =>
+        !healthyNames.has(name) &&
+        world.host(name)?.state() === "running" &&
+        model.replica(name, path).admitted.some((each) => isSame(each, download)),
+    );
+    const isFallback =
+      signatures.some(({ isAutomatic }) => isAutomatic) &&
+      [...healthyNames].some(
+        (name) => model.replica(name, path).version?.timestamp === download.timestamp - 1,
+      );
+    return (
+      model.excuse("no_intact_source", isRepair || isAdvertised) || model.excuse("fallback_lost", isFallback)
+    );
   }
 
   /** A peer that does not list a server sends it no gossip. If another one does, the server polls only at long intervals. */
@@ -212,29 +265,41 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     );
   }
 
-  function findLag(host: Host, path: string, offers: Offers): Pending | null {
-    const { name } = host;
-    const [{ tree, version, isDamageKnown }, download] = [model.replica(name, path), downloadOf(name, path)];
-    if (download !== null && !mayWait(host, path, download, offers))
-      return ["not_converged", `${name} is still downloading ${model.describe(path, download)} to ${path}`];
+  function findDownload(host: Host, path: string): Pending | null {
+    const download = downloadOf(host.name, path);
+    return download === null || mayWait(host, path, download)
+      ? null
+      : ["not_converged", `${host.name} is still downloading ${model.describe(path, download)} to ${path}`];
+  }
+
+  /** @param isRare selects the peers that the server polls rarely, or the others */
+  function findLag(host: string, path: string, offers: Offers, isRare: boolean): Pending | null {
+    const { tree, version, isDamageKnown } = model.replica(host, path);
+    const download = downloadOf(host, path);
     const needsRepair = isDamageKnown && (tree.kind !== "image" || tree.isDamaged || version === null);
-    const own = download ?? (needsRepair ? null : (version ?? model.env.records(name, path).committed));
-    for (const { name: peer } of model.config(name).peers) {
+    const own = needsRepair ? null : (version ?? model.env.records(host, path).committed);
+    for (const { name: peer } of model.config(host).peers) {
       const offer = offers.get(peer) ?? null;
-      if (offer === null || !isOlder(own, offer) || (download !== null && model.config(name).append))
+      if (offer === null || !isOlder(own, offer) || isSame(download, offer)) continue;
+      const signatures = model.signaturesOf(path, offer);
+      if (isPolledRarely(host, peer) !== isRare || !signatures.every((each) => isWanted(host, each)))
         continue;
-      if (isPolledRarely(name, peer)) continue;
-      if (model.signaturesOf(path, offer).every((each) => admits(name, each) && permits(name, peer, each)))
+      if (
+        keeps(peer, path, offer) &&
+        !model.excuse("download_blocks_older", isOlder(offer, download)) &&
+        !model.excuse("no_intact_source", !isIntact(peer, path, offer)) &&
+        signatures.every((each) => admits(host, each) && permits(host, peer, each))
+      )
         return [
           "not_converged",
-          `${name} has ${model.describe(path, own)} at ${path}, but ${peer} has ${model.describe(path, offer)}`,
+          `${host} has ${model.describe(path, download ?? own)} at ${path}, but ${peer} has ${model.describe(path, offer)}`,
         ];
     }
     return null;
   }
 
   function findWaitingClient({ name, isSecond, upload: { path, to, confirm } }: ClientSpec): Pending | null {
-    if (world.host(name)?.state() !== "running" || model.isImpaired(name, "corrupt_message")) return null;
+    if (world.host(name)?.state() !== "running") return null;
     const signature = model.signatures
       .get(path)
       ?.findLast(({ client, isAutomatic }) => client === name && !isAutomatic);
@@ -246,7 +311,11 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
           trusts(model.config(host), { ...signature, timestamp: model.env.wall(host) }, "client")));
     // A later batch of uploads starts only when every server that the client has reached has answered the one before.
     if (isSecond === true ? ![...model.servers.keys()].every(isOpen) : !to.some(isOpen)) return null;
-    if (!answered.has(name)) return ["client_forgotten", `${name} has no response to its upload to ${path}`];
+    const pendingUnlessAltered = (detail: string): Pending | null =>
+      model.excuse("altered_message", model.isImpaired(name, "corrupt_message"))
+        ? null
+        : ["client_forgotten", `${name} ${detail}`];
+    if (!answered.has(name)) return pendingUnlessAltered(`has no response to its upload to ${path}`);
     if (signature === undefined || (typeof confirm === "number" && confirm > model.servers.size)) return null;
     // Receipts travel through the entry servers, which may since have moved to another cluster.
     const hasMoved = (entry: string): boolean =>
@@ -254,7 +323,6 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
         (host) =>
           hasListed(model, entry, host, 0) && !model.config(entry).peers.some((peer) => peer.name === host),
       );
-    if (to.every(hasMoved)) return null;
     const isEverywhere = [...model.servers.keys()].every((host) => {
       const { tree, version } = model.replica(host, path);
       return (
@@ -265,8 +333,8 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
         !tree.isDamaged
       );
     });
-    return isEverywhere
-      ? ["client_forgotten", `${name} is still waiting, although every server has its upload to ${path}`]
+    return isEverywhere && !model.excuse("entry_server_moved", to.every(hasMoved))
+      ? pendingUnlessAltered(`is still waiting, although every server has its upload to ${path}`)
       : null;
   }
 
@@ -280,10 +348,19 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       if (starting !== undefined) return ["not_converged", `${starting.name} is not running`];
       let pending: Pending | null = null;
       for (const path of model.signatures.keys()) {
-        const offers = new Map(healthy.map((host) => [host.name, offerOf(host, path)]));
-        for (const host of healthy) pending ??= findLag(host, path, offers);
+        const offers = offersOf(path);
+        for (const host of healthy)
+          pending ??= findDownload(host, path) ?? findLag(host.name, path, offers, false);
       }
       for (const client of clients.values()) pending ??= findWaitingClient(client);
+      return pending;
+    },
+    findDelayed(healthy) {
+      let pending: Pending | null = null;
+      for (const path of model.signatures.keys()) {
+        const offers = offersOf(path);
+        for (const { name } of healthy) pending ??= findLag(name, path, offers, true);
+      }
       return pending;
     },
   };

@@ -10,7 +10,7 @@ import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-inter
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { hasCommand } from "../../model/membership.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import { getOrCreate } from "../tables.ts";
+import { getOrCreate, sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
 /** How long a process is documented to remember an address that DNS no longer returns. */
@@ -51,18 +51,30 @@ export function durable({ model, world }: CheckedRun): Invariant {
   }
 
   function checkMajority({ name, upload: { to, confirm } }: ClientSpec, holders: ReadonlySet<string>): void {
-    const otherSides = to.map((host) =>
-      [...(hiddenPeers.get(host) ?? [])].filter(
-        ([peer, since]) =>
-          model.env.now() - since < ADDRESS_GRACE_MICROS &&
-          !holders.has(peer) &&
-          isCutOff(host, peer) &&
-          !hasCommand(model, host, "reset"),
-      ),
+    /** Returns the size of the other side of the partition, counting the peers that DNS has dropped since a time. */
+    const countHidden = (from: (host: string) => number): number =>
+      Math.min(
+        ...to.map((host) =>
+          sum(
+            hiddenPeers.get(host) ?? [],
+            ([peer, since]) => since >= from(host) && !holders.has(peer) && isCutOff(host, peer),
+          ),
+        ),
+      );
+    const isMinority = (others: number): boolean =>
+      others >= holders.size && !(confirm === "auto" && holders.size + others === 2);
+    if (!isMinority(countHidden(() => 0))) return;
+    // A new process knows only the addresses that DNS returns to it.
+    const missing = countHidden((host) =>
+      Math.max(model.env.now() - ADDRESS_GRACE_MICROS, model.host(host).startedAt + 1),
     );
-    const missing = Math.min(...otherSides.map(({ length }) => length));
-    const isPair = confirm === "auto" && holders.size + missing === 2;
-    if (missing >= holders.size && !isPair)
+    if (
+      !model.excuse("dns_hides_partition", !isMinority(missing)) &&
+      !model.excuse(
+        "reset_forgets_servers",
+        to.some((host) => hasCommand(model, host, "reset")),
+      )
+    )
       throw new Violation(
         "false_success",
         `${name} reported a majority with ${holders.size} servers, but ${missing} others are running behind a partition`,
@@ -91,17 +103,20 @@ export function durable({ model, world }: CheckedRun): Invariant {
 
   /** A server believes its database until it has noticed that a fault has taken the files away. */
   function hasHad(host: string, path: string, image: string): boolean {
-    if (model.replica(host, path).hasServed(image) || model.isImpaired(host, "byzantine")) return true;
+    const replica = model.replica(host, path);
     return (
-      model.isImpaired(host, "disk_replaced") &&
-      model.replica(host, path).admitted.some((each) => each.image === image)
+      replica.hasServed(image) ||
+      model.excuse("compromised_server", model.isImpaired(host, "byzantine")) ||
+      model.excuse(
+        "replaced_disk",
+        model.isImpaired(host, "disk_replaced") && replica.admitted.some((each) => each.image === image),
+      )
     );
   }
 
   /** Returns the servers that a client cannot overlook, because every peer file has always listed them. */
   function permanentMembers(path: string): readonly string[] {
     const configs = [...model.servers.keys()].flatMap((host) => model.configsSince(host, 0));
-    if (configs.some(({ isOld }) => isOld === true)) return []; // 0.6.12 does not report its peer file.
     const lists = configs.map(({ name, peers }) => new Set([name, ...peers.map((peer) => peer.name)]));
     return [...model.servers].flatMap(([host, { machine }]) => {
       const isUnique = configs.every((each) => (each.name === host) === (each.machine === machine));
@@ -132,7 +147,15 @@ export function durable({ model, world }: CheckedRun): Invariant {
     const majority = Math.floor(members.length / 2) + 1;
     const counts = { all: members.length, majority, auto: members.length === 2 ? 1 : majority };
     const required = typeof confirm === "number" ? confirm : counts[confirm];
-    if (holders.size < required)
+    const hasLegacyPeers = (): boolean =>
+      model.excuse(
+        "legacy_peer_list",
+        typeof confirm !== "number" &&
+          [...model.servers.keys()].some((host) =>
+            model.configsSince(host, 0).some(({ isOld }) => isOld === true),
+          ),
+      );
+    if (holders.size < required && !hasLegacyPeers())
       throw new Violation(
         "false_success",
         `${name} succeeded, but only ${holders.size} of ${required} servers have had its upload`,
@@ -140,7 +163,7 @@ export function durable({ model, world }: CheckedRun): Invariant {
     if (confirm !== "majority" && confirm !== "auto") return;
     checkMajority(client, holders);
     const skipped = members.find((host) => !holders.has(host) && hasBeenReachable(name, host));
-    if (skipped !== undefined)
+    if (skipped !== undefined && !hasLegacyPeers())
       throw new Violation("false_success", `${name} succeeded without ${skipped}, which is running`, skipped);
   }
 
@@ -158,8 +181,6 @@ export function durable({ model, world }: CheckedRun): Invariant {
     onFact(fact) {
       if (fact.kind === "configured" && fact.config.hasDnsName === true && fact.config.isOld !== true)
         trackHiddenPeers(fact.config);
-      // A new process knows only the addresses that DNS returns to it.
-      if (fact.kind === "started") hiddenPeers.delete(fact.host);
       if (fact.kind === "tree_changed" && fact.by === "power_cut") checkPowerCut(fact);
       if (fact.kind === "started")
         for (const path of model.host(fact.host).replicas.keys()) checkRecord(fact.host, path);

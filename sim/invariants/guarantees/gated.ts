@@ -2,13 +2,14 @@
  * Gated: a server serves a version only after its `check` hook and the canaries of earlier steps have passed it, and
  * confirms it only after its `after` hook has run. A rollback that the client chooses passes the same gates.
  */
+import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { type Fact, imageOf, type Signature, type Version } from "../../model/facts.ts";
 import { serves } from "../../model/configuration.ts";
 import {
   canariesBefore,
+  excuseUnrelayedRollout,
   hasPassed,
   mustRunHook,
-  relaysRollouts,
   serversWithId,
 } from "../../model/rollouts.ts";
 import { isSameRelease, servedWith } from "../../model/releases.ts";
@@ -16,11 +17,18 @@ import { deleteHost, locationKey } from "../tables.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 
+type HookSuccess = {
+  readonly image: string;
+  readonly at: number;
+  /** The disk request that records the result, or true once it has. */
+  record: DiskRequest | true | null;
+};
+
 export function gated({ model }: CheckedRun): Invariant {
   /** By host and path, the live image whose `after` hook has yet to finish. */
   const afterDue = new Map<string, string>();
   /** By host and path, the last run of the `after` hook for the live release, if it has succeeded. */
-  const succeededAt = new Map<string, { readonly image: string; readonly at: number }>();
+  const succeededAt = new Map<string, HookSuccess>();
 
   function isReleasedTo(host: string, signature: Signature): boolean {
     return model
@@ -49,7 +57,8 @@ export function gated({ model }: CheckedRun): Invariant {
     const releases = [...own, ...rollbacks].some(({ isAutomatic }) => isAutomatic)
       ? model.signaturesOf(path, image)
       : own;
-    if (!releases.some((each) => !each.isAutomatic && isReleasedTo(host, each)) && relaysRollouts(model))
+    if (releases.some((each) => !each.isAutomatic && isReleasedTo(host, each))) return;
+    if (!excuseUnrelayedRollout(model, { signedAt: Math.min(...releases.map(({ signedAt }) => signedAt)) }))
       throw new Violation("taken_early", `${what} before its canaries have passed these files`);
   }
 
@@ -75,19 +84,15 @@ export function gated({ model }: CheckedRun): Invariant {
       afterDue.set(key, version.image);
   }
 
-  /** A server that has restarted, or whose disk has failed, may not know that the hook has succeeded. */
   function checkRepetition({ host, path, image }: Fact<"hook_started">): void {
     const last = succeededAt.get(locationKey(host, path));
-    const { startedAt, impairments, damage } = model.host(host);
+    if (last === undefined || last.image === image || !isSameRelease(model, path, last.image, image)) return;
+    const { startedAt, diskReplacedAt } = model.host(host);
     if (
-      last === undefined ||
-      last.image === image ||
-      startedAt > last.at ||
-      impairments.size + damage.size > 0
+      model.signaturesOf(path, image).every(({ signedAt }) => signedAt > last.at) &&
+      !model.excuse("replaced_disk", diskReplacedAt > last.at) &&
+      !model.excuse("hook_unfinished", startedAt > last.at && last.record !== true)
     )
-      return;
-    const isLater = model.signaturesOf(path, image).every(({ signedAt }) => signedAt > last.at);
-    if (isLater && isSameRelease(model, path, last.image, image))
       throw new Violation(
         "hook_repeated",
         `${host} runs its after hook again for the live release of ${path}`,
@@ -108,7 +113,8 @@ export function gated({ model }: CheckedRun): Invariant {
         const isVisible =
           fact.hook === "check"
             ? imageOf(fact.tree) === image
-            : model.replica(host, path).hasServed(image) || model.isImpaired(host, "disk_replaced");
+            : model.replica(host, path).hasServed(image) ||
+              model.excuse("replaced_disk", model.isImpaired(host, "disk_replaced"));
         if (!isVisible)
           throw new Violation(
             "hook_blind",
@@ -119,7 +125,7 @@ export function gated({ model }: CheckedRun): Invariant {
       if (fact.kind === "hook_ended" && fact.hook === "after") {
         const isLive = imageOf(model.replica(host, path).tree) === image;
         if (fact.result === "ok" && isLive)
-          succeededAt.set(locationKey(host, path), { image, at: model.env.now() });
+          succeededAt.set(locationKey(host, path), { image, at: model.env.now(), record: null });
         else succeededAt.delete(locationKey(host, path));
       }
       // A run that was still going on at the switch counts for the next image of its release, if it succeeds.
@@ -131,6 +137,17 @@ export function gated({ model }: CheckedRun): Invariant {
       if (fact.kind === "hook_ended" && fact.hook === "after") afterDue.delete(locationKey(host, path));
       if (fact.kind === "receipt_sent")
         throw new Violation("received_early", `${host} confirmed ${path} before its after hook finished`);
+    },
+    onStep({ name }, { effects, finished }) {
+      if (succeededAt.size === 0) return;
+      for (const effect of effects) {
+        if (effect.kind !== "disk" || effect.request.kind !== "put_mark") continue;
+        const success = succeededAt.get(locationKey(name, effect.request.place.path));
+        if (success !== undefined) success.record ??= effect.request;
+      }
+      if (finished?.request.kind !== "put_mark" || !finished.result.ok) return;
+      const success = succeededAt.get(locationKey(name, finished.request.place.path));
+      if (success?.record === finished.request) success.record = true;
     },
     findPending(healthy) {
       for (const { name } of afterDue.size === 0 ? [] : healthy)

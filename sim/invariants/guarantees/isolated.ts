@@ -39,14 +39,17 @@ export function isolated({ model, clients }: CheckedRun): Invariant {
         hasListed(model, host, peer, next.at) &&
         hasListed(model, peer, host, next.at),
     );
-    if (!isInvited) throw new Violation("wrong_cluster", `${host} adopted the voters of another cluster`);
+    if (
+      !isInvited &&
+      !model.excuse("unsigned_steps_and_votes", model.isAnyImpaired("byzantine", "corrupt_stream"))
+    )
+      throw new Violation("wrong_cluster", `${host} adopted the voters of another cluster`);
   }
 
   return {
     onFact(fact) {
       if (fact.kind === "recording") checkVersion(fact);
-      if (fact.kind === "votes_stored" && !model.isAnyImpaired("byzantine", "corrupt_stream"))
-        checkVoters(fact);
+      if (fact.kind === "votes_stored") checkVoters(fact);
     },
   };
 }

@@ -12,7 +12,8 @@ export function monotonic({ model }: CheckedRun): Invariant {
   function checkNotRemoved(host: string, path: string, version: Version): void {
     const { removed, tree } = model.replica(host, path);
     if (isOlder(removed, version) || tree.kind !== "absent") return;
-    if (isSame(removed, version) && wasEverListed(model.host(host), path)) return;
+    if (model.excuse("keep_list_restores", isSame(removed, version) && wasEverListed(model.host(host), path)))
+      return;
     throw new Violation(
       "came_back",
       `${host} removed ${path}, and then took ${model.describe(path, version)}, which is not newer`,
@@ -33,6 +34,9 @@ export function monotonic({ model }: CheckedRun): Invariant {
       );
       const change = `${model.describe(path, present)} with ${model.describe(path, version)} at ${path}`;
       checkNotRemoved(host, path, version);
+      const { voidedFloor } = replica;
+      if (isSwitch && voidedFloor !== null)
+        model.excuse(voidedFloor.exemption, isOlder(version, voidedFloor));
       if (present?.image === version.image) return;
       if (isOlder(version, present))
         throw new Violation(

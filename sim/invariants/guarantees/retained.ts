@@ -70,21 +70,17 @@ export function retained({ model }: CheckedRun): Invariant {
     const { expires, time } = record;
     // A restored or cloned disk has the records that its origin has accepted.
     const judges = model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host];
-    const isPermitted = judges
+    const configs = judges
       .flatMap((each) => model.configsSince(each, record.signedAt))
-      .some((config) => {
-        const { allowDelete } = config.settings?.everywhere ?? {};
-        if (!records.trustsRecord(config, record) || !(allowDelete ?? !config.append)) return false;
-        const signers = [
-          ...records.removalsOf(model, host, path, version).filter((each) => each.time === time),
+      .filter((config) => records.trustsRecord(config, record) && records.allowsDeletion(config));
+    const signers = records.removalsOf(model, host, path, version).filter((each) => each.time === time);
+    const isPermitted =
+      configs.some((config) =>
+        records.permitsRemoval(config, record, [
+          ...signers,
           ...records.approvalsOf(model, config, path, null, time),
-        ];
-        return (
-          records.mayPredatePolicy(model, host, time) ||
-          (records.namesEnvironment(records.policyOf(config), record) &&
-            (allowDelete === true || records.hasEnoughKeys(config, signers)))
-        );
-      });
+        ]),
+      ) || model.excuse("predates_policy", configs.length > 0 && records.mayPredatePolicy(model, host, time));
     if (!isPermitted || expires === null) return isPermitted;
     const state = model.host(host);
     if (
@@ -96,23 +92,27 @@ export function retained({ model }: CheckedRun): Invariant {
       return false;
     const isAlone = model.configsSince(host, state.startedAt).some(({ peers }) => peers.length === 0);
     const witnesses = [...model.servers.keys()].filter((each) => records.hasSeenTime(model, each, expires));
-    return witnesses.includes(host) && (isAlone || witnesses.length > 1);
+    return witnesses.includes(host) && (witnesses.length > 1 || model.excuse("only_clock", isAlone));
   }
 
   function isOverdue(host: string, path: string): boolean {
-    const [config, state, { version }] = [model.config(host), model.host(host), model.replica(host, path)];
+    const config = model.config(host);
+    const { version } = model.replica(host, path);
     if (config.clean === null || version === null || !serves(config, path)) return false;
-    if (!retention.isCleanupActive(state, config.clean) || retention.wasEverListed(state, path)) return false;
     if (model.replica(host, path).download !== null) return false;
     const siblings = retention.heldSiblingsOf(model, host, path).filter((each) => {
       const sibling = model.replica(host, each.path);
       return sibling.version !== null && !sibling.isDamageKnown;
     });
-    return retention.mustRemove(
-      config.clean,
-      retention.ageOf(model, host, path, version),
-      siblings,
-      model.env.wall(host),
+    return (
+      retention.mustRemove(
+        config.clean,
+        retention.ageOf(model, host, path, version),
+        siblings,
+        model.env.wall(host),
+      ) &&
+      !retention.mayKeepListProtect(model, host, path) &&
+      !retention.isClockPaused(model, host)
     );
   }
 

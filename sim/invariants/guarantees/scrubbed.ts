@@ -41,11 +41,14 @@ export function scrubbed({ model, world, limits }: CheckedRun): Invariant {
     const files = entries.filter((each) => each.kind === "file");
     const bytes = files.reduce((sum, { content }) => sum + content.size, ENTRY_BYTES * (entries.length + 1));
     const damage = files.flatMap(({ inode }) => model.host(host).damage.get(inode) ?? []);
-    const isVisible =
-      bytes >= limits.verifiedCacheBytesMin
-        ? damage.every(({ isEdit }) => isEdit)
-        : entries.length + 1 < limits.spareEntriesMin;
-    if (isVisible && damage.every(({ at }) => at < since))
+    const isCached = bytes >= limits.verifiedCacheBytesMin;
+    if (
+      !model.excuse(
+        "unchanged_file_unread",
+        damage.some(({ at, isEdit }) => at >= since || (isCached && !isEdit)),
+      ) &&
+      !model.excuse("spare_unread", !isCached && entries.length + 1 >= limits.spareEntriesMin)
+    )
       throw new Violation(
         "damage_unfound",
         `${host} has built the new version of ${path} from a damaged file`,

@@ -18,6 +18,7 @@ import { hasManifest, ownFilesOf } from "../../model/releases.ts";
 import { type Content, isSameEntry } from "../../world/disk/content/generated-trees.ts";
 import { ASSET_DIRECTORY, PAGE } from "../../world/disk/content/web-builds.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import type { ExemptionName } from "../exemptions.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { hasIntactDisk } from "../protocol/preconditions.ts";
 import { getOrCreate } from "../tables.ts";
@@ -66,23 +67,29 @@ export function seamless({ model }: CheckedRun): Invariant {
     return isConfigured && first >= 0 && history.slice(first).every(({ tree }) => tree.kind === "image");
   }
 
-  /** Returns false for an upload without `retain`, a first deployment, `--drop-retained`, and a client that has warned. */
-  function isCovered(signature: Signature): boolean {
+  /** Returns why the guarantee does not cover a signature, or null if it does. */
+  function exemptionOf(signature: Signature): ExemptionName | null {
     const { client, path, timestamp } = signature;
     // A rollback has no interim image to restore if it cancels such an upload, and no policy if it replaces a plain one.
     const cancelled = model.signatures.get(path)?.find((each) => each.timestamp === timestamp - 1);
     const originals = cancelled === undefined ? [] : model.signaturesOf(path, cancelled.image);
-    if (
-      plainRollbacks.has(client) ||
-      originals.some((each) => each.timestamp < timestamp && !isCovered(each))
-    )
-      return false;
+    const [inherited] = originals.flatMap((each) =>
+      each.timestamp < timestamp ? (exemptionOf(each) ?? []) : [],
+    );
+    if (inherited !== undefined) return inherited;
     const deployment = model.deployments.get(client);
-    if (deployment === undefined || deployment.drops) return false;
-    const isFirst = reachable.get(signature)?.length === 0;
+    if (deployment === undefined || plainRollbacks.has(client)) return "upload_without_retain";
+    if (deployment.drops) return "retained_files_dropped";
+    if (reachable.get(signature)?.length === 0) return "first_version";
     const hasWarned = (codes: readonly string[]): boolean =>
       deployment.warnings.some((each) => codes.includes(each));
-    return !isFirst && !hasWarned(WARNINGS) && !(hasWarned(RACE_WARNINGS) && isContended(deployment));
+    if (hasWarned(WARNINGS)) return "not_retained_warning";
+    return hasWarned(RACE_WARNINGS) && isContended(deployment) ? "retain_unguarded" : null;
+  }
+
+  function isExempt(signature: Signature): boolean {
+    const exemption = exemptionOf(signature);
+    return exemption !== null && model.excuse(exemption, true);
   }
 
   /** Returns true if servers disagreed when the deployment started, or another version was in flight before it ended. */
@@ -114,25 +121,29 @@ export function seamless({ model }: CheckedRun): Invariant {
 
   function checkArrival(host: string, signature: Signature): void {
     const { path, client, content } = signature;
-    const { build, startedAt, warnings } = model.deployments.get(client) as Deployment;
-    if (!hasSamePage(build, content) || repeats.has(signature)) return;
-    // A damaged version cannot get the new assets first. Its own assets must still be retained.
-    if (
-      warnings.includes("interim_skipped") &&
-      [...model.servers.keys()].some((each) => !hasIntactDisk(model, each))
-    )
-      return;
+    const deployment = model.deployments.get(client);
+    if (deployment === undefined || !hasSamePage(deployment.build, content) || repeats.has(signature)) return;
+    const { build, startedAt, warnings } = deployment;
     for (const other of reachable.get(signature) ?? []) {
       const tree = treeOn(other, path);
       // A server that has moved on is subject to the period instead.
       if (other === host || tree === null || !isOlder(model.replica(other, path).version, signature))
         continue;
+      const missing = findMissingAsset(path, build, tree);
+      if (missing === undefined || isExempt(signature)) continue;
+      // A damaged version cannot get the new assets first. Its own assets must still be retained.
+      const isDamaged =
+        warnings.includes("interim_skipped") &&
+        [...model.servers.keys()].some((each) => !hasIntactDisk(model, each));
       // Neither votes nor conditions stop a plain upload or a cancelling rollback from replacing the interim image.
       const isOverwritten = model
         .signaturesOf(path, model.replica(other, path).version ?? "")
         .some((each) => each.client !== client && each.condition === null && each.signedAt > startedAt);
-      const missing = isOverwritten ? undefined : findMissingAsset(path, build, tree);
-      if (missing !== undefined && model.host(other).diskReplacedAt < startedAt)
+      if (
+        !model.excuse("retain_base_damaged", isDamaged) &&
+        !model.excuse("retain_overtaken", isOverwritten) &&
+        !model.excuse("replaced_disk", model.host(other).diskReplacedAt >= startedAt)
+      )
         throw new Violation(
           "asset_late",
           `${host} serves the page of ${client} at ${path}, but ${other} does not serve ${missing}`,
@@ -142,14 +153,14 @@ export function seamless({ model }: CheckedRun): Invariant {
 
   function checkRetention(host: string, signature: Signature): void {
     const { path, content } = signature;
-    const expiredBefore = model.env.now() - (Math.min(...periodsOf(path)) - clockErrorMs()) * MILLISECOND;
-    const uncovered = (model.signatures.get(path) ?? []).filter(
-      (each) => !isCovered(each) && !isOlder(signature, each),
-    );
+    const expiredBefore = model.env.now() - Math.min(...periodsOf(path)) * MILLISECOND;
+    const earlier = (model.signatures.get(path) ?? []).filter((each) => !isOlder(signature, each));
     for (const { host: witness, build, version, until } of tenures.get(path) ?? []) {
       if (Math.min(until, model.env.now()) <= expiredBefore || !isOlder(version, signature)) continue;
       const missing = findMissingAsset(path, build, content);
-      if (missing !== undefined && !uncovered.some((each) => isOlder(version, each)))
+      if (missing === undefined || earlier.some((each) => isOlder(version, each) && isExempt(each))) continue;
+      const hasEnded = Math.min(until, model.env.now()) <= expiredBefore + clockErrorMs() * MILLISECOND;
+      if (!model.excuse("retain_clocks_differ", hasEnded))
         throw new Violation(
           "asset_dropped",
           `${host} serves ${model.describe(path, signature)} at ${path} without ${missing}, whose page ${witness} served within the period`,
@@ -161,7 +172,7 @@ export function seamless({ model }: CheckedRun): Invariant {
     const [before, content] = [treeOn(host, path), model.contentOf(path, imageOf(tree) ?? "")];
     const isNewPage = before === null || content === null || !hasSamePage(before, content);
     const [signature] = version === null ? [] : model.signaturesOf(path, version);
-    if (by === "server" && signature !== undefined && isCovered(signature)) {
+    if (by === "server" && signature !== undefined) {
       if (isNewPage) checkArrival(host, signature);
       checkRetention(host, signature);
     }

@@ -8,6 +8,7 @@
  * The rule has two conditions. A client never goes back to a key that another server has already replaced, and only a
  * connection with the `multiplex` feature carries keys after its handshake.
  */
+import type { Model } from "../../model/model.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { createClientTrust } from "../../world/network/client-trust.ts";
 import type { OpenConnection } from "../../world/network/connections.ts";
@@ -15,7 +16,7 @@ import { simulateHandshake } from "../../world/network/fake-crypto.ts";
 import type { InvariantFactory, Pending } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 
-export const currentClientKeys: InvariantFactory = ({ world }) => ({
+export const currentClientKeys: InvariantFactory = ({ model, world }) => ({
   onStep: (host) => checkSources(host),
   onConverged: () => world.hosts().forEach(checkSources),
   findPending(healthy) {
@@ -23,7 +24,7 @@ export const currentClientKeys: InvariantFactory = ({ world }) => ({
       if (client.station.listens || client.state() !== "running") continue;
       for (const connection of world.links.dialledBy(client.station)) {
         if (!healthy.some(({ station }) => station === connection.server)) continue;
-        const pending = compareWithNewClient(client, connection);
+        const pending = compareWithNewClient(model, client, connection);
         if (pending !== null) return pending;
       }
     }
@@ -38,6 +39,7 @@ function checkSources({ name, station }: Host): void {
 }
 
 function compareWithNewClient(
+  model: Model,
   { name, station: { secrets } }: Host,
   { server, key, isMultiplexed }: OpenConnection,
 ): Pending | null {
@@ -46,12 +48,14 @@ function compareWithNewClient(
   if (accepted === undefined) return null;
   if (key === null)
     return ["keys_stale", `${name} keeps an unauthenticated connection to the closed server ${server.name}`];
-  if (!isMultiplexed) return null;
-  if (!accepted.includes(key))
+  const missesKeys = (): boolean => model.excuse("keys_not_pushed", !isMultiplexed);
+  if (!accepted.includes(key) && !missesKeys())
     return ["keys_stale", `${name} keeps a connection to ${server.name} with the removed key ${key}`];
   const { keys, replaced } = secrets.trust;
-  const missing = accepted.find((each) => !keys.includes(each) && !replaced.has(each));
-  return missing === undefined
+  const missing = accepted.find(
+    (each) => !keys.includes(each) && !model.excuse("replaced_cluster_key", replaced.has(each)),
+  );
+  return missing === undefined || missesKeys()
     ? null
     : ["keys_stale", `${name} is connected to ${server.name}, but does not trust its key ${missing}`];
 }

@@ -11,6 +11,7 @@ import type { Event } from "../../../kernel/boundary/event.ts";
 import type { Address, ConnId } from "../../../kernel/core/model/ids.ts";
 import type { AuthProof, DatagramSeal, Security } from "../../../kernel/boundary/security-mode.ts";
 import { originOfSeal } from "../../world/network/fake-crypto.ts";
+import type { ExemptionLog } from "../exemptions.ts";
 import { Violation } from "../violation.ts";
 
 /** The number of datagrams that a server has rejected so far, and whether it is accepting datagrams at all. */
@@ -35,6 +36,8 @@ type ServerAuthState = {
   /** The addresses in the server's peer file, and those among them that have authenticated with a cluster key. */
   listed: ReadonlySet<string>;
   readonly authenticated: Set<string>;
+  /** The authenticated addresses that a reload has discarded. */
+  readonly forgotten: Set<string>;
   /** True if the server has sent a TLS request to a peer since it started. */
   hasQueriedPeer: boolean;
   /**
@@ -51,9 +54,14 @@ export type ClusterAuthOptions = {
   readonly isAt: (host: string, address: Address) => boolean;
   /** Returns true if a server is Byzantine. Such a server has a valid cluster key. */
   readonly isHostile: (host: string) => boolean;
+  readonly exemptions: ExemptionLog;
 };
 
-export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions): ClusterAuthChecker {
+export function createClusterAuthChecker({
+  isAt,
+  isHostile,
+  exemptions,
+}: ClusterAuthOptions): ClusterAuthChecker {
   const servers = new Map<string, ServerAuthState>();
 
   function checkEncryptedDatagram(
@@ -68,14 +76,15 @@ export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions
       throw new Violation("deceived", `${host} trusted a datagram ${detail}`);
     };
     if (origin === undefined) return fail("that no server encrypted");
+    const isExcused = (): boolean => exemptions.excuse("compromised_server", isHostile(origin.host));
     if (machineAt(origin.address) !== machineAt(from))
       return fail(`of ${origin.host} that arrived from ${from}`);
     if (origin.at < state.startedAt) return fail(`that ${origin.host} sent before ${host} started`);
     // A datagram that does not name its receiver may be accepted by any server. The sender omits the name until it
     // knows the receiver's machine ID.
-    if (namesReceiver && !isHostile(origin.host) && !isAt(host, origin.to))
+    if (namesReceiver && !isAt(host, origin.to) && !isExcused())
       return fail(`that ${origin.host} sent to ${origin.to}`);
-    if (state.security.follows === true && origin.mode === "closed" && !isHostile(origin.host))
+    if (state.security.follows === true && origin.mode === "closed" && !isExcused())
       throw new Violation(
         "cluster_opened",
         `${host} is unencrypted, but trusted the closed server ${origin.host}`,
@@ -95,6 +104,7 @@ export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions
     if (seal === undefined) {
       if (state.security.mode === "closed" || state.authenticated.has(from))
         throw new Violation("deceived", `${host} trusted an unencrypted datagram from ${from}`);
+      exemptions.excuse("reload_forgets_peers", state.forgotten.has(from));
       return event;
     }
     const packet = packetInEnvelope(bytes);
@@ -112,6 +122,7 @@ export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions
         trusted: new Set(),
         listed: new Set(),
         authenticated: new Set(),
+        forgotten: new Set(),
         hasQueriedPeer: false,
         hasSeenOtherMode: false,
         proofs: new Map(),
@@ -124,8 +135,10 @@ export function createClusterAuthChecker({ isAt, isHostile }: ClusterAuthOptions
       // the events queued before it.
       if (event.kind === "security_changed") state.security = event.security;
       const { security } = state;
-      // A reload discards the record of which peers have authenticated.
-      if (event.kind === "config_changed") state.authenticated.clear();
+      if (event.kind === "config_changed") {
+        for (const address of state.authenticated) state.forgotten.add(address);
+        state.authenticated.clear();
+      }
       if (event.kind === "peers_resolved") state.listed = new Set(event.peers.map(({ address }) => address));
       for (const address of state.authenticated)
         if (security.mode === "open" || !state.listed.has(address)) state.authenticated.delete(address);

@@ -45,11 +45,11 @@ export const durableDatabase: InvariantFactory = ({ model, world }) => {
           `${host.name} has a floor below ${model.describe(path, floor)} at ${path}`,
         );
     }
-    if (model.isImpaired(host.name, "index_damaged")) return;
     for (const [name, file] of host.disk.tree(DB_ROOT))
       if (
         file.kind === "file" &&
         !isTemporary(name) &&
+        !(name.startsWith("indexes/") && model.isImpaired(host.name, "index_damaged")) &&
         !equalFileBytes(files.get(file.inode) ?? file.content, file.content)
       )
         throw new Violation("torn_file", `${host.name} has a torn file in its database: ${name}`);

@@ -4,14 +4,14 @@ import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { imageOf } from "../../model/facts.ts";
 import { isSameRelease } from "../../model/releases.ts";
-import { baseOf } from "../../model/configuration.ts";
+import { baseOf, layoutOf, serves } from "../../model/configuration.ts";
 import { diskPathOf, runningStateOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import { describeTreeDifference } from "../../runner/observation/tree-difference.ts";
 import { STRAY_FILE_NAME } from "../../world/disk/content/foreign-files.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { InvariantFactory, Pending } from "../invariant.ts";
 import { all, findBrokenLaw, type Laws } from "../tables.ts";
-import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
+import { hasFixedLayout, hasIntactDisk, hasModifiedFiles, hasTrueMessages } from "./preconditions.ts";
 import { checkStatusPages } from "./status-endpoints.ts";
 
 const IDLE_LAWS: Laws<NodeState> = {
@@ -32,8 +32,30 @@ export const noLeftovers: InvariantFactory = (run) => {
   const { model } = run;
   /** Each server must be idle once. Periodic work may keep them from being idle together. */
   const idle = new Set<Host>();
-  /** The servers that have exited with disk work in progress, such as the record of a replaced version. */
-  const interrupted = new Set<string>();
+
+  /** Returns true if a server may have lost the version that it replaced at `switchedAt`. */
+  function mayHaveDropped(host: string, path: string, switchedAt: number): boolean {
+    const { history, switchInterruptedAt } = model.replica(host, path);
+    const previousAt = history.findLast(({ at }) => at < switchedAt)?.at ?? 0;
+    return (
+      model.excuse("replaced_disk", model.host(host).diskReplacedAt >= previousAt) ||
+      model.excuse("kept_version_evicted", model.isImpairedSince(host, previousAt, "disk_full")) ||
+      model.excuse(
+        "kept_version_cleaned",
+        model.configsSince(host, switchedAt).some(({ clean }) => clean !== null),
+      ) ||
+      model.excuse(
+        "kept_version_interrupted",
+        switchInterruptedAt >= switchedAt ||
+          new Set(model.configsSince(host, previousAt).map(layoutOf)).size > 1 ||
+          model.isImpairedSince(host, previousAt, "disk_error"),
+      ) ||
+      model.excuse(
+        "kept_version_deleted",
+        history.some(({ at, tree }) => at >= previousAt && tree.kind !== "image"),
+      )
+    );
+  }
 
   function findLeftover(host: Host, state: NodeState): Pending | null {
     const [{ name, disk }, { gc, history }] = [host, state];
@@ -44,20 +66,22 @@ export const noLeftovers: InvariantFactory = (run) => {
       if (inProgress.size > 0 && peer && idle.has(peer) && hasTrueMessages(model))
         return ["not_at_rest", `${name} believes that ${peer.name} is still downloading`];
     }
-    if (!hasIntactDisk(model, name) || !hasFixedLayout(model, name)) return null;
     for (const [path, { history: trees, confirmed }] of model.host(name).replicas) {
       const served = trees.map(({ tree }) => imageOf(tree));
       const current = served.at(-1) ?? null;
-      const previous = served.slice(0, -1).findLast((each) => !isSameRelease(model, path, each, current));
-      const retains = ({ settings, clean }: NodeSpec): boolean =>
-        clean === null && (settings?.everywhere.keepVersions ?? 0) > 0;
+      const previous = served
+        .slice(0, -1)
+        .findLastIndex((each) => !isSameRelease(model, path, each, current));
+      const switchedAt = trees[previous + 1]?.at ?? 0;
+      const retains = (config: NodeSpec): boolean =>
+        serves(config, path) && (config.settings?.everywhere.keepVersions ?? 0) > 0;
       if (
-        previous &&
+        served[previous] &&
         current &&
         confirmed &&
-        !interrupted.has(name) &&
         !history.retained.has(path as VPath) &&
-        model.configsSince(name, 0).every(retains)
+        model.configsSince(name, switchedAt).every(retains) &&
+        !mayHaveDropped(name, path, switchedAt)
       )
         return ["version_lost", `${name} retains no earlier version of ${path}`];
     }
@@ -66,7 +90,7 @@ export const noLeftovers: InvariantFactory = (run) => {
         imageOf(model.replica(name, path).tree),
         ...versions.map(({ version }) => version.image),
       ];
-      if (new Set(images).size < images.length)
+      if (new Set(images).size < images.length && hasIntactDisk(model, name))
         return ["version_lost", `${name} has a version of ${path} twice`];
       // A release counts once, however many of its images are kept, and the live one does not count.
       const count = images.filter(
@@ -93,10 +117,17 @@ export const noLeftovers: InvariantFactory = (run) => {
         };
         const difference =
           written && content ? describeTreeDifference(written, content, () => false) : "its tree is missing";
-        if (difference !== null)
+        const isDamaged =
+          hasModifiedFiles(model, name) || model.isImpairedSince(name, model.env.now(), "disk_error");
+        if (
+          difference !== null &&
+          !model.excuse("kept_version_damaged", isDamaged) &&
+          !model.excuse("replaced_disk", model.isImpaired(name, "disk_replaced"))
+        )
           return ["version_lost", `${name} retains a version of ${path}, but ${difference}`];
       }
     }
+    if (!hasIntactDisk(model, name) || !hasFixedLayout(model, name)) return null;
     const owners = [
       ...gc.oldTrees,
       ...[...history.retained.values()].flat(),
@@ -110,12 +141,6 @@ export const noLeftovers: InvariantFactory = (run) => {
   }
 
   return {
-    onFact(fact) {
-      const host = fact.kind === "exited" ? run.world.host(fact.host) : undefined;
-      const state: Partial<NodeState> | null | undefined = host?.inspect();
-      if (host && (state?.runtime?.operations.waiting.size || state?.downloads?.running.size))
-        interrupted.add(host.name);
-    },
     findPending(healthy) {
       for (const host of healthy) {
         const state = idle.has(host) ? null : runningStateOf(host);

@@ -80,8 +80,17 @@ export const immutableFiles: InvariantFactory = ({ model, world, crypto }) => {
         !equalBytesFast(entry.bytes, last.entry.bytes)
       )
         last.earlier = (Math.floor(last.latest / stepMs) + 1) * stepMs - 1;
-      const isAhead = Math.floor(mtime / 1_000) > limit && hasIntactDisk(model, host);
-      if (by === "server" && (isAhead || (mtime <= last.earlier && setBack <= CONTINUED_SECONDS_MAX)))
+      const second = Math.floor(mtime / 1_000);
+      // A copied disk may have the times of a faster clock.
+      const isAhead =
+        second > clockLimit &&
+        !model.excuse(
+          "mtime_after_clock_set_back",
+          second <= limit || model.isImpaired(host, "disk_replaced"),
+        );
+      const isEarly =
+        mtime <= last.earlier && !model.excuse("mtime_restarts", setBack > CONTINUED_SECONDS_MAX);
+      if (by === "server" && (isAhead || isEarly))
         throw new Violation(
           "time_not_later",
           `${host} gave ${path}/${name} the mtime ${mtime} after ${last.earlier}`,

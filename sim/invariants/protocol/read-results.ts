@@ -48,7 +48,8 @@ export function createReadChecker(
     throw new Violation(code, `${client.name}, reading ${path}, ${detail}`);
   }
   const hasTrueResponses = (): boolean =>
-    !model.isAnyImpaired("byzantine") && !model.isImpaired(client.name, "corrupt_message");
+    !model.excuse("compromised_server", model.isAnyImpaired("byzantine")) &&
+    !model.excuse("altered_message", model.isImpairedSince(client.name, since, "corrupt_message"));
 
   /** Returns the image that a healthy server has had, with no other in sight, ever since the read began. */
   function steadyImageOf(host: string): string | null {
@@ -79,17 +80,19 @@ export function createReadChecker(
     const signatures = model.signaturesOf(path, image);
     if (isSigned && signatures.length === 0) fail("wrong_reading", "accepted an unsigned image");
     const host = origin.address && world.network.endpointAt(origin.address)?.name;
-    if (!host || !hasTrueResponses()) return undefined;
+    if (!host) return undefined;
     if (
       key === "stranger" &&
-      model.host(host).configs.every(({ config }) => config.security?.mode === "closed")
+      model.host(host).configs.every(({ config }) => config.security?.mode === "closed") &&
+      hasTrueResponses()
     )
       fail("read_by_stranger", `was served by ${host}, which does not know its key`);
-    if (model.isImpaired(host, "disk_replaced")) return undefined;
     const floor = before.get(host)?.floor ?? null;
-    if (!model.replica(host, path).hasServed(image) || signatures.every((each) => isOlder(each, floor)))
+    if (model.replica(host, path).hasServed(image) && !signatures.every((each) => isOlder(each, floor)))
+      return world.host(host);
+    if (hasTrueResponses() && !model.excuse("replaced_disk", model.isImpaired(host, "disk_replaced")))
       fail("wrong_reading", `got ${model.describe(path, image)}, which ${host} did not have`);
-    return world.host(host);
+    return undefined;
   }
 
   function checkMtimes({ index, times }: OpenedIndex, server: Host | undefined): void {
@@ -97,7 +100,7 @@ export function createReadChecker(
     const entries = subtreeAt(server, path)?.entries;
     for (const [entry, time] of times?.entries() ?? []) {
       const file = entries?.get(pathOf(index, entry).slice(1));
-      if (file?.kind === "file" && time !== Math.round(file.modified * 1_000))
+      if (file?.kind === "file" && time !== Math.round(file.modified * 1_000) && hasTrueResponses())
         fail("wrong_reading", `got the wrong mtime for ${pathOf(index, entry)}`);
     }
   }
@@ -105,15 +108,16 @@ export function createReadChecker(
   function checkResult(result: ReadResult): void {
     for (const entry of client.disk.tree(spec.target).keys())
       if (
-        !(result.ok && entry.split("/")[0] === COPY_DIRECTORY) &&
-        !model.isImpaired(client.name, "disk_error")
+        // A failing disk may keep the client from deleting its temporary directory.
+        entry.split("/")[0] === COPY_DIRECTORY ? !result.ok : !model.isImpaired(client.name, "disk_error")
       )
         fail("part_left", `left ${entry} behind`);
     const name = typeof wanted === "object" ? byteStringOfText(wanted.file) : null;
     if (!result.ok) {
-      if (!LOOKUP_ERRORS.includes(result.code) || !hasTrueResponses()) return checkCause(result.code);
+      if (!LOOKUP_ERRORS.includes(result.code)) return checkCause(result.code);
       if (model.signatures.get(path)?.some(({ content }) => lookUp(content, name ?? "") === result.code))
         return;
+      if (!hasTrueResponses()) return;
       fail("wrong_reading", `reported ${result.code}, which is true of no version`);
     }
     checkVersion(result);

@@ -96,7 +96,7 @@ export const truthfulOutput: InvariantFactory = ({ model }) => {
     onConverged(healthy) {
       const host = healthy.findLast(({ name }) => hasIntactDisk(model, name) && hasFixedLayout(model, name));
       const transfer = host && runningStateOf(host)?.gc.transfer;
-      if (host === undefined || transfer === undefined || !hasTrueMessages(model)) return;
+      if (host === undefined || transfer === undefined) return;
       const text = String(readStatusPage(host, "/metrics as text"));
       const law = findBrokenLaw(LAWS, {
         name: host.name,
@@ -106,7 +106,8 @@ export const truthfulOutput: InvariantFactory = ({ model }) => {
         metric: (name) => Number(new RegExp(`^ciruela_${name} (\\d+)$`, "m").exec(text)?.[1]),
         rows: (page, suffix = "") => Object.entries(readStatusPage(host, page + suffix) ?? {}),
       });
-      if (law !== undefined) throw new Violation("wrong_page", `${host.name} reports the wrong ${law}`);
+      if (law !== undefined && hasTrueMessages(model))
+        throw new Violation("wrong_page", `${host.name} reports the wrong ${law}`);
     },
   };
 };

@@ -87,7 +87,7 @@ const PROGRESS_LAWS: ReportLaws<"progress" | "finished"> = {
     if (client.upload.confirm !== undefined || received.length === 0) return unmet.length === 0;
     if (received.length >= earlyHosts || waitingFor.length === 0 || unmet.includes("hosts")) return true;
     // Only the receipts of servers that their peers list count.
-    return !hasFullMesh(model);
+    return model.excuse("unseen_peers_uncounted", !hasFullMesh(model));
   },
 };
 
@@ -128,8 +128,11 @@ const LAWS: { readonly [Type in UploaderReport["type"]]?: ReportLaws<Type> } = {
   hooks: {
     "hook result": ({ hooks, machine, path, image, model }) =>
       hooks.after == null ||
-      model.isAnyImpaired("disk_replaced") ||
-      serversWithId(model, machine).some((host) => model.replica(host, path).results.after.has(image)),
+      serversWithId(model, machine).some((host) => model.replica(host, path).results.after.has(image)) ||
+      model.excuse(
+        "replaced_disk",
+        serversWithId(model, machine).some((host) => model.isImpaired(host, "disk_replaced")),
+      ),
   },
   clocks: {
     cause: ({ past }) => past.rejected?.some(({ reason }) => reason === "timestamp_in_future") === true,
@@ -209,7 +212,11 @@ export const consistentReports: InvariantFactory = ({ model, clients }) => {
           model,
           ageMs,
         });
-        if (law !== undefined && hasTrueMessages(model) && hasUniqueIds())
+        if (
+          law !== undefined &&
+          hasTrueMessages(model) &&
+          !model.excuse("counted_by_machine", !hasUniqueIds())
+        )
           throw new Violation(
             "wrong_status",
             `${host.name} reports the wrong ${law}: ${JSON.stringify({ ...report, offer: undefined })}`,

@@ -85,8 +85,14 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
         "watch_outage",
         `${client.name} reports no outage at ${path}, but its servers are down or cut off`,
       ];
-    const isExcuse = (server: Host): boolean => !isAhead(server) && !(hasMajority && isCutOff(server));
-    if (witness === undefined || servers.some(isExcuse)) return null;
+    if (witness === undefined || !isAhead(witness)) return null;
+    const lagging = servers.filter((each) => !isAhead(each) && !(hasMajority && isCutOff(each)));
+    // A server reports that it cannot take a version only if it knows of it.
+    const isSilent = (server: Host): boolean =>
+      !healthy.includes(server) ||
+      !hasFullMesh(model) ||
+      !model.config(server.name).features.includes("watch");
+    if (model.excuse("watcher_unaware_of_lag", lagging.some(isSilent))) return null;
     const served = model.describe(path, model.replica(witness.name, path).version);
     return [
       "watch_stale",

@@ -54,12 +54,15 @@ export function withScriptedSteps(
 
 /** @param isDefault false if the user has named the target */
 export function recordRollbackPlan(
-  { monitor }: SimulatedCluster,
+  { monitor, world }: SimulatedCluster,
   host: string,
   path: string,
   { history, target }: ReleasePlan,
   isDefault = true,
 ): void {
-  const kept = isDefault ? history.responding.flatMap(({ versions }) => versions ?? []) : [];
+  const kept = (isDefault ? history.responding : []).flatMap(({ address, versions }) => {
+    const holder = world.network.endpointAt(address)?.name ?? "";
+    return (versions ?? []).map(({ image, timestamp }) => ({ image, timestamp, holder }));
+  });
   monitor.record({ kind: "rollback_planned", host, path, from: newestReleaseIn(history), target, kept });
 }

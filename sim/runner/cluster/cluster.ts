@@ -47,6 +47,7 @@ export function createCluster(
       return nodes.get(hostAtAddress)?.machine === nodes.get(host)?.machine;
     },
     isHostile: (host) => model.isImpaired(host, "byzantine"),
+    exemptions: model.exemptions,
   });
   const coverage = createFaultCoverage(
     (host) => nodes.has(host),
@@ -134,7 +135,7 @@ export function createCluster(
   world.network.onFault((fault) => {
     const { kind, from, to } = fault;
     if (kind === "flip" || kind === "corrupt")
-      for (const { name } of [from, to]) monitor.impair(name, "corrupt_message");
+      for (const { name } of [from, to]) monitor.impair(name, "corrupt_message", 0);
     if (kind === "flip") monitor.impair(to.name, "corrupt_stream");
     if (kind !== "silent") coverage.hit(kind, world.host(to.name) ?? null);
     else if (from.state === "paused" || from.stalledUntil > world.timeline.now())

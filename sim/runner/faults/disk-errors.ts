@@ -22,8 +22,8 @@ export function installDiskErrorHook(
     if (fault === undefined) return null;
     fault.left -= 1;
     cluster.coverage.hit(fault.code, host);
-    cluster.monitor.impair(host.name, "disk_error");
-    if (fault.code === "no_space") cluster.monitor.impair(host.name, "disk_full");
+    cluster.monitor.impair(host.name, "disk_error", 0);
+    if (fault.code === "no_space") cluster.monitor.impair(host.name, "disk_full", 0);
     const rareEvent = rareEventOf(call, fault.code);
     if (rareEvent !== null) cluster.coverage.countRareEvent(rareEvent);
     return fault.code;

@@ -3,7 +3,7 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { combineHandlers, createStepDecoder, parseTraceEvent } from "../../invariants/dispatch.ts";
 import { GUARANTEES, TREE_GUARANTEES } from "../../invariants/guarantees/all.ts";
-import type { CheckedRun, Invariant } from "../../invariants/invariant.ts";
+import type { CheckedRun, Invariant, Pending } from "../../invariants/invariant.ts";
 import { PROTOCOL_INVARIANTS } from "../../invariants/protocol/all.ts";
 import type { Fact, Impairment } from "../../model/facts.ts";
 import { recordCluster } from "../../model/membership.ts";
@@ -13,11 +13,12 @@ import { recordServerStep } from "./server-facts.ts";
 import { createTreeWatcher, type TreeWatcher } from "./tree-watcher.ts";
 
 export type Monitor = Required<
-  Pick<Invariant, "onFsCall" | "onReport" | "onHealed" | "findPending" | "onConverged">
+  Pick<Invariant, "onFsCall" | "onReport" | "onHealed" | "findPending" | "findDelayed" | "onConverged">
 > & {
   /** Checks a fact, and then applies it to the model. */
   readonly record: (fact: Fact) => void;
-  readonly impair: (host: string, impairment: Impairment) => void;
+  /** Records a fault that can have effects for `micros`, or by default for the rest of the run. */
+  readonly impair: (host: string, impairment: Impairment, micros?: number) => void;
   /** Reports the trees of a server after something has changed its disk. */
   readonly reviewTrees: TreeWatcher;
   readonly onStep: (host: Host, event: Event, effects: readonly Effect[]) => void;
@@ -30,6 +31,7 @@ export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
     create(run),
   );
   const onFact = combineHandlers(invariants, "onFact");
+  const onDiskResult = combineHandlers(invariants, "onDiskResult");
   const onLog = combineHandlers(invariants, "onLog");
   const onStep = combineHandlers(invariants, "onStep");
   const onFsCall = combineHandlers(invariants, "onFsCall");
@@ -45,16 +47,26 @@ export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
       for (const host of run.world.hosts()) if (model.servers.has(host.name)) reviewTrees(host, "server");
   }
 
+  function findFirst(handler: "findPending" | "findDelayed", healthy: readonly Host[]): Pending | null {
+    for (const invariant of invariants) {
+      const pending = invariant[handler]?.(healthy) ?? null;
+      if (pending !== null) return pending;
+    }
+    return null;
+  }
+
   return {
     record,
     reviewTrees,
-    impair: (host, impairment) => record({ kind: "impaired", host, impairment }),
+    impair: (host, impairment, micros = Infinity) =>
+      record({ kind: "impaired", host, impairment, until: model.env.now() + micros }),
     onReport: combineHandlers(invariants, "onReport"),
     onHealed: combineHandlers(invariants, "onHealed"),
     onConverged: combineHandlers(invariants, "onConverged"),
     onStep(host, event, effects) {
       if (!runsKernel) return;
       const step = decodeStep(host.name, event, effects);
+      if (event.kind === "disk_done") onDiskResult(host, event.result);
       if (step.finished?.request.kind === "adopt") reviewTrees(host, "recovery");
       if (model.servers.has(host.name)) recordServerStep(host, step, record);
       for (const effect of effects)
@@ -72,12 +84,7 @@ export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
         reviewTrees(host, "server");
       onFsCall(host, call, request);
     },
-    findPending(healthy) {
-      for (const { findPending } of invariants) {
-        const pending = findPending?.(healthy) ?? null;
-        if (pending !== null) return pending;
-      }
-      return null;
-    },
+    findPending: (healthy) => findFirst("findPending", healthy),
+    findDelayed: (healthy) => findFirst("findDelayed", healthy),
   };
 }

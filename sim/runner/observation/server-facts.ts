@@ -33,6 +33,11 @@ export function recordServerStep(
       version: versionIn(done.state),
       isDownload: false,
     });
+  if (done?.kind === "keep_version") record({ kind: "kept", host, path: done.place.path });
+  if (done?.kind === "save_log" && done.key === SITE_KEY && done.policy !== null) {
+    const { requiredSignatures: signatures, environment } = done.policy;
+    record({ kind: "policy_saved", host, signatures, environment });
+  }
   if (done?.kind === "save_log")
     for (const [payload] of done.buckets.flatMap(({ body }) => readCborItem(body) as [Uint8Array][])) {
       for (const statement of statementsIn(payload))
@@ -49,6 +54,8 @@ function recordEffect(host: string, effect: Effect, isQueued: boolean, record: (
   if (effect.kind === "trace") {
     const fact = factOfLogEvent(host, parseTraceEvent(effect.mark, effect.fields));
     if (fact !== null) record(fact);
+  } else if (effect.kind === "stopped") {
+    record({ kind: "stopped", host });
   } else if (effect.kind === "verify") {
     for (const payload of new Set(effect.checks.map((check) => check.payload))) {
       const item = readCborItem(payload);
