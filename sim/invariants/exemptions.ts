@@ -392,8 +392,6 @@ export const EXEMPTIONS = {
       "A server with a new, restored or copied database does not vote until a majority of the old list has given it a new seat.",
   },
 
-  // The servers' own accounting
-
   // The model of commands
   first_canary_stays: {
     page: "versions.md",
