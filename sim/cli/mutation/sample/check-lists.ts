@@ -6,7 +6,11 @@
  */
 import { readdirSync } from "node:fs";
 import { posix } from "node:path";
-import { allSequences, scriptOfSequence } from "../../../scenarios/fast-check/command-sequences.ts";
+import {
+  allSequences,
+  SEQUENCE_SERVERS_MAX,
+  scriptOfSequence,
+} from "../../../scenarios/fast-check/command-sequences.ts";
 import { allMutants, readProjectSource, scriptVariantsOf } from "../mutant-file.ts";
 
 export type FixedScript = {
@@ -43,7 +47,7 @@ export function listCiScripts(): readonly FixedScript[] {
     const excused = Number(/^\/\/ excused: (\d+)$/m.exec(text)?.[1] ?? 0);
     return { file, name: file, text, twice, excused, forbidsIdleLines: isUnder(file, BEHAVIOUR) };
   });
-  const sequences = allSequences(2).map((sequence, at) => ({
+  const sequences = allSequences(2, SEQUENCE_SERVERS_MAX).map((sequence, at) => ({
     file: SEQUENCES_TEST,
     name: `${SEQUENCES_TEST} > sequence ${at + 1}`,
     text: scriptOfSequence(sequence),
