@@ -5,7 +5,7 @@ import { cborFieldOf, type DecodedCbor, hexFieldOf } from "../frame-decoder.ts";
 import { type InvariantFactory, perProcess } from "../invariant.ts";
 import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
-import { hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
+import { hasTrueMessages } from "./preconditions.ts";
 import { decodeVoteRecord } from "../../../kernel/storage/database/vote-files.ts";
 
 type Reservation = { readonly path: string; readonly timestamp: number; readonly image: string | null };
@@ -38,7 +38,10 @@ export const durableVotes: InvariantFactory = ({ model }) => {
   function checkLoaded(host: string, key: string, token: string, records: readonly VoteRecord[]): void {
     const { tokens, granted } = voterOf(host);
     if ((tokens.get(key) ?? token) !== token) {
-      if (granted.size > 0 && !model.excuse("new_database_loses_seat", !hasIntactDisk(model, host)))
+      if (
+        granted.size > 0 &&
+        !model.excuse("new_database_loses_seat", model.isImpaired(host, "disk_replaced", "disk_error"))
+      )
         fail(host, "lost its seat, although its database is intact");
       granted.clear();
     }

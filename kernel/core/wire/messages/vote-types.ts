@@ -5,6 +5,7 @@ import {
   listOf,
   nullable,
   oneOf,
+  optional,
   type Struct,
   struct,
   union,
@@ -47,8 +48,8 @@ const memberStatus = struct({
   isListComplete: withDefault(flag, false),
   /** True if the servers chose the responder's list themselves, and it has no record of a conditional change. */
   isProvisional: withDefault(flag, false),
-  /** True if the responder consents to the end of the list, should the cluster shrink to two servers. */
-  supportsDissolution: withDefault(flag, false),
+  /** True if the responder consents to a dissolution. Present only if the request's epoch allows one. */
+  supportsDissolution: optional(flag),
 });
 export type MemberStatus = Decoded<typeof memberStatus>;
 

@@ -167,7 +167,9 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
   // A peer may have announced the version first, so add this client as a source of the running download.
   if (node.downloads.running.get(upload.path)?.pending.image === image)
     notifySourcesChanged(node, [upload.path]);
-  if (origin.change?.isUnguarded === true || upload.reservation?.kind === "unguarded")
+  // The final signature of a rollout bypasses the voters too, but it changes no files.
+  const isUnguarded = origin.change?.isUnguarded === true || upload.reservation?.kind === "unguarded";
+  if (isUnguarded && origin.oldImage !== image)
     logEvent(node, "change_unguarded", { path: upload.path, image, timestamp });
   logEvent(node, "upload_accepted", { path: upload.path, image, timestamp, ...signerFieldsOf(node, upload) });
 }

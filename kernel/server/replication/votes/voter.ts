@@ -132,13 +132,13 @@ function verifyReservation(
 function perform(
   node: NodeState,
   directory: LoadedVotes,
-  { path, operation }: VoteRequest,
+  { path, epoch, operation }: VoteRequest,
   isListed: boolean,
 ): VoteResult {
   const isVoter = isActiveVoter(directory) && typeof directoryFor(node.config, path) !== "string";
   switch (operation.kind) {
     case "status":
-      return statusOf(node, directory, operation);
+      return statusOf(node, directory, epoch, operation);
     case "reserve":
       return isVoter
         ? { kind: "reservation", verdict: reserve(node, directory, path, operation.grant) }
@@ -168,6 +168,7 @@ function perform(
 function statusOf(
   node: NodeState,
   directory: LoadedVotes,
+  epoch: Epoch | null,
   { sender, machines, versions }: Extract<VoteOperation, { kind: "status" }>,
 ): VoteResult {
   const address = node.gossip.view.peers.get(sender)?.address;
@@ -194,7 +195,7 @@ function statusOf(
     held: held.map(({ path }) => path),
     isListComplete: isPeerListComplete(node) && !mayListVoter,
     isProvisional: directory.stored.epoch?.isManual !== true && directory.records.size === 0,
-    supportsDissolution: supportsDissolution(node, directory),
+    ...(isHandoverToOne(epoch) && { supportsDissolution: supportsDissolution(node, directory) }),
   };
   return { kind: "status", listedAs, member };
 }

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import {
   advanceChange,
+  changeOf,
   handleOutcomeResponse,
   recordCount,
 } from "../../../../../../kernel/client/upload/conditional/attempt.ts";
@@ -154,3 +155,11 @@ test.each([
     expect(change.condition.outcome?.kind === "made").toBe(isMade);
   },
 );
+
+test("only the final signature of a rollout bypasses the voters from the start", () => {
+  const consultsVoters = (role) => {
+    const { state, transfer } = uploadTo([], { job: { role }, condition: {} });
+    return changeOf(state, transfer) !== null;
+  };
+  expect(["deploy", "restore", "finalise"].map(consultsVoters)).toEqual([true, true, false]);
+});

@@ -90,6 +90,7 @@ test.each([
   [{}, "busy", []],
   [{ reservation: { kind: "unguarded" } }, null, ["change_unguarded", "upload_accepted"]],
   [{ origin: { ...USER, change: { isUnguarded: true } } }, null, ["change_unguarded", "upload_accepted"]],
+  [{ origin: { ...USER, oldImage: B, change: { isUnguarded: true } } }, null, ["upload_accepted"]],
 ])("logs an accepted upload, and whether it bypassed the voters (%#)", (fields, reason, events) => {
   const { node, take } = serverAfter(START);
   respondToUpload(node, { ...uploadOf(USER), ...fields }, reason);
