@@ -388,6 +388,7 @@ export class PathModel {
     if (live === null || (live.retained === null && target.retained === null)) return {};
     const served = this.servedBy(true)?.files ?? {};
     const isUsable = live.health !== "unverified" && !this.#isRevoked(live);
+    if (!isUsable && target.retained === null) return {}; // Nothing is retained, so the target stays a plain version.
     const due = assetsOf(isUsable ? served : {}).filter((name) => !(name in target.files));
     if (this.#conditions.needsApproval)
       return this.#exemptions.excuse(
