@@ -131,6 +131,11 @@ export const EXEMPTIONS = {
     sentence:
       "A server that no other server lists does not learn that a rollout has failed, and waits for the next deployment.",
   },
+  fallback_revoked: {
+    page: "versions.md",
+    sentence:
+      "If you revoke the client's key meanwhile, servers refuse the fallback and wait for the next deployment.",
+  },
   entry_server_moved: {
     page: "reference/behaviour.md",
     sentence:

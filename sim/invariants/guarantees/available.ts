@@ -3,7 +3,13 @@
  * server that refused everything would satisfy all the others.
  */
 import { type Fact, imageOf, isOlder, isSame, newestOf, type Signature } from "../../model/facts.ts";
-import { FUTURE_SIGNATURE_MAX_MS, layoutOf, serves, trusts } from "../../model/configuration.ts";
+import {
+  directoryKeyOf,
+  FUTURE_SIGNATURE_MAX_MS,
+  layoutOf,
+  serves,
+  trusts,
+} from "../../model/configuration.ts";
 import * as records from "../../model/records.ts";
 import { canariesOf, isHalted, precedesCancellation, precedesRollback } from "../../model/rollouts.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
@@ -25,6 +31,15 @@ const RETRYABLE_REASONS: readonly string[] = [
 export function available({ model, limits, clients }: CheckedRun): Invariant {
   /** By server and code, when a disk request last failed. */
   const diskFailures = new Map<string, number>();
+  /** By server and directory, when a scan last read all of the directory. */
+  const scans = new Map<string, number>();
+
+  /** Returns true if no scan has read the whole directory since the server started or the directory's layout changed. */
+  function awaitsScan(host: string, { path, signedAt }: Signature): boolean {
+    const scannedAt = scans.get(`${host} ${directoryKeyOf(path)}`) ?? -1;
+    const layouts = model.configsSince(host, Math.min(scannedAt, signedAt)).map(layoutOf);
+    return scannedAt < model.host(host).startedAt || new Set(layouts).size > 1;
+  }
 
   /** Returns true if a fault has made a disk request fail with one of the codes since `time`. */
   function hasDiskFailed(host: string, time: number, ...codes: readonly string[]): boolean {
@@ -100,8 +115,6 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
     const voted = condition === null ? [] : otherSignatures(signature);
     const hasRival = voted.some((each) => each.timestamp >= timestamp);
     const [lowest, highest] = model.wallRangeSince(host, signedAt);
-    const isRescanning = (): boolean =>
-      model.excuse("directory_rescanned", new Set(configs.map(layoutOf)).size > 1);
     switch (reason) {
       case "signature_mismatch":
         return configs.some(
@@ -109,7 +122,10 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         );
       case "no_config":
       case "config_level_mismatch":
-        return configs.some((config) => !serves(config, path)) || isRescanning();
+        return (
+          configs.some((config) => !serves(config, path)) ||
+          model.excuse("directory_rescanned", awaitsScan(host, signature))
+        );
       case "images_of_other_levels":
         return (model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host])
           .flatMap((each) => model.configsSince(each, 0))
@@ -233,6 +249,12 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
   return {
     onDiskResult({ name }, result) {
       if (!result.ok) diskFailures.set(`${name} ${result.code}`, model.env.now());
+    },
+    onStep({ name }, { finished }) {
+      if (finished?.request.kind !== "adopt" || !finished.result.ok) return;
+      const { value } = finished.result;
+      if (value.kind === "adopted" && value.unread.length === 0)
+        scans.set(`${name} ${finished.request.key}`, model.env.now());
     },
     onFact(fact) {
       if (fact.kind !== "rejected" && fact.kind !== "aborted") return;

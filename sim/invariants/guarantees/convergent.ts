@@ -221,6 +221,10 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
         "unlisted_misses_failure",
         isUnlisted(host) && rollouts.hasRolloutFailed(model, signature),
       ) ||
+      model.excuse(
+        "fallback_revoked",
+        !trusts(model.config(host), signature) && rollouts.hasRolloutFailed(model, signature),
+      ) ||
       rollouts.excuseUnrelayedRollout(model, signature)
     );
   }

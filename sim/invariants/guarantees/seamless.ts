@@ -142,6 +142,7 @@ export function seamless({ model }: CheckedRun): Invariant {
       if (
         !model.excuse("retain_base_damaged", isDamaged) &&
         !model.excuse("retain_overtaken", isOverwritten) &&
+        !model.excuse("compromised_server", model.isImpaired(other, "byzantine")) &&
         !model.excuse("replaced_disk", model.host(other).diskReplacedAt >= startedAt)
       )
         throw new Violation(
