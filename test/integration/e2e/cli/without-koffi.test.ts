@@ -108,7 +108,7 @@ test("put-file, edit and patch change files, which ls, cat and status then show"
 });
 
 test("voters signs a command", async () => {
-  expect((await run("voters", "reset", "-d", DEST, host())).stdout).toContain("manual");
+  expect((await run("voters", "reset", "-d", DEST, host())).stdout).toContain("epoch 2");
 });
 
 test("safe-to-remove refuses to remove the only server", async () => {

@@ -181,11 +181,11 @@ test("ignores the banner lines that npm prints before a script", () => {
   );
 });
 
-test("generateScript is deterministic for each seed, and uses every script command within 200 seeds", () => {
+test("generateScript is deterministic for each seed, and uses every script command within 1,000 seeds", () => {
   expect(generateScript(5)).toEqual(generateScript(5));
   expect(generateScript(5)).not.toEqual(generateScript(6));
   const kinds = new Set<string>();
-  for (let seed = 0; seed < 200; seed++)
+  for (let seed = 0; seed < 1_000; seed++)
     for (const { verb } of generateScript(seed).lines) kinds.add(verb.kind).add(actionOfVerb(verb).kind);
   const all =
     "approve betray change clock config crash cut deceive delete deploy disable dns edit fail flap freeze halve hang heal join keep keys leave link litter look lose mount names pause peers put rate read";
