@@ -33,6 +33,8 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
   const diskFailures = new Map<string, number>();
   /** By server and directory, when a scan last read all of the directory. */
   const scans = new Map<string, number>();
+  /** By server and directory, the error that keeps the log from being written, until a retry succeeds. */
+  const logErrors = new Map<string, string | null>();
 
   /** Returns true if no scan has read the whole directory since the server started or the directory's layout changed. */
   function awaitsScan(host: string, { path, signedAt }: Signature): boolean {
@@ -241,6 +243,7 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         // Every other reason blames the disk.
         return (
           model.excuse("temporary_rejection", RETRYABLE_REASONS.includes(reason)) ||
+          logErrors.get(`${host} ${directoryKeyOf(path)}`) === reason ||
           hasDiskFailed(host, signedAt, reason)
         );
     }
@@ -251,10 +254,13 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
       if (!result.ok) diskFailures.set(`${name} ${result.code}`, model.env.now());
     },
     onStep({ name }, { finished }) {
-      if (finished?.request.kind !== "adopt" || !finished.result.ok) return;
-      const { value } = finished.result;
-      if (value.kind === "adopted" && value.unread.length === 0)
-        scans.set(`${name} ${finished.request.key}`, model.env.now());
+      if (finished === null) return;
+      const { request, result } = finished;
+      if (request.kind === "save_log")
+        logErrors.set(`${name} ${request.key}`, result.ok ? null : result.code);
+      if (request.kind !== "adopt" || !result.ok || result.value.kind !== "adopted") return;
+      logErrors.set(`${name} ${request.key}`, result.value.log === null ? "io" : null);
+      if (result.value.unread.length === 0) scans.set(`${name} ${request.key}`, model.env.now());
     },
     onFact(fact) {
       if (fact.kind !== "rejected" && fact.kind !== "aborted") return;
