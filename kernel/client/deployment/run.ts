@@ -11,6 +11,7 @@ import { assert } from "../../core/base/assert.ts";
 import { fileCount } from "../../core/index/accessors.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { readManifest, ownTreeOf } from "../../core/index/retain-manifest.ts";
+import { isSameTree } from "../../core/index/trees/same-tree.ts";
 import type { DeploymentFields } from "../../core/model/record.ts";
 import type { ReadResult } from "../read/state.ts";
 import { planExpiry } from "../records/commands.ts";
@@ -66,7 +67,7 @@ import { deployWithRetention } from "./retain/two-steps.ts";
 import { runRelease } from "./release/run-release.ts";
 import { undoFailedDeployment } from "./release/undo-failure.ts";
 import { reportReplacements } from "./replaced-version.ts";
-import { uploadJobs, concludeSteps } from "./upload-steps.ts";
+import { uploadJobs, concludeSteps, retainsNothing } from "./upload-steps.ts";
 
 const SOURCE_READ_TIMEOUT_MS = 60_000;
 
@@ -330,7 +331,8 @@ export function* previewBuild(
   const missing = yield* atPlace(target, readMissingBase(run, view?.responding ?? []));
   const current = missing?.read.ok ? missing.read : yield* atPlace(target, readCurrent(run, target));
   if (!retention || upload.mode !== "replace") {
-    if (upload.mode === "replace" && current.ok && readManifest(current.index) && !readManifest(build))
+    const replacesRetained = current.ok && readManifest(current.index) && !isSameTree(current.index, build);
+    if (upload.mode === "replace" && replacesRetained && retainsNothing(request, build))
       host.notify(target, { kind: "retained_files_removed" });
     return { current, job, interim: null, next: build };
   }

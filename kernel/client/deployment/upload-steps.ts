@@ -6,7 +6,7 @@ import type { UploadJob, ClusterJob } from "../upload/state.ts";
 import { finalisationJobsOf, finaliseRollout } from "./finalise-canary.ts";
 import { atPlaces } from "./observe.ts";
 import type { UploadsOutcome, Place, RetainResult, PathView } from "./outcome.ts";
-import type { DeploymentRun } from "./request.ts";
+import type { DeploymentRequest, DeploymentRun } from "./request.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 
 export function* uploadJobs(
@@ -31,11 +31,17 @@ export function* uploadJobs(
       !job.known &&
       receipts.size > 0 &&
       index &&
-      !readManifest(index)
+      index.image !== live?.image &&
+      retainsNothing(run.request, index)
     )
       run.host.notify({ path: job.path, cluster: cluster.job }, { kind: "retained_files_removed" });
   yield* finalise(run, result.transfers);
   return { kind: "uploaded", ...result };
+}
+
+/** A promoted image may have the manifest of its source, which does not retain the files of its destination. */
+export function retainsNothing({ intent, retention }: DeploymentRequest, index: IndexBody): boolean {
+  return (intent === "promote" && !retention) || !readManifest(index);
 }
 
 export function* concludeSteps(

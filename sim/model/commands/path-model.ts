@@ -148,10 +148,17 @@ export class PathModel {
     );
   }
 
+  /** Returns true if the live version was deployed with `retain`, but has no retained files. */
+  hasOnlyManifest(): boolean {
+    return this.#live?.retained?.size === 0;
+  }
+
+  /** @param hasManifest true if the source is such a version, which a promotion deploys unchanged */
   deploy(
     { command, options, variant }: CommandOperation,
     source: Files,
     commit: number | null,
+    hasManifest = false,
   ): DeploymentPrediction {
     const isExcluded = (name: string): boolean => options.includes("exclude") && name.endsWith(".map");
     const files = Object.fromEntries(Object.entries(source).filter(([name]) => !isExcluded(name)));
@@ -164,7 +171,9 @@ export class PathModel {
     if (variant === "empty" && Object.keys(this.servedBy(true)?.files ?? {}).length > 0)
       return { statuses: [command === "sync" ? 1 : 3] };
     if (isByColleague && this.#isColleagueRevoked) return FAILED;
-    const retained = options.includes("retain") ? new Map<string, Retention>() : null;
+    const isRetaining = options.includes("retain");
+    const keepsManifest = hasManifest && isSameBuild(files, source);
+    const retained = isRetaining || keepsManifest ? new Map<string, Retention>() : null;
     const release: Release = {
       files,
       commit,
@@ -175,12 +184,16 @@ export class PathModel {
       health: "healthy",
       isPlain: retained === null,
     };
-    if (variant === "withdrawn") return this.#withdraw(release, isRollout);
-    const hasTwoSteps = retained !== null && this.#addAssets(release, isExcluded);
+    if (variant === "withdrawn") return this.#withdraw(release, isRollout, isRetaining);
+    const hasTwoSteps = isRetaining && this.#addAssets(release, isExcluded);
     const finish = (): DeploymentPrediction => this.#activate(release, isRollout, variant);
     if (variant === "doubted") return { ...FAILED, resume: finish };
     if (variant !== "killed" && variant !== "paused") {
-      const result = finish();
+      const deletesAssets = keepsManifest && !isRetaining && (live?.retained?.size ?? 0) > 0;
+      const result = {
+        ...(deletesAssets && variant === undefined && { warning: "assets_deleted" }),
+        ...finish(),
+      };
       const isNew = live !== null && !isSameBuild(live.files, files);
       if (options.includes("undo") && isNew && this.#live === release && release.health === "unhealthy")
         this.stop();
@@ -220,10 +233,9 @@ export class PathModel {
   }
 
   /** Cancels a deployment before it has changed anything. */
-  #withdraw(release: Release, isRollout: boolean): DeploymentPrediction {
+  #withdraw(release: Release, isRollout: boolean, isRetaining: boolean): DeploymentPrediction {
     const hasTwoSteps =
-      release.retained !== null &&
-      assetsOf(release.files).some((name) => !(name in (this.servedBy(true)?.files ?? {})));
+      isRetaining && assetsOf(release.files).some((name) => !(name in (this.servedBy(true)?.files ?? {})));
     if (!hasTwoSteps) this.#deployed.push(release);
     // Servers keep an incomplete version only if it belongs to a rollout.
     if (!hasTwoSteps && isRollout) this.#failed = release;
@@ -334,10 +346,11 @@ export class PathModel {
   rollBackFrom(commit: number): Prediction {
     const [live, named] = [this.#live, this.#deployed.filter((each) => each.commit === commit)];
     const isFaulty = ({ files }: Release): boolean => named.some((each) => isSameBuild(each.files, files));
+    const isHalfOfPair = this.#conditions.servers === 2 && this.#conditions.hasServerDown;
     // An unknown commit may be that of the job which has only added its assets.
     if (named.length === 0 && this.#latest === "assets")
-      return { ...this.stop(), ...(live?.commit === null && { mayFailAgain: true }) };
-    if (named.length === 0 && live?.commit === null) return FAILED;
+      return { ...this.stop(), ...((live?.commit === null || isHalfOfPair) && { mayFailAgain: true }) };
+    if (named.length === 0 && (live?.commit === null || isHalfOfPair)) return FAILED;
     if (live === null) return OK;
     const recent = live.health === "unverified" ? this.#kept : [live, ...this.#kept];
     const isRolledBack = (release: Release): boolean =>

@@ -37,7 +37,8 @@ type Sequence<Wait> = {
   /** Names the current step in a failure. */
   step: string;
   approver: Signer;
-  hasStaging: boolean;
+  /** Null until the first promotion. */
+  staging: PathModel | null;
   /** A deployment without a commit has no record, so commits are recorded only in sequences that name one. */
   readonly recordsCommits: boolean;
   /** The commit of the last `sync` or `promote`. */
@@ -55,7 +56,7 @@ export function* runSequence<Wait>(
     statements: new StatementChecker(),
     step: "the first build",
     approver: "colleague",
-    hasStaging: false,
+    staging: null,
     recordsCommits: operations.some(
       ({ variant }) => variant === "from" || variant === "further" || variant === "withdrawn",
     ),
@@ -119,8 +120,12 @@ function* perform<Wait>(
       );
       const invocation = { ...common, command, files, commit };
       const isStuck = yield* startStuckRollout(run, operation, buildOf(STUCK_BUILDS + number));
+      const hasManifest = command === "promote" && run.staging?.hasOnlyManifest() === true;
       if (isStuck && variant === "overtaken") yield* overtake(run, invocation);
-      else paused = yield* deploy(run, invocation, variant, model.deploy(operation, files, run.lastCommit));
+      else {
+        const predicted = model.deploy(operation, files, run.lastCommit, hasManifest);
+        paused = yield* deploy(run, invocation, variant, predicted);
+      }
       if (staging !== null) expectResult(run, yield* staging.exit(), { statuses: [0] });
       break;
     }
@@ -156,6 +161,7 @@ function* perform<Wait>(
     case "wait":
       yield* driver.outlastPeriod();
       model.wait();
+      run.staging?.wait();
       break;
     case "revoke":
       yield* driver.revokeColleague();
@@ -252,8 +258,13 @@ function* stage<Wait>(
   isUntested: boolean,
 ): Waiting<Wait, RunningCommand<Wait>> {
   const sync = { command: "sync", path: "staging", signer: "owner", allowEmpty: true } as const;
-  if (!run.hasStaging) yield* startApproved(run, { ...sync, options: [], files: buildOf(ABANDONED_BUILD) });
-  run.hasStaging = true;
+  const operation = { command: "sync", options: [], variant: undefined } as const;
+  if (run.staging === null) {
+    run.staging = new PathModel(run.driver, run.driver.exemptions);
+    run.staging.deploy(operation, buildOf(ABANDONED_BUILD), null);
+    yield* startApproved(run, { ...sync, options: [], files: buildOf(ABANDONED_BUILD) });
+  }
+  run.staging.deploy({ ...operation, options: ["retain"] }, build.files, null);
   return yield* startApproved(
     run,
     { ...sync, options: ["retain"], ...build },
