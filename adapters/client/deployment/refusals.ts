@@ -189,7 +189,7 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
       ];
       return fail(
         "servers_silent",
-        `too few servers show that ${shortId(name)} is not live, because ${causes.join(", and ") || "--confirm exceeds their number"}: repeat the command later, or lower --confirm`,
+        `too few servers show that ${shortId(name)} is not live, because ${causes.join(", and ") || "--confirm exceeds their number"}: repeat the command later, lower --confirm, or name the version that must be live with --to`,
       );
     }
     default:

@@ -74,6 +74,9 @@ export function planRollbackFrom(
     const stop = name.length >= FULL_NAME_DIGITS && faulty.mayBePending ? planStop(history, now) : null;
     if (stop !== null && !("kind" in stop)) return stop;
     if (name.length < FULL_NAME_DIGITS || mayBeLiveCommit) return { kind: "faulty_unknown", name, history };
+    // With `auto`, the server that is down may have confirmed this version alone, and would spread it when it returns.
+    if (request.confirm === "auto" && responding.length === 1 && silent.length === 1)
+      return { kind: "faulty_unconfirmed", name, holders: [], silent };
   }
   const holders = responding.filter((server) => hasAny(server, images));
   const isFaulty = (version: { readonly image: ImageId } | null | undefined): boolean =>

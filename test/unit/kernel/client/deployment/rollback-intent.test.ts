@@ -75,6 +75,8 @@ test.each([
   ["b", "not_live", [has([A, kept("b", 20, built("22")), live("c", 30)])]],
   ["f", "faulty_unknown", [HEALTHY]],
   [FULL, "not_live", [HEALTHY]],
+  [`${FULL} auto`, "not_live", [HEALTHY, HEALTHY, DOWN]],
+  [`${FULL} auto`, "faulty_unconfirmed", [HEALTHY, DOWN]],
   [FULL, "faulty_unknown", [has([A, live("b", 20)])]],
 ])("rollback --from %s plans '%s' (%#)", (command, expected, servers) => {
   const [name, confirm = null] = command.split(" ");
