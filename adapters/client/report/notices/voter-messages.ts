@@ -51,7 +51,8 @@ export function formatVoterWarning(report: VoterReport): string {
     return `${path}: waiting for ${awaited} (${formatMissingVoters(notice)}): ${remediesFor(notice).join("; ")}`;
   }
   const { reason, noMajority, isUnconditional } = report;
-  const risk = "a concurrent change can erase this one, or be erased by it";
+  const risk =
+    "a concurrent change can erase this one, or be erased by it, and this one can erase a deployment that its server has missed";
   if (reason !== "no_majority")
     return `${path}: ${UNGUARDED_TEXTS[reason][0]}, so ${risk}: ${UNGUARDED_TEXTS[reason][1]}`;
   const obstacle =

@@ -121,7 +121,7 @@ export const CLUSTER_CODES = {
     "network",
     ["port", "last_seen"],
     ({ port, last_seen }) =>
-      `no UDP traffic has arrived from any other server since ${last_seen ?? "start-up"}: check that UDP port ${port} on this server is open in both directions, and that the other servers list it in their peers.txt`,
+      `no UDP traffic has arrived from any other server since ${last_seen ?? "start-up"}: if they are running, check that UDP port ${port} on this server is open in both directions, and that they list it in their peers.txt`,
   ),
   tcp_blocked: define(
     "network",

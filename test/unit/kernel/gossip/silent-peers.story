@@ -62,13 +62,13 @@ define closed: pages n1 n2 n3; heard; wait 80s; page /status/ peers.silent.lengt
 start peers=3; watch problems=what log:problem; closed
 ----
   after 65s: log problem
-  after 65s: problem: network: no UDP traffic has arrived from any other server since start-up: check that UDP port 24783 on this server is open in both directions, and that the other servers list it in their peers.txt
+  after 65s: problem: network: no UDP traffic has arrived from any other server since start-up: if they are running, check that UDP port 24783 on this server is open in both directions, and that they list it in their peers.txt
   /status/ peers.silent.length=3
   after 2s: problem over: network
 start peers=3; watch problems=what log:problem; up n1 n2 n3; wait 10s; closed
 ----
   after 76s: log problem
-  after 76s: problem: network: no UDP traffic has arrived from any other server since 2023-11-14T22:13:30.000Z: check that UDP port 24783 on this server is open in both directions, and that the other servers list it in their peers.txt
+  after 76s: problem: network: no UDP traffic has arrived from any other server since 2023-11-14T22:13:30.000Z: if they are running, check that UDP port 24783 on this server is open in both directions, and that they list it in their peers.txt
   /status/ peers.silent.length=3
   after 2s: problem over: network
 
