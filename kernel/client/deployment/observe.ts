@@ -41,7 +41,7 @@ export function* observePath(
   const limitMs = Math.min(timeoutMs, remainingMs);
   // An unresponsive server must not use up a short deadline.
   const deadlineMs = Math.min(limitMs, Math.max(SURVEY_MS_MIN, Math.ceil(remainingMs / 2)));
-  let servers = yield* runTask("survey", { entryPoints, deadlineMs });
+  let servers = yield* runTask("survey", { entryPoints, deadlineMs, ...(run.down && { down: run.down }) });
   if (deadlineMs < limitMs && servers.every(({ isUntried }) => isUntried === true))
     servers = yield* runTask("survey", { entryPoints, deadlineMs: limitMs - deadlineMs });
   return { servers, ...splitServers(servers), observedAt: yield* currentTime(), isComplete: true };

@@ -3,7 +3,7 @@ import type { Result } from "../../core/base/result.ts";
 import type { ByteString } from "../../core/base/text.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import type { RetainPolicy } from "../../core/index/retain-manifest.ts";
-import type { VPath, MonoMs } from "../../core/model/ids.ts";
+import type { Address, VPath, MonoMs } from "../../core/model/ids.ts";
 import type { DeploymentFields, Annotations, SignedPayload } from "../../core/model/record.ts";
 import type { RootName } from "../../storage/io/syscall-types.ts";
 import type { ReadResult } from "../read/state.ts";
@@ -110,6 +110,8 @@ export type DeploymentRun = {
   readonly start: MonoMs;
   /** The one deadline of all steps. Scanning the sources postpones it. */
   deadline: number;
+  /** The servers that an earlier step has found to be down. A survey gives them only a short time to respond. */
+  readonly down?: readonly Address[];
 };
 
 /** Returns the current Unix time in milliseconds. */

@@ -50,7 +50,8 @@ export function* undoFailedDeployment(
     return { kind: "not_live" };
   if (!wasRejected(transfer)) return { kind: transfer.receipts.size > 0 ? "not_rejected" : "not_live" };
   const deadlineMs = Math.min(UNDO_MS_MAX, Math.max(UNDO_MS_MIN, command.request.deadlineMs));
-  const run = { ...command, deadline: (yield* currentTime()) + deadlineMs };
+  const down = before === undefined ? [] : knownServersOf(before).down;
+  const run = { ...command, deadline: (yield* currentTime()) + deadlineMs, down };
   yield* observeUntil(
     run,
     place,
