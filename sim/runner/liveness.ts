@@ -48,7 +48,7 @@ export function awaitConvergence(cluster: SimulatedCluster): number {
     )
       throw new Violation(...pending);
     if (pending === null && convergedAt !== null && readers.endsAt() === 0) break;
-    // Only the last poll shows what an exemption has excused for good.
+    // Only the last poll shows what an exemption has excused permanently.
     forgetExemptions();
     convergedAt = pending === null ? (convergedAt ?? now) : null;
     now +=

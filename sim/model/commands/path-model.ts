@@ -540,7 +540,7 @@ export class PathModel {
       this.#restartPeriods(this.#live);
   }
 
-  /** The servers have switched to an image whose retained files no deployment has planned anew. */
+  /** The servers have switched to an image whose retained files no deployment has planned again. */
   #restartPeriods(release: Release | null): void {
     for (const [name, state] of release?.retained ?? [])
       if (this.#exemptions.excuse("switch_restarts_period", state === "expired" || state === "overdue"))

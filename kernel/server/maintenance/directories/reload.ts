@@ -330,7 +330,7 @@ export function rescanPartlyRead(node: NodeState): void {
       node,
       directories.filter((each) => each !== directory),
     );
-    // The scan opens the log again. Left open, it would stay for good if a reload removed the directory meanwhile.
+    // The scan opens the log again. Left open, it would never be closed if a reload removed the directory meanwhile.
     if (!isInUse) return void closeLog(node, key);
     dropDirectory(node, directory);
     return cancelUnservedCleanups(node);

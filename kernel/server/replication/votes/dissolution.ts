@@ -17,7 +17,7 @@ import { holdsSeat } from "./lineage.ts";
 import type { PollSummary } from "./poll-summary.ts";
 import { voterListModeOf } from "./voter-list.ts";
 
-/** Returns true if nobody has chosen or used this server's list, and DNS does not decide the size of its cluster. */
+/** Returns true if no user has chosen or used this server's list, and DNS does not decide the size of its cluster. */
 export function supportsDissolution(node: NodeState, directory: DirectoryVotes): boolean {
   return (
     directory.records.size === 0 &&
