@@ -57,12 +57,17 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
     const { history, admitted } = model.replica(host, path);
     const first = history.findLastIndex(({ at }) => at < signedAt);
     const base = admitted.find(({ image }) => image === expected) ?? null;
+    // Another client's conditional signature of the expected image is a new base, which the voters may have before this server.
+    const isReservedElsewhere = (each: Signature): boolean =>
+      each.client !== signature.client && each.condition !== null && isOlder(newestOf(...admitted), each);
     return (
       first < 0 ||
       history.slice(first).some(({ tree }) => imageOf(tree) !== expected) ||
       model.env.records(host, path).committed?.image !== expected ||
       (base !== null && records.mayBeRemoved(model, host, path, base)) ||
-      otherSignatures(signature).some((each) => each.image !== expected && !isOlder(each, base))
+      otherSignatures(signature).some((each) =>
+        each.image === expected ? isReservedElsewhere(each) : !isOlder(each, base),
+      )
     );
   }
 

@@ -237,8 +237,9 @@ export class PathModel {
     const hasTwoSteps =
       isRetaining && assetsOf(release.files).some((name) => !(name in (this.servedBy(true)?.files ?? {})));
     if (!hasTwoSteps) this.#deployed.push(release);
-    // Servers keep an incomplete version only if it belongs to a rollout.
-    if (!hasTwoSteps && isRollout) this.#failed = release;
+    // No server keeps a tree that its `check` hook may be modifying, so only one that waits for the canary has it.
+    const { servers, hasServerDown } = this.#conditions;
+    if (!hasTwoSteps && isRollout && servers - Number(hasServerDown) > 1) this.#failed = release;
     this.#record("cancelled");
     return { ...OK, resume: () => FAILED };
   }
