@@ -57,16 +57,16 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
     const { history, admitted } = model.replica(host, path);
     const first = history.findLastIndex(({ at }) => at < signedAt);
     const base = admitted.find(({ image }) => image === expected) ?? null;
-    // Another client's conditional signature of the expected image is a new base, which the voters may have before this server.
-    const isReservedElsewhere = (each: Signature): boolean =>
-      each.client !== signature.client && each.condition !== null && isOlder(newestOf(...admitted), each);
+    // A later signature of the expected image is a new base, which the voters may have before this server.
+    const isUnseen = (each: Signature): boolean =>
+      isOlder(newestOf(...admitted), each) && isOlder(each, signature);
     return (
       first < 0 ||
       history.slice(first).some(({ tree }) => imageOf(tree) !== expected) ||
       model.env.records(host, path).committed?.image !== expected ||
       (base !== null && records.mayBeRemoved(model, host, path, base)) ||
       otherSignatures(signature).some((each) =>
-        each.image === expected ? isReservedElsewhere(each) : !isOlder(each, base),
+        each.image === expected ? isUnseen(each) : !isOlder(each, base),
       )
     );
   }

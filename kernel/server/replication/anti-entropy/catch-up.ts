@@ -39,7 +39,7 @@ import { requestPage } from "../../state/network-effects.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 
 /** Number of peers to compare with. In a larger cluster, the first to report stand for those with the same directories. */
-export const COMPARED_PEERS_MAX = 8;
+const COMPARED_PEERS_MAX = 8;
 /** A server that has data waits this long for a minority of unreachable peers. */
 const MINORITY_TIMEOUT_MS = 10_000;
 /** A server that has data waits this long for a majority. A peer that is silent for this long no longer counts. */

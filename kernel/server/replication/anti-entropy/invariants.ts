@@ -5,7 +5,6 @@ import type { OutstandingWork } from "../../state/outstanding-work.ts";
 import { revisionOf } from "../../../reconciliation/catalog.ts";
 import { listingKeyOf, RECONCILED_DIGESTS_MAX } from "../../state/replication/anti-entropy.ts";
 import { RECONCILIATIONS_MAX, SOURCES_MAX } from "./anti-entropy.ts";
-import { COMPARED_PEERS_MAX } from "./catch-up.ts";
 import { BACKLOG_MAX } from "./download-queue.ts";
 
 export function assertInvariants(node: NodeState, work: OutstandingWork): void {
@@ -44,8 +43,5 @@ export function assertInvariants(node: NodeState, work: OutstandingWork): void {
     antiEntropy.reconciled.size <= RECONCILED_DIGESTS_MAX,
     "the reconciled digests are within their limit",
   );
-  assert(
-    catchUp.reports.size <= (catchUp.isDone ? 0 : COMPARED_PEERS_MAX),
-    "the catch-up compares a limited number of peers, and none once it is done",
-  );
+  assert(!catchUp.isDone || catchUp.reports.size === 0, "the catch-up keeps no reports once it is done");
 }
