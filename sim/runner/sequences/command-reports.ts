@@ -45,7 +45,8 @@ export class CommandReports {
     const upload = this.#upload;
     if (this.#undeployed !== null)
       return { id: this.#undeployed, mayGoLive: false, live: new Map(), unlisted: [] };
-    if (upload === null) return null;
+    // A command that succeeds prints nothing about an upload that has lost a race.
+    if (upload === null || (succeeded && upload.finished?.ok !== true)) return null;
     if (!succeeded) yield* surveyFailures([upload], [{ name: upload.cluster, entryPoints }]);
     recordSurvey(this.builds, upload.survey);
     const outcome = deriveBuildOutcome(upload, this.builds);
