@@ -58,15 +58,14 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
     const first = history.findLastIndex(({ at }) => at < signedAt);
     const base = admitted.find(({ image }) => image === expected) ?? null;
     // A later signature of the expected image is a new base, which the voters may have before this server.
-    const isUnseen = (each: Signature): boolean =>
-      isOlder(newestOf(...admitted), each) && isOlder(each, signature);
+    const known = newestOf(...admitted.filter(({ at }) => at < signedAt));
     return (
       first < 0 ||
       history.slice(first).some(({ tree }) => imageOf(tree) !== expected) ||
       model.env.records(host, path).committed?.image !== expected ||
       (base !== null && records.mayBeRemoved(model, host, path, base)) ||
       otherSignatures(signature).some((each) =>
-        each.image === expected ? isUnseen(each) : !isOlder(each, base),
+        each.image === expected ? isOlder(known, each) : !isOlder(each, base),
       )
     );
   }
