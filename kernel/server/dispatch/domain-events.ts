@@ -170,7 +170,6 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
   ],
   resigned: [updateHistory, updateCatalog, updateVotes, retryHooks, updateProblems, updateWatchers],
   directory_gone: [
-    notifyClientsOfPendingHooks,
     updateHooks,
     updateHistory,
     updateGc,
@@ -200,14 +199,6 @@ function notifyReplacedClients(
   const { committed } = getEntry(node.catalog, path);
   if (committed !== null && committed.image !== pending.image)
     notifyAborted(node, path, committed.image, replacementReason(node, path, committed, pending));
-}
-
-/** A receipt waits for the `after` hook, which does not run again unless the directory returns with its hooks. */
-function notifyClientsOfPendingHooks(node: NodeState, { directory }: EventOfKind<"directory_gone">): void {
-  for (const path of node.hooks.persisted.keys()) {
-    const image = keyOf(path) === directory.key ? getEntry(node.catalog, path).committed?.image : undefined;
-    if (image !== undefined && hasPendingHook(node, path, image)) notifyAborted(node, path, image, NO_CONFIG);
-  }
 }
 
 function updateHooks(node: NodeState, event: EventExcept<"resigned">): void {

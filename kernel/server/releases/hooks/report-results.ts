@@ -2,7 +2,7 @@
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
-import type { ImageId, VPath } from "../../../core/model/ids.ts";
+import { type ImageId, keyOf, type VPath } from "../../../core/model/ids.ts";
 import { isRollbackOf } from "../../../reconciliation/version-role.ts";
 import { canaryOf } from "../canary/commit-gate.ts";
 import { isHalted } from "../../state/releases/halted-rollouts.ts";
@@ -26,6 +26,14 @@ export function announceHookResults(node: NodeState, path: VPath, image: ImageId
   if (isCancelledByUser(node, path)) return notifyAborted(node, path, image, "taken_back");
   sendReceipts(node, path, image);
   broadcastGossip(node, path, completeMessageOf(node, path, image));
+}
+
+/** Sends the receipts that were waiting for an `after` hook when a directory was removed, if it has returned without that hook. */
+export function resumeReceipts(node: NodeState, key: string): void {
+  for (const path of node.receipts.paths.keys()) {
+    const image = keyOf(path) === key ? imageFor(node, path, "confirm") : null;
+    if (image !== null) sendReceipts(node, path, image);
+  }
 }
 
 /** Returns true if the live version was stopped during its `after` hook. The receipt of a failed hook reports that failure instead. */
