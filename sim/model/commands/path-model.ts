@@ -290,6 +290,12 @@ export class PathModel {
     this.#deployed.push(release);
     const isInterrupted = isInterruption(variant);
     const canReturn = isRollout && previous !== null && previous.health !== "unverified";
+    // A plain `rollback` does not choose a version whose hook has failed, so without another one the rollout continues.
+    const isUnhealthy = ({ health }: Release): boolean => health !== "healthy";
+    if (variant === "reverted" && canReturn && [previous, ...this.#kept].every(isUnhealthy)) {
+      this.#switchTo(release, "deployed");
+      return { ...FAILED, resume: () => OK };
+    }
     if (variant === "rejected" || (canReturn && (isInterrupted || variant === "unhealthy"))) {
       this.#record(variant === "rejected" && !canReturn ? "rejected" : "cancelled");
       const healthy = this.#kept.find(({ health }) => health === "healthy");
