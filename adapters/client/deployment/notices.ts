@@ -160,7 +160,7 @@ export function printNotice(
     case "retained_files_removed":
       return warn(
         "assets_deleted",
-        `the replaced version was deployed with \`retain\`, and this deployment ${command.dryRun === true ? "would delete" : "deleted"} the assets of earlier builds, which open pages may still request; to keep such files, always add --retain, or use --target instead of a host`,
+        `the replaced version was deployed with \`retain\`, and this deployment ${command.dryRun === true ? "would delete" : "deleted"} the assets of earlier builds, which open pages may still request; to keep such files, always add --retain, or use --target instead of a host, with \`retain\` in that target`,
       );
     case "not_finalised": {
       const message = `warning: ${name}: the rollout finished, but the version could not be re-signed, so its pre-signed rollback may still be valid; unless the path was deployed again meanwhile, deploy the same version again without --canary`;

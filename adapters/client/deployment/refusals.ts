@@ -32,6 +32,10 @@ import { reportSigner, describeFinding, SKIP_CAUSES } from "./notices.ts";
 import { nameOf } from "./rollback-messages.ts";
 import { explainUnmatchedName } from "./rollout-messages.ts";
 
+/** A lower `--confirm` would succeed, but a server that returns with the faulty version would still spread it. */
+const SILENT_SERVER_REMEDY =
+  "a server that returns may spread that version, so use --to instead of --from, and name the version that must be live";
+
 type Refused = ErrorResult<ClientErrorCode>;
 
 export async function describeRefusal(context: PlaceContext, refusal: DeploymentRefusal): Promise<Refused> {
@@ -165,10 +169,13 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
       const state =
         live === undefined ? "the path has no live version" : `the live version is ${nameOf(live)}`;
       const isUnlabelled = live !== undefined && !live.annotations?.meta?.["commit"];
-      return missing(
+      const refused = missing(
         refusal.history,
         `no version has the ID or commit ${refusal.name}, so nothing was changed; ${state}${isUnlabelled ? ", which records no commit" : ""}: take an ID from \`ciruela history\``,
       );
+      return refused.code === "servers_silent"
+        ? errorResult(refused.code, `${refused.detail}; ${SILENT_SERVER_REMEDY}`)
+        : refused;
     }
     case "faulty_changed": {
       const { name, current, target } = refusal;
@@ -189,7 +196,7 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
       ];
       return fail(
         "servers_silent",
-        `too few servers show that ${shortId(name)} is not live, because ${causes.join(", and ") || "--confirm exceeds their number"}: repeat the command later, lower --confirm, or name the version that must be live with --to`,
+        `too few servers show that ${shortId(name)} is not live, because ${causes.join(", and ") || "--confirm exceeds their number"}: ${silent.length === 0 ? "repeat the command later, or lower --confirm" : SILENT_SERVER_REMEDY}`,
       );
     }
     default:
