@@ -213,7 +213,11 @@ export function findFailedDeployment({ versions, refused, responding }: VersionH
   const since = Math.max(
     current?.timestamp ?? 0,
     latestDeletionOf(responding),
-    ...responding.flatMap(({ rules, missing }) => [rules?.removedUntil ?? 0, missing?.timestamp ?? 0]),
+    ...responding.flatMap(({ rules, missing }) => [
+      rules?.removedUntil ?? 0,
+      rules?.expiredAt ?? 0,
+      missing?.timestamp ?? 0,
+    ]),
   );
   const attempts = [
     ...versions.filter(({ isTakenBack }) => isTakenBack),
