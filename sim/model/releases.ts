@@ -47,8 +47,21 @@ export function isSameRelease(model: Model, path: string, a: string | null, b: s
 
 /** Returns the image, and the images of its release that a server served directly before it last switched to it. */
 export function servedWith(model: Model, host: string, path: string, image: string): readonly string[] {
+  return periodsOfRelease(model, host, path, image).at(-1) ?? [image];
+}
+
+/** Returns the result of `servedWith` for each time that the server has switched to the image. */
+export function periodsOfRelease(
+  model: Model,
+  host: string,
+  path: string,
+  image: string,
+): readonly (readonly string[])[] {
   const images = model.replica(host, path).history.map(({ tree }) => imageOf(tree));
-  const before = images.slice(0, Math.max(0, images.lastIndexOf(image)));
-  const start = before.findLastIndex((each) => !isSameRelease(model, path, each, image)) + 1;
-  return [...before.slice(start).flatMap((each) => each ?? []), image];
+  return images.flatMap((served, at) => {
+    if (served !== image) return [];
+    const before = images.slice(0, at);
+    const start = before.findLastIndex((each) => !isSameRelease(model, path, each, image)) + 1;
+    return [[...before.slice(start).flatMap((each) => each ?? []), image]];
+  });
 }

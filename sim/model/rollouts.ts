@@ -5,7 +5,7 @@ import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
 import type { Signature, Version } from "./facts.ts";
 import type { Model } from "./model.ts";
-import { servedWith } from "./releases.ts";
+import { periodsOfRelease } from "./releases.ts";
 import { MILLISECOND } from "../world/hosts/timeline.ts";
 
 /** Returns the configurations under which a server may have handled a version: those since it was signed. */
@@ -53,7 +53,9 @@ export function hasPassed(model: Model, host: string, { path, image }: Signature
   const replica = model.replica(host, path);
   return (
     replica.hasServed(image) &&
-    (servedWith(model, host, path, image).some((each) => replica.passed.after.has(each)) ||
+    ([image, ...periodsOfRelease(model, host, path, image).flat()].some((each) =>
+      replica.passed.after.has(each),
+    ) ||
       !mustRunHook(model, host, path, image, "after"))
   );
 }

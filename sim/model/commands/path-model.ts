@@ -316,7 +316,12 @@ export class PathModel {
     if (permanent !== null) {
       this.#live = null;
       this.#switchTo({ ...permanent, expires: false }, "rollback");
-      return { ...OK, resume: () => FAILED };
+      // That rollback waits for the hook, which completes the rollout if the canary is the only running server.
+      const isComplete = this.#conditions.servers - Number(this.#conditions.hasServerDown) === 1;
+      return {
+        ...OK,
+        resume: () => (this.#exemptions.excuse("loser_has_finished", isComplete) ? EITHER : FAILED),
+      };
     }
     if (variant === "stopped") return { ...OK, resume: () => FAILED };
     // Deleted content stays deleted, so a plain `rollback` has nothing to return to, and the rollout continues.

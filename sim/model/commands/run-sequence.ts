@@ -318,8 +318,9 @@ function* deploy<Wait>(
   function* finish(predict: () => Prediction): Waiting<Wait, void> {
     run.step = `the ${variant} command, after ${run.step}`;
     if (variant === "paused") client.signal("resume");
-    expectResult(run, yield* client.exit(), predict());
-    yield* expectFiles(run, variant === "paused");
+    const [result, prediction] = [yield* client.exit(), predict()];
+    expectResult(run, result, prediction);
+    yield* expectFiles(run, variant === "paused" || prediction.statuses.length > 1);
   }
   if (isSignalled) {
     client.signal(variant === "killed" ? "kill" : "pause");
@@ -351,14 +352,14 @@ function expectResult<Wait>(
 
 function* expectFiles<Wait>(
   { driver, model, step, statements }: Sequence<Wait>,
-  wasPaused = false,
+  mayBeReplaced = false,
 ): Waiting<Wait, void> {
   const findDifferences = (): readonly string[] =>
     [...driver.read()].flatMap(([server, files], at) =>
       describeDifferences(files, model.servedBy(at === 0)).map((each) => `${server} ${each}`),
     );
   yield* driver.settle(() => findDifferences().length === 0);
-  const difference = findDifferences()[0] ?? statements.check(driver.read(), wasPaused);
+  const difference = findDifferences()[0] ?? statements.check(driver.read(), mayBeReplaced);
   if (difference !== null) driver.fail(`${step}: ${difference}`);
 }
 

@@ -28,15 +28,15 @@ export class StatementChecker {
   /**
    * Returns the first false statement since the last call, or null. The servers must have settled.
    *
-   * @param wasPaused true if the command has been paused, so that its receipts may be older than a later deployment
+   * @param mayBeReplaced true if the command's receipts may be older than another deployment, for example because it was paused
    */
-  check(served: ReadonlyMap<string, Files | null>, wasPaused: boolean): string | null {
+  check(served: ReadonlyMap<string, Files | null>, mayBeReplaced: boolean): string | null {
     const pages = new Map([...served].map(([server, files]) => [server, files && pageOf(files)]));
     const statements = this.#unchecked.splice(0);
     const faults = [
       ...statements.flatMap((each) => this.#learnId(each)),
       ...statements
-        .filter(({ invocation, succeeded }) => invocation.path === "site" && !(succeeded && wasPaused))
+        .filter(({ invocation, succeeded }) => invocation.path === "site" && !(succeeded && mayBeReplaced))
         .flatMap((each) => [...this.#checkLive(each, pages), ...this.#checkFate(each, pages)]),
       ...[...pages].flatMap(([server, page]) =>
         page !== null && this.#abandoned.has(page)
