@@ -21,17 +21,6 @@ export function deleteHost(host: string, ...tables: readonly (Map<string, unknow
     for (const key of table.keys()) if (key.startsWith(`${host} `)) table.delete(key);
 }
 
-export function all<Item>(items: Iterable<Item>, holds: (item: Item) => boolean): boolean {
-  for (const item of items) if (!holds(item)) return false;
-  return true;
-}
-
-export function sum<Item>(items: Iterable<Item>, of: (item: Item) => number | boolean): number {
-  let total = 0;
-  for (const item of items) total += Number(of(item));
-  return total;
-}
-
 /** Named conditions on a state. */
 export type Laws<State> = Readonly<Record<string, (state: State) => boolean>>;
 

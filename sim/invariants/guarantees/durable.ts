@@ -3,6 +3,7 @@
  * accepted upload. A client counts only servers that have had its version, and reports no majority on the minority
  * side of a partition, even if DNS hides the other side. With `majority` or `auto`, it excuses no server that is running.
  */
+import { sum } from "../../../kernel/core/base/iterables.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import { type Fact, imageOf, isOlder, newestOf } from "../../model/facts.ts";
 import { serves } from "../../model/configuration.ts";
@@ -10,7 +11,7 @@ import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-inter
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { hasCommand } from "../../model/membership.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
-import { getOrCreate, sum } from "../tables.ts";
+import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
 /** How long a process is documented to remember an address that DNS no longer returns. */

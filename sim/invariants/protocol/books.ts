@@ -4,6 +4,7 @@
  *
  * A leaked slot or flow-control credit shows up here at once, whereas a user would notice it only after weeks.
  */
+import { all } from "../../../kernel/core/base/iterables.ts";
 import * as reader from "../../../kernel/client/read/invariants.ts";
 import type { ReaderState } from "../../../kernel/client/read/reader.ts";
 import * as uploader from "../../../kernel/client/upload/invariants.ts";
@@ -13,7 +14,6 @@ import * as server from "../../../kernel/server/dispatch/invariants.ts";
 import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { type InvariantFactory, perProcess } from "../invariant.ts";
-import { all } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
 /** The operations and connections that a process has started and that have not ended. */

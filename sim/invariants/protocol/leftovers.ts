@@ -1,4 +1,5 @@
 /** Once its work has ended, a server has empty queues, a purpose for every hidden tree, and complete retained versions. */
+import { all } from "../../../kernel/core/base/iterables.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
@@ -10,7 +11,7 @@ import { describeTreeDifference } from "../../runner/observation/tree-difference
 import { STRAY_FILE_NAME } from "../../world/disk/content/foreign-files.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { InvariantFactory, Pending } from "../invariant.ts";
-import { all, findBrokenLaw, type Laws } from "../tables.ts";
+import { findBrokenLaw, type Laws } from "../tables.ts";
 import { hasFixedLayout, hasIntactDisk, hasModifiedFiles, hasTrueMessages } from "./preconditions.ts";
 import { checkStatusPages } from "./status-endpoints.ts";
 

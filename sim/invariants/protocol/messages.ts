@@ -1,4 +1,5 @@
 /** Each request gets one response with the requested data, and a frame uses only features that its receiver offered. */
+import { sum } from "../../../kernel/core/base/iterables.ts";
 import type { UploaderState } from "../../../kernel/client/upload/uploader.ts";
 import { byteString } from "../../../kernel/core/base/text.ts";
 import type { ConnId } from "../../../kernel/core/model/ids.ts";
@@ -13,7 +14,6 @@ import {
   hexFieldOf,
 } from "../frame-decoder.ts";
 import { type InvariantFactory, perProcess } from "../invariant.ts";
-import { sum } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 import { blocksOf, matchesRequest } from "./response-data.ts";

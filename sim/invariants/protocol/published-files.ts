@@ -1,4 +1,5 @@
 /** Only signed data is written to an image. A published file or directory never changes, and new content gets a later mtime. */
+import { all, sum } from "../../../kernel/core/base/iterables.ts";
 import type { Fact } from "../../model/facts.ts";
 import { subtreeAt } from "../../runner/observation/inspect-server.ts";
 import { equalBytesFast } from "../../world/determinism/byte-interning.ts";
@@ -6,7 +7,7 @@ import { type Content, type ContentEntry, isSameEntry } from "../../world/disk/c
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import type { InvariantFactory } from "../invariant.ts";
-import { all, getOrCreate, sum } from "../tables.ts";
+import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasIntactDisk } from "./preconditions.ts";
 

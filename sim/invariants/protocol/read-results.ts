@@ -1,4 +1,5 @@
 /** A read or a survey returns only what servers had, and nothing older than they had confirmed when it began. */
+import { all } from "../../../kernel/core/base/iterables.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import type { OpenedIndex, ReaderState, ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { SurveyedServer } from "../../../kernel/client/survey/survey.ts";
@@ -12,7 +13,6 @@ import type { ReaderNotification, ReaderSpec } from "../../runner/protocols/prot
 import type { Content } from "../../world/disk/content/generated-trees.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedRun } from "../invariant.ts";
-import { all } from "../tables.ts";
 import { hasIntactDisk } from "./preconditions.ts";
 import { Violation, type ViolationCode } from "../violation.ts";
 

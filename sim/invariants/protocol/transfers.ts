@@ -1,4 +1,5 @@
 /** A download fetches no block that the server already has, and announces only blocks that it has stored. */
+import { sum } from "../../../kernel/core/base/iterables.ts";
 import { hasStored } from "../../../kernel/block-scheduling/download-state.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { imageOf } from "../../model/facts.ts";
@@ -6,7 +7,7 @@ import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import { blockNumbersOf, cborFieldOf, hexFieldOf } from "../frame-decoder.ts";
 import type { ConnectionFrame } from "../dispatch.ts";
 import { type InvariantFactory, perProcess } from "../invariant.ts";
-import { getOrCreate, locationKey, sum } from "../tables.ts";
+import { getOrCreate, locationKey } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 import { blocksOf } from "./response-data.ts";

@@ -1,11 +1,12 @@
 /** A server's logs, counters and status endpoints are well formed, and agree with its traffic and with the model. */
+import { all, sum } from "../../../kernel/core/base/iterables.ts";
 import type { TransferCounters } from "../../../kernel/storage/disk-requests.ts";
 import { baseOf, serves } from "../../model/configuration.ts";
 import type { Model } from "../../model/model.ts";
 import { readStatusPage, runningStateOf } from "../../runner/observation/inspect-server.ts";
 import { cborFieldOf } from "../frame-decoder.ts";
 import { type InvariantFactory, perProcess } from "../invariant.ts";
-import { all, findBrokenLaw, type Laws, sum } from "../tables.ts";
+import { findBrokenLaw, type Laws } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { isOlder } from "../../model/facts.ts";
 import { hasFixedLayout, hasFullMesh, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";

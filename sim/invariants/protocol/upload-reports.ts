@@ -1,4 +1,5 @@
 /** An uploader's reports agree with its tree, its traffic and each other, and it fails only after a reported cause. */
+import { all, sum } from "../../../kernel/core/base/iterables.ts";
 import type { ServerName, UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import {
   SOURCE_EMPTY,
@@ -13,7 +14,7 @@ import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { cborFieldOf } from "../frame-decoder.ts";
 import { type InvariantFactory, perProcess } from "../invariant.ts";
-import { all, findBrokenLaw, type Laws, sum } from "../tables.ts";
+import { findBrokenLaw, type Laws } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFullMesh, hasIntactDisk, hasTrueMessages } from "./preconditions.ts";
 import { serversWithId } from "../../model/rollouts.ts";

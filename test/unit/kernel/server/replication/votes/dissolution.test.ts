@@ -44,7 +44,7 @@ test.each([
   expect(namesOf(directory.stored.epoch.members)).toContain("n0");
 });
 
-test("completes an accepted dissolution after a restart, whoever responds", () => {
+test("completes an accepted dissolution after a restart, although a member fails", () => {
   const ballot = { round: 1, machine: machineOf(0) };
   const stored = { promised: ballot, accepted: { ballot, epoch: DISSOLVED } };
   const { directory, logged } = handOver({ stored, replies: { 2: "io" } });
