@@ -92,13 +92,12 @@ export function expiryTimeOf(node: NodeState, path: VPath): number | null {
   return isLastRemoval ? latest.expires : null;
 }
 
-/** Returns true if the version's image has been deployed without an expiry, so that an expiry must leave it restorable. */
-export function wasPermanent(
-  { records }: NodeState,
-  path: VPath,
-  { image, timestamp, first }: Version,
-): boolean {
-  const log = logAt(records, path);
+/**
+ * Returns true if the version's image has been deployed without an expiry, so that an expiry must leave it restorable. A deployment
+ * that was deleted before this one does not count.
+ */
+export function wasPermanent(node: NodeState, path: VPath, { image, timestamp, first }: Version): boolean {
+  const log = logAt(node.records, path);
   const isPermanentAt = (time: number): boolean => expiryAt(log, path, { image, timestamp: time }) === null;
   if (isPermanentAt(timestamp)) return true;
   if (first === undefined) return false;
@@ -108,7 +107,10 @@ export function wasPermanent(
       entry.time < timestamp &&
       recordsOf(entry, RECORD_KINDS.version, image).length > 0,
   );
-  return [first.timestamp, ...signings.map(({ time }) => time)].some(isPermanentAt);
+  const deletedAt = deletionTimesOf(node, path).findLast((time) => time < timestamp) ?? -1;
+  return [first.timestamp, ...signings.map(({ time }) => time)].some(
+    (time) => time > deletedAt && isPermanentAt(time),
+  );
 }
 
 /** Returns true if the time has passed, and the keep list does not protect the path. */
