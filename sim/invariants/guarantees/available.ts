@@ -2,6 +2,7 @@
  * Available: a server rejects an upload or aborts a download only for a reason that is true. Without this invariant, a
  * server that refused everything would satisfy all the others.
  */
+import { finalisableUntil } from "../../../kernel/reconciliation/version-role.ts";
 import { type Fact, imageOf, isOlder, isSame, newestOf, type Signature } from "../../model/facts.ts";
 import {
   directoryKeyOf,
@@ -141,7 +142,12 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
       case "timestamp_in_future":
         return [signature, ...voted].some((each) => each.timestamp > lowest + FUTURE_SIGNATURE_MAX_MS);
       case "older_than_present":
-        return isOlder(signature, newestOf(...replica.admitted)) || hasRival;
+        return (
+          isOlder(signature, newestOf(...replica.admitted)) ||
+          hasRival ||
+          // The final signature of a rollout would outrank the change, so its client must sign a later time.
+          replica.admitted.some((base) => base.image === condition && timestamp <= finalisableUntil(base))
+        );
       case "taken_back":
         return (
           isOlder(signature, newestOf(...replica.admitted)) ||

@@ -128,7 +128,7 @@ export function deleted({ model }: CheckedRun): Invariant {
           .peers.flatMap(({ name }) => (healthy.includes(name) && isSource(host, name) ? name : []));
         const isProven = (each: SignedStatement): boolean =>
           each.expires === null ||
-          each.time === newest.timestamp ||
+          (each.time === newest.timestamp && each.image === newest.image) ||
           !model.excuse(
             "expiry_of_missed_version",
             !mustKnow(host, { ...each, ...records.confirmationOf(each) }, peers),

@@ -29,6 +29,8 @@ type Release = {
   /** The assets of the build that this one replaced. Their period has only just started, so they need no first step. */
   outgoing?: readonly string[];
   expires: boolean;
+  /** The number of deployments before the deletion that followed its last time live. */
+  deletedAfter?: number | undefined;
   /** The latest earlier deployment of the build without an expiry. */
   permanent?: Release | undefined;
   /** True if the build was deployed without `retain`. Deploying it with `retain` is then a new upload. */
@@ -95,6 +97,8 @@ export class PathModel {
   #isRejectionLast = false;
   /** The kept versions that `rollback` skips once the path is used again. */
   #deleted: readonly Release[] = [];
+  /** The versions that `rollback` skips for that reason, newest first, until one from before their deletion is restored. */
+  #hidden: readonly Release[] = [];
   #isColleagueRevoked = false;
   /** The version whose expiry has last removed the path. */
   #expired: Release | null = null;
@@ -433,6 +437,8 @@ export class PathModel {
     );
     // The first step has added the target's assets to the version that it replaces.
     if (added.length === 0 || !isUsable) return {};
+    const isSkipped = added.every((name) => live.retained?.has(name) && live.outgoing?.includes(name));
+    if (isSkipped && live.health === "unhealthy") return {};
     target.withoutColleague = undefined;
     live.health = "healthy";
     live.retained = new Map([...(live.retained ?? []), ...added.map((name) => [name, "due"] as const)]);
@@ -469,6 +475,7 @@ export class PathModel {
     if (this.#live === null && this.#failed === null) return OK;
     this.#switchTo(null, "removed");
     this.#deleted = this.#kept;
+    for (const release of this.#deleted) release.deletedAfter ??= this.#deployments;
     return OK;
   }
 
@@ -512,7 +519,7 @@ export class PathModel {
   }
 
   #releases(): readonly Release[] {
-    return [this.#live, this.#failed, ...this.#kept].filter((each) => each !== null);
+    return [this.#live, this.#failed, ...this.#kept, ...this.#hidden].filter((each) => each !== null);
   }
 
   #switchTo(release: Release | null, event: PathEvent): void {
@@ -520,7 +527,11 @@ export class PathModel {
     const earlier = [...replaced, ...this.#kept].find(
       ({ files }) => release !== null && isSameBuild(files, release.files),
     );
-    if (release !== null && earlier !== undefined)
+    if (
+      release !== null &&
+      earlier !== undefined &&
+      (event !== "deployed" || !this.#deleted.includes(earlier))
+    )
       release.permanent = earlier.expires ? earlier.permanent : earlier;
     const wasDeleted = this.#deleted.some(
       (each) => each.isPlain && release !== null && isSameBuild(each.files, release.files),
@@ -531,16 +542,24 @@ export class PathModel {
     this.#kept = [...replaced, ...this.#kept].filter(
       ({ files }) => release === null || !isSameBuild(files, release.files),
     );
-    if (event === "deployed") this.#kept = this.#kept.filter((each) => !this.#deleted.includes(each));
+    if (release !== null) this.#updateHidden(release, event);
     if (event === "removed" && this.#live !== null) this.#live.health = "healthy";
     if (event === "removed" || (event === "deployed" && !isKnown)) this.#failed = null;
     // A failed first rollout can still be retried after a known build has replaced it, as a rejected version can.
     else if (event === "deployed" && this.#live?.health === "unverified" && this.#live !== release)
       this.#failed = this.#live;
-    if (release !== null) release.liveSince = this.#changes;
+    if (release !== null) Object.assign(release, { liveSince: this.#changes, deletedAfter: undefined });
     this.#live = release;
     if (event !== "deployed") this.#restartPeriods(release);
     this.#record(event);
+  }
+
+  #updateHidden({ files, order }: Release, event: PathEvent): void {
+    const candidates = [...this.#kept, ...this.#hidden.filter((each) => !isSameBuild(each.files, files))];
+    const isHidden = ({ deletedAfter = Infinity }: Release): boolean =>
+      event === "deployed" ? deletedAfter < Infinity : order > deletedAfter;
+    this.#hidden = candidates.filter(isHidden);
+    this.#kept = candidates.filter((each) => !isHidden(each));
   }
 
   #record(event: PathEvent): void {
