@@ -62,10 +62,10 @@ import { createScrubState } from "../state/maintenance/scrub.ts";
 import { handleBlocksRead, handleIndexLoaded, isReadFromImage } from "../replication/serving/serve-blocks.ts";
 import { handleIndexRead } from "../replication/serving/serve-indexes.ts";
 import { createServingState } from "../state/replication/serving.ts";
-import { createRuntimeState, type NodeState } from "../state/node-state.ts";
+import { createRuntimeState, type NodeState, type PendingOperation } from "../state/node-state.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { Event } from "../../boundary/event.ts";
-import type { Address, Now, OpId } from "../../core/model/ids.ts";
+import type { Address, Now } from "../../core/model/ids.ts";
 import { handleConfigsPage } from "../cluster/membership/config-lists.ts";
 import { handleDatagram } from "./datagrams.ts";
 import {
@@ -257,9 +257,14 @@ function handle(node: NodeState, event: Event): void {
       return handleFrame(node, event.conn, event.bytes);
     case "disk_moves":
       return handleDiskProgress(node, event.op, false);
-    case "disk_done":
+    case "disk_done": {
       handleDiskProgress(node, event.op, true);
-      return handleDiskResult(node, event.op, event.result);
+      const waiting = takeOperation(node.runtime.operations, event.op);
+      if (waiting === null) return;
+      handleDiskResult(node, waiting, event.result);
+      if (node.runtime.phase === "stopping" && delaysStop(waiting)) finishStopIfSaved(node);
+      return;
+    }
     case "verified": {
       const waiting = takeOperation(node.runtime.operations, event.op);
       if (waiting?.kind === "verify") handleVerifyResult(node, waiting.ticket, event.holds);
@@ -373,9 +378,7 @@ function recordReachable(node: NodeState, address: Address): void {
 }
 
 /** Routes the result of a disk request to the module that issued it. */
-function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
-  const waiting = takeOperation(node.runtime.operations, op);
-  if (waiting === null) return;
+function handleDiskResult(node: NodeState, waiting: PendingOperation, result: DiskResult): void {
   if (!result.ok && result.code === "no_space") freeUnretained(node, null);
   switch (waiting.kind) {
     case "recover":
@@ -405,7 +408,7 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
       return handleVotesDiskResult(node, waiting, result);
     case "save_log":
       handleLogSaved(node, waiting, result);
-      if (node.runtime.phase !== "running") return finishStopIfSaved(node);
+      if (node.runtime.phase !== "running") return;
       respondToWaitingClients(node, waiting.directory);
       return evaluateQueuedUploads(node);
     case "hook_marks":
@@ -458,21 +461,23 @@ function handleDiskResult(node: NodeState, op: OpId, result: DiskResult): void {
     case "count_reclaimable":
       return handleReclaimEstimate(node, waiting, result);
     case "keep_version":
-      handleRetainResult(node, waiting, result);
-      return finishStopIfSaved(node);
+      return handleRetainResult(node, waiting, result);
     case "save":
       if (!result.ok && waiting.what === "save_protected") recordFailedSave(node.retention);
-      return finishStopIfSaved(node);
+      return;
     default:
       return;
   }
 }
 
+/** A running commit counts, because the version that it replaces is recorded as kept only afterwards. */
+function delaysStop(operation: PendingOperation): boolean {
+  if (operation.kind === "fetch") return operation.purpose.kind === "commit";
+  return operation.kind === "save" || operation.kind === "save_log" || operation.kind === "keep_version";
+}
+
 function finishStopIfSaved({ runtime, effects }: NodeState): void {
-  const isSaving = [...runtime.operations.waiting.values()].some(
-    ({ kind }) => kind === "save" || kind === "save_log" || kind === "keep_version",
-  );
-  if (runtime.phase === "stopping" && !isSaving) effects.push({ kind: "stopped" });
+  if (![...runtime.operations.waiting.values()].some(delaysStop)) effects.push({ kind: "stopped" });
 }
 
 function stop(node: NodeState): void {
