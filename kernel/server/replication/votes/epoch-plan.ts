@@ -206,7 +206,7 @@ function planRepair(poll: PollSummary): readonly ServerSummary[] | null {
 }
 
 function planShrinking(poll: PollSummary): readonly ServerSummary[] | null {
-  const { voters, listedCount, isResolved } = poll;
+  const { self, voters, listedCount, isResolved } = poll;
   // `listed` also omits a server that does not serve the directory, which may last only for a reload.
   const leavers = voters.filter(
     ({ machine, entries }) =>
@@ -216,6 +216,8 @@ function planShrinking(poll: PollSummary): readonly ServerSummary[] | null {
         ({ status }) => status?.isListComplete === true && status.listed.every((each) => each !== machine),
       ),
   );
+  // We cannot tell which of the two applies to us, so we leave our own departure to the other voters.
+  if (isAmong(leavers, { machine: self })) return null;
   const stayers = voters.filter((voter) => !leavers.includes(voter));
   // A listed server without a seat will replace a leaver once it has caught up.
   const size = roundDownToOdd(Math.max(stayers.length, listedCount));
