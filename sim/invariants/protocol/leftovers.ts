@@ -4,6 +4,7 @@ import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { imageOf } from "../../model/facts.ts";
+import { statementsOf } from "../../model/records.ts";
 import { isSameRelease } from "../../model/releases.ts";
 import { baseOf, layoutOf, serves } from "../../model/configuration.ts";
 import { diskPathOf, runningStateOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
@@ -99,10 +100,14 @@ export const noLeftovers: InvariantFactory = (run) => {
           at > 0 && !images.slice(0, at).some((other) => isSameRelease(model, path, image, other)),
       ).length;
       // The last version that was rolled back, or that a canary has replaced, is retained beyond the limit.
-      const extra = Number(
+      const hasCancelled =
         versions.some((each) => each.isTakenBack) ||
-          model.signatures.get(path)?.some(({ steps }) => steps.length > 0),
+        model.signatures.get(path)?.some(({ steps }) => steps.length > 0);
+      // So is the last permanent version, while an expiring one is live.
+      const isExpiring = statementsOf(model, path, "deploy").some(
+        ({ image, expires }) => image === images[0] && expires !== null,
       );
+      const extra = Number(hasCancelled === true) + Number(isExpiring);
       if (
         model
           .configsSince(name, 0)
