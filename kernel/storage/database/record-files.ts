@@ -86,6 +86,8 @@ export function* loadLog(
       else if (name === POLICY_FILE) policy = yield* load(dir, name, POLICY);
       else if (/^\d{1,3}$/.test(name)) buckets.push((yield* load(dir, name, SIGNED_PAYLOADS)) ?? []);
     }
+    // The previous process may have died before it synced a record, which we would then acknowledge as stored.
+    yield* orElse(undefined, sync(dir));
     return { records: buckets.flat(), policy };
   }
   return (yield* unless("missing", usingPath(db, logPathOf(key), loadAll))) ?? { records: [], policy: null };
