@@ -172,7 +172,9 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         );
       case "record_missing":
       case "wrong_environment": {
-        const own = records.statementsOf(model, path, "deploy").find(({ time }) => time === timestamp);
+        const own = records
+          .statementsOf(model, path, "deploy")
+          .find((each) => each.time === timestamp && each.image === image);
         const isCarried = own !== undefined && configs.every(({ features }) => features.includes("records"));
         const mayBeStripped =
           (fact.kind === "rejected" && fact.isFromPeer) ||
