@@ -94,6 +94,7 @@ export class PathModel {
   /** The last thing that happened to the path, and a count of those events. */
   #latest: PathEvent = "deployed";
   #changes = 0;
+  #changesBeforeRemoval = -1;
   #isRejectionLast = false;
   /** The kept versions that `rollback` skips once the path is used again. */
   #deleted: readonly Release[] = [];
@@ -302,9 +303,11 @@ export class PathModel {
     }
     if (variant === "rejected" || (canReturn && (isInterrupted || variant === "unhealthy"))) {
       this.#record(variant === "rejected" && !canReturn ? "rejected" : "cancelled");
-      const healthy = this.#kept.find(({ health }) => health === "healthy");
-      if (isInterrupted && previous?.health === "unhealthy" && healthy !== undefined)
-        this.#switchTo(healthy, "cancelled");
+      const candidates = variant === "stopped" ? this.#keptSinceRemoval() : this.#kept;
+      const healthy = candidates.find(({ health }) => health === "healthy");
+      const skipsPrevious = isInterrupted && previous?.health === "unhealthy" && healthy !== undefined;
+      if (skipsPrevious && !this.#keptSinceRemoval().includes(healthy)) return this.#overtakeRollout(healthy);
+      if (skipsPrevious) this.#switchTo(healthy, "cancelled");
       // The cancellation signs the previous version again, so its failed `after` hook runs again.
       else if (canReturn) previous.health = "healthy";
       if (canReturn) this.#restartPeriods(previous);
@@ -319,13 +322,7 @@ export class PathModel {
     const permanent = variant === "reverted" ? this.#chooseRollback() : null;
     if (permanent !== null) {
       this.#live = null;
-      this.#switchTo({ ...permanent, expires: false }, "rollback");
-      // That rollback waits for the hook, which completes the rollout if the canary is the only running server.
-      const isComplete = this.#conditions.servers - Number(this.#conditions.hasServerDown) === 1;
-      return {
-        ...OK,
-        resume: () => (this.#exemptions.excuse("loser_has_finished", isComplete) ? EITHER : FAILED),
-      };
+      return this.#overtakeRollout(permanent);
     }
     if (variant === "stopped") return { ...OK, resume: () => FAILED };
     // Deleted content stays deleted, so a plain `rollback` has nothing to return to, and the rollout continues.
@@ -333,6 +330,16 @@ export class PathModel {
       return { ...FAILED, resume: () => OK };
     const isDropping = previous?.retained && release.retained === null && previous.health !== "unverified";
     return variant === "unhealthy" ? FAILED : { ...OK, ...(isDropping && { warning: "assets_deleted" }) };
+  }
+
+  /** A rollback across a removal cancels nothing. It waits for the hook, which completes the rollout of a single server. */
+  #overtakeRollout(target: Release): DeploymentPrediction {
+    this.#switchTo({ ...target, expires: false }, "rollback");
+    const isComplete = this.#conditions.servers - Number(this.#conditions.hasServerDown) === 1;
+    return {
+      ...OK,
+      resume: () => (this.#exemptions.excuse("loser_has_finished", isComplete) ? EITHER : FAILED),
+    };
   }
 
   patch(written: Files): Prediction {
@@ -459,7 +466,8 @@ export class PathModel {
   stop(): Prediction {
     const live = this.#live;
     if (live?.health === "unhealthy") {
-      const target = this.#kept.find(({ health }) => health === "healthy") ?? this.#kept[0];
+      const kept = this.#keptSinceRemoval();
+      const target = kept.find(({ health }) => health === "healthy") ?? kept[0];
       if (target === undefined || this.#isRevoked(target)) return FAILED;
       this.#live = null;
       this.#switchTo({ ...target, health: "healthy" }, "cancelled");
@@ -469,6 +477,11 @@ export class PathModel {
     if (this.#latest !== "assets" || this.#isRevoked(live)) return FAILED;
     this.#record("cancelled");
     return OK;
+  }
+
+  /** Only `rollback` returns to a version from before a deletion or an expiry. */
+  #keptSinceRemoval(): readonly Release[] {
+    return this.#kept.filter(({ liveSince = 0 }) => liveSince > this.#changesBeforeRemoval);
   }
 
   delete(): Prediction {
@@ -565,6 +578,7 @@ export class PathModel {
   #record(event: PathEvent): void {
     if (event !== "rejected" || this.#latest !== "rollback") this.#latest = event;
     this.#isRejectionLast = event === "rejected";
+    if (event === "removed") this.#changesBeforeRemoval = this.#changes;
     this.#changes += Number(event !== "rejected");
     // Under a policy, only the signature's time counts, and nothing expires on top of an interim image.
     if (this.#conditions.needsApproval && (event === "assets" || event === "cancelled"))
