@@ -57,9 +57,9 @@ function turnOf(node: NodeState, key: string): number | null {
   if (!supportsFeature(config, "votes") || !supportsFeature(config, "membership")) return null;
   if (view.peers.size + 1 < FOUNDERS_MIN || !node.auth.isPeerListResolved || view.duplicateIds.size > 0)
     return null;
-  // A connection to each of many servers would compete with the deployment.
-  const isDeploying = ({ directory, sourceLostSince }: Download): boolean =>
-    directory.key === key && sourceLostSince === null;
+  // A connection to each of many servers would compete with the deployment. A held one transfers nothing, and may wait for ever.
+  const isDeploying = ({ directory, phase, sourceLostSince }: Download): boolean =>
+    directory.key === key && phase.kind !== "held" && sourceLostSince === null;
   if (hasMorePeersThanSeats(node) && [...node.downloads.running.values()].some(isDeploying)) return null;
   const mayServe = mayServePath(`/${key}` as VPath);
   const others = [...addressesOfServers(node)].filter(
