@@ -13,6 +13,7 @@ import {
 } from "../../model/configuration.ts";
 import * as records from "../../model/records.ts";
 import { canariesOf, isHalted, precedesCancellation, precedesRollback } from "../../model/rollouts.ts";
+import { cborFieldOf } from "../frame-decoder.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { hasFixedLayout, hasIntactDisk, hasTrueMessages } from "../protocol/preconditions.ts";
 import { Violation } from "../violation.ts";
@@ -36,6 +37,8 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
   const scans = new Map<string, number>();
   /** By server and directory, the error that keeps the log from being written, until a retry succeeds. */
   const logErrors = new Map<string, string | null>();
+  /** By path, when a client last requested the outcome of a change. That fences its reservation, should it be delayed. */
+  const fencedAt = new Map<unknown, number>();
 
   /** Returns true if no scan has read the whole directory since the server started or the directory's layout changed. */
   function awaitsScan(host: string, { path, signedAt }: Signature): boolean {
@@ -145,6 +148,7 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         return (
           isOlder(signature, newestOf(...replica.admitted)) ||
           hasRival ||
+          (condition !== null && (fencedAt.get(path) ?? -1) >= signedAt) ||
           // The final signature of a rollout would outrank the change, so its client must sign a later time.
           replica.admitted.some((base) => base.image === condition && timestamp <= finalisableUntil(base))
         );
@@ -265,7 +269,9 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
     onDiskResult({ name }, result) {
       if (!result.ok) diskFailures.set(`${name} ${result.code}`, model.env.now());
     },
-    onStep({ name }, { finished }) {
+    onStep({ name }, { finished, received }) {
+      if (received?.kind === "request" && received.type === "Outcome")
+        fencedAt.set(cborFieldOf(received.body, "path"), model.env.now());
       if (finished === null) return;
       const { request, result } = finished;
       if (request.kind === "save_log")
