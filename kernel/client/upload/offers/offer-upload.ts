@@ -32,6 +32,7 @@ import { guardedConditionOf } from "../conditional/state.ts";
 import { isConflict } from "../replace-outcome.ts";
 import { failForwardedRequests } from "../source/forward-requests.ts";
 import { isLaggingRejection } from "./lagging-servers.ts";
+import { discoverServerAt } from "../cluster/apply-membership-changes.ts";
 import { TIMESTAMP_IN_FUTURE } from "../cluster/clock-skew.ts";
 import { pushIndex } from "./push-index.ts";
 import { DIRECT_OFFERS_MAX, directOfferTargets } from "./reoffer-after-abort.ts";
@@ -89,6 +90,7 @@ const SIGNATURE_REASONS = [
 const ALREADY_EXISTS = "already_exists";
 const DOWNLOAD_IN_PROGRESS = "already_uploading_different_version";
 const BUSY_RETRY_MS = 5_000;
+const SCAN_RETRY_MS = 500;
 /** Reason code for a server whose release does not support canary uploads. */
 const CANARY_UNSUPPORTED = "canary_unknown";
 
@@ -256,11 +258,15 @@ export function handleUploadResponse(
   const server = ensureServer(transfer, address);
   const reason = message.reason ?? "unknown";
   const isWeak = transfer.job.mode === "append_weak";
-  if (reason === DOWNLOAD_IN_PROGRESS && (isWeak || stopsRelease(transfer))) {
-    // The server is downloading another image. Retry until it has committed or aborted that download.
-    if (server.busyUntil === null)
+  // Its peers do not list a server during its scan.
+  if (message.isScanning === true && message.details !== undefined)
+    discoverServerAt(transfer, message.details.machine, address);
+  const isBusy = reason === DOWNLOAD_IN_PROGRESS && (isWeak || stopsRelease(transfer));
+  if (isBusy || message.isScanning === true) {
+    // Retry until the server has committed or aborted its download of another image, or has scanned the directory.
+    if (isBusy && server.busyUntil === null)
       emitTransferReport(state, transfer, { type: "rejected", host: address, reason, fatal: false });
-    server.busyUntil = (state.now.mono + BUSY_RETRY_MS) as MonoMs;
+    server.busyUntil = (state.now.mono + (isBusy ? BUSY_RETRY_MS : SCAN_RETRY_MS)) as MonoMs;
     transfer.conns.delete(conn);
     return;
   }

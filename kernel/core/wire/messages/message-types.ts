@@ -252,6 +252,8 @@ const UPLOAD_RESPONSE = {
   ...HOST_LIST,
   /** The result of consulting the voters, if the request had `change` and got that far. */
   vote: optional(RESERVATION_STATUS),
+  /** With `no_config`, marks a directory that the server will serve once it has scanned it. */
+  isScanning: keyed("scanning", marker),
 };
 export type UploadResponse = Struct<typeof UPLOAD_RESPONSE>;
 

@@ -3,6 +3,8 @@
  * client or to anti-entropy. An accepted change must already be durable.
  */
 import { directoryAt } from "../../../boundary/config.ts";
+import { keyOf } from "../../../core/model/ids.ts";
+import { awaitsScan } from "../../state/maintenance/directories.ts";
 import type { LogFieldsOf } from "../../../boundary/log-events.ts";
 import { assert } from "../../../core/base/assert.ts";
 import {
@@ -153,12 +155,16 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
   const accepted = reason === null;
   const requester = { conn: origin.conn, request: origin.request, credit: 0 };
   const vote = reservationStatusOf(upload);
+  // A client would otherwise not count this server. One that gets no details may be 0.6.12, which knows no further fields.
+  const isScanning =
+    reason === "no_config" && hosts.details !== undefined && awaitsScan(node.directories, keyOf(upload.path));
   sendResponse(node, requester, {
     type,
     accepted,
     reason,
     ...hosts,
     ...(vote === undefined ? {} : { vote }),
+    ...(isScanning && { isScanning }),
   });
   discardPushedIndex(node.downloads, origin.conn);
   if (!accepted) return;

@@ -75,6 +75,13 @@ export function createDirectoriesState(directories: readonly DirectoryConfig[]):
   };
 }
 
+/** Returns true if a reload or a rescan has taken the directory out of service only until its scan ends. */
+export function awaitsScan({ wanted, paths, failures }: DirectoriesState, key: string): boolean {
+  return (
+    wanted?.some((each) => each.key === key) === true && !paths.has(`/${key}` as VPath) && !failures.has(key)
+  );
+}
+
 export function directoryPathsOf(directories: readonly DirectoryConfig[]): readonly VPath[] {
   return directories.map(({ key }) => `/${key}` as VPath);
 }
