@@ -68,7 +68,13 @@ const WHOLE_PARSE_BYTES_MAX = 1024 * 1024;
 export function pollPeerDigests(node: NodeState): void {
   const candidates = [...unresponsiveAddressesOf(node.gossip.view), ...peersOf(node.gossip.view)];
   const addresses = candidates.map((peer) => peer.address);
-  for (const address of sample(node.runtime.prng, addresses, PEERS_PER_POLL))
+  // A running peer that sends us no gossip is reached only by polls, and a sample of a large cluster would rarely include it.
+  const tcpOnly = [...node.gossip.view.listed.values()].flatMap(({ address, probes }) =>
+    probes?.reported === "tcp_only" ? [address] : [],
+  );
+  for (const address of new Set(
+    [addresses, tcpOnly].flatMap((each) => sample(node.runtime.prng, each, PEERS_PER_POLL)),
+  ))
     requestPage(node, { kind: "page", address }, "/base-dirs/");
 }
 
