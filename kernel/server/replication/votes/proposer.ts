@@ -42,6 +42,8 @@ const RETRY_DELAY_MS = 40;
 const STRAGGLER_WAIT_MS = 150;
 /** A round that has no majority after this time triggers a poll, in case the epoch is outdated. */
 const POLL_AFTER_MS = 500;
+/** A client shortens its wait near its deadline. A voter that is silent for less than this may only be distant. */
+const OVERDUE_MS_MIN = 1_000;
 
 type Failure = Exclude<OutcomeResponse, { kind: "read" }>;
 
@@ -73,7 +75,9 @@ export function advanceConsultation(
         : directory.task?.kind === "poll" && round === null
           ? directory.task.round
           : round;
-    const isOverdue = latest !== null && node.now.mono - latest.startedAt >= (deadline - startedAt) / 2;
+    const isOverdue =
+      latest !== null &&
+      node.now.mono - latest.startedAt >= Math.max(OVERDUE_MS_MIN, (deadline - startedAt) / 2);
     const failedInThisEpoch = failedRound?.request.epoch === epoch ? failedRound : null;
     const evidence = isOverdue ? latest : failedInThisEpoch;
     const missing = evidence === null ? null : missingMajorityIn(node, directory, evidence);
