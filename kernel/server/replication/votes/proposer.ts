@@ -42,7 +42,7 @@ const RETRY_DELAY_MS = 40;
 const STRAGGLER_WAIT_MS = 150;
 /** A round that has no majority after this time triggers a poll, in case the epoch is outdated. */
 const POLL_AFTER_MS = 500;
-/** A client shortens its wait near its deadline. A voter that is silent for less than this may only be distant. */
+/** A client shortens its last query to fit its deadline. A voter that is silent for less than this may only be distant. */
 const OVERDUE_MS_MIN = 1_000;
 
 type Failure = Exclude<OutcomeResponse, { kind: "read" }>;
@@ -75,9 +75,10 @@ export function advanceConsultation(
         : directory.task?.kind === "poll" && round === null
           ? directory.task.round
           : round;
-    const isOverdue =
-      latest !== null &&
-      node.now.mono - latest.startedAt >= Math.max(OVERDUE_MS_MIN, (deadline - startedAt) / 2);
+    const { purpose } = consultation;
+    const isFollowUp = latest === round && purpose.kind === "outcome" && purpose.request.attempt !== null;
+    const overdueMs = Math.max(isFollowUp ? OVERDUE_MS_MIN : 0, (deadline - startedAt) / 2);
+    const isOverdue = latest !== null && node.now.mono - latest.startedAt >= overdueMs;
     const failedInThisEpoch = failedRound?.request.epoch === epoch ? failedRound : null;
     const evidence = isOverdue ? latest : failedInThisEpoch;
     const missing = evidence === null ? null : missingMajorityIn(node, directory, evidence);
