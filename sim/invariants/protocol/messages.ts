@@ -92,9 +92,12 @@ export const correctMessages: InvariantFactory = ({ model, crypto }) => {
         if (frame.kind !== "response") continue;
         const request = incoming?.get(frame.id);
         incoming?.delete(frame.id);
+        // A client forwards a server's response unchanged, and that response has been checked at its origin.
+        const isForwarded =
+          !model.servers.has(host.name) && received?.kind === "response" && received.type === frame.type;
         if (request === undefined || (frame.type !== request.type && frame.type !== "Error"))
           failResponse(host, `sent a ${frame.type} response without such a request`);
-        else if (!hasRequestedData(request, frame) && hasIntactDisk(model, host.name))
+        else if (!isForwarded && !hasRequestedData(request, frame) && hasIntactDisk(model, host.name))
           failResponse(host, `sent the wrong data in a ${frame.type} response`);
       }
       if (received === null) return;
