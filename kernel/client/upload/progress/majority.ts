@@ -30,6 +30,8 @@ import {
 import { confirmerOf } from "./confirmer.ts";
 import { countConfirmedAddresses } from "../server-records.ts";
 
+const UNAUTHORISED = 401;
+
 /** The number of the path's servers in each state. A `failed` server has rejected or aborted the upload. */
 type ServerTally = Record<"confirmed" | "down" | "failed" | "pending", number>;
 
@@ -137,9 +139,10 @@ function tallyServers(state: UploaderState, transfer: UploadTransfer): ServerTal
 }
 
 export function isServerDown({ receipts }: UploadTransfer, server: SurveyedServer): boolean {
-  const { answered, isUntried, silence, machine } = server;
+  const { answered, isUntried, silence, machine, relayedErrors } = server;
   if (answered || isUntried === true) return false;
-  // A server behind a closed TCP port can never confirm, so wait only for its forwarded receipt.
-  if (silence?.contact === "udp_only") return receipts.has(machine as MachineId);
+  // A server that has a closed TCP port or refuses our keys can never confirm, so wait only for its forwarded receipt.
+  if (silence?.contact === "udp_only" || relayedErrors?.get("/status/") === UNAUTHORISED)
+    return receipts.has(machine as MachineId);
   return silence?.contact !== "slow";
 }
