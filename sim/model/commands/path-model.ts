@@ -494,6 +494,8 @@ export class PathModel {
 
   /** Lets every period run out. */
   wait(): void {
+    // An empty path keeps no expired version, not even for a retry.
+    if (this.#live === null && this.#failed?.expires === true) this.#failed = null;
     if (this.#live?.expires === true) {
       this.#expired = this.#live;
       this.#switchTo(null, "removed");
