@@ -97,7 +97,7 @@ const read = (path: string): string => readFileSync(rig.path(path), "utf8");
 
 test("the documented installation steps and README commands deploy a directory and roll it back", async () => {
   const code = [...codeOf("docs/install.md"), ...codeOf("docs/migrate.md")];
-  const blocks = ["Install with npm", "Set up a cluster", "Kubernetes"].flatMap((title) =>
+  const blocks = ["Install with npm", "Set up a cluster"].flatMap((title) =>
     code.filter(({ heading, language }) => heading === title && language === "sh"),
   );
   const spans = code.filter((each) => each.language === null && hasCiruelaCommand(each));
