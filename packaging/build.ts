@@ -16,6 +16,7 @@ import {
   UPLOAD_REASONS,
 } from "../adapters/client/report/reason-codes.ts";
 import { buildSbom, licencesOf, readPackageInfo, packagesIn } from "./contents.ts";
+import { LIBRARY_GUARD, PROGRAM_GUARD } from "./node-version-guard.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const DIST = join(ROOT, "dist");
@@ -35,6 +36,7 @@ const NATIVE = ["koffi"];
  * and has no `__dirname` once it is part of an application's ES module bundle.
  */
 const BUNDLE_BANNER = `"use strict";
+${LIBRARY_GUARD}
 const distUrl = () => require("node:url").pathToFileURL(require("node:path").dirname(__dirname)).href + "/";`;
 
 /** Returns a relative path with forward slashes, so that a build on Windows gives the same files. */
@@ -170,7 +172,7 @@ for (const [entry, code] of Object.entries(ENTRIES)) {
   const file = `require.resolve("${relativeUrl(directory, staging)}/code/${code}.js")`;
   await mkdir(directory, { recursive: true });
   const text = isExecutable
-    ? `#!/usr/bin/env node\nrequire("${start}").start(${file});\n`
+    ? `#!/usr/bin/env node\n${PROGRAM_GUARD}\nrequire("${start}").start(${file});\n`
     : `module.exports = require("${start}").load(${file});\n`;
   await writeFile(join(staging, `${entry}.js`), text, { mode: isExecutable ? 0o755 : 0o644 });
 }

@@ -76,7 +76,18 @@ function undoLink() {
   renameSync(join(dirname(installPath), aside[0]), installPath);
 }
 
-if ("_PACOTE_NO_PREPARE_" in env) {
+/** Returns an error message if this Node.js is older than `engines` allows, about which npm only warns. */
+function checkNodeVersion() {
+  const minimum = JSON.parse(readFileSync("package.json", "utf8")).engines.node.replace(">=", "");
+  const isOld = process.versions.node.localeCompare(minimum, "en", { numeric: true }) < 0;
+  return isOld ? `error: building Ciruela needs Node.js ${minimum} or later, but ${process.execPath} is ${process.version}` : null;
+}
+
+const versionError = checkNodeVersion();
+if (versionError !== null) {
+  console.error(versionError);
+  process.exitCode = 1;
+} else if ("_PACOTE_NO_PREPARE_" in env) {
   // This is the nested npm. The outer one prepares the package itself afterwards.
   if (env.npm_config_global === "true") undoLink();
 } else {
