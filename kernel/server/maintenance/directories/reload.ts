@@ -21,6 +21,7 @@ import { invalidateTruncatedConfigs } from "../../../gossip/peer-table.ts";
 import { type MonoMs, type Now, type VPath, keyOf } from "../../../core/model/ids.ts";
 import { resumeIndexGc } from "../../state/maintenance/gc.ts";
 import { loadRetainedVersions } from "../../releases/history/retained-versions.ts";
+import { resumeAfterHooks } from "../../releases/hooks/queue.ts";
 import { resumeReceipts } from "../../releases/hooks/report-results.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { evaluateNextUpload } from "../../replication/admission/admission.ts";
@@ -227,6 +228,7 @@ export function handleDirectoryScan(node: NodeState, requested: DirectoryConfig,
     basesOf(node.catalog).filter((base) => keyOf(base) === key),
   );
   recheckDamage(node, key);
+  resumeAfterHooks(node, key);
   resumeReceipts(node, key);
   logEvent(node, "directory_added", { directory: key, images });
 }

@@ -79,10 +79,25 @@ export function handleHookStatesLoaded(
     if (refused !== null) noteFailedVersion(node, path, refused);
     const report = { ...EMPTY_HOOK_REPORT, after: "failed", how: failed?.why ?? "" } as const;
     if (failed !== null) storeHookReport(node, path, failed, report); // for clients that upload the version again
-    const pendingHook = hookState.owed.findLast((each) => isSameOrResigned(committed, each));
-    if (pendingHook !== undefined) node.hooks.queue.push({ kind: "after", path, ...pendingHook });
+    queuePendingHook(node, path);
   }
   sendWithheldReceipts(node, key);
+}
+
+/** Queues the pending `after` hooks of the images that a rescan has found, which an earlier scan could not read. */
+export function resumeAfterHooks(node: NodeState, key: string): void {
+  const { persisted, running, queue } = node.hooks;
+  const queued = new Set(queue.map(({ path }) => path));
+  for (const path of [...persisted.keys()].toSorted(compareVPath))
+    if (keyOf(path) === key && !running.has(path) && !queued.has(path)) queuePendingHook(node, path);
+}
+
+function queuePendingHook(node: NodeState, path: VPath): void {
+  const { committed } = getEntry(node.catalog, path);
+  const pendingHook = node.hooks.persisted
+    .get(path)
+    ?.owed.findLast((each) => isSameOrResigned(committed, each));
+  if (pendingHook !== undefined) node.hooks.queue.push({ kind: "after", path, ...pendingHook });
 }
 
 /** Sends the receipts that were withheld from clients while the directory's hook state was loading. */
