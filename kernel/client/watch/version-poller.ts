@@ -10,6 +10,7 @@ import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { keyOf, levelOf, nameOf, parentOf, type VPath } from "../../core/model/ids.ts";
 import { isIsolated } from "../../core/model/isolation.ts";
 import type { PathReport, WatchReport } from "../../core/wire/messages/watch-types.ts";
+import { parseMissingVersion } from "../survey/history-page.ts";
 import { parseListedVersions } from "../survey/survey.ts";
 import { servedVersionOf } from "./served-version.ts";
 
@@ -78,6 +79,8 @@ export function* pollServer(
     const root = pages.stringFieldOf((yield* get("/configs/")).page?.[keyOf(path)], "directory");
     const history = yield pages.historyPagePath(path);
     if (history.timedOut === true) return null;
+    // A listing also names a version whose files are missing.
+    if (parseMissingVersion(history.page ?? {}, path)?.image === version.image) return empty;
     const listed = parseListedVersions(history.page ?? {}, path).find(({ image }) => image === version.image);
     return { ...empty, root, version: { ...version, annotations: listed?.annotations ?? {} } };
   }
