@@ -163,7 +163,7 @@ type FactFields = {
     target: Version;
     kept: readonly (Version & { readonly holder: string })[];
   };
-  watch_started: AtPath & { from: readonly string[] };
+  watch_started: AtPath & { from: readonly string[]; polls: boolean };
   watch_status: AtPath & { condition: "live" | "outage" | "behind" };
   watch_reported: AtPath & { version: Version };
 

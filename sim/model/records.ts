@@ -121,6 +121,13 @@ export function allowsDeletion({ settings, append }: NodeSpec): boolean {
   return settings?.everywhere.allowDelete ?? !append;
 }
 
+/** An expiry is a deletion that one key has signed, so a policy of several signatures must allow it explicitly. */
+export function allowsExpiry(config: NodeSpec): boolean {
+  return policyOf(config).signatures > 1
+    ? config.settings?.everywhere.allowDelete === true
+    : allowsDeletion(config);
+}
+
 export function namesEnvironment({ environment }: Policy, record: Statement): boolean {
   return environment === null || record.environment === environment;
 }

@@ -169,16 +169,12 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
       case "path_expired":
         return records.mayBeRemoved(model, host, path, signature);
       case "delete_not_allowed":
-        return configs.some(
-          (config) =>
-            !records.allowsDeletion(config) ||
-            (records.policyOf(config).signatures > 1 && config.settings?.everywhere.allowDelete !== true),
-        );
+        return !configs.every(records.allowsExpiry);
       case "record_missing":
       case "wrong_environment": {
         const own = records
           .statementsOf(model, path, "deploy")
-          .find((each) => each.time === timestamp && each.image === image);
+          .find((each) => each.time === timestamp && each.image === image && each.key === signature.key);
         const isCarried = own !== undefined && configs.every(({ features }) => features.includes("records"));
         const mayBeStripped =
           (fact.kind === "rejected" && fact.isFromPeer) ||

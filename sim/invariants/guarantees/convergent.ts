@@ -127,7 +127,11 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
             records.policyOf(other).signatures === records.policyOf(config).signatures,
         );
     const policy = records.policyOf(config);
-    const own = records.statementsOf(model, path, "deploy").filter(({ time }) => time === timestamp);
+    const own = records
+      .statementsOf(model, path, "deploy")
+      .filter(
+        ({ time, expires }) => time === timestamp && (expires === null || records.allowsExpiry(config)),
+      );
     return (
       [host, peer].every((each) => model.config(each).features.includes("records")) &&
       (policy.environment === null ||

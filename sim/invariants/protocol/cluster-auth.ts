@@ -50,7 +50,7 @@ type ServerAuthState = {
 };
 
 export type ClusterAuthOptions = {
-  /** Returns true if the address belongs to this server, or to another server with the same machine ID. */
+  /** Returns true if the address has ever belonged to a server with this server's machine ID. */
   readonly isAt: (host: string, address: Address) => boolean;
   /** Returns true if a server is Byzantine. Such a server has a valid cluster key. */
   readonly isHostile: (host: string) => boolean;

@@ -25,6 +25,7 @@ const FALLBACKS_MAX = 4;
 type Watcher = {
   readonly path: string;
   readonly from: readonly string[];
+  readonly polls: boolean;
   readonly contacted: Set<string>;
   /** Its connections to the servers in `from`. */
   readonly namedConns: Set<number>;
@@ -67,13 +68,14 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
     const servers = world
       .hosts()
       .filter((each) => (known.includes(each.name) || contacted.has(each.name)) && responds(each, client));
-    const witness = servers.find(
+    const witnesses = servers.filter(
       (each) => known.includes(each.name) && healthy.includes(each) && admitsWatcher(each.name),
     );
     const isAhead = ({ name }: Host): boolean => {
       const { tree, version } = model.replica(name, path);
       return imageOf(tree) !== null && imageOf(tree) !== last?.image && isOlder(last, version);
     };
+    const witness = witnesses.find(isAhead) ?? witnesses[0];
     const hasMajority = 2 * healthy.length > model.servers.size && hasFullMesh(model);
     if (witness !== undefined && hasMajority && watcher.condition === "outage")
       return [
@@ -91,7 +93,8 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
     const isSilent = (server: Host): boolean =>
       !healthy.includes(server) ||
       !hasFullMesh(model) ||
-      !model.config(server.name).features.includes("watch");
+      !model.config(server.name).features.includes("watch") ||
+      watcher.polls;
     if (model.excuse("watcher_unaware_of_lag", lagging.some(isSilent))) return null;
     const served = model.describe(path, model.replica(witness.name, path).version);
     return [
@@ -124,7 +127,7 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
   return {
     onFact(fact) {
       if (fact.kind === "watch_started") {
-        const { host, path, from } = fact;
+        const { host, path, from, polls } = fact;
         const initial = {
           contacted: new Set<string>(),
           namedConns: new Set<number>(),
@@ -133,7 +136,7 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
           last: null,
           condition: "live" as const,
         };
-        getOrCreate(watchers, host, () => new Map()).set(path, { path, from, ...initial });
+        getOrCreate(watchers, host, () => new Map()).set(path, { path, from, polls, ...initial });
       }
       if (fact.kind !== "watch_reported" && fact.kind !== "watch_status") return;
       const watcher = watchers.get(fact.host)?.get(fact.path) as Watcher;

@@ -128,8 +128,9 @@ export function startWatcher(cluster: SimulatedCluster, { client, path, also, fr
   }
 
   addClientHost(world, host, `10.95.0.${number}:0` as Address, () => {
-    for (const each of paths) monitor.record({ kind: "watch_started", host, path: each, from });
     const features = featuresWithout(cluster.disabled.get(client) ?? []);
+    const polls = !features.includes("watch");
+    for (const each of paths) monitor.record({ kind: "watch_started", host, path: each, from, polls });
     const config = { entryPoints: from, features, isLocal: () => false };
     const state = watcher.createWatcher(config);
     return {

@@ -44,7 +44,11 @@ export function createCluster(
   const clusterAuth = createClusterAuthChecker({
     isAt(host, address) {
       const hostAtAddress = world.network.endpointAt(address)?.name ?? "";
-      return nodes.get(hostAtAddress)?.machine === nodes.get(host)?.machine;
+      // The sender names the machine that it last saw at the address, which may have moved since.
+      return (
+        nodes.has(hostAtAddress) &&
+        model.configsSince(hostAtAddress, 0).some(({ machine }) => machine === nodes.get(host)?.machine)
+      );
     },
     isHostile: (host) => model.isImpaired(host, "byzantine"),
     exemptions: model.exemptions,
