@@ -12,7 +12,7 @@ import { directoryAt } from "../../../boundary/config.ts";
 import type { HookRun } from "../../../boundary/effect.ts";
 import type { HookEvent } from "../../../core/model/hook-events.ts";
 import { type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
-import { compareVPath, keyOf, type OpId } from "../../../core/model/ids.ts";
+import { compareVPath, keyOf, type OpId, type VPath } from "../../../core/model/ids.ts";
 import {
   type NodeState,
   type PendingOperation,
