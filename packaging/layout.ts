@@ -45,6 +45,11 @@ export function librariesOf(program: string): readonly string[] {
   return [...new Set(packages)].toSorted((a, b) => (a < b ? -1 : 1));
 }
 
+/** Returns false for the files of `dist/` that only a checkout needs: the code cache and the source maps. */
+export function isDistributed(file: string): boolean {
+  return !/^dist\/cache(\/|$)|\.map$/.test(file);
+}
+
 /**
  * Installs everything under `root`. `node` is the binary to bundle, and must be for this machine's CPU architecture.
  */
@@ -56,7 +61,7 @@ export function layOut(root: string, node: string): void {
   chmodSync(join(home, "node"), 0o755);
   cpSync("dist", join(home, "dist"), {
     recursive: true,
-    filter: (file) => file !== "dist/cache" && !file.endsWith(".map"),
+    filter: isDistributed,
   });
   const sbomFile = join(home, "dist/sbom.cdx.json");
   const version = execFileSync(node, ["--print", "process.versions.node"], { encoding: "utf8" }).trim();

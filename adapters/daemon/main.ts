@@ -13,7 +13,7 @@ import { readVersion } from "../process/package-version.ts";
 import { createOffsetClock, readClockOffset } from "./lifecycle/clock-override.ts";
 import { connectionLimitFor, readOpenFilesLimit, watcherLimitFor } from "./lifecycle/descriptor-limit.ts";
 import { installEarlySignalHandlers } from "./lifecycle/signals.ts";
-import { hasNativeBindings, NEEDS_NATIVE_BINDINGS } from "../process/native-bindings.ts";
+import { explainMissingBindings, hasNativeBindings } from "../process/native-bindings.ts";
 
 const EXIT_OK = 0;
 const EXIT_IO = 74;
@@ -37,7 +37,7 @@ async function main(args: readonly string[]): Promise<number> {
     return EXIT_OK;
   }
   if (!(await hasNativeBindings())) {
-    print(STDERR, `ciruela-server ${NEEDS_NATIVE_BINDINGS}\n`);
+    print(STDERR, `ciruela-server ${explainMissingBindings()}\n`);
     return EXIT_IO;
   }
   if (command.kind === "stop") {

@@ -5,7 +5,6 @@
 import { randomBytes } from "node:crypto";
 import { availableParallelism, hostname } from "node:os";
 import { join } from "node:path";
-import { setFlagsFromString } from "node:v8";
 import type { Config } from "../../kernel/boundary/config.ts";
 import {
   createNode,
@@ -35,6 +34,7 @@ import {
 } from "../../kernel/server/monitoring/status/status.ts";
 import { now } from "../runtime/clock.ts";
 import { createLineSink } from "../process/io/line-sink.ts";
+import { limitServerHeapGrowth } from "../process/v8-flags.ts";
 import { createLog, logLevel } from "./monitoring/log.ts";
 import { openChangeLog } from "./dashboard/change-log-file.ts";
 import { type Recording, openRecording } from "./recording/triggers.ts";
@@ -51,11 +51,6 @@ export const EXIT = { ok: 0, usage: 64, software: 70, io: 74, tryAgain: 75, conf
 const STDERR = 2;
 const UMASK = 0o022; // Deployed files must be readable by other users.
 const THREADS_MIN = 2; // One thread for short requests and one for long ones.
-/**
- * V8 counts received buffers against its small heap, and would run a full collection for every 25 MB. Letting the heap
- * grow by this much saves a tenth of the CPU time and costs 10 MiB of memory. Larger values save little more.
- */
-const HEAP_GROWTH_FLAG = "--heap-growing-percent=250";
 
 /** The settings that are passed on to `serve` unchanged. */
 type ServeSettings = Pick<
@@ -83,7 +78,7 @@ export type DaemonSettings = ServeSettings & {
 export async function runDaemon(settings: DaemonSettings): Promise<number> {
   const { config, version, wall } = settings;
   process.umask(UMASK);
-  setFlagsFromString(HEAP_GROWTH_FLAG);
+  limitServerHeapGrowth();
   const sink = createLineSink(STDERR);
   const log = createLog({
     level: logLevel(process.env),

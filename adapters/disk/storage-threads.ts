@@ -26,6 +26,7 @@ import {
 import { requestSpecOf } from "../../kernel/storage/request-table.ts";
 import { VERIFIED_TABLE_BYTES } from "../../kernel/storage/io/verified-file-table.ts";
 import type { DiskResult } from "../../kernel/storage/disk-results.ts";
+import { launcherSource } from "../process/executable/runtime.ts";
 import { compiledUrl } from "../process/worker-url.ts";
 import { limitYoungGeneration } from "../process/v8-flags.ts";
 import { createBufferReleaser } from "../process/buffer-release.ts";
@@ -93,8 +94,9 @@ type PoolThread = {
 export async function openStorageThreadPool(options: StorageThreadPoolOptions): Promise<StorageThreadPool> {
   assert(options.threads >= 1, "the storage pool has at least one thread");
   const { died, program, context } = options;
-  const script = compiledUrl("./storage-thread.ts", import.meta.url);
-  prepare(fileURLToPath(compiledUrl("../../code/storage-thread.ts", import.meta.url)));
+  const launcher = launcherSource();
+  const script = launcher ?? compiledUrl("./storage-thread.ts", import.meta.url);
+  if (launcher === null) prepare(fileURLToPath(compiledUrl("../../code/storage-thread.ts", import.meta.url)));
   const dispatch = createDispatch();
   const callbacks = new Map<OpId, Callbacks>();
   const assignments = new Map<OpId, Assignment>();
@@ -117,6 +119,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
     const at = workers.length;
     const worker = new Worker(script, {
       name: `storage-${at}`,
+      eval: launcher !== null,
       workerData: {
         ...(program === undefined ? {} : { program }),
         context,

@@ -12,10 +12,11 @@ import { codeCacheOf } from "./code-cache.ts";
 import { tuneV8 } from "./v8-flags.ts";
 
 type Module = { exports: unknown };
+type Require = (name: string) => unknown;
 type ModuleWrapper = (
   module: Module,
   exports: unknown,
-  require: NodeJS.Require,
+  require: Require,
   file: string,
   directory: string,
 ) => void;
@@ -30,22 +31,29 @@ const LAZY_MODULES = /^(node:)?(child_process|https|dgram|dns\/promises|readline
 
 /** Entry point of a process: sets the V8 flags, then loads the bundle. */
 export function start(file: string): unknown {
-  const require = createRequire(file);
+  prepareProcess(createRequire(file));
+  return load(file);
+}
+
+export function prepareProcess(require: Require): void {
   for (const name of PRELOADED_MODULES) require(`node:${name}`);
   tuneV8();
-  return load(file);
 }
 
 /** Loads and runs a bundle, and returns its exports. Threads and lazily loaded code call this directly. */
 export function load(file: string): unknown {
+  return runBundle(compile(file), file, createRequire(file));
+}
+
+/** Runs a script that was compiled from `wrapBundle`, and returns its exports. */
+export function runBundle(script: Script, file: string, require: Require): unknown {
   const module: Module = { exports: {} };
-  const body = compile(file).runInThisContext() as ModuleWrapper;
-  body(module, module.exports, requireFor(file), file, dirname(file));
+  const body = script.runInThisContext() as ModuleWrapper;
+  body(module, module.exports, withLazyModules(require), file, dirname(file));
   return module.exports;
 }
 
-function requireFor(file: string): NodeJS.Require {
-  const require = createRequire(file);
+function withLazyModules(require: Require): Require {
   const lazyModule = (name: string) => {
     let module: Readonly<Record<string | symbol, unknown>> | null = null;
     const loaded = () => (module ??= require(name) as NonNullable<typeof module>);
@@ -69,10 +77,22 @@ export function prepare(file: string): void {
   if (cache !== null && cache.read() === null) compile(file);
 }
 
+export function wrapBundle(bytes: Buffer): string {
+  // Latin-1 is safe because the build emits only ASCII.
+  return `(function (module, exports, require, __filename, __dirname) {${bytes.toString("latin1")}\n})`;
+}
+
+/** Compiles all functions for a code cache, because a later run may need different ones than this run. */
+export function compileEagerly(text: string, filename: string): Script {
+  setFlagsFromString("--no-lazy");
+  const script = new Script(text, { filename });
+  setFlagsFromString("--lazy");
+  return script;
+}
+
 function compile(file: string): Script {
   const bytes = readFileSync(file);
-  // Latin-1 is safe because the build emits only ASCII.
-  const text = `(function (module, exports, require, __filename, __dirname) {${bytes.toString("latin1")}\n})`;
+  const text = wrapBundle(bytes);
   const cache = codeCacheOf(file, bytes);
   const cachedData = cache?.read() ?? null;
   if (cachedData !== null) {
@@ -81,10 +101,7 @@ function compile(file: string): Script {
   }
   const write = isMainThread ? (cache?.writer() ?? null) : null;
   if (write === null) return new Script(text, { filename: file });
-  // Compile all functions eagerly, because the next run may need different ones than this run.
-  setFlagsFromString("--no-lazy");
-  const script = new Script(text, { filename: file });
-  setFlagsFromString("--lazy");
+  const script = compileEagerly(text, file);
   write(script.createCachedData());
   return script;
 }

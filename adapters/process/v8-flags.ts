@@ -21,6 +21,11 @@ const INTERRUPT_BUDGET_BYTES = 1_500_000;
  * most 300.
  */
 const HEAP_GROWTH_PERCENT = 900;
+/**
+ * V8 counts received buffers against its small heap, and would run a full collection for every 25 MB. Letting a server's
+ * heap grow by this much saves a tenth of the CPU time and costs 10 MiB of memory. Larger values save little more.
+ */
+const SERVER_HEAP_GROWTH_PERCENT = 250;
 
 /** Sets the V8 flags. Call this before starting any thread. */
 export function tuneV8(): void {
@@ -30,6 +35,11 @@ export function tuneV8(): void {
   limitYoungGeneration();
   if (V8_WITH_INTERRUPT_BUDGET.test(process.versions.v8))
     setFlagsFromString(`--interrupt-budget=${INTERRUPT_BUDGET_BYTES}`);
+}
+
+/** A server calls this before it starts its threads. */
+export function limitServerHeapGrowth(): void {
+  setFlagsFromString(`--heap-growing-percent=${SERVER_HEAP_GROWTH_PERCENT}`);
 }
 
 /**

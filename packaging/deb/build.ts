@@ -20,9 +20,9 @@ import {
 import { tmpdir } from "node:os";
 import { basename, dirname, join, relative } from "node:path";
 import { gzipSync } from "node:zlib";
+import { runBuildCommand } from "../build-command.ts";
 import { layOut, librariesOf, licences } from "../layout.ts";
 import { DOCUMENTATION_PATHS } from "./documentation.ts";
-import { nodeEndOfLifeWarning } from "./node-end.ts";
 
 const SCRIPT_DIRECTORY = import.meta.dirname;
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: "amd64", arm64: "arm64" };
@@ -160,12 +160,4 @@ function sizeOf(root: string): number {
   return Number(/^\d+/.exec(execFileSync("du", ["-sk", root], { encoding: "utf8" }))?.[0]);
 }
 
-const [directory = "."] = process.argv.slice(2);
-try {
-  process.stdout.write(directory.startsWith("-") ? HELP : `${buildPackage(directory)}\n`);
-  const warning = directory.startsWith("-") ? null : nodeEndOfLifeWarning(process.versions.node, new Date());
-  if (warning !== null) process.stderr.write(`${warning}\n`);
-} catch (error) {
-  process.stderr.write(`error: ${error instanceof Error ? error.message : String(error)}\n`);
-  process.exitCode = 1;
-}
+runBuildCommand(HELP, buildPackage);

@@ -6,7 +6,7 @@ import { InvalidArgumentError } from "commander";
 import type { ClusterJob } from "../../../kernel/client/upload/uploader.ts";
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { parseSize } from "../../config/integer.ts";
-import { hasNativeBindings, NEEDS_NATIVE_BINDINGS } from "../../process/native-bindings.ts";
+import { explainMissingBindings, hasNativeBindings } from "../../process/native-bindings.ts";
 import { defineCommand } from "../command.ts";
 import { DEFAULT_STATUSES, SYSEXIT } from "../session/exit-status.ts";
 import { type MountRequest, MOUNT_SUBCOMMANDS } from "../mount/options.ts";
@@ -109,7 +109,7 @@ export default defineCommand({
   async run(command, context) {
     const { wanted } = command;
     if (!(await hasNativeBindings())) {
-      const message = `ciruela mount ${NEEDS_NATIVE_BINDINGS}: use \`ciruela get\` to download a version on this system`;
+      const message = `ciruela mount ${explainMissingBindings()}: use \`ciruela get\` to download a version on this system`;
       return context.reporter.fail("unsupported_platform", message, SYSEXIT.local);
     }
     // On a signal, this command unmounts the directory and may still upload its changes, so it exits with its own

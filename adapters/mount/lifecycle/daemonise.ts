@@ -8,6 +8,7 @@
 import { openSync, writeSync } from "node:fs";
 import koffi from "koffi";
 import { okResult, type Result } from "../../../kernel/core/base/result.ts";
+import { ownCommandLine } from "../../process/executable/runtime.ts";
 import { closeQuietly, tryOr } from "../../process/io/os-error.ts";
 import { startProgram } from "../../process/spawn.ts";
 
@@ -29,8 +30,8 @@ export function isBackground(): boolean {
  * message if it could not be spawned.
  */
 export async function runInBackground(): Promise<Result<number, string>> {
-  const [program = "", ...args] = process.argv.slice(1);
-  const started = await startProgram([process.execPath, ...process.execArgv, program, ...args], {
+  const started = await startProgram(ownCommandLine(), {
+    argv0: process.argv0,
     stdio: ["inherit", "inherit", "inherit", "pipe"],
     env: { ...process.env, [BACKGROUND_VARIABLE]: "1" },
   });
