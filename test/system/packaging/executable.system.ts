@@ -75,8 +75,11 @@ test("uses the embedded compiled code in both programs and in storage threads, a
 
 test("hashes a large source on a second thread", () => {
   machine.run("mkdir /root/sparse; truncate -s 1G /root/sparse/one");
-  const sync = "ciruela sync -i /root/key --dry-run --replace /root/sparse:/site/current 127.0.0.1";
-  expect(machine.run(`NODE_DEBUG=ciruela ${sync} 2>&1`)).toContain("storage-thread: compiled code");
+  // The client hashes the source before the server rejects the path, so nothing large is stored.
+  const sync = "ciruela sync -i /root/key --replace /root/sparse:/unknown/current 127.0.0.1";
+  const output = machine.run(`NODE_DEBUG=ciruela ${sync} 2>&1 || true`);
+  expect(output).toContain("storage-thread: compiled code");
+  expect(output).toContain("no_config");
 });
 
 test("keeps serving after the executable is replaced", () => {
