@@ -109,7 +109,7 @@ export const PROBLEMS = {
     "Free up disk space.",
   ],
   "disk of PLACE": [
-    "The server cannot write to this file system, usually because it became read-only after an error.",
+    "The server cannot write to this file system, usually because the systemd unit or a disk error made it read-only.",
     "Look up the disk code in the message. The problem clears automatically.",
   ],
   "frozen disk PLACE": [

@@ -16,7 +16,10 @@ const MOUNT_POINT_EXPLANATION: ErrorExplanation = [
  */
 export const DISK_ERROR_EXPLANATIONS = {
   no_space: ["the disk is full", "free up disk space, inodes or quota"],
-  read_only: ["the file system is read-only", "check the kernel log (dmesg), then remount it read-write"],
+  read_only: [
+    "the file system is read-only",
+    "add the directory to ReadWritePaths= in the systemd unit and restart, or check the kernel log (dmesg) and remount it read-write",
+  ],
   not_permitted: ["permission denied", "give the server's user read and write access"],
   too_many_open: ["the server has too many open files", "raise its limit (LimitNOFILE= in the systemd unit)"],
   too_many_links: [

@@ -302,7 +302,7 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
   ],
   "disk of PLACE": [
     () => reportVolume({ refusal: { code: "read_only", detail: "EROFS" } }),
-    /the file system is read-only .*; check the kernel log \(dmesg\), then remount it read-write/,
+    /the file system is read-only .*; add the directory to ReadWritePaths= in the systemd unit and restart, or check the kernel log \(dmesg\) and remount it read-write/,
   ],
   "connections of ADDRESS": [
     () => {

@@ -35,9 +35,9 @@ start; watch log; repeat 2: space freeBytes=128MiB
 # reports a read-only disk until it is writable again, even without any upload
 start; watch problems=what; read-only; space; read-only root=null; space root=null
 ----
-  problem: disk of /srv/site: cannot write new files there: the file system is read-only (read_only: EROFS); check the kernel log (dmesg), then remount it read-write
+  problem: disk of /srv/site: cannot write new files there: the file system is read-only (read_only: EROFS); add the directory to ReadWritePaths= in the systemd unit and restart, or check the kernel log (dmesg) and remount it read-write
   problem over: disk of /srv/site
-  problem: disk of the database: cannot write new files there: the file system is read-only (read_only: EROFS); check the kernel log (dmesg), then remount it read-write
+  problem: disk of the database: cannot write new files there: the file system is read-only (read_only: EROFS); add the directory to ReadWritePaths= in the systemd unit and restart, or check the kernel log (dmesg) and remount it read-write
   problem over: disk of the database
 
 # replaces the start-up problem about a read-only disk instead of reporting the disk twice

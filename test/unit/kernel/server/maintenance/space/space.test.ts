@@ -29,6 +29,6 @@ test("names the database directory and the remedy when a read-only disk prevents
     ok: false,
     code: "read_only",
     detail:
-      "/srv/db: the file system is read-only (read_only: root: EROFS); check the kernel log (dmesg), then remount it read-write",
+      "/srv/db: the file system is read-only (read_only: root: EROFS); add the directory to ReadWritePaths= in the systemd unit and restart, or check the kernel log (dmesg) and remount it read-write",
   });
 });
