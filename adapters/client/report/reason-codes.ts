@@ -154,7 +154,10 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
     "the server's file system cannot swap two directories atomically",
     "move the server's base directory to another file system",
   ],
-  read_only: ["the server's file system is read-only", "check the disk and its mount options"],
+  read_only: [
+    "the server's file system is read-only",
+    "add the directory to ReadWritePaths= in its systemd unit and restart it, or check its disk",
+  ],
   not_permitted: [
     "the server does not have permission to write to its directory",
     "check the ownership of its base directory and database directory",

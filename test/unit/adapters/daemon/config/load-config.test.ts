@@ -9,7 +9,10 @@ import { dirname, join, resolve } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { loadConfigDirectory, readPeers } from "../../../../../adapters/daemon/config/load-config.ts";
 import { readKeyFiles, buildKeyRing } from "../../../../../adapters/daemon/config/credentials/key-files.ts";
-import { describeAccessError } from "../../../../../adapters/daemon/config/warnings/directory-warnings.ts";
+import {
+  describeAccessError,
+  describeHiddenDirectory,
+} from "../../../../../adapters/daemon/config/warnings/directory-warnings.ts";
 import { formatConfigProblem } from "../../../../../adapters/config/config-problem.ts";
 
 const KEY_1 = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4 one\n";
@@ -281,6 +284,14 @@ test("readKeyFiles returns the valid keys of a file that also has invalid lines"
   const { keys, problems } = readKeys(directory);
   expect(keys.named.get("ci")).toEqual([HEX_1]);
   expect(problems.length).toBe(1);
+});
+
+test("names the systemd setting that hides a base directory, but only to a service", () => {
+  const service = { INVOCATION_ID: "1" };
+  expect(describeHiddenDirectory("/home/www", "EACCES", service)?.[1]).toMatch(/^set ProtectHome=false /);
+  expect(describeHiddenDirectory("/var/tmp/www", "ENOENT", service)?.[1]).toMatch(/^set PrivateTmp=false /);
+  expect(describeHiddenDirectory("/homes/www", "EACCES", service)).toBeNull();
+  expect(describeHiddenDirectory("/home/www", "EACCES", {})).toBeNull();
 });
 
 test("describeAccessError suggests systemd's ReadWritePaths= for EROFS, and a permissions change for EACCES", () => {
