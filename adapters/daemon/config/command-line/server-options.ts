@@ -176,7 +176,7 @@ export function defineServerCommand(
     .option("--cantal", "get peers from a local Cantal agent instead of peers.txt", false)
     .option(
       "--override-machine-id <hex32>",
-      "use this ID instead of /etc/machine-id, to run several servers on one machine",
+      "use this ID or UUID instead of /etc/machine-id, to run several servers on one machine",
       parseMachineIdArgument,
     )
     .option(
@@ -347,7 +347,9 @@ function parseKeepReplaced(value: string): number {
 }
 
 function parseMachineIdArgument(value: string): MachineId {
-  const parsed = parseMachineId(value.toLowerCase());
+  // A UUID, such as the UID of a Kubernetes pod, has the same 32 digits in five groups.
+  const digits = /^.{8}(-.{4}){3}-.{12}$/.test(value) ? value.replaceAll("-", "") : value;
+  const parsed = parseMachineId(digits.toLowerCase());
   if (parsed === null) throw new InvalidArgumentError(`${quoteForMessage(value)} is not 32 hex digits.`);
   return parsed;
 }

@@ -216,3 +216,12 @@ test.each([
   parseServerOptions(line.split(" "), { version: "1", machineIdFile: "" }, (each) => warnings.push(each));
   expect(warnings).toEqual([`ignoring ${option} "${value}": only the last ${option} is used`]);
 });
+
+test("accepts a UUID as the machine ID, but no hyphens elsewhere", () => {
+  expect(parse(["--override-machine-id", "01234567-89AB-cdef-0123-456789abcdef"], "")).toMatchObject({
+    options: { machineId: MACHINE_ID },
+  });
+  expect(parse(["--override-machine-id", "0123-456789ab-cdef-0123-456789abcdef"])).toMatchObject({
+    exit: 64,
+  });
+});
