@@ -13,9 +13,10 @@ import { addNodeToSbom } from "./contents.ts";
 
 export const INSTALL_DIRECTORY = "/usr/lib/ciruela";
 const PROGRAMS = { ciruela: "dist/adapters/cli/main.js", "ciruela-server": "dist/adapters/daemon/main.js" };
+const DEMO = "dist/adapters/demo/main.js";
 /** The files of the native package that are needed at run time, as opposed to its sources for all platforms. */
 const NEEDED = new Set(["", ".js", ".cjs", ".json", ".txt", ".node"]);
-const NOT_NEEDED = /\/(doc|vendor|lib|musl_\w+)$|\/(cnoke\.cjs|CMakeLists\.txt)$/;
+const NOT_NEEDED = /\/(doc|vendor|lib|musl_\w+)$|\/(cnoke\.cjs|trampolines\.cjs|CMakeLists\.txt)$/;
 /**
  * The shared libraries that a standalone Node.js may need. Any other dependency means that the binary is not
  * self-contained.
@@ -71,11 +72,12 @@ export function layOut(root: string, node: string): void {
       recursive: true,
       filter: (file) => NEEDED.has(extname(file)) && !NOT_NEEDED.test(file),
     });
-  for (const [name, file] of Object.entries(PROGRAMS)) {
+  for (const file of [...Object.values(PROGRAMS), DEMO]) {
     const program = join(home, file);
     writeFileSync(program, readFileSync(program, "utf8").replace(/^#!.*/, `#!${INSTALL_DIRECTORY}/node`));
-    symlinkSync(join("../lib/ciruela", file), join(bin, name));
   }
+  for (const [name, file] of Object.entries(PROGRAMS))
+    symlinkSync(join("../lib/ciruela", file), join(bin, name));
 }
 
 /** Returns the licence texts of everything that `layOut` copies. */

@@ -4,6 +4,7 @@
  * `dpkg-deb` and `ldd`, but no compiler or debhelper.
  */
 import { execFileSync } from "node:child_process";
+import { createHash } from "node:crypto";
 import {
   chmodSync,
   copyFileSync,
@@ -20,6 +21,7 @@ import {
 import { tmpdir } from "node:os";
 import { basename, dirname, join, relative } from "node:path";
 import { gzipSync } from "node:zlib";
+import { readVersion } from "../../adapters/process/package-version.ts";
 import { runBuildCommand } from "../build-command.ts";
 import { layOut, librariesOf, licences } from "../layout.ts";
 import { DOCUMENTATION_PATHS } from "./documentation.ts";
@@ -37,6 +39,7 @@ const COMPLETIONS = {
 const SERVER_COMPLETIONS = [COMPLETIONS.bash, COMPLETIONS.fish];
 /** Every Python 3 version on Debian searches this directory. */
 const PYTHON_READER = "usr/lib/python3/dist-packages/ciruela_reader.py";
+const BINDINGS_GLIBC_MINOR = 28;
 const SCRIPTS = ["config", "postinst", "prerm", "postrm"];
 const { DEBFULLNAME = "The Ciruela authors", DEBEMAIL = "ciruela@maintainer.invalid" } = process.env;
 const MAINTAINER = `${DEBFULLNAME} <${DEBEMAIL}>`;
@@ -50,11 +53,10 @@ function buildPackage(directory: string): string {
   const architecture = ARCHITECTURES[process.arch];
   if (architecture === undefined)
     throw new Error(`cannot build a package for the architecture ${process.arch}`);
-  const { version, description } = JSON.parse(readFileSync("package.json", "utf8")) as {
-    readonly version: string;
-    readonly description: string;
-  };
-  const libraries = librariesOf(process.execPath);
+  const version = readVersion();
+  const libraries = librariesOf(process.execPath).map((name) =>
+    name === "libc6" ? `libc6 (>= ${minimumGlibcOf(process.execPath)})` : name,
+  );
   const root = mkdtempSync(join(tmpdir(), "ciruela-deb-"));
   try {
     chmodSync(root, 0o755);
@@ -82,11 +84,10 @@ function buildPackage(directory: string): string {
     put("usr/share/doc/ciruela/copyright", licences(process.execPath));
     put("usr/share/doc/ciruela/NEWS.gz", gzipSync(readFileSync("CHANGELOG.md"), { level: 9 }));
     put("usr/share/doc/ciruela/changelog.gz", gzipSync(changelog(debianVersion(version)), { level: 9 }));
+    put("usr/share/lintian/overrides/ciruela", readFileSync(join(SCRIPT_DIRECTORY, "lintian-overrides")));
 
-    put(
-      "DEBIAN/control",
-      control(debianVersion(version), architecture, description, sizeOf(root), libraries),
-    );
+    put("DEBIAN/md5sums", md5sums(root));
+    put("DEBIAN/control", control(debianVersion(version), architecture, sizeOf(root), libraries));
     put(
       "DEBIAN/conffiles",
       filesIn(root, "etc")
@@ -127,7 +128,6 @@ function changelog(version: string): string {
 function control(
   version: string,
   architecture: string,
-  description: string,
   kilobytes: number,
   libraries: readonly string[],
 ): string {
@@ -142,11 +142,32 @@ Suggests: fuse3, python3
 Section: net
 Priority: optional
 Description: deploy a directory to every server of a cluster
- ${description.replace(": ", ":\n ")}.
+ Ciruela signs each upload, replicates it peer to peer, and activates it
+ atomically on each server.
  .
  This package contains the server, the client, and the version of Node.js that
  they run with.
 `;
+}
+
+/** Returns the newest glibc version whose symbols a program needs, or the one that the native bindings need. */
+function minimumGlibcOf(program: string): string {
+  const listing = execFileSync("ldd", ["--verbose", program], { encoding: "utf8" });
+  // The program's own section comes first. Later ones describe this machine's libraries.
+  const [, own = ""] = listing.split(/^\t\/.*:$/m);
+  const minors = Array.from(own.matchAll(/\(GLIBC_2\.(\d+)/g), ([, minor]) => Number(minor));
+  return `2.${Math.max(BINDINGS_GLIBC_MINOR, ...minors)}`;
+}
+
+/** Lists the checksums for `dpkg --verify`. dpkg records those of the configuration files itself. */
+function md5sums(root: string): string {
+  const md5Of = (file: string): string =>
+    createHash("md5")
+      .update(readFileSync(join(root, file)))
+      .digest("hex");
+  return filesIn(root, "usr")
+    .map((file) => `${md5Of(file)}  ${file}\n`)
+    .join("");
 }
 
 function filesIn(root: string, directory: string): readonly string[] {

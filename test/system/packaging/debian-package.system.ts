@@ -1,8 +1,8 @@
 /**
  * Installs, uses, removes and purges the Debian package under systemd, in a sandbox that leaves the host unchanged.
- * Requires root and the Debian packages `systemd`, `iproute2`, `adduser` and `debconf`.
+ * Requires root and the Debian packages `systemd`, `iproute2`, `adduser`, `debconf` and `lintian`.
  */
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,13 +15,15 @@ const BUILD_TIMEOUT_MS = 900_000; // Allows for a busy machine.
 const SERVICE = "ciruela-server";
 const INSTALL = "dpkg -i /root/ciruela.deb";
 let directory = "";
+let packageFile = "";
 let machine: SystemdSandbox;
 
 beforeAll(async () => {
   directory = mkdtempSync(join(tmpdir(), "ciruela-deb-"));
   const stdout = execFileSync("npm", ["run", "--silent", "deb", "--", directory], { encoding: "utf8" });
+  packageFile = stdout.trim();
   machine = await SystemdSandbox.boot();
-  machine.run("cat > /root/ciruela.deb", readFileSync(stdout.trim()));
+  machine.run("cat > /root/ciruela.deb", readFileSync(packageFile));
 }, BUILD_TIMEOUT_MS);
 afterAll(() => {
   machine.close();
@@ -41,6 +43,19 @@ function sync(...more: readonly string[]): string {
     ].join(" "),
   );
 }
+
+test(
+  "has checksums and a minimum glibc version, and passes lintian",
+  () => {
+    const output = (...args: readonly string[]): string =>
+      execFileSync("dpkg-deb", args, { encoding: "utf8" });
+    expect(output("--field", packageFile, "Depends")).toMatch(/libc6 \(>= 2\.\d+\)/);
+    expect(output("--info", packageFile, "md5sums")).toMatch(/^\w{32}  usr\/lib\/ciruela\/node$/m);
+    const lintian = spawnSync("lintian", ["--fail-on", "error,warning", packageFile], { encoding: "utf8" });
+    expect(lintian.status, lintian.stdout).toBe(0);
+  },
+  BUILD_TIMEOUT_MS,
+);
 
 test("installs a running server with its configuration, manual pages and shell completions", () => {
   machine.run(INSTALL);
@@ -65,6 +80,7 @@ test("installs a running server with its configuration, manual pages and shell c
 test("accepts uploads and hard-links unchanged files inside the systemd unit's sandbox", async () => {
   const keys = newKeyPair("test");
   machine.run("umask 077; cat > /root/key", keys.private);
+  machine.run("cat > /root/key.pub", keys.public);
   machine.run("cat >> /etc/ciruela/master.key", `${keys.public}\n`);
   machine.run(
     "mkdir /root/source; head -c 300000 /dev/urandom > /root/source/large; echo 1 > /root/source/small",
@@ -85,6 +101,13 @@ test("accepts uploads and hard-links unchanged files inside the systemd unit's s
 test("retains old versions by default, so that rollback works after a fresh installation", () => {
   machine.run("ciruela rollback -i /root/key --confirm all -d /site/current 127.0.0.1 2>&1");
   expect(machine.run("cat /srv/ciruela/site/current/small")).toBe("1\n");
+});
+
+test("lets a hook list the machine's addresses", () => {
+  machine.run(`echo 'after: [ip, address]' >> /etc/ciruela/server.yaml; systemctl restart ${SERVICE}`);
+  machine.run("echo 3 > /root/source/small");
+  sync();
+  machine.run(`sed -i /^after/d /etc/ciruela/server.yaml; systemctl restart ${SERVICE}`);
 });
 
 test("fails a reload with an invalid configuration and keeps the server running", () => {
@@ -156,4 +179,14 @@ test("remove keeps configuration and data, and purge keeps the data unless delet
   expect(remainingPaths()).toBe("");
   expect(machine.run("ls -A /var/lib/ciruela")).toBe(""); // The directory itself remains, because it is a mount point.
   expect(machine.succeeds("ls -d /srv/ciruela 2>/dev/null")).toBe(false);
+});
+
+test("explains why a new installation does not start on the database of a purged closed cluster", () => {
+  machine.run(
+    `${INSTALL}; ciruela-server init --deploy-key /root/key.pub 127.0.0.1; systemctl restart ${SERVICE}`,
+  );
+  expect(machine.run("dpkg --purge ciruela 2>&1")).toContain("needs its cluster.key again");
+  expect(machine.run(`${INSTALL} 2>&1`)).toMatch(
+    /the server did not start:\n.*cluster\.key.*\nciruela: fix the cause/,
+  );
 });
