@@ -1,5 +1,5 @@
 # Runs a server on every untainted node. Install with: kubectl apply --filename ciruela.yaml
-# Other pods read /srv/ciruela on their node through a hostPath volume with readOnly: true.
+# reader.yaml shows how an application reads the files. The Helm chart runs the same pods.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -20,17 +20,44 @@ data:
   # Public deploy keys that may deploy to every path, one per line. Generate a key with ssh-keygen -t ed25519.
   master.key: |
     # ssh-ed25519 AAAA... deploy
-  site.yaml: |
-    directory: /srv/ciruela/site
-    append-only: false
-    num-levels: 1
-    upload-keys: []
+  # The lines of the file that `ciruela-server token --add NAME -c .` writes.
+  page-tokens.txt: ""
   # The servers use TLS once the ciruela secret (see below) exists. In closed mode, they accept only TLS.
   server.yaml: |
     # mode: closed
     keep-versions: 5
     # Three servers vote on conditional changes, and another server takes the seat of one that disappears.
     voter-count: 3
+---
+# One entry for each base directory, stored under /srv/ciruela. After a change here or to server.yaml, run:
+# kubectl --namespace ciruela rollout restart daemonset ciruela
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: ciruela-configs
+  namespace: ciruela
+data:
+  site.yaml: |
+    directory: /srv/ciruela/site
+    append-only: false
+    num-levels: 1
+    upload-keys: []
+---
+# An entry such as ci.key has the public keys for the base directories that list ci in upload-keys.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: ciruela-keys
+  namespace: ciruela
+data: {}
+---
+# Former deploy keys whose versions remain valid, in entries such as master.key.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: ciruela-retired-keys
+  namespace: ciruela
+data: {}
 ---
 # For a closed cluster, run `ciruela-server keygen cluster.key` and create the secret, before or after the servers start:
 # kubectl --namespace ciruela create secret generic ciruela --from-file cluster.key
@@ -79,6 +106,7 @@ spec:
       # dnsPolicy: ClusterFirstWithHostNet
       # To run a server on control-plane nodes too:
       # tolerations: [{ key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }]
+      automountServiceAccountToken: false
       securityContext:
         # Where SELinux is enforced, as on Fedora and RHEL, the servers and their readers need this for hostPath volumes:
         # seLinuxOptions: { type: spc_t }
@@ -93,11 +121,17 @@ spec:
             - /usr/lib/ciruela/node
             - -e
             - |
-              const { chownSync, mkdirSync } = require("node:fs");
-              for (const directory of ["/srv/ciruela", "/srv/ciruela/site", "/var/lib/ciruela"]) {
+              const { chownSync, mkdirSync, readdirSync, readFileSync } = require("node:fs");
+              const bases = readdirSync("/configs")
+                .filter((name) => name.endsWith(".yaml"))
+                .map((name) => readFileSync(`/configs/${name}`, "utf8"))
+                .flatMap((text) => /^ *directory: *["']?(\/srv\/ciruela\/[^\s"']+)/m.exec(text)?.[1] ?? []);
+              for (const directory of ["/srv/ciruela", "/var/lib/ciruela", ...bases]) {
                 mkdirSync(directory, { recursive: true });
                 chownSync(directory, 24783, 24783);
               }
+          resources: &resources
+            requests: { cpu: 100m, memory: 256Mi }
           securityContext:
             runAsUser: 0
             allowPrivilegeEscalation: false
@@ -108,6 +142,7 @@ spec:
           volumeMounts:
             - { name: images, mountPath: /srv/ciruela }
             - { name: database, mountPath: /var/lib/ciruela }
+            - { name: configs, mountPath: /configs }
       containers:
         - name: server
           image: *image
@@ -120,23 +155,25 @@ spec:
           ports:
             - { name: tcp, containerPort: 24783, protocol: TCP }
             - { name: udp, containerPort: 24783, protocol: UDP }
-          # A closed server accepts probes only on its loopback address. In closed mode, replace each httpGet with this, keeping its path:
-          # exec: { command: ["/usr/lib/ciruela/node", "-e", "fetch('http://127.0.0.1:24783/livez').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"] }
-          # That command starts Node.js, which can exceed the default timeout of one second on a busy node.
+          resources: *resources
+          # The probes run in the container, because a closed server accepts them only on its loopback address.
           # The server does not respond until it has scanned its disks. This probe allows up to an hour.
           startupProbe:
-            httpGet: { path: /livez, port: tcp }
+            exec:
+              command: ["/usr/lib/ciruela/node", "-e", "fetch('http://127.0.0.1:24783/livez').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"]
             periodSeconds: 5
             timeoutSeconds: 10
             failureThreshold: 720
           livenessProbe:
-            httpGet: { path: /livez, port: tcp }
+            exec:
+              command: ["/usr/lib/ciruela/node", "-e", "fetch('http://127.0.0.1:24783/livez').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"]
             periodSeconds: 20
             timeoutSeconds: 10
             failureThreshold: 6
           # A pod is ready once it has the current data, so a rolling update waits for each server to catch up.
           readinessProbe:
-            httpGet: { path: /caught-up, port: tcp }
+            exec:
+              command: ["/usr/lib/ciruela/node", "-e", "fetch('http://127.0.0.1:24783/caught-up').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"]
             timeoutSeconds: 10
           securityContext:
             runAsUser: 24783
@@ -150,6 +187,9 @@ spec:
             - { name: images, mountPath: /srv/ciruela }
             - { name: database, mountPath: /var/lib/ciruela }
             - { name: configuration, mountPath: /etc/ciruela }
+            - { name: configs, mountPath: /etc/ciruela/configs }
+            - { name: keys, mountPath: /etc/ciruela/keys }
+            - { name: retired-keys, mountPath: /etc/ciruela/retired-keys }
             - { name: machine-id, mountPath: /etc/machine-id, readOnly: true }
       volumes:
         - name: images
@@ -162,15 +202,11 @@ spec:
           projected:
             defaultMode: 0440
             sources:
-              - configMap:
-                  name: ciruela
-                  items:
-                    - { key: peers.txt, path: peers.txt }
-                    - { key: master.key, path: master.key }
-                    - { key: server.yaml, path: server.yaml }
-                    - { key: site.yaml, path: configs/site.yaml }
-              - secret:
-                  name: ciruela
-                  optional: true
-                  items:
-                    - { key: cluster.key, path: cluster.key }
+              - configMap: { name: ciruela }
+              - secret: { name: ciruela, optional: true }
+        - name: configs
+          configMap: { name: ciruela-configs }
+        - name: keys
+          configMap: { name: ciruela-keys }
+        - name: retired-keys
+          configMap: { name: ciruela-retired-keys }

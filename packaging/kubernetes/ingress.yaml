@@ -1,5 +1,5 @@
 # Exposes the dashboard of the servers in ciruela.yaml. Install with: kubectl apply --filename ingress.yaml
-# Add the host below to server.yaml in the ConfigMap, and restart the servers:
+# Add the host below to server.yaml in the ConfigMap and restart the servers, or add it to server in the chart's values:
 #
 #   page-names: [ciruela.example.org]
 #

@@ -6,11 +6,12 @@ type KubernetesObject = {
   readonly kind: string;
   readonly metadata: { readonly name: string; readonly namespace: string };
 };
-type Probe = { readonly httpGet: { readonly path: string }; readonly timeoutSeconds?: number };
+type Probe = { readonly exec: { readonly command: readonly string[] }; readonly timeoutSeconds?: number };
 type StringMap = Readonly<Record<string, string>>;
 
-export type Container = {
-  readonly command?: readonly string[];
+type Container = {
+  readonly image: string;
+  readonly resources?: { readonly requests?: StringMap };
   readonly args?: readonly string[];
   readonly ports?: readonly { readonly name: string; readonly containerPort: number }[];
   readonly volumeMounts: readonly { readonly name: string; readonly mountPath: string }[];
@@ -19,7 +20,6 @@ export type Container = {
   readonly livenessProbe?: Probe;
   readonly readinessProbe?: Probe;
 };
-type ConfigMapItem = { readonly key: string; readonly path: string };
 type ConfigMap = KubernetesObject & { readonly data: StringMap };
 type Service = KubernetesObject & {
   readonly spec: {
@@ -35,14 +35,7 @@ type DaemonSet = KubernetesObject & {
       readonly spec: {
         readonly initContainers: readonly [Container];
         readonly containers: readonly [Container];
-        readonly volumes: readonly {
-          readonly name: string;
-          readonly projected?: {
-            readonly sources: readonly {
-              readonly configMap?: { readonly items: readonly ConfigMapItem[] };
-            }[];
-          };
-        }[];
+        readonly volumes: readonly { readonly name: string }[];
       };
     };
   };
@@ -50,10 +43,10 @@ type DaemonSet = KubernetesObject & {
 
 const FILE = "packaging/kubernetes/ciruela.yaml";
 
-function find(kind: string): unknown {
+function find(kind: string, name = "ciruela"): unknown {
   const all = parseAllDocuments(readFileSync(FILE, "utf8")).map((each) => each.toJS() as KubernetesObject);
-  const found = all.find((each) => each.kind === kind);
-  if (found === undefined) throw new Error(`${FILE} has no ${kind}`);
+  const found = all.find((each) => each.kind === kind && each.metadata.name === name);
+  if (found === undefined) throw new Error(`${FILE} has no ${kind} ${name}`);
   return found;
 }
 
@@ -61,18 +54,14 @@ export const loadDaemonSet = (): DaemonSet => find("DaemonSet") as DaemonSet;
 
 export function loadManifests(): {
   readonly configMap: ConfigMap;
+  readonly configs: ConfigMap;
   readonly service: Service;
   readonly set: DaemonSet;
 } {
   return {
     configMap: find("ConfigMap") as ConfigMap,
+    configs: find("ConfigMap", "ciruela-configs") as ConfigMap,
     service: find("Service") as Service,
     set: loadDaemonSet(),
   };
-}
-
-/** Returns the files that the ConfigMap projects into the configuration directory. */
-export function configMapItemsOf({ spec }: DaemonSet): readonly ConfigMapItem[] {
-  const sources = spec.template.spec.volumes.flatMap(({ projected }) => projected?.sources ?? []);
-  return sources.flatMap(({ configMap }) => configMap?.items ?? []);
 }

@@ -13,14 +13,14 @@ import { healthOf, statusPage } from "../../../kernel/server/monitoring/status/s
 import { findInvalidCommands } from "../docs/command-checker.ts";
 import { parseMarkdown } from "../docs/markdown-parser.ts";
 import { createRig } from "../../unit/kernel/node-rig.ts";
-import { loadDaemonSet, configMapItemsOf, loadManifests } from "./kubernetes-manifests.ts";
+import { loadDaemonSet, loadManifests } from "./kubernetes-manifests.ts";
 
 const describeClient = await loadAllCommands();
 
 const { node } = createRig();
 const CONTAINERFILE = readFileSync("packaging/container/Containerfile", "utf8");
 
-test("the Kubernetes manifests parse, and their names, ports and probe paths are consistent with the server", () => {
+test("the Kubernetes manifests parse, and their names and ports are consistent with the server", () => {
   const { configMap, service, set } = loadManifests();
   const { spec } = set.spec.template;
   const [server] = spec.containers;
@@ -28,18 +28,11 @@ test("the Kubernetes manifests parse, and their names, ports and probe paths are
   expect(set.spec.template.metadata.labels).toEqual(service.spec.selector);
   const host = `${service.metadata.name}.${service.metadata.namespace}.svc.cluster.local`;
   expect(configMap.data["peers.txt"]).toBe(`${host}\n`);
-  for (const probe of [server.startupProbe, server.livenessProbe, server.readinessProbe])
-    expect(healthOf(node, probe?.httpGet.path ?? ""), probe?.httpGet.path).not.toBeNull();
   expect(statusPage(node, set.spec.template.metadata.annotations["prometheus.io/path"] ?? "")).not.toBeNull();
   const ports = server.ports?.map(({ containerPort }) => containerPort);
   expect(ports).toEqual(service.spec.ports.map(({ port }) => port));
   for (const { volumeMounts } of [server, ...spec.initContainers])
     for (const { name } of volumeMounts) expect(spec.volumes.map((volume) => volume.name)).toContain(name);
-  expect(
-    configMapItemsOf(set)
-      .map(({ key }) => key)
-      .toSorted(),
-  ).toEqual(Object.keys(configMap.data).toSorted());
 });
 
 test("every Kubernetes probe leaves time to start Node.js on a busy node", () => {
@@ -70,12 +63,23 @@ test("the namespace admits pods with hostPath volumes", () => {
   });
 });
 
-test("the Kubernetes liveness probe for closed mode runs the container's HEALTHCHECK command with /livez in place of /readyz", () => {
-  const [, line = ""] =
-    /^ *# (exec: .*)$/m.exec(readFileSync("packaging/kubernetes/ciruela.yaml", "utf8")) ?? [];
-  const { command } = (parse(line) as { exec: { command: readonly string[] } }).exec;
+test("the Kubernetes probes run the container's HEALTHCHECK command with their own paths, which works in closed mode", () => {
+  const [server] = loadDaemonSet().spec.template.spec.containers;
   const [, check = "[]"] = /^HEALTHCHECK .* CMD (.*)$/m.exec(CONTAINERFILE) ?? [];
-  expect(command).toEqual(JSON.parse(check.replace("/readyz", "/livez")));
+  for (const [probe, path] of [
+    [server.startupProbe, "/livez"],
+    [server.livenessProbe, "/livez"],
+    [server.readinessProbe, "/caught-up"],
+  ] as const) {
+    expect(probe?.exec.command).toEqual(JSON.parse(check.replace("/readyz", path)));
+    expect(healthOf(node, path), path).not.toBeNull();
+  }
+});
+
+test("every container of the manifest requests CPU time and memory", () => {
+  const { initContainers, containers } = loadDaemonSet().spec.template.spec;
+  for (const { resources } of [...initContainers, ...containers])
+    expect(Object.keys(resources?.requests ?? {})).toEqual(["cpu", "memory"]);
 });
 
 test("the ConfigMap's server.yaml is valid, with and without the commented-out closed mode", () => {
@@ -91,8 +95,8 @@ test("the ConfigMap's server.yaml is valid, with and without the commented-out c
 });
 
 test("the packaged directory configurations are valid and point to a location that the service can write", () => {
-  const { configMap, set } = loadManifests();
-  const files = [configMap.data["site.yaml"] ?? "", readFileSync("packaging/etc/configs/site.yaml", "utf8")];
+  const { configs, set } = loadManifests();
+  const files = [configs.data["site.yaml"] ?? "", readFileSync("packaging/etc/configs/site.yaml", "utf8")];
   for (const text of files) {
     expect(parseDirectoryFile("site.yaml", "site", Buffer.from(text))).toMatchObject({ ok: true });
     expect((parse(text) as { directory: string }).directory).toMatch(/^\/srv\/ciruela\//);
@@ -173,6 +177,7 @@ test("the systemd unit and the Debian package make the database private and the 
 test("the YAML files in packaging/ parse without errors", () => {
   for (const file of [
     "kubernetes/ciruela.yaml",
+    "kubernetes/reader.yaml",
     "pipelines/github.yml",
     "pipelines/gitlab-ci.yml",
     "prometheus/alerts.yml",
