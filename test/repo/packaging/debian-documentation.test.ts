@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { DOCUMENTATION_PATHS } from "../../../packaging/deb/documentation.ts";
 
 /** The manual names these only for a build from a checkout or an installation with npm. */
-const OTHER_INSTALLATIONS = /^packaging\/(?:container|etc|man|ciruela-server\.service)/;
+const OTHER_INSTALLATIONS = /^packaging\/(?:container|etc|helm|man|ciruela-server\.service)/;
 
 test("the Debian package contains every example and reader that the manual names", () => {
   const named = readdirSync("docs", { recursive: true, encoding: "utf8" })
