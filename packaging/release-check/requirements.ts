@@ -32,6 +32,11 @@ function debian(name: string, ...files: readonly string[]): Requirement {
   };
 }
 
+/** A program that Debian does not package, or only in a version that is too old. */
+function program(name: string): Requirement {
+  return { name: `${name} on PATH`, isMet: () => isInstalled(name) };
+}
+
 function outputOf(program: string, ...args: readonly string[]): string {
   const { status, stdout } = spawnSync(program, args, { encoding: "utf8" });
   return status === 0 ? stdout.trim() : "";
@@ -67,6 +72,7 @@ const FUSE = [ROOT, { name: "/dev/fuse", isMet: () => existsSync("/dev/fuse") }]
 const NAMESPACES = [ROOT, debian("iproute2", "ip"), debian("util-linux", "nsenter")];
 const LOOP_DISKS = [ROOT, debian("e2fsprogs", "mkfs.ext4"), debian("mount", "losetup"), PYTHON];
 const BOOTED_SYSTEM = [...NAMESPACES, SYSTEMD, debian("adduser"), debian("debconf")];
+const IMAGE_BUILD = [...NAMESPACES, debian("mmdebstrap"), debian("podman")];
 
 /** A part has the requirements of every key that its name starts with. */
 export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
@@ -102,8 +108,24 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
     debian("ntfs-3g", "mkntfs"),
   ],
   "npm-install": [debian("git")],
-  "packaging/container-image": NAMESPACES,
   "packaging/debian-package": [...BOOTED_SYSTEM, debian("man-db", "mandb")],
+  "packaging/helm-": [program("helm")],
+  "packaging/kubernetes": [
+    ...IMAGE_BUILD,
+    ...["catatonit", "containerd", "openssl", "runc"].map((name) => debian(name)),
+    debian("containernetworking-plugins", "/usr/lib/cni/bridge"),
+    debian("dnsmasq-base", "dnsmasq"),
+    ...[
+      "etcd",
+      "helm",
+      "kubectl",
+      "kubelet",
+      "kube-apiserver",
+      "kube-controller-manager",
+      "kube-scheduler",
+    ].map(program),
+  ],
+  "packaging/podman": [...IMAGE_BUILD, SYSTEMD, debian("crun")],
   "packaging/prometheus-": [debian("prometheus")],
   "packaging/systemd-unit-hardening": [SYSTEMD],
   "packaging/tutorial": BOOTED_SYSTEM,
