@@ -11,6 +11,7 @@
 import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, OpId } from "../../../kernel/core/model/ids.ts";
 import { type Fact, imageOf, isOlder, type Version } from "../../model/facts.ts";
+import { hasRolloutFailed } from "../../model/rollouts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { DecodedStep } from "../dispatch.ts";
 import { cborFieldOf, readCborItem } from "../frame-decoder.ts";
@@ -75,7 +76,15 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
       const { tree, version } = model.replica(name, path);
       return imageOf(tree) !== null && imageOf(tree) !== last?.image && isOlder(last, version);
     };
-    const witness = witnesses.find(isAhead) ?? witnesses[0];
+    // A server that does not take the version of a failed rollout is not lagging.
+    const hasFailed = ({ name }: Host): boolean => {
+      const { version } = model.replica(name, path);
+      return (
+        version !== null && model.signaturesOf(path, version).some((each) => hasRolloutFailed(model, each))
+      );
+    };
+    const ahead = witnesses.filter((each) => isAhead(each) && (!hasFailed(each) || servers.every(isAhead)));
+    const witness = ahead[0] ?? witnesses[0];
     const hasMajority = 2 * healthy.length > model.servers.size && hasFullMesh(model);
     if (witness !== undefined && hasMajority && watcher.condition === "outage")
       return [
@@ -87,7 +96,7 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
         "watch_outage",
         `${client.name} reports no outage at ${path}, but its servers are down or cut off`,
       ];
-    if (witness === undefined || !isAhead(witness)) return null;
+    if (witness === undefined || ahead.length === 0) return null;
     const lagging = servers.filter((each) => !isAhead(each) && !(hasMajority && isCutOff(each)));
     // A server reports that it cannot take a version only if it knows of it.
     const isSilent = (server: Host): boolean =>
