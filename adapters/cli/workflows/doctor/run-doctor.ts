@@ -1,0 +1,118 @@
+/** Runs the checks of `ciruela doctor`, and prints their results. */
+import { setTimeout } from "node:timers/promises";
+import type { VPath } from "../../../../kernel/core/model/ids.ts";
+import { pluralise } from "../../../plural.ts";
+import { examineCluster } from "../../../client/diagnosis/examine-cluster.ts";
+import { type CheckName, type CheckResult, CHECKS } from "../../../client/diagnosis/findings.ts";
+import { jsonObject } from "../../../client/report/json-schema.ts";
+import type { Reporter } from "../../../client/report/reporter.ts";
+import type { AccessOptions, GlobalOptions } from "../../args/options.ts";
+import type { CommandContext } from "../../command.ts";
+import { SYSEXIT } from "../../session/exit-status.ts";
+import { requireSigningKeys, setUpReadAccess, withoutKeyBanner } from "../../session/load-credentials.ts";
+import type { TrustError } from "./network-checks.ts";
+import { explainPairSetting } from "./pair-note.ts";
+import { runChecks } from "./run-checks.ts";
+import { checkSource } from "./source-check.ts";
+
+type DoctorCommand = AccessOptions &
+  GlobalOptions & {
+    readonly entryPoints: readonly string[];
+    readonly path: VPath | null;
+    readonly deadlineMs: number;
+    readonly strict: boolean;
+  };
+
+/** Servers that have just started or reloaded need a few gossip rounds to find each other and to catch up. */
+const SETTLE_MS = 3_000;
+const TRANSIENT_CHECKS: readonly CheckName[] = ["udp", "data", "voters"];
+/** After a setup, the servers must also notice their new `peers.txt` and resolve it. */
+const SETUP_TRANSIENT_CHECKS: readonly CheckName[] = [...TRANSIENT_CHECKS, "dns", "config"];
+const SETUP_RETRIES_MAX = 5;
+const FINDINGS_PER_CHECK_MAX = 10;
+const LABELS = { ok: "ok", skipped: "skip", warning: "WARN", failed: "FAIL" } as const;
+const NAME_COLUMNS = Math.max(...CHECKS.map(({ length }) => length));
+
+/** @param expected  the machine IDs of the servers that `ciruela setup` has just set up */
+export async function runDoctor(
+  command: DoctorCommand,
+  context: CommandContext,
+  expected: readonly string[] = [],
+): Promise<number> {
+  const { reporter } = context;
+  const keys = await requireSigningKeys(command, withoutKeyBanner(reporter));
+  if (keys === null) return context.exits.keys;
+  // The TLS layer reports an untrusted server as an error. Collect those errors, because they are findings here.
+  const trustErrors: TrustError[] = [];
+  const refused = await setUpReadAccess(command, context, keys, true, (each) => trustErrors.push(each));
+  if (refused !== null) return refused;
+  const target = command.project;
+  const usesDefaultKeys = command.identityFiles.length + command.identityVariables.length === 0;
+  const client = {
+    keys,
+    usesDefaultKeys,
+    release: context.version,
+    source: checkSource(target),
+    target,
+    trustErrors,
+  };
+  const ownPath = command.path === null ? (target?.ownDestination ?? null) : null;
+  const transient = expected.length > 0 ? SETUP_TRANSIENT_CHECKS : TRANSIENT_CHECKS;
+  const examine = async () => {
+    const atDestination = ownPath === null ? undefined : await examineCluster(ownPath, command, false);
+    const cluster = await examineCluster(command.path, command);
+    const pairNote = explainPairSetting(atDestination ?? cluster, target);
+    const results = runChecks(cluster, client, atDestination);
+    const isIncomplete = expected.some((id) => !cluster.up.some(({ survey }) => survey.machine === id));
+    const isUnsettled = isIncomplete || transient.some((check) => results[check].findings.length > 0);
+    return { results, pairNote, isUnsettled };
+  };
+  let examined = await examine();
+  for (
+    let retries = expected.length > 0 ? SETUP_RETRIES_MAX : 1;
+    retries > 0 && examined.isUnsettled;
+    retries--
+  )
+    examined = await setTimeout(SETTLE_MS).then(examine);
+  const { results, pairNote } = examined;
+  for (const check of CHECKS) printCheck(check, results[check], reporter);
+  if (pairNote !== null) reporter.note(pairNote);
+  const destination = command.project?.destination ?? null;
+  if (destination !== null)
+    reporter.note(
+      `note: only the target's destination, ${destination}, was checked: use --all to check every path`,
+    );
+  const findings = CHECKS.flatMap((check) => results[check].findings);
+  const failures = findings.filter(({ status }) => status === "failed").length;
+  const counts = `${pluralise(failures, "failure")} and ${pluralise(findings.length - failures, "warning")}`;
+  const proxyFailure = command.access.diagnostics.describeProxyFailure();
+  const cause = proxyFailure === null ? "" : `: ${proxyFailure}`;
+  reporter.data(findings.length === 0 ? "All checks passed." : `Found ${counts}${cause}.`, null);
+  return (command.strict ? findings.length : failures) > 0 ? SYSEXIT.different : SYSEXIT.ok;
+}
+
+function printCheck(
+  check: CheckName,
+  { findings, summary, isSkipped }: CheckResult,
+  reporter: Reporter,
+): void {
+  const prefixOf = (status: keyof typeof LABELS): string =>
+    `${LABELS[status].padEnd(4)}  ${check.padEnd(NAME_COLUMNS)}  `;
+  if (findings.length === 0) {
+    const status = isSkipped === true ? "skipped" : "ok";
+    const fields = { check, status, message: summary, remedy: null, servers: [] };
+    return reporter.data(prefixOf(status) + summary, jsonObject("check", fields));
+  }
+  const indent = " ".repeat(prefixOf("ok").length);
+  const sorted = findings.toSorted((a, b) => Number(b.status === "failed") - Number(a.status === "failed"));
+  for (const [at, finding] of sorted.entries()) {
+    const isShown = at < FINDINGS_PER_CHECK_MAX;
+    reporter.data(
+      isShown ? prefixOf(finding.status) + finding.message : null,
+      jsonObject("check", { check, ...finding }),
+    );
+    if (isShown) reporter.data(`${indent}Fix: ${finding.remedy}`, null);
+  }
+  const hidden = findings.length - FINDINGS_PER_CHECK_MAX;
+  if (hidden > 0) reporter.data(`${indent}and ${hidden} more, which --json lists`, null);
+}
