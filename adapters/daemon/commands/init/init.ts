@@ -13,7 +13,8 @@ import { unreachablePeerWarnings } from "../../config/peers-file.ts";
 import { type ConfigProblem, fileProblem, formatConfigProblem } from "../../../config/config-problem.ts";
 import { findObstacle, listConfigEntries, READ, WRITE } from "./config-entries.ts";
 import { type FileOwner, findOwner, readDeployKeys, readGivenClusterKeys } from "./inputs.ts";
-import { type InitPlan, PACKAGED_ROOT, planInit } from "./plan.ts";
+import { PACKAGED_ROOT } from "./default-files.ts";
+import { type InitPlan, planInit } from "./plan.ts";
 import { PUBLIC_DIRECTORY_MODE, writePlannedFiles } from "./write-files.ts";
 
 export type InitResult = { readonly out: string; readonly err: string; readonly exit: 0 | 64 | 74 | 78 };
@@ -116,12 +117,12 @@ function describeNextSteps(command: InitCommand, plan: InitPlan, hasServerUser: 
 }
 
 /**
- * Describes how to copy the directory to the packaged servers and activate it.
+ * Describes how to copy the directory to the servers and activate it. A user that has only a number is a container's.
  *
  * @param isInPlace  true if this machine is one of the servers, and the files already have the right owners
  */
 function describeInstallation(
-  { configBaseDir, servers }: InitCommand,
+  { configBaseDir, servers, user }: InitCommand,
   { root }: InitPlan,
   isInPlace: boolean,
 ): readonly (readonly string[])[] {
@@ -136,19 +137,25 @@ function describeInstallation(
     `Copy the configuration to ${isInPlace ? "each other server" : "each server"}. Keep ${CLUSTER_KEY_FILE} secret:`,
     `tar -cC ${quoteShellArgument(configBaseDir)} ${names} | ssh root@SERVER tar -x${isInPlace ? "" : "o"}C ${target}`,
   ];
-  const activate = [
-    "On every server, run:",
-    ...(isInPlace
-      ? []
-      : [`chown ciruela ${restricted.map(({ name }) => quoteShellArgument(`${target}/${name}`)).join(" ")}`]),
-    ...(root === PACKAGED_ROOT ? [] : [`install -d -o ciruela -g ciruela ${quoteShellArgument(root)}`]),
-    ...(root.startsWith("/srv/ciruela/")
-      ? ["systemctl reload-or-restart ciruela-server"]
+  const inContainer = ["Start or restart the container on every server, as docs/containers.md shows."];
+  const activate =
+    isInPlace && /^\d+$/.test(user ?? "")
+      ? inContainer
       : [
-          `systemctl edit ciruela-server    # under [Service], add ReadWritePaths=${quoteShellArgument(root)}`,
-          "systemctl restart ciruela-server",
-        ]),
-  ];
+          "On every server, run:",
+          ...(isInPlace
+            ? []
+            : [
+                `chown ciruela ${restricted.map(({ name }) => quoteShellArgument(`${target}/${name}`)).join(" ")}`,
+              ]),
+          ...(root === PACKAGED_ROOT ? [] : [`install -d -o ciruela -g ciruela ${quoteShellArgument(root)}`]),
+          ...(root.startsWith("/srv/ciruela/")
+            ? ["systemctl reload-or-restart ciruela-server"]
+            : [
+                `systemctl edit ciruela-server    # under [Service], add ReadWritePaths=${quoteShellArgument(root)}`,
+                "systemctl restart ciruela-server",
+              ]),
+        ];
   return isInPlace && servers.length === 1 ? [activate] : [copy, activate];
 }
 

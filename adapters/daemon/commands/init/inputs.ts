@@ -2,13 +2,16 @@
 import { spawnSync } from "node:child_process";
 import { isatty } from "node:tty";
 import { linesOf } from "../../../../kernel/core/base/text.ts";
+import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { type ClusterKey, parseClusterKeys } from "../../../crypto/auth/cluster-key.ts";
 import { isPipe, readBoundedStream } from "../../../crypto/ssh-keys/piped-keys.ts";
 import { parsePublicKeys } from "../../../crypto/ssh-keys/public-keys.ts";
 import { openReadStream } from "../../../process/io/open-read-stream.ts";
 import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
 import { readTextFile } from "../../../config/text-file.ts";
-import type { DeployKey } from "./plan.ts";
+
+/** A public key with its line for `master.key`. */
+export type DeployKey = { readonly key: PublicKey; readonly line: string };
 
 export type FileOwner = { readonly uid: number; readonly gid: number; readonly groups: readonly number[] };
 

@@ -10,16 +10,10 @@
  */
 import { existsSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { stringify } from "yaml";
 import type { KeyId } from "../../../../kernel/boundary/security-mode.ts";
-import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
 import { formatClusterKey, newClusterKey, type ClusterKey } from "../../../crypto/auth/cluster-key.ts";
 import { parsePublicKeys, printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
-import {
-  DEFAULT_KEEP_VERSIONS,
-  type InitCommand,
-  isSameServer,
-} from "../../config/command-line/init-command-args.ts";
+import { type InitCommand, isSameServer } from "../../config/command-line/init-command-args.ts";
 import { CLUSTER_KEY_FILE, readClusterKeys } from "../../config/credentials/cluster-key-file.ts";
 import { MASTER_KEY_FILE } from "../../config/credentials/key-files.ts";
 import { parseDirectoryFile } from "../../config/directory-file.ts";
@@ -29,9 +23,15 @@ import { type ConfigProblem, fileProblem, quoteForMessage } from "../../../confi
 import { readTextFile } from "../../../config/text-file.ts";
 import { overlapOf, resolveRealPath } from "../../config/warnings/directory-overlap.ts";
 import { readSavedMode } from "../../lifecycle/security-mode-file.ts";
-
-/** A public key with its line for `master.key`. */
-export type DeployKey = { readonly key: PublicKey; readonly line: string };
+import {
+  DATA_DIRECTORY,
+  formatDirectoryFile,
+  formatServerFile,
+  isPackagedFile,
+  MASTER_KEY_HEADER,
+  PEERS_HEADER,
+} from "./default-files.ts";
+import type { DeployKey } from "./inputs.ts";
 
 export type InitInputs = {
   readonly deployKeys: readonly DeployKey[];
@@ -51,22 +51,6 @@ export type InitPlan = {
 export type PlanResult =
   | ({ readonly ok: true } & InitPlan)
   | { readonly ok: false; readonly problems: readonly ConfigProblem[] };
-
-const PEERS_HEADER =
-  "# The servers in the cluster, one host name or address per line. Use the same file on every server.\n";
-const MASTER_KEY_HEADER =
-  "# Public deploy keys that may deploy to every path, one per line. Generate a key with ssh-keygen -t ed25519, and add its .pub file here.\n";
-const KEEP_VERSIONS_HEADER = "# Number of previous versions of each path to keep for ciruela rollback.\n";
-const DATA_DIRECTORY = "/srv/ciruela";
-export const PACKAGED_ROOT = `${DATA_DIRECTORY}/site`;
-
-/** The files that an installation creates, as `packaging/etc` and `packaging/deb/postinst` have them. */
-const PACKAGED_FILES: Readonly<Record<string, string>> = {
-  "peers.txt": `${PEERS_HEADER}# web1.example.org\n# web2.example.org\n# web3.example.org\n`,
-  [MASTER_KEY_FILE]: MASTER_KEY_HEADER,
-  "configs/site.yaml": formatDirectoryFile("site", PACKAGED_ROOT),
-  "server.yaml": `${KEEP_VERSIONS_HEADER}keep-versions: ${DEFAULT_KEEP_VERSIONS}\n`,
-};
 
 /** The existing configuration, and the plan so far. */
 type Planner = {
@@ -163,12 +147,6 @@ function planBaseDirectory(planner: Planner): string {
   return root;
 }
 
-function formatDirectoryFile(name: string, root: string): string {
-  const header = `# The base directory /${name}. You deploy to the paths under it, such as /${name}/current. Use the same file on every server.\n`;
-  const directory = stringify({ directory: root }, { lineWidth: 0 });
-  return `${header}${directory}append-only: false\nnum-levels: 1\nupload-keys: []\n`;
-}
-
 function planDeployKeys(planner: Planner, deployKeys: readonly DeployKey[]): void {
   const path = join(planner.command.configBaseDir, MASTER_KEY_FILE);
   const existing = parsePublicKeys(path, readExisting(planner, MASTER_KEY_FILE) ?? Buffer.alloc(0));
@@ -211,10 +189,7 @@ function planServerFile(planner: Planner): void {
   const { command, config, security, problems } = planner;
   const path = join(command.configBaseDir, "server.yaml");
   if (isReplaceable(planner, "server.yaml")) {
-    const mode =
-      "# Accept only traffic that is encrypted and authenticated with cluster.key.\nmode: closed\n";
-    const versions = `keep-versions: ${command.keepVersions ?? DEFAULT_KEEP_VERSIONS}\n`;
-    const content = Buffer.from(`${KEEP_VERSIONS_HEADER}${versions}${mode}`);
+    const content = Buffer.from(formatServerFile(command.keepVersions ?? undefined));
     const parsed = parseServerFile(path, content);
     if (!parsed.ok) problems.push(...parsed.problems);
     planner.files.push({ path, content });
@@ -237,13 +212,8 @@ function planServerFile(planner: Planner): void {
 
 /** Returns true if a file is missing, or is an unmodified default in a directory that `init` has not completed. */
 function isReplaceable(planner: Planner, file: string): boolean {
-  const text = readExisting(planner, file)?.toString("latin1");
-  if (text === undefined) return true;
-  const packaged = PACKAGED_FILES[file];
-  // Earlier installation instructions created `server.yaml` without the comment.
-  const isPackaged =
-    text === packaged || (file === "server.yaml" && KEEP_VERSIONS_HEADER + text === packaged);
-  return isPackaged && planner.security.mode === null;
+  const content = readExisting(planner, file);
+  return content === null || (isPackagedFile(file, content) && planner.security.mode === null);
 }
 
 /** Returns a file's content, or null if it is missing. An unreadable file is a conflict. */
