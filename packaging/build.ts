@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { cp, mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join, relative, sep } from "node:path";
 import { build, type Plugin } from "esbuild";
 import {
@@ -30,6 +30,8 @@ const ENTRIES = {
 /** The library is loaded by Node.js itself, because the code cache sets V8 flags for the whole process. */
 const LIBRARY = { "adapters/client/api/index": "library" } as const;
 const NATIVE = ["koffi"];
+/** The files that `ciruela setup` sends to a server. */
+const RESOURCES = ["adapters/cli/setup/remote.sh", "packaging/ciruela-server.service"];
 
 /**
  * Banner of each bundle. It defines the base URL that replaces `import.meta.url`. That is a function, because the library never needs it,
@@ -182,6 +184,7 @@ const { version } = own;
 await writeFile(join(staging, "package.json"), `${JSON.stringify({ version, type: "commonjs" })}\n`);
 await mkdir(join(staging, "adapters/daemon/dashboard"), { recursive: true });
 await writeFile(join(staging, "adapters/daemon/dashboard/page.html"), await buildDashboard());
+for (const file of RESOURCES) await cp(join(ROOT, file), join(staging, file));
 const bundled = await packagesIn(ROOT, Object.keys(metafile.inputs));
 const external = await packagesIn(
   ROOT,

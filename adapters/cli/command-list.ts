@@ -9,6 +9,7 @@ type CommandEntry = readonly [about: string, load: () => Promise<{ readonly defa
 /** The commands under each heading of `--help`. The `hidden` ones work, but only the reference lists them. */
 export const COMMAND_GROUPS: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>> = {
   Deploying: {
+    setup: ["Install, extend or upgrade a cluster over SSH.", () => import("./commands/setup.ts")],
     init: ["Write ciruela.yaml, so that commands need no host or path.", () => import("./commands/init.ts")],
     sync: ["Deploy local directories to a cluster.", () => import("./commands/sync.ts")],
     promote: ["Deploy a version of one path or cluster to another.", () => import("./commands/promote.ts")],

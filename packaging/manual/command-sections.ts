@@ -36,6 +36,7 @@ const EXPLAINED_IN: Readonly<Partial<Record<string, string>>> = {
   release:
     "the [examples](../rollouts.md#cancel-or-retry-a-rollout) and [Stop and retry](../versions.md#stop-and-retry)",
   rollback: "the [examples](../rollouts.md#roll-back) and [Rollbacks](../versions.md#rollbacks)",
+  setup: "[Set up a cluster](../install.md#set-up-a-cluster) and [Setup](setup.md)",
   sync: "[Deploying](../deploy.md). OLD_ID is a full image ID, and makes the upload a [conditional change](../guarantees.md#conditional-changes)",
   voters: "[Voters](voters.md#commands)",
 } satisfies Partial<Record<keyof typeof COMMANDS, string>>;

@@ -6,7 +6,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import type { Annotations } from "../../../kernel/core/model/record.ts";
 import { parseDuration } from "../../config/duration.ts";
-import type { SelectedTarget } from "../../client/project/target.ts";
+import { type SelectedTarget, TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "../../client/project/target.ts";
 import { findPatternMistake } from "../../client/input/exclude-pattern.ts";
 import { CANARY_SYNTAX, canaryStepsOf } from "../../client/input/canary-steps.ts";
 import {
@@ -112,6 +112,11 @@ function integerParser(min: number, max: number): Parser<number> {
     if (value >= min && value <= max) return value;
     throw new InvalidArgumentError(`Expected a whole number from ${min} to ${max}.`);
   };
+}
+
+export function parseTargetName(text: string): string {
+  if (TARGET_NAME_PATTERN.test(text)) return text;
+  throw new InvalidArgumentError(`Expected a name: ${TARGET_NAME_RULE}.`);
 }
 
 export function parseDurationOption(text: string): number {

@@ -1,5 +1,5 @@
 /** `ciruela init`: writes the project file, or adds a target to it. It contacts no server. */
-import { Argument, InvalidArgumentError } from "commander";
+import { Argument } from "commander";
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { defineCommand } from "../command.ts";
 import { EXIT, SYSEXIT } from "../session/exit-status.ts";
@@ -11,12 +11,12 @@ import {
   optional,
   type OptionValues,
   parseConfirmCount,
+  parseTargetName,
   withDefault,
   RETAIN_OPTION,
 } from "../args/options.ts";
 import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
-import { TARGET_NAME_PATTERN, TARGET_NAME_RULE } from "../../client/project/target.ts";
 import { CONFIRM_PLACEHOLDER } from "../../client/input/values.ts";
 import { parseDestination } from "../../client/input/paths.ts";
 
@@ -66,11 +66,6 @@ export default defineCommand({
     return (await import("../project/init-project.ts")).initProject(command, reporter);
   },
 });
-
-function parseTargetName(text: string): string {
-  if (TARGET_NAME_PATTERN.test(text)) return text;
-  throw new InvalidArgumentError(`Expected a name: ${TARGET_NAME_RULE}.`);
-}
 
 function parse({ dir, proxy }: OptionValues<typeof OPTIONS>, hosts: readonly string[]) {
   const url = proxy === null ? okResult(null) : parseProxyUrl(proxy);

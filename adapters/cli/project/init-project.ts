@@ -45,7 +45,8 @@ type InitCommand = Omit<
 
 const DEFAULT_EXCLUSIONS = [".git", ".env", ".env.*", ".ciruelaignore"];
 
-export function initProject(command: InitCommand, reporter: Reporter): number {
+/** @param onlyChecks  if true, reports why the target cannot be added, and otherwise does nothing */
+export function initProject(command: InitCommand, reporter: Reporter, onlyChecks = false): number {
   const directory = process.cwd();
   const fail = ({ code, detail }: { code: "usage" | "project"; detail: string }): number => {
     for (const line of detail.split("\n")) reporter.error(code, line);
@@ -71,6 +72,7 @@ export function initProject(command: InitCommand, reporter: Reporter): number {
     const detail = parsed.problems.map(({ what, remedy }) => printable(`${what}: ${remedy}`)).join("\n");
     return fail({ code: "usage", detail });
   }
+  if (onlyChecks) return SYSEXIT.ok;
   const failure = text.value === null ? null : writeAtomically(file, text.value);
   if (failure !== null) {
     const message = `${quoted(file)} cannot be written (${failure}): check the directory's permissions and free space`;

@@ -105,6 +105,17 @@ export const SYSEXIT_BY_REASON = {
   pinned: SYSEXIT.refused,
   below_voter_count: SYSEXIT.refused,
   duplicate_machine_id: SYSEXIT.refused,
+  ssh_failed: SYSEXIT.unreachable,
+  not_root: SYSEXIT.refused,
+  setup_running: SYSEXIT.again,
+  unsuitable_host: SYSEXIT.config,
+  two_clusters: SYSEXIT.config,
+  member_down: SYSEXIT.unreachable,
+  no_program: SYSEXIT.config,
+  wrong_address: SYSEXIT.unreachable,
+  port_closed: SYSEXIT.unreachable,
+  step_failed: SYSEXIT.local,
+  unhealthy_server: SYSEXIT.again,
 } satisfies Partial<Record<ClientErrorCode, number>>;
 export type SysexitReason = keyof typeof SYSEXIT_BY_REASON;
 

@@ -45,6 +45,18 @@ export function findTarget(name: string | null, cwd: string): Result<SelectedTar
   return okResult(null);
 }
 
+/** Like `findTarget`, but also returns null if the project file has no target of this name. */
+export function findOptionalTarget(name: string | null, cwd: string): ReturnType<typeof findTarget> {
+  const found = directoriesToSearch(cwd)
+    .map((directory) => readProjectFile(directory, cwd))
+    .find((each) => !each.ok || each.value !== null);
+  const parsed =
+    found?.ok === true && found.value !== null && parseProjectFile(found.value.file, found.value.bytes);
+  const isAbsent =
+    parsed !== false && name !== null && parsed.project?.targets.every((each) => each.name !== name);
+  return isAbsent === true ? okResult(null) : findTarget(name, cwd);
+}
+
 /** Like `findTarget`, for a project file that the caller names. The paths in the result are absolute. */
 export function loadTarget(file: string, name: string | null): Result<SelectedTarget, "project"> {
   const read = readTextFile(file);

@@ -167,6 +167,14 @@ export const JSON_SCHEMAS = {
     "hooks?": "hooks or null",
     ...ADVICE_FIELDS,
   },
+  setup_step: { host: "string", step: "string", message: "string" },
+  setup_plan: {
+    host: "string",
+    address: "string",
+    operation: "string or null",
+    install: "string or null",
+    new_peers: "string[]",
+  },
   target: { name: "string", file: "string", hosts: "string[]", "changed?": "boolean" },
   error: {
     reason: "string",

@@ -461,6 +461,29 @@ export const COMMAND_REASONS = {
     "run the command again when `ciruela status` shows it as complete, or cancel a waiting rollout with `ciruela release stop -d PATH`",
     "yes",
   ],
+  ssh_failed: ["`setup`: the SSH connection failed", "check that `ssh HOST bash` works", "yes"],
+  not_root: ["`setup`: sudo failed", "log in as root, or allow sudo"],
+  setup_running: ["`setup`: another setup is connected to the host", "wait for it", "yes"],
+  unsuitable_host: ["`setup`: a host does not meet a requirement", "follow the advice in the message"],
+  two_clusters: [
+    "`setup`: the hosts or the target belong to different clusters",
+    "leave a host out, or use another `--target`",
+  ],
+  member_down: ["`setup`: the service of a member is not running", "start it, or retire the server"],
+  no_program: [
+    "`setup`: no suitable program can be installed on a host",
+    "add `--install FILE`, or use a newer client",
+  ],
+  wrong_address: [
+    "`setup`: a name does not lead to its server from the others",
+    "fix the name, or give `HOST=ADDRESS`",
+  ],
+  port_closed: [
+    "`setup`: the servers cannot connect to each other",
+    "run the firewall command in the message",
+  ],
+  step_failed: ["`setup`: a command failed on a host", "fix the cause, and run `setup` again"],
+  unhealthy_server: ["`setup`: a server did not start or catch up", "fix the cause, and run `setup` again"],
   unsupported_platform: ["`mount` needs Linux with glibc, and the npm package koffi", "use `ciruela get`"],
   text_kept: [
     "`edit`, `mount`: your changes were not uploaded, but were kept locally",

@@ -41,6 +41,10 @@ export function promptForPassphrase(
 ): string | null {
   const slow = rounds > SLOW_ROUNDS ? ` (${rounds} KDF rounds, which take a few seconds)` : "";
   const prompt = `${isRetry ? "Bad passphrase, try again" : "Enter passphrase"} for ${escapeForTerminal(keyLocation)}${slow}: `;
+  return promptForSecret(prompt, environment);
+}
+
+export function promptForSecret(prompt: string, environment: Environment): string | null {
   const askpass = environment["SSH_ASKPASS"] ?? "";
   const rule = environment["SSH_ASKPASS_REQUIRE"]?.toLowerCase() ?? "";
   const hasDisplay = ["DISPLAY", "WAYLAND_DISPLAY"].some((name) => (environment[name] ?? "") !== "");

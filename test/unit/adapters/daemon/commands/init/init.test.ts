@@ -1,4 +1,4 @@
-/** Tests `ciruela-server init` on real directories. `test/system/packaging/tutorial.system.ts` starts servers with its output. */
+/** Tests `ciruela-server init` on real directories. `test/system/packaging/setup.system.ts` starts servers with its output. */
 import { execFileSync } from "node:child_process";
 import {
   appendFileSync,

@@ -1,0 +1,200 @@
+/**
+ * Carries out the plans of `ciruela setup`:
+ *
+ *   upload everywhere -> upgrade one member at a time -> start the new servers -> list them once they have caught up
+ *
+ * A server is marked as pending from its first change until it has caught up, so that the next setup finishes it first.
+ */
+import { readFileSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
+import { formatBytes } from "../../client/report/text-formatting.ts";
+import { fail, forAll } from "./failure.ts";
+import { releaseOf } from "./host-state.ts";
+import { checkNetwork, probeNames, type Server } from "./network-check.ts";
+import type { ServerPlan } from "./plan.ts";
+import { uploadOf } from "./programs.ts";
+import { lastLinesOf } from "./remote-shell.ts";
+
+export type Plan = ServerPlan<Server>;
+export type StepName = "inspect" | "upload" | "install" | "configure" | "start" | "wait" | "ready" | "peers";
+
+export type ApplyOptions = {
+  readonly version: string;
+  /** How long one server may take to start, and to catch up. */
+  readonly waitMs: number;
+  readonly report: (server: Server, step: StepName, message: string) => void;
+  /** Called before the first change that outlasts a failure. */
+  readonly onFirstChange: () => void;
+  /** Called as soon as a server has the cluster key. */
+  readonly onKeyStored: () => void;
+};
+
+const POLL_INTERVAL_MS = 250;
+const WAIT_REPORT_INTERVAL_MS = 10_000;
+
+export async function applyPlans(plans: readonly Plan[], options: ApplyOptions): Promise<void> {
+  const servers = plans.map(({ server }) => server);
+  const joins = plans.filter(({ operation }) => operation === "join");
+  await uploadPrograms(plans, options);
+  await upgradeMembers(plans, options);
+  if (joins.length > 0) options.onFirstChange();
+  await forAll(joins, (plan) => install(plan, options));
+  // The key reaches one server, and the project file names it, before a second server can start another cluster.
+  await forAll(joins.slice(0, 1), (plan) => configure(plan, options));
+  options.onKeyStored();
+  await forAll(joins.slice(1), (plan) => configure(plan, options));
+  await forAll(joins, async ({ server }) => {
+    await server.shell.run("enable the service", ["enable_service"]);
+    await restart(server, options);
+  });
+  if (joins.length > 0)
+    checkNetwork(
+      servers,
+      await probeNames(
+        servers,
+        servers.map(({ address }) => address),
+      ),
+      () => true,
+    );
+  await forAll(joins, ({ server }) => awaitCatchUp(server, options));
+  await forAll(plans, async ({ server, operation, newPeers }) => {
+    if (newPeers.length > 0) {
+      options.onFirstChange();
+      options.report(server, "peers", `adding ${newPeers.join(", ")} to peers.txt`);
+      await server.shell.run("append to peers.txt", ["append_peers", ...newPeers]);
+    }
+    if (operation === "join") await server.shell.run("finish", ["finish"]);
+  });
+}
+
+/** Nothing uses an upload until it is installed, so this is the last check: the program must run on every host. */
+async function uploadPrograms(plans: readonly Plan[], { version, report }: ApplyOptions): Promise<void> {
+  try {
+    await forAll(plans, async ({ server, program }) => {
+      if (program === null) return;
+      const { shell, label } = server;
+      const uploads = await program.load();
+      const bytes = uploads.reduce((sum, { compressed }) => sum + compressed.length, 0);
+      report(server, "upload", `uploading ${program.name} (${formatBytes(bytes)})`);
+      await shell.run("remove an earlier upload", ["discard_upload", version]);
+      for (const { path, mode, sha256, compressed } of uploads)
+        await shell.run(`store ${path}`, ["put", path, mode, sha256], compressed);
+      const check = program.kind === "package" ? "check_package" : "check_program";
+      const found = releaseOf(await shell.run(`use ${program.name}`, [check, version]));
+      if (found !== version)
+        fail(
+          "no_program",
+          label,
+          `${program.name} is ${found || "no release of Ciruela"}, but this client is ${version}: use the same release for both`,
+        );
+    });
+  } catch (error) {
+    const uploaded = plans.filter(({ program }) => program !== null);
+    await Promise.allSettled(uploaded.map(({ server }) => server.shell.attempt(["discard_upload", version])));
+    throw error;
+  }
+}
+
+async function upgradeMembers(plans: readonly Plan[], options: ApplyOptions): Promise<void> {
+  const isUnfinished = ({ server }: Plan): number => Number(server.state.pending !== null);
+  const upgrades = plans.filter(({ operation }) => operation === "upgrade");
+  const healthy = plans.filter(({ operation }) => operation === null);
+  for (const plan of upgrades.toSorted((a, b) => isUnfinished(b) - isUnfinished(a))) {
+    const { server } = plan;
+    // A new release may also fail some time after its start.
+    if (server.state.pending === null)
+      await forAll(healthy, (each) => awaitCatchUp(each.server, options, true));
+    options.onFirstChange();
+    await install(plan, options);
+    // The package has restarted a running server. Its scripts ignore a failure, which a second attempt reports.
+    if (plan.program?.kind !== "package" || (await requestHealth(server)) === null)
+      await restart(server, options);
+    await awaitCatchUp(server, options);
+    await server.shell.run("finish", ["finish"]);
+    healthy.push(plan);
+  }
+}
+
+async function install(
+  { server, program, operation }: Plan,
+  { version, report }: ApplyOptions,
+): Promise<void> {
+  const { shell, state } = server;
+  await shell.run("mark the host", ["begin", operation ?? ""]);
+  if (program !== null) {
+    report(
+      server,
+      "install",
+      state.version === "" ? `installing ${version}` : `upgrading from ${state.version} to ${version}`,
+    );
+    await shell.run(`install ${program.name}`, [
+      program.kind === "package" ? "install_package" : "install_program",
+      version,
+    ]);
+  }
+  if (program?.kind === "package" || state.installation === "package") return;
+  const unit = await uploadOf(
+    "",
+    "",
+    readFileSync(new URL("../../../packaging/ciruela-server.service", import.meta.url)),
+  );
+  await shell.run("install the service", ["install_service", unit.sha256], unit.compressed);
+}
+
+async function configure({ server, configure: steps }: Plan, { report }: ApplyOptions): Promise<void> {
+  if (steps.length === 0) return;
+  report(server, "configure", "writing /etc/ciruela");
+  await server.shell.run("stop the unconfigured server", ["stop"]);
+  for (const step of steps) await server.shell.run("write the configuration", step);
+}
+
+async function restart(server: Server, { report, waitMs }: ApplyOptions): Promise<void> {
+  report(server, "start", "starting the server");
+  const { ok, output } = await server.shell.attempt(["restart", `${Math.ceil(waitMs / 1_000)}`]);
+  if (!ok)
+    fail(
+      "unhealthy_server",
+      server.label,
+      `the server does not start (${lastLinesOf(output)}): see \`journalctl -u ciruela-server\` there`,
+    );
+}
+
+/** Returns null if the server does not respond. */
+async function requestHealth({
+  shell,
+}: Server): Promise<{ readonly ok: boolean; readonly text: string } | null> {
+  const [, status, body = ""] =
+    /^HTTP\S+ (\d+).*?\r\n\r\n(.*)/s.exec(await shell.run("check the server", ["health"])) ?? [];
+  return status === undefined ? null : { ok: status === "200", text: lastLinesOf(body) };
+}
+
+async function awaitCatchUp(
+  server: Server,
+  { report, waitMs }: ApplyOptions,
+  isQuiet = false,
+): Promise<void> {
+  const startedAt = performance.now();
+  let reportedAt = startedAt;
+  for (;;) {
+    const health = await requestHealth(server);
+    if (health?.ok === true) return isQuiet ? undefined : report(server, "ready", "ready");
+    const now = performance.now();
+    if (health === null)
+      fail(
+        "unhealthy_server",
+        server.label,
+        "the server has stopped responding: see `journalctl -u ciruela-server` there",
+      );
+    if (now - startedAt >= waitMs)
+      fail(
+        "unhealthy_server",
+        server.label,
+        `the server has not caught up (${health.text}): run \`ciruela doctor\`, or allow more time with --wait`,
+      );
+    if (now - reportedAt >= WAIT_REPORT_INTERVAL_MS) {
+      report(server, "wait", `waiting: ${health.text}`);
+      reportedAt = now;
+    }
+    await setTimeout(POLL_INTERVAL_MS);
+  }
+}

@@ -1,0 +1,47 @@
+/** The faults that end `ciruela setup`. A check reports those of all hosts at once, so that one run shows what to fix. */
+import { mapConcurrently } from "../../client/connection/status-client.ts";
+import type { SysexitReason } from "../session/exit-status.ts";
+
+export type Fault = {
+  readonly reason: SysexitReason;
+  readonly host: string | null;
+  readonly message: string;
+};
+
+export class SetupFailure extends Error {
+  readonly faults: readonly Fault[];
+
+  constructor(faults: readonly Fault[]) {
+    super(faults.map(({ message }) => message).join("; "));
+    this.faults = faults;
+  }
+}
+
+export function fail(reason: SysexitReason, host: string | null, message: string): never {
+  throw new SetupFailure([{ reason, host, message }]);
+}
+
+export function failIfAny(faults: readonly Fault[]): void {
+  if (faults.length > 0) throw new SetupFailure(faults);
+}
+
+/** By default, sshd on a jump host drops connections once ten are waiting to authenticate. */
+const CONCURRENT_HOSTS_MAX = 8;
+
+/** Runs a step for each item. If some fail, the others still finish, and then all faults are thrown together. */
+export async function forAll<Item>(
+  items: readonly Item[],
+  step: (item: Item) => Promise<unknown> | undefined,
+  limit = CONCURRENT_HOSTS_MAX,
+): Promise<void> {
+  const attempt = async (item: Item): Promise<readonly Fault[]> => {
+    try {
+      await step(item);
+      return [];
+    } catch (error) {
+      if (error instanceof SetupFailure) return error.faults;
+      throw error;
+    }
+  };
+  failIfAny((await mapConcurrently(items, attempt, limit)).flat());
+}

@@ -1,0 +1,45 @@
+/** Decides whether the machines form at most one cluster. A member is a machine that has a cluster key. */
+import type { Machine } from "./machine.ts";
+import type { Fault } from "./failure.ts";
+
+export type InspectedMachine = Omit<Machine, "shell">;
+
+export function isMember({ state }: InspectedMachine): boolean {
+  return state.fingerprints.length > 0;
+}
+
+/** @param expected the fingerprints of the project's target, if it has any */
+export function findForeignHosts(
+  machines: readonly InspectedMachine[],
+  expected: readonly string[],
+): readonly Fault[] {
+  const members = machines.filter(isMember);
+  // A machine that the user has not named is the better witness of the project's cluster.
+  const reference = members.find(({ isNamed }) => !isNamed) ?? members[0];
+  const keys = expected.length > 0 ? expected : (reference?.state.fingerprints ?? []);
+  const owner = expected.length > 0 ? "ciruela.yaml" : reference?.label;
+  return members
+    .filter(({ state }) => !state.fingerprints.some((each) => keys.includes(each)))
+    .map(({ label, state }) => ({
+      reason: "two_clusters",
+      host: label,
+      message: `this host has the cluster key ${state.fingerprints[0]}, but ${owner} has ${keys[0]}: setup never joins two clusters, so leave the host out, or use another --target`,
+    }));
+}
+
+/** Finds members that share the key, but are not connected through `peers.txt`, such as a restored test copy. */
+export function findSeparateMembers(machines: readonly InspectedMachine[]): readonly Fault[] {
+  const members = machines.filter(isMember);
+  const lists = (one: InspectedMachine, other: InspectedMachine): boolean =>
+    other.names.some((name) => one.state.peers.includes(name));
+  const connected = new Set(members.slice(-1));
+  for (const one of connected)
+    for (const other of members) if (lists(one, other) || lists(other, one)) connected.add(other);
+  return members
+    .filter((each) => !connected.has(each))
+    .map(({ label }) => ({
+      reason: "two_clusters",
+      host: label,
+      message: `this host has the key of ${members.at(-1)?.label}, but neither lists the other's servers: setup never joins two clusters, so leave the host out, or erase its data and configuration`,
+    }));
+}

@@ -1,0 +1,137 @@
+/**
+ * The programs that setup can install: the files of `--install`, and the one that is running. A client that is no single
+ * executable uploads its `dist/` directory together with the Node.js that runs it.
+ */
+import { createHash } from "node:crypto";
+import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { createRequire } from "node:module";
+import { basename, dirname, join, relative } from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { gzip } from "node:zlib";
+import { isSingleExecutable } from "../../process/executable/runtime.ts";
+import { readHead } from "../../process/io/open-file.ts";
+import { errnoOf, tryOr } from "../../process/io/os-error.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
+import { fail } from "./failure.ts";
+
+export type Upload = {
+  readonly path: string;
+  readonly mode: string;
+  readonly sha256: string;
+  readonly compressed: Buffer;
+};
+
+export type Program = {
+  readonly kind: "executable" | "package";
+  readonly name: string;
+  /** As `uname -m` prints it. Null for a package whose file name does not say. */
+  readonly cpu: string | null;
+  /** The disk space that the installation needs. */
+  readonly bytes: number;
+  readonly load: () => Promise<readonly Upload[]>;
+};
+
+/** A file to upload, with its path on the host. The content is given, or is that of a local file. */
+type Source = { readonly path: string; readonly mode: string; readonly from: string | Buffer };
+
+export const CPUS = [
+  { uname: "x86_64", node: "x64", debian: "amd64", elf: 0x3e },
+  { uname: "aarch64", node: "arm64", debian: "arm64", elf: 0xb7 },
+] as const;
+
+const PACKAGE_PATH = "/var/lib/ciruela-setup/ciruela.deb";
+const PACKAGE_EXPANSION = 5;
+const ELF_MACHINE_OFFSET = 18;
+const UNUSED_FILES = /^cache\/|\.(?:map|ts|cc|hh|h|c|md|S|asm|inc)$|(?:^|\/)(?:doc|vendor|lib|musl_\w+)\//;
+const directoryOf = (version: string): string => `/usr/local/lib/ciruela/${version}`;
+
+/** Returns the programs in the order of preference. */
+export function findPrograms(files: readonly string[], version: string): readonly Program[] {
+  const own = isSingleExecutable() ? readProgram(process.execPath, version) : packOwnProgram(version);
+  return [...files.map((file) => readProgram(file, version)), ...(own === null ? [] : [own])];
+}
+
+function readProgram(file: string, version: string): Program {
+  let head: Buffer;
+  try {
+    head = readHead(file, ELF_MACHINE_OFFSET + 2);
+  } catch (error) {
+    return fail("source", null, `--install ${quoted(file)} cannot be read (${errnoOf(error)})`);
+  }
+  const name = basename(file);
+  if (head.toString("latin1").startsWith("!<arch>\ndebian")) {
+    const cpu = CPUS.find(({ debian }) => name.includes(debian))?.uname ?? null;
+    const program = programOf(name, cpu, [{ path: PACKAGE_PATH, mode: "644", from: file }]);
+    return { ...program, kind: "package", bytes: program.bytes * PACKAGE_EXPANSION };
+  }
+  const isElf = head.length > ELF_MACHINE_OFFSET + 1 && head.toString("latin1", 1, 4) === "ELF";
+  const cpu = CPUS.find(({ elf }) => isElf && head.readUInt16LE(ELF_MACHINE_OFFSET) === elf);
+  if (cpu === undefined)
+    return fail(
+      "usage",
+      null,
+      `--install ${quoted(file)} is neither a Debian package nor a Linux executable for x86-64 or arm64`,
+    );
+  return programOf(name, cpu.uname, [{ path: `${directoryOf(version)}/ciruela`, mode: "755", from: file }]);
+}
+
+/** Returns null if this Node.js cannot run on a server, or the project has not been built. */
+function packOwnProgram(version: string): Program | null {
+  const root = fileURLToPath(new URL("../../../", import.meta.url));
+  const dist = [root, join(root, "dist")].find((each) => existsSync(join(each, "start.js")));
+  const cpu = CPUS.find(({ node }) => node === process.arch);
+  const isShared = Object.entries(process.config.variables).some(
+    ([name, value]) => name.startsWith("node_shared") && String(value) === "true",
+  );
+  if (process.platform !== "linux" || cpu === undefined || dist === undefined || isShared) return null;
+  const koffi = tryOr(null, () => dirname(createRequire(join(dist, "start.js")).resolve("koffi")));
+  const native = `@koromix/koffi-linux-${process.arch}`;
+  const binding = [join(koffi ?? "", "node_modules", native), join(koffi ?? "", "..", native)].find((each) =>
+    existsSync(each),
+  );
+  if (koffi === null || binding === undefined) return null;
+  const home = directoryOf(version);
+  const launcherOf = (name: string, adapter: string): Source => {
+    const from = Buffer.from(`#!${home}/node\nrequire("./dist/adapters/${adapter}/main.js");\n`);
+    return { path: `${home}/${name}`, mode: "755", from };
+  };
+  return programOf(`this client, with Node.js ${process.versions.node}`, cpu.uname, [
+    { path: `${home}/node`, mode: "755", from: process.execPath },
+    ...sourcesIn(dist, `${home}/dist`),
+    ...sourcesIn(koffi, `${home}/node_modules/koffi`),
+    ...sourcesIn(binding, `${home}/node_modules/${native}`),
+    launcherOf("ciruela", "cli"),
+    launcherOf("ciruela-server", "daemon"),
+  ]);
+}
+
+function sourcesIn(directory: string, target: string): readonly Source[] {
+  return readdirSync(directory, { recursive: true, withFileTypes: true }).flatMap((entry) => {
+    const from = join(entry.parentPath, entry.name);
+    const name = relative(directory, from);
+    return entry.isFile() && !UNUSED_FILES.test(name)
+      ? [{ path: `${target}/${name}`, mode: "644", from }]
+      : [];
+  });
+}
+
+function programOf(name: string, cpu: string | null, sources: readonly Source[]): Program {
+  const bytes = sources.reduce(
+    (sum, { from }) => sum + (typeof from === "string" ? statSync(from).size : from.length),
+    0,
+  );
+  let uploads: Promise<readonly Upload[]> | undefined;
+  const load = () =>
+    (uploads ??= Promise.all(
+      sources.map(({ path, mode, from }) =>
+        uploadOf(path, mode, typeof from === "string" ? readFileSync(from) : from),
+      ),
+    ));
+  return { kind: "executable", name, cpu, bytes, load };
+}
+
+export async function uploadOf(path: string, mode: string, content: Buffer): Promise<Upload> {
+  const sha256 = createHash("sha256").update(content).digest("hex");
+  return { path, mode, sha256, compressed: await promisify(gzip)(content, { level: 1 }) };
+}

@@ -1,0 +1,221 @@
+# shellcheck shell=bash
+# The steps that `ciruela setup` runs on a server. Bash reads these functions, and then one `call` per step, from its SSH
+# connection. An argument of a function is therefore on no command line. Pass secrets only to builtins.
+#
+# A step that has begun runs to its end, even if the client is killed, and every step can be repeated.
+
+export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+umask 022
+cd / || exit
+unit=ciruela-server.service
+port=24783
+programs=/usr/local/lib/ciruela
+# Exists while a setup is unfinished. The file `pending` in it says whether the server is joining or being upgraded.
+work=/var/lib/ciruela-setup
+
+# call TAG BYTES STEP [ARGUMENT...] runs a step on the next BYTES of input, and prints its status and output as one line.
+call() {
+  local tag=$1 bytes=$2 output
+  shift 2
+  output=$({ [ "$bytes" = 0 ] || head -c "$bytes"; } | {
+    (set -eo pipefail; "$@") 2>&1
+    status=$?
+    cat >/dev/null
+    exit $status
+  })
+  printf '\n%s %s %s\n' "$tag" $? "$(printf %s "$output" | base64 | tr -d '\n')"
+}
+
+has() { command -v "$1" >/dev/null; }
+
+identify() {
+  echo "user $(id -u)"
+  echo "client ${SSH_CLIENT%% *}"
+  echo "machine $(cat /etc/machine-id 2>/dev/null)"
+  echo "boot $(uname -n) $(cat /proc/sys/kernel/random/boot_id 2>/dev/null)"
+}
+
+# The shell keeps this file open, and so holds the lock until its connection ends.
+open_lock() { exec 9>>/run/ciruela-setup.lock; }
+lock() { ! has flock || flock --wait "$1" 9; }
+
+inspect() {
+  echo "system $(uname -s)"
+  echo "cpu $(uname -m)"
+  echo "libc $(getconf GNU_LIBC_VERSION 2>/dev/null)"
+  [ -d /run/systemd/system ] || return 0
+  echo "systemd yes"
+  for tool in find flock getent gzip sha256sum timeout useradd /bin/kill; do has $tool || echo "missing $tool"; done
+  ! has dpkg || echo "dpkg yes"
+  echo "free $(df -Pk /usr/local | { read -r _; read -r _ _ _ free _; echo "$free"; })"
+  case $(dpkg-query -W -f '${db:Status-Status}' ciruela 2>/dev/null) in
+    '' | not-installed | config-files)
+      if [ -L $programs/current ]; then echo "installation setup"; elif has ciruela-server; then echo "installation other"; fi
+      ! has ciruela-server || echo "version $(ciruela-server --version 2>/dev/null)" ;;
+    installed) printf 'installation package\nversion %s\n' "$(dpkg-query -W -f '${Version}' ciruela)" ;;
+    *) printf 'installation package\nunpacked yes\nversion %s\n' "$(dpkg-query -W -f '${Version}' ciruela)" ;;
+  esac
+  echo "pending $(cat $work/pending 2>/dev/null)"
+  echo "service $(systemctl is-active $unit)"
+  echo "enabled $(systemctl is-enabled $unit 2>/dev/null)"
+  echo "port $(connect 127.0.0.1)"
+  [ ! -e /var/lib/ciruela/mode ] && [ -z "$(ls -A /var/lib/ciruela/indexes 2>/dev/null)" ] || echo "data yes"
+  echo "addresses $(hostname -I 2>/dev/null)"
+  echo "firewall $(firewall)"
+  for root in /etc/ciruela /etc/default/ciruela-server /etc/systemd/system/$unit.d; do
+    [ ! -e $root ] || find -L $root \( -type f -o -type d \) ! -name '.*' ! -name lost+found -printf '%y %m %u %g %s %p\0' |
+      while IFS=' ' read -r -d '' type mode user group size path; do
+        [ "$size" -le 4000000 ] || { echo "$path is larger than 4 MB: move it out of the configuration"; exit 1; }
+        echo "entry $type $mode $user $group $(printf %s "$path" | base64 -w0) $([ "$type" = d ] || base64 -w0 "$path")"
+      done
+  done
+}
+
+firewall() {
+  if ufw status 2>/dev/null | grep -q 'Status: active'; then echo ufw
+  elif firewall-cmd --state >/dev/null 2>&1; then echo firewalld
+  elif iptables -S INPUT 2>/dev/null | grep -qv -- '-P INPUT ACCEPT'; then echo iptables
+  elif has nft; then
+    nft list chains 2>/dev/null | while read -r kind first second rest; do
+      case "$kind $second $rest" in
+        table*) table="$first $second" ;;
+        chain*) chain=$first ;;
+        'type hook input'*) printf 'nft %s %s ' "$table" "$chain" ;;
+      esac
+    done
+  fi
+}
+
+connect() {
+  case $(timeout 5 bash -c "exec 3<>/dev/tcp/\$0/$port && echo open" "$1" 2>&1) in
+    open) echo open ;;
+    *refused*) echo refused ;;
+    *) echo blocked ;;
+  esac
+}
+
+# probe NAME... prints the state of the port at each name, and the name's addresses.
+probe() {
+  for name; do
+    {
+      addresses=$(getent ahostsv4 "$name" | while read -r address type _; do [ "$type" != STREAM ] || printf '%s ' "$address"; done) || true
+      [ -n "$addresses" ] && echo "$name $(connect "${addresses%% *}") $addresses" || echo "$name unknown"
+    } &
+  done
+  wait
+}
+
+# Prints the directories that have content, but belong to another user than the server's.
+find_foreign() {
+  for directory; do
+    [ ! -e "$directory" ] || [ "$(stat -Lc %U "$directory")" = ciruela ] ||
+      [ -z "$(find "$directory/" -mindepth 1 -maxdepth 1 ! -name lost+found -print -quit)" ] || echo "$directory"
+  done
+}
+
+# put PATH MODE SHA256 stores the compressed input.
+put() {
+  mkdir -p "${1%/*}"
+  gzip -d >"$1.part" && [ "$(sha256sum <"$1.part")" = "$3  -" ] || { rm -f "$1.part"; return 1; }
+  chmod "$2" "$1.part"
+  mv -f "$1.part" "$1"
+}
+
+# The next two steps check what has been uploaded, and print its version.
+check_program() {
+  [ -e "$programs/$1/ciruela-server" ] || ln -s ciruela "$programs/$1/ciruela-server"
+  sync -f "$programs/$1"
+  "$programs/$1/ciruela-server" --version
+}
+
+check_package() {
+  apt-get install --simulate -qq --no-remove --no-install-recommends $work/ciruela.deb >/dev/null ||
+    [ "$(dpkg-query -W -f '${db:Status-Status}' ciruela)" != installed ]
+  [ "$(dpkg-deb -f $work/ciruela.deb Package)" = ciruela ]
+  dpkg-deb -f $work/ciruela.deb Version
+}
+
+discard_upload() {
+  [ "$(readlink $programs/current)" = "$1" ] || rm -rf "${programs:?}/$1"
+  rm -f $work/ciruela.deb
+  rmdir $programs $work 2>/dev/null || true
+}
+
+begin() {
+  mkdir -p $work
+  echo "$1" >$work/pending
+  sync $work/pending $work
+}
+
+finish() { rm -rf $work; }
+
+# Keeps the previous release, because a running `ciruela watch` may still load its files.
+install_program() {
+  previous=$(readlink $programs/current) || true
+  ln -sfn "$1" $programs/next
+  mv -Tf $programs/next $programs/current
+  for directory in "$programs"/*; do
+    case ${directory##*/} in current | "$1" | "$previous") ;; *) rm -rf "$directory" ;; esac
+  done
+}
+
+install_package() {
+  export DEBIAN_FRONTEND=noninteractive
+  # apt refuses to run after an interrupted dpkg.
+  [ -z "$(dpkg --audit ciruela 2>/dev/null)" ] || dpkg --force-confold -i $work/ciruela.deb
+  apt-get install -qy --no-remove --no-install-recommends -o DPkg::Lock::Timeout=120 -o Dpkg::Options::=--force-confold $work/ciruela.deb
+}
+
+# Reads the unit from the input. An operator's own unit in /etc takes precedence over it.
+install_service() {
+  if [ -L $programs/current ]; then
+    mkdir -p /usr/local/bin
+    for name in ciruela ciruela-server; do
+      [ -e /usr/local/bin/$name ] || ln -sfn $programs/current/$name /usr/local/bin/$name
+    done
+  fi
+  put /usr/local/lib/systemd/system/$unit 644 "$1"
+  getent passwd ciruela >/dev/null ||
+    useradd --system --user-group --home-dir /var/lib/ciruela --no-create-home --shell /usr/sbin/nologin ciruela
+}
+
+# An unconfigured server must not see the peers before it has the cluster key.
+stop() { ! systemctl is-active --quiet $unit || systemctl stop $unit; }
+
+# make_directory PATH MODE OWNER creates a directory, or takes over an empty one such as a new mount point.
+make_directory() {
+  [ -d "$1" ] && [ -n "$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found -print -quit)" ] ||
+    install -d -m "$2" -o "${3%:*}" -g "${3#*:}" "$1"
+}
+
+# write_file PATH MODE OWNER BASE64 replaces a file durably. Nobody else can read it before it has its mode.
+write_file() {
+  temporary=${1%/*}/.${1##*/}.setup
+  mkdir -p "${1%/*}"
+  rm -f "$temporary"
+  (umask 077; printf %s "$4" | base64 -d >"$temporary")
+  chown "$3" "$temporary"
+  chmod "$2" "$temporary"
+  sync "$temporary"
+  mv -f "$temporary" "$1"
+  sync "${1%/*}"
+}
+
+append_peers() {
+  { [ -z "$(tail -c 1 /etc/ciruela/peers.txt)" ] || echo; printf '%s\n' "$@"; } | dd of=/etc/ciruela/peers.txt oflag=append conv=notrunc,fsync ibs=1M obs=1M status=none
+}
+
+enable_service() { systemctl enable --quiet $unit; }
+
+restart() {
+  sync -f /usr/local
+  systemctl daemon-reload
+  systemctl reset-failed $unit 2>/dev/null || true
+  since=$(date +%s)
+  timeout "$1" systemctl restart $unit 2>/dev/null || { journalctl --unit $unit --since "@$since" --lines 8 --output cat --no-pager; return 1; }
+}
+
+# Prints the response to a health check, which a closed cluster gives without TLS on the loopback interface.
+health() {
+  timeout 10 bash -c "exec 3<>/dev/tcp/127.0.0.1/$port && printf 'GET /caught-up HTTP/1.0\r\nHost: localhost\r\n\r\n' >&3 && cat <&3" 2>/dev/null || true
+}

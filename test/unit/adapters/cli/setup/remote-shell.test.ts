@@ -1,0 +1,53 @@
+/** Runs the steps that need no root in a real bash. The `ssh` in `PATH` is a stand-in that stays on this machine. */
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { randomBytes } from "node:crypto";
+import { tmpdir, userInfo } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { uploadOf } from "../../../../../adapters/cli/setup/programs.ts";
+import { RemoteShell } from "../../../../../adapters/cli/setup/remote-shell.ts";
+
+function connect(script = "printf 'Welcome'; exec bash") {
+  const directory = mkdtempSync(join(tmpdir(), "ciruela-shell-"));
+  writeFileSync(join(directory, "ssh"), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  vi.stubEnv("PATH", `${directory}:${process.env["PATH"]}`);
+  const shell = new RemoteShell("web1");
+  onTestFinished(() => {
+    shell.close();
+    vi.unstubAllEnvs();
+    rmSync(directory, { recursive: true });
+  });
+  return { shell, directory };
+}
+
+test("passes any text as an argument, after the output of a login script", async () => {
+  const text = 'it\'s "$(false)" `x` \\ é\n; }';
+  expect(await connect().shell.run("print", ["printf", "%s", text])).toBe(text);
+});
+
+test("stores an upload only if its checksum matches, and never runs the input of a failed step", async () => {
+  const { shell, directory } = connect();
+  const content = randomBytes(300_000);
+  const { path, sha256, compressed } = await uploadOf(join(directory, "a b/file"), "755", content);
+  expect(await shell.attempt(["put", path, "755", "0"], compressed)).toMatchObject({ ok: false });
+  expect(await shell.attempt(["false"], Buffer.from(`\ntouch '${path}'\n`))).toMatchObject({ ok: false });
+  expect(existsSync(path)).toBe(false);
+  await shell.run("store", ["put", path, "755", sha256], compressed);
+  expect(readFileSync(path).equals(content)).toBe(true);
+});
+
+test("writes a secret with its mode, and gives it to no other program as an argument", async () => {
+  const { shell, directory } = connect("exec bash -x 2>/dev/null");
+  const [path, secret] = [join(directory, "key"), Buffer.from("secret").toString("base64")];
+  const trace = await shell.run("write", ["write_file", path, "600", `${userInfo().uid}`, secret]);
+  expect([readFileSync(path, "utf8"), statSync(path).mode & 0o777]).toEqual(["secret", 0o600]);
+  const users = trace.split("\n").flatMap((line) => (line.includes(secret) ? [line.split(" ")[1]] : []));
+  expect(users).toEqual(["write_file", "printf"]);
+});
+
+test("reports the message of ssh if the login fails", async () => {
+  const { shell } = connect("echo 'Host key verification failed.' >&2; exit 255");
+  await expect(shell.run("identify", ["identify"])).rejects.toThrow(
+    /cannot log in \(Host key verification failed\)/,
+  );
+});
