@@ -71,6 +71,12 @@ const PYTHON = debian("python3", "/usr/bin/python3");
 const FUSE = [ROOT, { name: "/dev/fuse", isMet: () => existsSync("/dev/fuse") }];
 const NAMESPACES = [ROOT, debian("iproute2", "ip"), debian("util-linux", "nsenter")];
 const LOOP_DISKS = [ROOT, debian("e2fsprogs", "mkfs.ext4"), debian("mount", "losetup"), PYTHON];
+const NSPAWN_NETWORK = [
+  ...NAMESPACES,
+  debian("systemd-container", "systemd-nspawn"),
+  debian("mmdebstrap"),
+  debian("openssh-client", "ssh"),
+];
 const BOOTED_SYSTEM = [...NAMESPACES, SYSTEMD, debian("adduser"), debian("debconf")];
 const IMAGE_BUILD = [...NAMESPACES, debian("mmdebstrap"), debian("podman")];
 
@@ -127,8 +133,9 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   ],
   "packaging/podman": [...IMAGE_BUILD, SYSTEMD, debian("crun")],
   "packaging/prometheus-": [debian("prometheus")],
+  "packaging/setup": [...NSPAWN_NETWORK, HISTORY, STRACE],
   "packaging/systemd-unit-hardening": [SYSTEMD],
-  "packaging/tutorial": BOOTED_SYSTEM,
+  "packaging/tutorial": NSPAWN_NETWORK,
   "paths/path-confinement": [ROOT, STRACE],
   "paths/symlink-race": [ROOT, GCC],
   "power-cut/": [...LOOP_DISKS, STRACE, GCC],

@@ -13,7 +13,7 @@ export type TutorialStep = {
   readonly output: readonly string[] | null;
 };
 
-export const FINGERPRINT = /SHA256:[\w+/]{43}/g;
+const FINGERPRINT = /SHA256:[\w+/]{43}/g;
 /** A reader waits a few seconds before some of these commands. The tests repeat them instead. */
 const READ_ONLY = /^ciruela (?:status|history|doctor)$/;
 const WAIT_MS = 90_000;
@@ -41,6 +41,7 @@ export function parseSteps(path: string): readonly TutorialStep[] {
 function normalise(text: string): readonly string[] {
   return text
     .replaceAll(FINGERPRINT, "FINGERPRINT")
+    .replaceAll(/deploy@\S+?(?=\.?(?:\s|$))/g, "KEY")
     .replaceAll(/\bweb\d\b|\b127\.0\.\d+\.\d(?::\d+)?/g, "SERVER")
     .replaceAll(/SERVER(?:(?:,| and) SERVER)+/g, "SERVER")
     .replaceAll(/(?<=rejected.*)\d of 3/g, "N of 3") // A slow server may never have received the rejected version.

@@ -80,7 +80,7 @@ export class SystemdSandbox {
 }
 
 /** Removes the empty cgroups that systemd leaves behind. */
-function removeCgroups(name: string): void {
+export function removeCgroups(name: string): void {
   const directory = mkdtempSync(join(tmpdir(), "ciruela-groups-"));
   const lines = `mount -t cgroup2 cgroup2 ${directory}; find ${directory}/${name} -depth -type d -exec rmdir {} +`;
   for (let tries = 0; tries < 20; tries++) {

@@ -90,7 +90,7 @@ async function waitForServers(command: string): Promise<void> {
 
 test("each command in the tutorial prints the documented output", async () => {
   const tutorial = parseSteps("docs/tutorial.md");
-  const isSetUp = ({ section }: { readonly section: string }): boolean => section === "Configure the servers";
+  const isSetUp = ({ section }: { readonly section: string }): boolean => section === "Set up the servers";
   const steps = tutorial
     .filter((step) => !isSetUp(step))
     .toSpliced(tutorial.findIndex(isSetUp), 0, ...parseSteps(RECIPE));
