@@ -222,18 +222,18 @@ function printNextSteps(cluster: DemoCluster, source: string, once: boolean): vo
   printLine(`\nApplications read ordinary files: ${file} contains "${readFileSync(file, "utf8").trim()}".`);
   if (once) {
     printLine("\nNext, run `npm start` in a terminal to keep the cluster running, or try:");
-    printLine("  npm start -- DIRECTORY      deploy your own directory");
-    printLine("  npx ciruela help            list the client's commands");
-    printLine("  npm run sim -- --seed 1     simulate network partitions and power failures");
+    printLine("  npm start -- DIRECTORY         deploy your own directory");
+    printLine("  npx --no-install ciruela help  list the client's commands");
+    printLine("  npm run sim -- --seed 1        simulate network partitions and power failures");
     return;
   }
   printLine("\nTry these commands in another terminal:");
   printLine(`  echo hello > ${join(source, "hello.txt")}`);
   printLine(
-    `  npx ciruela --port ${cluster.port} sync -i ${cluster.keyFile} --replace ${source}:/site/current 127.0.0.1`,
+    `  npx --no-install ciruela --port ${cluster.port} sync -i ${cluster.keyFile} --replace ${source}:/site/current 127.0.0.1`,
   );
   printLine(`  cat ${join(cluster.siteOf(3), "current", "hello.txt")}`);
-  printLine(`  npx ciruela --port ${cluster.port} status 127.0.0.1`);
+  printLine(`  npx --no-install ciruela --port ${cluster.port} status 127.0.0.1`);
   printLine(`\nThe dashboard is at http://127.0.0.1:${cluster.port}/`);
 }
 
