@@ -41,7 +41,8 @@ const SERVER_COMPLETIONS = [COMPLETIONS.bash, COMPLETIONS.fish];
 const PYTHON_READER = "usr/lib/python3/dist-packages/ciruela_reader.py";
 const BINDINGS_GLIBC_MINOR = 28;
 const SCRIPTS = ["config", "postinst", "prerm", "postrm"];
-const { DEBFULLNAME = "The Ciruela authors", DEBEMAIL = "ciruela@maintainer.invalid" } = process.env;
+const DEBFULLNAME = process.env["DEBFULLNAME"] || "The Ciruela authors";
+const DEBEMAIL = process.env["DEBEMAIL"] || "ciruela@maintainer.invalid";
 const MAINTAINER = `${DEBFULLNAME} <${DEBEMAIL}>`;
 const HELP = `npm run deb [-- DIRECTORY]
 

@@ -81,6 +81,20 @@ function buildBlob(assets: ReadonlyMap<string, Uint8Array>): Buffer {
   }
 }
 
+/** Throws unless the server starts and loads its addon. On arm64, a release runs no other test. */
+function checkExecutable(file: string): void {
+  const args = [
+    "--check-config",
+    "-c",
+    "packaging/etc",
+    "--db-dir",
+    "dist",
+    "--override-machine-id",
+    "1".repeat(32),
+  ];
+  execFileSync(file, args, { argv0: "ciruela-server", stdio: "pipe" });
+}
+
 function buildExecutable(directory: string): string {
   if (process.platform !== "linux") throw new Error("the executable can be built only on Linux");
   librariesOf(process.execPath); // Throws unless this Node.js is self-contained.
@@ -92,7 +106,7 @@ function buildExecutable(directory: string): string {
   const file = join(directory, `ciruela-${readVersion()}-linux-${process.arch}`);
   rmSync(file, { force: true }); // A running executable cannot be overwritten.
   writeFileSync(file, executable, { mode: 0o755 });
-  execFileSync(resolve(file), ["--version"]);
+  checkExecutable(resolve(file));
   return file;
 }
 
