@@ -7,10 +7,10 @@
 # a repository secret. The build job still does not receive it, but a workflow on any branch can then read it.
 # Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
-# Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
-# Variable CIRUELA_PACKAGE_SHA256: the tarball's checksum from sha256sum. It is verified because the client has access to the deploy key.
+# Replace OWNER/REPOSITORY@TAG below with the repository and the tag of your Ciruela release. Its action.yml describes the inputs.
+# Variable CIRUELA_SHA256, optional: the executable's checksum from the release's SHA256SUMS. It pins the client, which receives the deploy key.
 # Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own commit and fails.
-# With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add --confirm all to require every server.
+# With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add the argument --confirm=all to require every server.
 name: deploy
 on:
   push:
@@ -41,26 +41,18 @@ jobs:
     environment: production
     steps:
       - uses: actions/checkout@v7
-      - uses: actions/setup-node@v7
-        with:
-          node-version: 24
-          package-manager-cache: false # The build job can write to the cache.
       - uses: actions/download-artifact@v8
         with:
           name: build
           path: ${{ runner.temp }}/artifact
       - run: rm -rf build && mkdir build && tar -xf "$RUNNER_TEMP/artifact/build.tar" -C build
-      - run: |
-          curl --fail --silent --show-error --location --output /tmp/ciruela.tgz "$CIRUELA_PACKAGE"
-          echo "$CIRUELA_PACKAGE_SHA256  /tmp/ciruela.tgz" | sha256sum --check --strict
-          npm install --global --ignore-scripts /tmp/ciruela.tgz
-        env:
-          CIRUELA_PACKAGE: ${{ vars.CIRUELA_PACKAGE }}
-          CIRUELA_PACKAGE_SHA256: ${{ vars.CIRUELA_PACKAGE_SHA256 }}
-      - run: ciruela sync --target production --rollback-on-failure --concise
-        env:
-          CIRUELA_KEY: ${{ secrets.CIRUELA_KEY }}
-          CIRUELA_CLUSTER: ${{ vars.CIRUELA_CLUSTER }}
+      - uses: OWNER/REPOSITORY@TAG
+        with:
+          key: ${{ secrets.CIRUELA_KEY }}
+          cluster: ${{ vars.CIRUELA_CLUSTER }}
+          sha256: ${{ vars.CIRUELA_SHA256 }}
+          target: production
+          arguments: --rollback-on-failure
       # Replace curl with your own test. --from changes nothing if another commit is live by then.
       - if: vars.SITE_URL != ''
         run: |

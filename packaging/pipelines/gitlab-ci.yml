@@ -8,8 +8,8 @@
 # decodes, with the type Variable rather than File: `base64 < id_ciruela | tr -d '\n'`
 # Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty to use the one in ciruela.yaml. A fresh runner knows no
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
-# Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
-# Variable CIRUELA_PACKAGE_SHA256: the tarball's checksum from sha256sum. It is verified because the client has access to the deploy key.
+# Variable CIRUELA_URL: the URL of a release's single executable for the runner's architecture, ciruela-VERSION-linux-ARCH.
+# Variable CIRUELA_SHA256: its checksum from the release's SHA256SUMS. It is verified because the client has access to the deploy key.
 # Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own commit and fails.
 # With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add --confirm all to require every server.
 
@@ -37,9 +37,9 @@ deploy:
   # curl --request PUT --header "PRIVATE-TOKEN: $TOKEN" --data process_mode=oldest_first "$GITLAB/api/v4/projects/$PROJECT_ID/resource_groups/deploy"
   resource_group: deploy
   script:
-    - curl --fail --silent --show-error --location --output /tmp/ciruela.tgz "$CIRUELA_PACKAGE"
-    - echo "$CIRUELA_PACKAGE_SHA256  /tmp/ciruela.tgz" | sha256sum --check --strict
-    - npm install --global --ignore-scripts /tmp/ciruela.tgz
+    - curl --fail --silent --show-error --location --output /tmp/ciruela "$CIRUELA_URL"
+    - echo "$CIRUELA_SHA256  /tmp/ciruela" | sha256sum --check --strict
+    - install /tmp/ciruela /usr/local/bin/ciruela
     - ciruela sync --target production --rollback-on-failure --concise
     # Replace curl with your own test. --from changes nothing if another commit is live by then.
     - |

@@ -9,42 +9,28 @@ import { parse } from "yaml";
 
 const read = (file: string): string => readFileSync(file, "utf8");
 
-/**
- * Shell stubs: `curl` writes the URL into the output file, and `npm` prints the content of the file to be installed.
- */
+/** Shell stubs: `curl` writes the URL into the output file, and `install` prints the content of its source. */
 const SHELL_STUBS = `
 curl() { while [ "$1" != --output ]; do shift; done; printf %s "$3" > "$2"; }
-npm() { for last; do :; done; echo "installed $(cat "$last")"; }
+install() { echo "installed $(cat "$1")"; }
 `;
 
-function installScripts(): readonly (readonly [name: string, script: string])[] {
-  const github = parse(read("packaging/pipelines/github.yml")) as {
-    jobs: { deploy: { steps: { run?: string }[] } };
-  };
+test("the GitLab CI example installs the executable only if its checksum matches", () => {
   const gitlab = parse(read("packaging/pipelines/gitlab-ci.yml")) as { deploy: { script: string[] } };
-  return [
-    ["GitHub", github.jobs.deploy.steps.find(({ run }) => run?.includes("npm install"))?.run ?? ""],
-    ["GitLab", gitlab.deploy.script.slice(0, -2).join("\n")],
-  ];
-}
-
-test.each(installScripts())(
-  "the %s CI example installs Ciruela from a package file only if the file's checksum matches",
-  (_, script) => {
-    const directory = mkdtempSync(join(tmpdir(), "ciruela-pipeline-"));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
-    writeFileSync(join(directory, "step"), SHELL_STUBS + script.replaceAll("/tmp/", `${directory}/`));
-    const run = (checksum: string) =>
-      spawnSync("bash", ["-e", join(directory, "step")], {
-        encoding: "utf8",
-        env: { ...process.env, CIRUELA_PACKAGE: "package", CIRUELA_PACKAGE_SHA256: checksum },
-      });
-    const right = createHash("sha256").update("package").digest("hex");
-    expect(run(right)).toMatchObject({ status: 0, stdout: expect.stringContaining("installed package") });
-    for (const wrong of ["0".repeat(64), ""])
-      expect(run(wrong)).toMatchObject({ status: 1, stdout: expect.not.stringContaining("installed") });
-  },
-);
+  const script = gitlab.deploy.script.slice(0, -2).join("\n");
+  const directory = mkdtempSync(join(tmpdir(), "ciruela-pipeline-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  writeFileSync(join(directory, "step"), SHELL_STUBS + script.replaceAll("/tmp/", `${directory}/`));
+  const run = (checksum: string) =>
+    spawnSync("bash", ["-e", join(directory, "step")], {
+      encoding: "utf8",
+      env: { ...process.env, CIRUELA_URL: "package", CIRUELA_SHA256: checksum },
+    });
+  const right = createHash("sha256").update("package").digest("hex");
+  expect(run(right)).toMatchObject({ status: 0, stdout: expect.stringContaining("installed package") });
+  for (const wrong of ["0".repeat(64), ""])
+    expect(run(wrong)).toMatchObject({ status: 1, stdout: expect.not.stringContaining("installed") });
+});
 
 test.each([
   ["GitHub", parse(read("packaging/pipelines/github.yml")).jobs.deploy.steps.at(-1).run],

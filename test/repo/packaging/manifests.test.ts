@@ -133,7 +133,7 @@ test("the pipelines and manifests use only command-line options that exist", () 
     ...(gitlab.deploy.script ?? []),
   ];
   const clientLines = lines.flatMap((text) => text.match(/(?<=^ *)ciruela .*/gm) ?? []);
-  expect(clientLines).toHaveLength(4);
+  expect(clientLines).toHaveLength(3);
   const start = ["ciruela-server", ...(loadDaemonSet().spec.template.spec.containers[0].args ?? [])].join(
     " ",
   );
@@ -146,8 +146,8 @@ test("the pipelines and manifests use only command-line options that exist", () 
 test("both pipeline examples pass CIRUELA_CLUSTER to the client, empty by default", () => {
   const read = (name: string): unknown => parse(readFileSync(`packaging/pipelines/${name}.yml`, "utf8"));
   const upload = {
-    run: expect.stringMatching(/^ciruela sync /),
-    env: expect.objectContaining({ CIRUELA_CLUSTER: expect.stringContaining("vars.CIRUELA_CLUSTER") }),
+    uses: expect.any(String),
+    with: expect.objectContaining({ cluster: expect.stringContaining("vars.CIRUELA_CLUSTER") }),
   };
   expect(read("github")).toMatchObject({ jobs: { deploy: { steps: expect.arrayContaining([upload]) } } });
   expect(read("gitlab-ci")).toMatchObject({ deploy: { variables: { CIRUELA_CLUSTER: "" } } });
@@ -163,7 +163,9 @@ test.each(["github", "gitlab-ci"])(
     expect(JSON.stringify(build)).not.toMatch(/CIRUELA_KEY|"environment"/);
     expect(deploy).toMatchObject({ environment: "production" });
     expect(JSON.stringify(deploy)).not.toMatch(/npm (?:ci|run)/);
-    expect(JSON.stringify(deploy)).toMatch(/ciruela sync [^"]*--concise/);
+    const script =
+      name === "github" ? readFileSync("packaging/action/deploy.sh", "utf8") : JSON.stringify(deploy);
+    expect(script).toMatch(/(arguments=\(|ciruela sync [^"]*)--concise/);
   },
 );
 
