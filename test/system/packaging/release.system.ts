@@ -6,6 +6,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { newKeyPair } from "../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
 import { readVersion } from "../../../adapters/process/package-version.ts";
 import { buildImage, type Shell } from "./containers/image-store.ts";
 
@@ -50,7 +51,8 @@ test("each package has this version and the programs", async () => {
 });
 
 test("the chart runs the image that the workflow pushes", async () => {
-  const manifests = await shell(`helm template ciruela ${files}/*-chart.tgz --set existingSecret=key`);
+  const values = `--set existingSecret=key --set 'deployKeys.master=${newKeyPair("test").public.trim()}'`;
+  const manifests = await shell(`helm template ciruela ${files}/*-chart.tgz ${values}`);
   expect(manifests).toContain(`registry.example.org/owner/repository:${VERSION}`);
 });
 
