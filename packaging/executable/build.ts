@@ -4,7 +4,7 @@
  *
  * V8 accepts compiled code only under the flags that produced it, so run this script with an empty NODE_OPTIONS.
  */
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
@@ -92,7 +92,8 @@ function checkExecutable(file: string): void {
     "--override-machine-id",
     "1".repeat(32),
   ];
-  execFileSync(file, args, { argv0: "ciruela-server", stdio: "pipe" });
+  const { status, stderr, error } = spawnSync(file, args, { argv0: "ciruela-server", encoding: "utf8" });
+  if (status !== 0) throw new Error(`${file} does not work: ${error?.message ?? stderr}`);
 }
 
 function buildExecutable(directory: string): string {
