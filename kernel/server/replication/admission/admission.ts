@@ -218,8 +218,15 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   yieldLostVersion(node, path, version.image);
   const verdict = decideUpload(node, { ...upload, version }, directory);
   if (verdict === "later") return;
-  if (verdict.kind === "refuse")
+  if (verdict.kind === "refuse") {
+    // The expected version may be in the part of the directory that the scan could not read.
+    const unread = node.directories.partlyRead.get(directory.key)?.unread[0];
+    const isUnknown =
+      verdict.code === "replace_doesnt_match_index" && headOf(getEntry(node.catalog, path)) === null;
+    if (isUnknown && unread !== undefined)
+      return finish(node, upload, temporaryRejection("not_running", unread.what));
     return finish(node, upload, permanentRejection(verdict.code, verdict.detail));
+  }
   if (isCancelledUpload(node, upload)) return finish(node, upload, permanentRejection("taken_back"));
   if (waitForEpoch(node, upload)) return;
   const base = reservationBaseOf(node, upload);
