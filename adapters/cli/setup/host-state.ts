@@ -33,6 +33,8 @@ export type HostState = {
   readonly isRunning: boolean;
   readonly isMasked: boolean;
   readonly isPortOpen: boolean;
+  /** True if the firewall drops the health checks, which use the loopback interface. */
+  readonly isLoopbackBlocked: boolean;
   /** True if the database has an image, or remembers a cluster key. */
   readonly hasData: boolean;
   readonly addresses: readonly string[];
@@ -71,6 +73,7 @@ export function parseHostState(output: string): HostState {
     isRunning: ["active", "reloading"].includes(one("service")),
     isMasked: one("enabled").startsWith("masked"),
     isPortOpen: one("port") === "open",
+    isLoopbackBlocked: one("port") === "blocked",
     hasData: one("data") !== "",
     addresses: one("addresses").split(" "),
     firewall: one("firewall"),

@@ -109,7 +109,7 @@ function findFault(
   const misled = select(
     others,
     ({ addresses, result }) =>
-      addresses.some(isElsewhere) || (result === "open" && !isListening && !server.state.isPortOpen),
+      addresses.some(isElsewhere) || (result === "open" && !isMember(server) && !server.state.isPortOpen),
   );
   if (misled !== "")
     return {
@@ -121,12 +121,12 @@ function findFault(
     others,
     ({ result }) => result === "blocked" || (isListening && result === "refused"),
   );
-  if (blocked === "") return null;
+  if (blocked === "" && !server.state.isLoopbackBlocked) return null;
   const advice = adviseFirewall(server, sourcesOf(server, servers, probes));
   return {
     reason: "port_closed",
     host,
-    message: `port ${DEFAULT_PORT} of ${address} cannot be reached from ${blocked}: ${advice}`,
+    message: `port ${DEFAULT_PORT} of ${address} cannot be reached from ${blocked || "the host itself"}: ${advice}`,
   };
 }
 
@@ -135,9 +135,10 @@ export function sourcesOf(server: Server, servers: readonly Server[], probes: Pr
   const peers = servers.flatMap(({ address }) =>
     address === server.address ? [] : probeOf(probes, server, address).addresses,
   );
-  return [...new Set([...peers, server.clientAddress])].filter(
+  const remote = [...new Set([...peers, server.clientAddress])].filter(
     (each) => /^[\d.]+$/.test(each) && !isLoopback(each),
   );
+  return server.state.isLoopbackBlocked ? [...remote, "127.0.0.1"] : remote;
 }
 
 export function adviseFirewall({ state }: Pick<Machine, "state">, sources: readonly string[]): string {
