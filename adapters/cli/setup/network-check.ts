@@ -109,7 +109,8 @@ function findFault(
   const misled = select(
     others,
     ({ addresses, result }) =>
-      addresses.some(isElsewhere) || (result === "open" && !isMember(server) && !server.state.isPortOpen),
+      addresses.some(isElsewhere) ||
+      (result === "open" && !isListening && !isMember(server) && !server.state.isPortOpen),
   );
   if (misled !== "")
     return {
