@@ -11,10 +11,10 @@ import { quoted } from "../../client/report/text-formatting.ts";
 import { fail, failIfAny, forAll, SetupFailure } from "./failure.ts";
 import { type HostArgument, isPlainAddress } from "./host-argument.ts";
 import { parseFields, parseHostState, withoutDefaultPort } from "./host-state.ts";
+import { readDestinations } from "./local-records.ts";
 import type { Machine } from "./machine.ts";
 import { findForeignHosts, isMember } from "./membership.ts";
 import { hostNameOf, RemoteShell } from "./remote-shell.ts";
-import { readDestinations } from "./ssh-destinations.ts";
 
 export type DiscoveryOptions = {
   readonly hosts: readonly HostArgument[];

@@ -1,5 +1,7 @@
 /** Implements `ciruela setup`: discover, check, plan, apply, write the project file, and run `doctor`. */
 import { resolve } from "node:path";
+import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
+import { assert } from "../../../kernel/core/base/assert.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { parseClusterKeys } from "../../crypto/auth/cluster-key.ts";
 import { pluralise } from "../../plural.ts";
@@ -21,6 +23,7 @@ import { discoverMachines } from "./discovery.ts";
 import { fail, failIfAny, forAll, SetupFailure } from "./failure.ts";
 import type { HostArgument } from "./host-argument.ts";
 import { type Configuration, KEY_FILE } from "./host-state.ts";
+import { rememberDestinations, replaceKnownKeys } from "./local-records.ts";
 import type { Machine } from "./machine.ts";
 import { isMember } from "./membership.ts";
 import {
@@ -34,7 +37,6 @@ import {
 import { checkMachines, planSetup } from "./plan.ts";
 import { findPrograms } from "./programs.ts";
 import type { RemoteShell } from "./remote-shell.ts";
-import { rememberDestinations } from "./ssh-destinations.ts";
 
 type SetupCommand = GlobalOptions & {
   readonly hosts: readonly HostArgument[];
@@ -54,7 +56,7 @@ type SetupCommand = GlobalOptions & {
 type Prepared = {
   readonly plans: readonly Plan[];
   readonly probes: Probes;
-  readonly fingerprint: string;
+  readonly fingerprint: KeyId;
   readonly storeDeployKey: () => void;
 };
 
@@ -91,6 +93,12 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
     };
     await applyPlans(plans, options);
     for (const shell of shells) shell.close();
+    const moved = replaceKnownKeys(
+      plans.flatMap(({ server }) => server.names),
+      [prepared.fingerprint],
+    );
+    if (moved.length > 0)
+      reporter.note(`Replaced the earlier cluster key of ${moved.join(", ")} in known_clusters.`);
     return await checkCluster(command, target?.name ?? command.name ?? DEFAULT_TARGET, prepared, context);
   } catch (error) {
     if (!(error instanceof SetupFailure)) throw error;
@@ -189,7 +197,8 @@ async function prepare(
   if (created !== null)
     reporter.note(printable(`Deploy key: a new one in ${created.file}, because you have no Ed25519 key`));
   const [key] = parseClusterKeys(KEY_FILE, configuration.get(KEY_FILE)?.content ?? Buffer.alloc(0)).keys;
-  return { plans, probes, fingerprint: key?.id ?? "", storeDeployKey: () => created?.store() };
+  assert(key !== undefined, "the configuration has a cluster key");
+  return { plans, probes, fingerprint: key.id, storeDeployKey: () => created?.store() };
 }
 
 function checkDirectories(plans: readonly Plan[], configuration: Configuration): Promise<void> {
