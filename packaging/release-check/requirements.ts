@@ -114,7 +114,9 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
     debian("ntfs-3g", "mkntfs"),
   ],
   "npm-install": [debian("git")],
-  "packaging/debian-package": [...BOOTED_SYSTEM, debian("man-db", "mandb")],
+  "packaging/debian-package": [...BOOTED_SYSTEM, debian("man-db", "mandb"), debian("lintian")],
+  "packaging/executable": [...BOOTED_SYSTEM, ...FUSE, debian("curl")],
+  "packaging/github-action": [debian("curl")],
   "packaging/helm-": [program("helm")],
   "packaging/kubernetes": [
     ...IMAGE_BUILD,
@@ -133,6 +135,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   ],
   "packaging/podman": [...IMAGE_BUILD, SYSTEMD, debian("crun")],
   "packaging/prometheus-": [debian("prometheus")],
+  "packaging/release": [...IMAGE_BUILD, program("helm"), program("actionlint")],
   "packaging/setup": [...NSPAWN_NETWORK, HISTORY, STRACE],
   "packaging/systemd-unit-hardening": [SYSTEMD],
   "packaging/tutorial": NSPAWN_NETWORK,

@@ -1,7 +1,8 @@
 /**
  * Runs the commands of the README, `docs/install.md` and `docs/migrate.md` as printed. Every host that they name is one server on this
  * machine, and system directories are moved into the test's directory. Programs that would change the system are replaced by shell
- * functions. `test/system/packaging/debian-package.system.ts` tests the real package under systemd.
+ * functions. `test/system/packaging/debian-package.system.ts` tests the real package under systemd, and `setup.system.ts` runs
+ * `ciruela setup`, for which `ciruela init` stands in here.
  */
 import { execFileSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
@@ -27,7 +28,7 @@ sleep() { until [[ $(cat server.log) = *'"listening"'* ]]; do kill -0 $!; comman
 systemctl() {
   case $1 in
     enable) ciruela-server > server.log 2>&1 & echo $! > server.pid; sleep ;;
-    reload) ciruela-server --check-config; kill -HUP "$(cat server.pid)"
+    reload*) ciruela-server --check-config; kill -HUP "$(cat server.pid)"
       until [[ $(cat server.log) = *'"config_changed"'* ]]; do command sleep 0.05; done ;;
   esac
 }
@@ -96,8 +97,10 @@ async function runInShell(text: string): Promise<void> {
 const read = (path: string): string => readFileSync(rig.path(path), "utf8");
 
 test("the documented installation steps and README commands deploy a directory and roll it back", async () => {
-  const code = [...codeOf("docs/install.md"), ...codeOf("docs/migrate.md")];
-  const blocks = ["Install with npm", "Set up a cluster"].flatMap((title) =>
+  const code = [...codeOf("docs/install.md"), ...codeOf("docs/migrate.md")].filter(
+    ({ text }) => !text.startsWith("ciruela setup"),
+  );
+  const blocks = ["Install with npm", "Set up a cluster by hand"].flatMap((title) =>
     code.filter(({ heading, language }) => heading === title && language === "sh"),
   );
   const spans = code.filter((each) => each.language === null && hasCiruelaCommand(each));
@@ -111,7 +114,7 @@ test("the documented installation steps and README commands deploy a directory a
 
   const everyday = codeOf("README.md")
     .filter((each) => each.language === "sh" && hasCiruelaCommand(each))
-    .flatMap(({ text }) => text.trim().split("\n"));
+    .flatMap(({ text }) => text.trim().replace("ciruela setup", "ciruela init").split("\n"));
   const served: string[] = [];
   for (const line of everyday) {
     // Deploy twice, so that there is a version to roll back to.
