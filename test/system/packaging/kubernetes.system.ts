@@ -143,8 +143,9 @@ test("a change of keys reaches the servers without a restart", async () => {
   const before = await run(listPods);
   values.setIn(["deployKeys", "named"], { ci: "" });
   await installChart();
+  // The servers started with two keys.
   const countReloads = `for pod in $(${listPods}); do
-    kubectl --namespace ciruela logs $pod --container server | grep -c 'keys_loaded.*"keys":1' || true
+    kubectl --namespace ciruela logs $pod --container server | grep -c '"keys":1,"event":"keys_loaded"' || true
   done`;
   await expect.poll(() => run(countReloads), { interval: 2_000 }).toBe("1\n1\n1\n");
   await expect(deploy("/blog/current", "revoked", ci)).rejects.toThrow("accepts none of your keys");
