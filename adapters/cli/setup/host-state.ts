@@ -26,7 +26,7 @@ export type HostState = {
   readonly installation: (typeof INSTALLATIONS)[number] | null;
   /** Empty if no program is installed, or it does not run. */
   readonly version: string;
-  /** True if dpkg was interrupted. */
+  /** True if the installation was interrupted, or is damaged. */
   readonly isHalfInstalled: boolean;
   /** The operation that an earlier setup did not finish. */
   readonly pending: (typeof OPERATIONS)[number] | null;
@@ -68,7 +68,7 @@ export function parseHostState(output: string): HostState {
     freeBytes: Number(one("free")) * 1024,
     installation: INSTALLATIONS.find((each) => each === one("installation")) ?? null,
     version: releaseOf(one("version")),
-    isHalfInstalled: one("unpacked") !== "",
+    isHalfInstalled: one("broken") !== "",
     pending: OPERATIONS.find((each) => each === one("pending")) ?? null,
     isRunning: ["active", "reloading"].includes(one("service")),
     isMasked: one("enabled").startsWith("masked"),

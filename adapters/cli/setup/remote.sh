@@ -51,9 +51,10 @@ inspect() {
   case $(dpkg-query -W -f '${db:Status-Status}' ciruela 2>/dev/null) in
     '' | not-installed | config-files)
       if [ -L $programs/current ]; then echo "installation setup"; elif has ciruela-server; then echo "installation other"; fi
-      ! has ciruela-server || echo "version $(ciruela-server --version 2>/dev/null)" ;;
+      if version=$(ciruela-server --version 2>/dev/null); then echo "version $version"
+      elif [ -L $programs/current ]; then printf 'broken yes\nversion %s\n' "$(readlink $programs/current)"; fi ;;
     installed) printf 'installation package\nversion %s\n' "$(dpkg-query -W -f '${Version}' ciruela)" ;;
-    *) printf 'installation package\nunpacked yes\nversion %s\n' "$(dpkg-query -W -f '${Version}' ciruela)" ;;
+    *) printf 'installation package\nbroken yes\nversion %s\n' "$(dpkg-query -W -f '${Version}' ciruela)" ;;
   esac
   echo "pending $(cat $work/pending 2>/dev/null)"
   echo "service $(systemctl is-active $unit)"

@@ -1,0 +1,62 @@
+/** Ends `ciruela setup` with the checks of `doctor`, and adds the firewall commands if a port is closed. */
+import { pluralise } from "../../plural.ts";
+import { DEFAULT_PORT } from "../../client/input/hosts.ts";
+import type { SelectedTarget } from "../../client/project/target.ts";
+import type { JsonFields } from "../../client/report/json-schema.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { printable } from "../../client/report/text-formatting.ts";
+import type { CommandContext } from "../command.ts";
+import { SYSEXIT } from "../session/exit-status.ts";
+import { runDoctor } from "../workflows/doctor/run-doctor.ts";
+import { adviseFirewall, sourcesOf } from "./network-check.ts";
+import type { Prepared, SetupCommand } from "./prepare.ts";
+
+const DOCTOR_DEADLINE_MS = 15_000;
+
+export async function checkCluster(
+  command: SetupCommand,
+  target: SelectedTarget,
+  { plans, probes, fingerprint }: Prepared,
+  context: CommandContext,
+): Promise<number> {
+  const { reporter } = context;
+  const identity = command.identity ?? target.identity;
+  let isPortClosed = false;
+  const data: Reporter["data"] = (line, object) => {
+    const { check, remedy } = (object ?? {}) as Partial<JsonFields<"check">>;
+    isPortClosed ||= (check === "tcp" || check === "udp") && remedy !== null;
+    if (check !== "source") reporter.data(line, object);
+  };
+  const status = await runDoctor(
+    {
+      ...command,
+      identityFiles: identity === null ? [] : [identity],
+      identityVariables: [],
+      cluster: target.cluster ?? fingerprint,
+      deadlineMs: DOCTOR_DEADLINE_MS,
+      strict: false,
+      path: null,
+      entryPoints: target.hosts,
+      proxy: target.proxy ?? undefined,
+      // The source need not exist before the first build.
+      project: { ...target, source: null, destination: null, ownDestination: target.destination },
+    },
+    { ...context, reporter: { ...reporter, data } },
+    plans.map(({ server }) => server.machineId),
+  );
+  const servers = plans.map(({ server }) => server);
+  for (const server of isPortClosed ? servers : [])
+    reporter.note(
+      printable(
+        `${server.label}: if port ${DEFAULT_PORT} is closed here, ${adviseFirewall(server, sourcesOf(server, servers, probes))}`,
+      ),
+    );
+  const option = command.name === null ? "" : ` --target ${target.name}`;
+  const outcome = `The cluster has ${pluralise(plans.length, "server")}`;
+  reporter.note(
+    status === SYSEXIT.ok
+      ? `${outcome}. Deploy with \`ciruela sync${option}\`.`
+      : `${outcome}, but a check has failed. Fix it, and run \`ciruela doctor${option}\`.`,
+  );
+  return status;
+}
