@@ -110,3 +110,11 @@ function mayReset(model: Model, host: string, seats: readonly Member[]): boolean
   );
   return isForced || 2 * lost.length >= seats.length;
 }
+
+/** Counts the servers that a client can find from its entry servers. Nothing leads it to a server that none lists. */
+export function countDiscoverable(model: Model, entries: readonly string[]): number {
+  const found = new Set(entries.filter((name) => model.servers.has(name)));
+  for (const host of found)
+    for (const { name } of model.config(host).peers) if (model.servers.has(name)) found.add(name);
+  return found.size;
+}

@@ -14,7 +14,7 @@ import {
   type SignedStatement,
   type Version,
 } from "../../model/facts.ts";
-import { hasListed, listEachOther } from "../../model/membership.ts";
+import { countDiscoverable, hasListed, listEachOther } from "../../model/membership.ts";
 import * as records from "../../model/records.ts";
 import { ageOf, CLOCK_TOLERANCE_MS, isListed, mustKeep, siblingsOf } from "../../model/retention.ts";
 import * as rollouts from "../../model/rollouts.ts";
@@ -324,7 +324,8 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
         ? null
         : ["client_forgotten", `${name} ${detail}`];
     if (!answered.has(name)) return pendingUnlessAltered(`has no response to its upload to ${path}`);
-    if (signature === undefined || (typeof confirm === "number" && confirm > model.servers.size)) return null;
+    if (signature === undefined || (typeof confirm === "number" && confirm > countDiscoverable(model, to)))
+      return null;
     // Receipts travel through the entry servers, which may since have moved to another cluster.
     const hasMoved = (entry: string): boolean =>
       [...healthyNames].some(
