@@ -30,8 +30,8 @@ type Watcher = {
   readonly contacted: Set<string>;
   /** Its connections to the servers in `from`. */
   readonly namedConns: Set<number>;
-  /** The latest peer list that it has received from one of those, and its pending request for one. */
-  peers: readonly string[];
+  /** The latest peer addresses that it has received from one of those, and its pending request for them. */
+  peers: readonly (string | null)[];
   peersRequest: OpId | null;
   last: Version | null;
   condition: Fact<"watch_status">["condition"];
@@ -63,8 +63,11 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
 
   function findLag(client: Host, watcher: Watcher, healthy: readonly Host[]): Pending | null {
     const { path, from, peers, contacted, last } = watcher;
-    // A watcher ignores a peer that was not configured for the directory when it was listed.
-    const fallbacks = peers.length > FALLBACKS_MAX ? [] : peers.filter((each) => hasFixedLayout(model, each));
+    // A watcher ignores a peer that was not configured for the directory when it was listed, and cannot find one that has moved.
+    const fallbacks =
+      peers.length > FALLBACKS_MAX
+        ? []
+        : peers.map(hostAt).filter((each) => each !== "" && hasFixedLayout(model, each));
     const known = [...from, ...fallbacks];
     const servers = world
       .hosts()
@@ -115,13 +118,13 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
   function trackServers(watcher: Watcher, { event, effects, received }: DecodedStep): void {
     if (event.kind === "http_got" && event.op === watcher.peersRequest) {
       const rows = Object.values(parseJsonPage(event.body) ?? {});
-      if (rows.length > 0) watcher.peers = rows.map((row) => hostAt(stringFieldOf(row, "addr")));
+      if (rows.length > 0) watcher.peers = rows.map((row) => stringFieldOf(row, "addr"));
     }
     const report =
       received !== null && watcher.namedConns.has(received.conn) && cborFieldOf(received.body, "report");
     if (report instanceof Uint8Array) {
       const peers = ["paths", watcher.path, "peers"].reduce(cborFieldOf, readCborItem(report));
-      if (Array.isArray(peers) && peers.length > 0) watcher.peers = peers.map(hostAt);
+      if (Array.isArray(peers) && peers.length > 0) watcher.peers = peers;
     }
     for (const effect of effects) {
       if (effect.kind !== "http_get" && effect.kind !== "dial") continue;
