@@ -259,7 +259,7 @@ test("a newer client from a checkout stops at the first unhealthy server, and an
 
 test(`setup upgrades the packages of ${OLD_RELEASE} during deployments`, async () => {
   await erase(1, 2, 3, 4);
-  const fingerprint = await network.succeed(`rm ciruela.yaml
+  const fingerprint = await network.succeed(`rm -f ciruela.yaml ~/.config/ciruela/known_clusters
     for n in 1 2 3; do ssh root@web$n 'cat > old.deb; dpkg -i old.deb' < ${files.oldPackage} > /dev/null; done
     ssh root@web1 ciruela-server init --deploy-key - web1 web2 web3 < ~/.ssh/id_ed25519.pub
     for n in 2 3; do ssh root@web1 tar -cC /etc/ciruela . | ssh root@web$n tar -xC /etc/ciruela; done
