@@ -58,6 +58,15 @@ jobs:
         run: |
           curl --fail --silent --show-error --output /opt/node.exe "https://nodejs.org/dist/$(node --version)/win-x64/node.exe"
           echo CIRUELA_WINDOWS_NODE=/opt/node.exe >> "$GITHUB_ENV"
+      # Debian has none of these programs.
+      - if: ${{ contains(fromJSON('["packaging/helm-chart", "packaging/kubernetes", "packaging/release"]'), matrix.name) }}
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: tools
+          create-args: --channel conda-forge actionlint etcd kubernetes-client kubernetes-helm kubernetes-server
+          init-shell: none
+          micromamba-root-path: /opt/mamba
+      - run: echo /opt/mamba/envs/tools/bin >> "$GITHUB_PATH"
       - run: npm ci
       - name: Run the part
         run: ${{ join(matrix.command, ' ') }}
