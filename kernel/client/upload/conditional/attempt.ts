@@ -188,9 +188,12 @@ export function handleOfferResponse(
 }
 
 /** Handles the end of a request that got no usable response. An offer may have been published nevertheless. */
-export function handleRequestLost(change: Change, conn: ConnId): void {
-  const { condition } = change;
+export function handleRequestLost(change: Change, conn: ConnId, address: Address): void {
+  const { state, condition } = change;
   if (condition.inFlight?.conn !== conn) return;
+  // A hung server may still accept connections, so the others must get their turn.
+  condition.failedAt.set(address, state.now.mono);
+  condition.preferred = condition.preferred.filter((each) => each !== address);
   if (condition.inFlight.kind === "offer") markPublished(change);
   condition.inFlight = null;
   schedule(change, "query", RETRY_DELAY_MS);

@@ -407,7 +407,7 @@ export function handleUploadConnectionClosed(state: UploaderState, conn: ConnId)
   failForwardedRequests(state, handleConnClosed(state.links, conn, state.now.mono));
   for (const transfer of state.transfers) {
     const change = changeOf(state, transfer);
-    if (change !== null) handleRequestLost(change, conn);
+    if (change !== null && address !== undefined) handleRequestLost(change, conn, address);
     transfer.conns.delete(conn);
     if (!wasOpen && transfer.signed !== null && address !== undefined)
       reportUnreachable(state, transfer, address);
