@@ -185,12 +185,15 @@ async function awaitCatchUp(
         server.label,
         "the server has stopped responding: see `journalctl -u ciruela-server` there",
       );
-    if (now - startedAt >= waitMs)
+    if (now - startedAt >= waitMs) {
+      // `doctor` cannot find a server that no other one lists yet.
+      const logged = lastLinesOf(await server.shell.run("read the log", ["warnings"]));
       fail(
         "unhealthy_server",
         server.label,
-        `the server has not caught up (${health.text}): run \`ciruela doctor\`, or allow more time with --wait`,
+        `the server has not caught up (${health.text}; last warnings: ${logged}): see \`journalctl -u ciruela-server\` there, or allow more time with --wait`,
       );
+    }
     if (now - reportedAt >= WAIT_REPORT_INTERVAL_MS) {
       report(server, "wait", `waiting: ${health.text}`);
       reportedAt = now;

@@ -3,9 +3,11 @@
  * servers, because it includes the cluster key.
  */
 import { basename, dirname } from "node:path/posix";
+import { HOOK_EVENTS } from "../../../kernel/core/model/hook-events.ts";
 import { newClusterKey } from "../../crypto/auth/cluster-key.ts";
 import { formatNewConfiguration, isPackagedFile } from "../../daemon/commands/init/default-files.ts";
 import { parseDirectoryFile } from "../../daemon/config/directory-file.ts";
+import { parseServerFile } from "../../daemon/config/server-file.ts";
 import {
   CONFIG_DIRECTORY,
   type ConfigEntry,
@@ -62,6 +64,17 @@ export function rootsOf(configuration: Configuration): readonly string[] {
     const parsed = parseDirectoryFile(path, basename(path, ".yaml"), content);
     return parsed.ok ? [parsed.directory.root] : [];
   });
+}
+
+/** Returns the absolute paths of the hook programs that are not part of the configuration. */
+export function hookProgramsOf(configuration: Configuration): readonly string[] {
+  const file = `${CONFIG_DIRECTORY}/server.yaml`;
+  const parsed = parseServerFile(file, configuration.get(file)?.content ?? Buffer.alloc(0));
+  const settings = parsed.ok ? [parsed.settings.everywhere, ...parsed.settings.directories.values()] : [];
+  const programs = settings.flatMap((each) => HOOK_EVENTS.flatMap((event) => each[event]?.command[0] ?? []));
+  return [...new Set(programs)].filter(
+    (each) => each.startsWith("/") && !each.includes("{}") && !configuration.has(each),
+  );
 }
 
 export type Merge = {

@@ -49,7 +49,12 @@ export async function discoverMachines(
     if (known !== undefined) return shell.close();
     namesByIdentity.set(`${machineId} ${boot}`, names);
     if (user !== "0")
-      await shell.becomeRoot(() => promptForSecret(`Password for sudo on ${destination}: `, process.env));
+      await shell.becomeRoot((isRetry) =>
+        promptForSecret(
+          `${isRetry ? "Wrong password. " : ""}Password for sudo on ${destination}: `,
+          process.env,
+        ),
+      );
     if (options.locks && !(await shell.lock(LOCK_WAIT_SECONDS)))
       fail(
         "setup_running",
@@ -68,8 +73,10 @@ export async function discoverMachines(
   }
 
   async function connectToListed(name: string): Promise<void> {
+    const known = machines.find((each) => isMember(each) && each.state.addresses.includes(name));
+    if (known !== undefined) return void known.names.push(name);
     const user = /^.*@/.exec(options.hosts[0]?.destination ?? "")?.[0] ?? "";
-    const advice = `; if SSH reaches this member under another name, add the argument USER@NAME=${name}; if it is gone for good, remove it from peers.txt and ciruela.yaml`;
+    const advice = `; if SSH reaches this member under another name, add the argument USER@NAME=${name}; if it is permanently gone, remove it from peers.txt and ciruela.yaml`;
     await connect(remembered.get(name) ?? user + name, [name], false).catch((error: unknown) => {
       if (!(error instanceof SetupFailure)) throw error;
       failIfAny(

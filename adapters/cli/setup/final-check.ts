@@ -8,10 +8,12 @@ import { printable } from "../../client/report/text-formatting.ts";
 import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { runDoctor } from "../workflows/doctor/run-doctor.ts";
+import { withoutDefaultPort } from "./host-state.ts";
 import { adviseFirewall, sourcesOf } from "./network-check.ts";
 import type { Prepared, SetupCommand } from "./prepare.ts";
 
 const DOCTOR_DEADLINE_MS = 15_000;
+const ENTRY_POINTS_MIN = 2;
 
 export async function checkCluster(
   command: SetupCommand,
@@ -21,6 +23,7 @@ export async function checkCluster(
 ): Promise<number> {
   const { reporter } = context;
   const identity = command.identity ?? target.identity;
+  reporter.note("Checking the cluster from this machine, as `ciruela doctor` does.");
   let isPortClosed = false;
   const data: Reporter["data"] = (line, object) => {
     const { check, remedy } = (object ?? {}) as Partial<JsonFields<"check">>;
@@ -50,6 +53,17 @@ export async function checkCluster(
       printable(
         `${server.label}: if port ${DEFAULT_PORT} is closed here, ${adviseFirewall(server, sourcesOf(server, servers, probes))}`,
       ),
+    );
+  if (isPortClosed)
+    reporter.note(
+      'If this machine reaches the servers only through SSH, see "Deploy through a bastion" in docs/deploy.md.',
+    );
+  const unnamed = servers.filter(
+    ({ names }) => !target.hosts.some((host) => names.includes(withoutDefaultPort(host))),
+  );
+  if (unnamed.length > 0 && servers.length - unnamed.length < ENTRY_POINTS_MIN)
+    reporter.note(
+      `note: add ${unnamed[0]?.address} to \`hosts\` in ${target.file}, or commands fail while its only host is down`,
     );
   const option = command.name === null ? "" : ` --target ${target.name}`;
   const outcome = `The cluster has ${pluralise(plans.length, "server")}`;

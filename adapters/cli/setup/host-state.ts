@@ -1,4 +1,4 @@
-/** What the step `inspect` of `remote.sh` reports about a host. */
+/** Parses the state of a host from the output of the step `inspect` in `remote.sh`. */
 import { parseClusterKeys } from "../../crypto/auth/cluster-key.ts";
 import { parsePeers } from "../../daemon/config/peers-file.ts";
 

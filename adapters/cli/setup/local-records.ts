@@ -1,4 +1,4 @@
-/** What `ciruela setup` records about the servers in the user's configuration directory. */
+/** Records the servers of `ciruela setup` in the user's configuration directory. */
 import { mkdirSync, renameSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { KeyId } from "../../../kernel/boundary/security-mode.ts";

@@ -131,6 +131,14 @@ function findFault(
   };
 }
 
+/** Returns the names of a server, and the addresses that they have for the other servers. */
+export function aliasesOf({ names, label }: Server, probes: Probes): readonly string[] {
+  const resolved = [...probes].flatMap(([from, byName]) =>
+    from === label ? [] : names.flatMap((name) => byName.get(name)?.addresses ?? []),
+  );
+  return [...new Set([...names, ...resolved.filter((each) => !isLoopback(each))])];
+}
+
 /** Returns the addresses from which the other servers and this client connect to a server. */
 export function sourcesOf(server: Server, servers: readonly Server[], probes: Probes): readonly string[] {
   const peers = servers.flatMap(({ address }) =>

@@ -127,11 +127,11 @@ export function planSetup<Server extends AddressedMachine>(
         "unsuitable_host",
         `${path} differs from the cluster's, and setup never overwrites configuration: move the file away`,
       );
-    const stranger = state.peers.find((peer) => !servers.some(({ names }) => names.includes(peer)));
-    if (stranger !== undefined)
+    const foreignPeer = state.peers.find((peer) => !servers.some(({ names }) => names.includes(peer)));
+    if (foreignPeer !== undefined)
       refuse(
         "two_clusters",
-        `its peers.txt lists ${stranger}, which is not in this cluster: name that host too, or remove its line`,
+        `its peers.txt lists ${foreignPeer}, which is not in this cluster: name that host too, or remove its line`,
       );
     return { server, operation: "join", program, configure: steps, newPeers: [] };
   });

@@ -1,26 +1,26 @@
 /** Runs every check of `ciruela setup` that needs no change to a host, and makes the plan. */
 import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
-import type { VPath } from "../../../kernel/core/model/ids.ts";
+import { keyOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import { parseClusterKeys } from "../../crypto/auth/cluster-key.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import { printable } from "../../client/report/text-formatting.ts";
 import type { GlobalOptions } from "../args/options.ts";
 import type { CommandContext } from "../command.ts";
 import type { Plan } from "./apply.ts";
-import { createConfiguration, rootsOf } from "./configuration.ts";
+import { createConfiguration, hookProgramsOf, rootsOf } from "./configuration.ts";
 import { chooseDeployKeys, readGivenKeys, requireListedKeys } from "./deploy-keys.ts";
 import { discoverMachines } from "./discovery.ts";
-import { fail, failIfAny, forAll } from "./failure.ts";
+import { type Fault, fail, failIfAny, forAll } from "./failure.ts";
 import type { HostArgument } from "./host-argument.ts";
-import { type Configuration, KEY_FILE } from "./host-state.ts";
+import { CONFIG_DIRECTORY, type Configuration, KEY_FILE } from "./host-state.ts";
 import type { Machine } from "./machine.ts";
 import { isMember } from "./membership.ts";
-import { checkNetwork, chooseAddresses, type Probes, probeNames } from "./network-check.ts";
+import { checkNetwork, chooseAddresses, type Probes, probeNames, type Server } from "./network-check.ts";
 import { checkMachines, planSetup } from "./plan.ts";
 import { findPrograms } from "./programs.ts";
 import { describeMachine, reportStep } from "./progress.ts";
-import type { RemoteShell } from "./remote-shell.ts";
+import type { RemoteShell, Step } from "./remote-shell.ts";
 
 export type SetupCommand = GlobalOptions & {
   readonly hosts: readonly HostArgument[];
@@ -89,9 +89,15 @@ export async function prepare(
   const configuration =
     donor?.state.configuration ??
     createConfiguration(target?.destination ?? command.path ?? DEFAULT_PATH, keys?.lines ?? []);
+  checkAgainstCluster(
+    command.hosts,
+    servers,
+    target === null ? (command.path ?? DEFAULT_PATH) : null,
+    configuration,
+  );
   requireListedKeys(givenKeys, configuration);
   const plans = planSetup(servers, { version, programs, upgrades: command.upgrades, configuration });
-  await checkDirectories(plans, configuration);
+  await checkPaths(plans, configuration);
   const created = keys?.created ?? null;
   for (const line of keys?.lines.slice(created === null ? 0 : 1) ?? [])
     reporter.note(printable(`Deploy key: ${line}`));
@@ -102,22 +108,47 @@ export async function prepare(
   return { plans, probes, fingerprint: key.id, storeDeployKey: () => created?.store() };
 }
 
-function checkDirectories(plans: readonly Plan[], configuration: Configuration): Promise<void> {
-  return forAll(plans, async ({ server: { shell, label }, configure }) => {
-    if (configure.length === 0) return;
-    const found = await shell.run("inspect the directories", [
-      "find_foreign",
-      "/var/lib/ciruela",
-      ...rootsOf(configuration),
-    ]);
-    const describe = (path: string): string =>
-      `${path} is not empty, and belongs to another user than ciruela: move its content away`;
-    failIfAny(
-      found
-        .split("\n")
-        .flatMap((path) =>
-          path === "" ? [] : [{ reason: "unsuitable_host", host: label, message: describe(path) }],
-        ),
-    );
+/** Checks the paths that the configuration names, on the hosts that will receive it. */
+function checkPaths(plans: readonly Plan[], configuration: Configuration): Promise<void> {
+  const checks: readonly (readonly [Step, string])[] = [
+    [
+      ["find_foreign", "/var/lib/ciruela", ...rootsOf(configuration)],
+      "is not empty, and belongs to another user than ciruela: move its content away",
+    ],
+    [
+      ["find_missing", ...hookProgramsOf(configuration)],
+      "is a hook of the cluster, but is missing or not executable here: install it first",
+    ],
+  ];
+  return forAll(plans, async ({ server: { shell, label: host }, configure }) => {
+    const faults: Fault[] = [];
+    for (const [step, fault] of configure.length === 0 ? [] : checks)
+      for (const path of (await shell.run("inspect the host", step)).split("\n"))
+        if (path !== "") faults.push({ reason: "unsuitable_host", host, message: `${path} ${fault}` });
+    failIfAny(faults);
   });
+}
+
+/** Refuses the arguments that an existing cluster would otherwise ignore. */
+function checkAgainstCluster(
+  hosts: readonly HostArgument[],
+  servers: readonly Server[],
+  path: VPath | null,
+  configuration: Configuration,
+): void {
+  for (const { destination, address } of hosts) {
+    const listed = servers.find(({ label }) => label === destination)?.address;
+    if (address !== null && listed !== undefined && listed !== address.toLowerCase())
+      fail(
+        "usage",
+        destination,
+        `the cluster lists this host as ${listed}, and setup never rewrites peers.txt: omit =${address}`,
+      );
+  }
+  if (path !== null && !configuration.has(`${CONFIG_DIRECTORY}/configs/${keyOf(path)}.yaml`))
+    fail(
+      "usage",
+      null,
+      `the cluster has no base directory /${keyOf(path)}: give another path with --dir, or add it as docs/cluster.md describes`,
+    );
 }

@@ -23,6 +23,7 @@ const SSH_OPTIONS = [
   "-o",
   "RemoteCommand=none",
 ];
+const PASSWORD_TRIES_MAX = 3;
 const NO_INPUT = Buffer.alloc(0);
 const OUTPUT_LINES_SHOWN_MAX = 6;
 const STDERR_LENGTH_MAX = 4_096;
@@ -56,17 +57,28 @@ export class RemoteShell {
   }
 
   /** @param askPassword returns null if the user cannot be asked */
-  async becomeRoot(askPassword: () => string | null): Promise<void> {
+  async becomeRoot(askPassword: (isRetry: boolean) => string | null): Promise<void> {
     let { ok, output } = await this.attempt(["sudo", "-n", "bash", "-c", ":"]);
-    const password = !ok && output.includes("password is required") ? askPassword() : null;
     const withPassword: Step = ["sudo", "-S", "-k", "-p", "", "bash"];
-    if (password !== null)
+    let password: string | null = null;
+    for (
+      let tries = 0;
+      !ok && tries < PASSWORD_TRIES_MAX && /password is required|incorrect password/.test(output);
+      tries++
+    ) {
+      password = askPassword(tries > 0);
+      if (password === null) break;
       ({ ok, output } = await this.attempt([...withPassword, "-c", ":"], Buffer.from(`${password}\n`)));
+    }
+    const remedy =
+      password === null
+        ? ", allow sudo without a password, or run setup in a terminal"
+        : ", or check the password";
     if (!ok)
       fail(
         "not_root",
         this.destination,
-        `cannot become root (${lastLinesOf(output)}): log in as root@HOST, allow sudo without a password, or enter the password at a terminal`,
+        `cannot become root (${lastLinesOf(output)}): log in as root@HOST${remedy}`,
       );
     this.#ssh.stdin.write(
       password === null ? "exec sudo -n bash\n" : `exec ${quote(withPassword)}\n${password}\n`,

@@ -114,6 +114,10 @@ find_foreign() {
   done
 }
 
+find_missing() { for program; do [ -x "$program" ] || echo "$program"; done; }
+
+warnings() { journalctl --unit $unit --lines 200 --output cat --no-pager | { grep '"level":"\(warn\|error\)' || true; } | tail -n 2; }
+
 # put PATH MODE SHA256 stores the compressed input.
 put() {
   mkdir -p "${1%/*}"
@@ -189,7 +193,7 @@ make_directory() {
     install -d -m "$2" -o "${3%:*}" -g "${3#*:}" "$1"
 }
 
-# write_file PATH MODE OWNER BASE64 replaces a file durably. Nobody else can read it before it has its mode.
+# write_file PATH MODE OWNER BASE64 replaces a file durably. No other user can read it before it has its mode.
 write_file() {
   temporary=${1%/*}/.${1##*/}.setup
   mkdir -p "${1%/*}"

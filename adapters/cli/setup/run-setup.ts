@@ -1,5 +1,6 @@
 /** Implements `ciruela setup`: discover, check, plan, apply, write the project file, and run `doctor`. */
 import { resolve } from "node:path";
+import { DATA_DIRECTORY } from "../../daemon/commands/init/default-files.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import { findOptionalTarget } from "../../client/project/find-target.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
@@ -12,6 +13,7 @@ import { type ApplyOptions, applyPlans } from "./apply.ts";
 import { fail, SetupFailure } from "./failure.ts";
 import { checkCluster } from "./final-check.ts";
 import { rememberDestinations, replaceKnownKeys } from "./local-records.ts";
+import { aliasesOf } from "./network-check.ts";
 import { DEFAULT_PATH, prepare, type Prepared, type SetupCommand } from "./prepare.ts";
 import { printPlans, reportStep } from "./progress.ts";
 import type { RemoteShell } from "./remote-shell.ts";
@@ -22,6 +24,10 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
   const { reporter, version } = context;
   const shells: RemoteShell[] = [];
   let hasChanged = false;
+  const noteInterruption = (): void => {
+    if (hasChanged) reporter.note("Setup is incomplete. Run the same command again to continue.");
+  };
+  process.once("exit", noteInterruption); // A signal ends the process at once.
   try {
     const requested = command.name ?? (process.env["CIRUELA_TARGET"] || null);
     const target = loadTarget(requested);
@@ -29,8 +35,9 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
     checkArguments(command, target);
     const prepared = await prepare(command, target, context, shells);
     const { plans, storeDeployKey } = prepared;
+    // Another setup may have written the target while this one waited for the hosts.
     const writeTarget = (onlyChecks: boolean): number =>
-      target === null
+      loadTarget(requested) === null
         ? initProject(targetOf(command, name, prepared), withOnlyHeadings(reporter), onlyChecks)
         : SYSEXIT.ok;
     const checked = writeTarget(true);
@@ -50,7 +57,7 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
     await applyPlans(plans, options);
     for (const shell of shells) shell.close();
     const moved = replaceKnownKeys(
-      plans.flatMap(({ server }) => server.names),
+      plans.flatMap(({ server }) => aliasesOf(server, prepared.probes)),
       [prepared.fingerprint],
     );
     if (moved.length > 0)
@@ -72,6 +79,7 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
     );
     return SYSEXIT_BY_REASON[error.faults[0]?.reason ?? "bug"];
   } finally {
+    process.off("exit", noteInterruption);
     for (const shell of shells) shell.close();
   }
 }
@@ -87,6 +95,12 @@ function loadTarget(name: string | null): SelectedTarget | null {
 
 function checkArguments({ hosts, port, source, path }: SetupCommand, target: SelectedTarget | null): void {
   if (port !== DEFAULT_PORT) fail("usage", null, `setup supports only port ${DEFAULT_PORT}: remove --port`);
+  if (path?.startsWith(`${DATA_DIRECTORY}/`) === true)
+    fail(
+      "usage",
+      null,
+      `--dir is a path in the cluster, not on a disk: use ${path.slice(DATA_DIRECTORY.length)}, which the servers store in ${path}`,
+    );
   if (target === null && hosts.length === 0)
     fail(
       "usage",

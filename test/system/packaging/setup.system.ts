@@ -216,11 +216,55 @@ test("setup adds no server while a member is down, and never joins two clusters"
   );
 });
 
+test("setup refuses a new server without the cluster's hook, and a path that the cluster does not have", async () => {
+  await network.on(
+    1,
+    "cp /etc/ciruela/server.yaml /root; echo 'check: [/opt/check]' >> /etc/ciruela/server.yaml",
+  );
+  await expectRefusal(
+    "ciruela setup root@web1 root@web4",
+    78,
+    /root@web4: \/opt\/check is a hook of the cluster/,
+    1,
+    4,
+  );
+  await network.on(1, "cp /root/server.yaml /etc/ciruela");
+  await expectRefusal(
+    "ciruela setup --target blog -d /blog/current root@web1",
+    64,
+    /no base directory \/blog/,
+    1,
+  );
+  await expectRefusal("ciruela setup root@web1=10.88.0.11", 64, /lists this host as web1/, 1);
+});
+
+test("setup asks again for a wrong sudo password", async () => {
+  await network.on(4, "useradd --create-home --groups sudo operator2; echo operator2:right | chpasswd");
+  network.addProgram("askpass", "case $1 in Wrong*) echo right ;; *) echo wrong ;; esac");
+  const plan = await network.succeed(
+    "SSH_ASKPASS=askpass SSH_ASKPASS_REQUIRE=force ciruela setup --dry-run operator2@web4",
+  );
+  expect(plan).toContain("operator2@web4: would install");
+});
+
+test("setup reports a port that is closed only for the workstation", async () => {
+  const rule =
+    "add table inet own; add chain inet own in { type filter hook input priority 0; }; add rule inet own in ip saddr 10.88.0.1 tcp dport 24783 drop";
+  await onAll([1, 2, 3], `nft '${rule}'`);
+  const { status, stderr } = await network.run("timeout 120 ciruela setup");
+  await onAll([1, 2, 3], "nft delete table inet own");
+  expect(stderr).toMatch(/root@web1: if port 24783 is closed here, .* nft .*10\.88\.0\.1 /);
+  expect(status).toBe(2);
+});
+
 test("setup adds a fourth server by an SSH alias, and only appends to peers.txt", async () => {
   network.configureSsh("Host fourth\nHostName 10.88.0.14\nUser admin");
   await onAll([1, 2, 3], "printf '# kept' >> /etc/ciruela/peers.txt");
   const before = await network.on(1, "cat /etc/ciruela/peers.txt");
-  await network.succeed("ciruela setup fourth");
+  // The client has known this address as a server of another cluster.
+  await network.succeed(
+    `echo 10.88.0.14:24783 SHA256:${"A".repeat(43)} >> ~/.config/ciruela/known_clusters; ciruela setup fourth`,
+  );
   expect(await onAll([1, 2, 3, 4], "cat /etc/ciruela/peers.txt")).toEqual(
     [1, 2, 3, 4].map(() => `${before}\n10.88.0.14\n`),
   );

@@ -28,7 +28,7 @@ const SETTLE_MS = 3_000;
 const TRANSIENT_CHECKS: readonly CheckName[] = ["udp", "data", "voters"];
 /** After a setup, the servers must also notice their new `peers.txt` and resolve it. */
 const SETUP_TRANSIENT_CHECKS: readonly CheckName[] = [...TRANSIENT_CHECKS, "dns", "config"];
-const SETUP_RETRIES_MAX = 5;
+const SETUP_SETTLE_MS_MAX = 15_000;
 const FINDINGS_PER_CHECK_MAX = 10;
 const LABELS = { ok: "ok", skipped: "skip", warning: "WARN", failed: "FAIL" } as const;
 const NAME_COLUMNS = Math.max(...CHECKS.map(({ length }) => length));
@@ -63,17 +63,17 @@ export async function runDoctor(
     const cluster = await examineCluster(command.path, command);
     const pairNote = explainPairSetting(atDestination ?? cluster, target);
     const results = runChecks(cluster, client, atDestination);
-    const isIncomplete = expected.some((id) => !cluster.up.some(({ survey }) => survey.machine === id));
+    const isIncomplete =
+      cluster.up.length > 0 && expected.some((id) => !cluster.up.some(({ survey }) => survey.machine === id));
     const isUnsettled = isIncomplete || transient.some((check) => results[check].findings.length > 0);
     return { results, pairNote, isUnsettled };
   };
+  const retryUntil = performance.now() + (expected.length > 0 ? SETUP_SETTLE_MS_MAX : 0);
   let examined = await examine();
-  for (
-    let retries = expected.length > 0 ? SETUP_RETRIES_MAX : 1;
-    retries > 0 && examined.isUnsettled;
-    retries--
-  )
+  while (examined.isUnsettled) {
     examined = await setTimeout(SETTLE_MS).then(examine);
+    if (performance.now() >= retryUntil) break;
+  }
   const { results, pairNote } = examined;
   for (const check of CHECKS) printCheck(check, results[check], reporter);
   if (pairNote !== null) reporter.note(pairNote);
