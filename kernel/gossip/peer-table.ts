@@ -341,6 +341,8 @@ export function handleIdentityResponse(
   machine: MachineId | null,
 ): MachineId | null {
   view.identityRequests -= 1;
+  // A packet with our own ID was reflected, and must not hide the server that is really at this address.
+  if (machine !== null && machine !== view.self) view.loggedOwnAddresses.delete(at);
   const entry = view.listed.get(at);
   const peer = entry?.currentPeer ?? null;
   if (entry === undefined || peer === null) return null;
