@@ -148,8 +148,8 @@ function refreshKeepList(node: NodeState, keepList: KeepListState): void {
   if (node.runtime.phase === "running" && node.config.directories.some((each) => each.key === key)) {
     startGracePeriod(keepList, state.inherited.get(key) ?? [], now.mono);
     state.inherited.delete(key);
-  } else if (node.runtime.phase === "running") {
-    // A reload is moving the directory, whose images will return.
+  } else {
+    // The server is starting, or a reload is moving the directory. Its images will return.
     const paths = [...(state.inherited.get(key) ?? []), ...keepList.named, ...keepList.delisted.keys()];
     state.inherited.set(key, [...new Set(paths)]);
   }
