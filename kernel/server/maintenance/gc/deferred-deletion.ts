@@ -24,7 +24,9 @@ const OLD_TREES_TOTAL_MAX = 1_000;
 
 export function deferTreeDeletion(node: NodeState, tree: Omit<OldTree, "at">): void {
   node.gc.oldTrees.push({ at: (node.now.mono + node.config.limits.oldTreeGraceMs) as MonoMs, ...tree });
-  const inGracePeriod = node.gc.oldTrees.filter(({ at }) => at > node.now.mono);
+  const inGracePeriod = node.gc.oldTrees.filter(
+    ({ at, isUncounted }) => at > node.now.mono && isUncounted !== true,
+  );
   const samePath = inGracePeriod.filter(({ path }) => path === tree.path);
   const isTooMany = samePath.length > OLD_TREES_PER_PATH_MAX || inGracePeriod.length > OLD_TREES_TOTAL_MAX;
   const [oldest] = samePath.length > OLD_TREES_PER_PATH_MAX ? samePath : inGracePeriod;

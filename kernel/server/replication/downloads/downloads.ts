@@ -416,8 +416,10 @@ function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[
         if (isRunning(node, each.download)) queueCheckHook(node, each.download);
         break;
       case "done":
-        if (isRunning(node, each.download))
-          emitDomainEvent(node, { kind: "committed", download: each.download });
+        if (isRunning(node, each.download)) {
+          const isFirst = getEntry(node.catalog, each.download.path).committed === null;
+          emitDomainEvent(node, { kind: "committed", download: each.download, isFirst });
+        }
         break;
       case "aborted":
         if (isRunning(node, each.download)) emitDomainEvent(node, { ...each, kind: "given_up" });

@@ -44,6 +44,8 @@ export type OldTree = {
   readonly directory: DirectoryConfig;
   readonly stage: string;
   readonly at: MonoMs;
+  /** True for the stage of a path's first version. It has replaced no tree, and must not displace one that has readers. */
+  readonly isUncounted?: boolean;
 };
 
 /** Recycling state of a path: the live version that this process committed, and the trees that it replaced. */

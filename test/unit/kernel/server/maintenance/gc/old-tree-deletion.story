@@ -14,7 +14,6 @@ skip 11s
 start oldTreeGraceMs=10min; repeat 10: put a I%@%
 watch delete_old=stage; wait 1s
 ----
-  after 1s: disk delete_old /site/a stage=stage-A
   after 1s: disk delete_old /site/a stage=stage-B
 
 # deletes replaced trees early when disk space is low, before rejecting an upload
