@@ -30,9 +30,13 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-function start(words: readonly string[]) {
+function start(words: readonly string[], variables = {}) {
   commandsRun.add(findCommandName(words));
-  const env = rig.environment({ CIRUELA_KEY: rig.key.privateText, CIRUELA_EDITOR: "sed -i s/put/edited/" });
+  const env = rig.environment({
+    CIRUELA_KEY: rig.key.privateText,
+    CIRUELA_EDITOR: "sed -i s/put/edited/",
+    ...variables,
+  });
   const args = [CLIENT_WITHOUT_KOFFI, "--port", String(rig.port), ...words];
   return spawn(process.execPath, args, { cwd: rig.directory, env });
 }
@@ -131,6 +135,18 @@ test("init writes a project file, doctor checks it, and completion prints a scri
   expect(readFileSync(rig.path("ciruela.yaml"), "utf8")).toContain(host());
   expect((await run("doctor")).stdout).toContain("All checks passed");
   expect(completion.stdout).toContain("complete ");
+});
+
+test("setup reports why ssh has failed", async () => {
+  const bin = writeFileTree(rig.path("bin"), { ssh: "#!/bin/sh\necho 'Permission denied' >&2; exit 255\n" });
+  chmodSync(join(bin, "ssh"), 0o755);
+  const result = await collectOutput(
+    start(["--port", "24783", "setup", "--target", "new", "web1"], { PATH: bin }),
+  );
+  expect(result).toMatchObject({
+    status: 69,
+    stderr: expect.stringContaining("web1: cannot log in (Permission denied)"),
+  });
 });
 
 test("mount and ciruela-server say in one line what they need", async () => {
