@@ -103,7 +103,7 @@ test("renders files that the server accepts", () => {
 test.each<[mistake: string, values: object, message: RegExp]>([
   ["no image", { image: {} }, /image.repository is empty/],
   ["a tag in the repository", { image: { repository: "example.org/ciruela:1" } }, /image.repository/],
-  ["no deploy key", { deployKeys: {} }, /nobody could deploy/],
+  ["no deploy key", { deployKeys: {} }, /no deploy key is configured/],
   [
     "a private key",
     { deployKeys: { master: keys.private } },

@@ -5,7 +5,7 @@
     {{- fail "image.repository is empty: push the image to your registry, and set its name without the tag" -}}
   {{- end -}}
   {{- if not (or $keys.master $keys.named) -}}
-    {{- fail "nobody could deploy: set deployKeys.master to a public key, such as the line in ~/.ssh/id_ciruela.pub" -}}
+    {{- fail "no deploy key is configured: set deployKeys.master to a public key, such as the line in ~/.ssh/id_ciruela.pub" -}}
   {{- end -}}
 
   {{- $key := `(^|\s)ssh-ed25519\s+AAAAC3NzaC1lZDI1NTE5[A-Za-z0-9+/]{48}(\s|$)` -}}
