@@ -29,6 +29,8 @@ const ENTRIES = {
 } as const;
 /** The library is loaded by Node.js itself, because the code cache sets V8 flags for the whole process. */
 const LIBRARY = { "adapters/client/api/index": "library" } as const;
+/** The demo's cluster, as a module for `examples/`. */
+const LOCAL_CLUSTER = { "adapters/demo/local-cluster": "local-cluster" } as const;
 const NATIVE = ["koffi"];
 /** The files that `ciruela setup` sends to a server. */
 const RESOURCES = ["adapters/cli/setup/remote.sh", "packaging/ciruela-server.service"];
@@ -146,7 +148,7 @@ const shared = {
 } as const;
 const { metafile } = await build({
   ...shared,
-  entryPoints: Object.entries({ ...ENTRIES, ...LIBRARY }).map(([entry, code]) => ({
+  entryPoints: Object.entries({ ...ENTRIES, ...LIBRARY, ...LOCAL_CLUSTER }).map(([entry, code]) => ({
     in: join(ROOT, `${entry}.ts`),
     out: code,
   })),
