@@ -1,0 +1,6 @@
+targets:
+  production:
+    hosts: [web1, web2, web3]
+    destination: /rates/current
+    confirm: majority # Do not wait for a server that is down. It catches up when it returns.
+    on-ambiguity: refuse

@@ -1,0 +1,3 @@
+directory: /srv/ciruela/rates
+append-only: false
+num-levels: 1

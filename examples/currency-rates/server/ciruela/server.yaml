@@ -1,0 +1,3 @@
+directories:
+  rates:
+    keep-versions: 30

@@ -1,0 +1,3 @@
+directory: /srv/ciruela/debian
+append-only: false
+num-levels: 1

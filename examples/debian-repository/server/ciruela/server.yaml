@@ -1,0 +1,3 @@
+directories:
+  debian:
+    keep-versions: 10

@@ -1,0 +1,7 @@
+targets:
+  production:
+    hosts: [web1, web2, web3]
+    source: flags
+    destination: /flags/current
+    confirm: majority # Do not wait for a server that is down. It catches up when it returns.
+    on-ambiguity: refuse

@@ -1,0 +1,3 @@
+directory: /srv/ciruela/flags
+append-only: false
+num-levels: 1

@@ -1,0 +1,3 @@
+directory: /srv/ciruela/site
+append-only: false
+num-levels: 1
