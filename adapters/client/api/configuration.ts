@@ -95,7 +95,7 @@ export async function loadConfiguration(options: api.ConnectOptions): Promise<Co
     entryPoints,
     features: FEATURES,
     project,
-    pool: new ClientPool(),
+    pool: new ClientPool(FEATURES, entryPoints),
     accessOptions,
     environment,
     keys,

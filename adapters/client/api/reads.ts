@@ -60,7 +60,7 @@ export async function readVersion(
   const readNewest = (): Promise<ReadResult> =>
     runUpdateRoutine(
       readBaseVersion(source, { wanted, readMs: source.deadlineMs, waitMs: 0 }),
-      queryPerformers(source, () => trust),
+      queryPerformers(source, () => trust, call.settings.entryPoints),
     );
   const readKept = async (prefix: string): Promise<ReadResult> => {
     const history = unwrap(await fetchVersionHistory(source, trust, call.reporter));

@@ -5,6 +5,7 @@ import { FEATURES, type Features } from "../../../kernel/core/features/feature.t
 import type { MonoMs } from "../../../kernel/core/model/ids.ts";
 import type { IdleAgents } from "../../net/http/page-agents.ts";
 import { createClock } from "../../runtime/clock.ts";
+import { RecentIndexes } from "../local/recent-indexes.ts";
 import type { PooledSockets } from "./pooled-sockets.ts";
 
 type RunKind = keyof typeof CONCURRENT_RUNS_MAX;
@@ -22,10 +23,14 @@ export class ClientPool {
   /** The WebSockets, by the features that they offer. */
   readonly sockets = new Map<string, PooledSockets>();
   readonly agents: IdleAgents = [];
+  readonly indexes = new RecentIndexes();
+  /** The hosts of a `Cluster`, which identify it whichever servers a call uses. A command may span several clusters. */
+  readonly hosts: readonly string[] | null;
   readonly #lookups = new Set<Promise<void>>();
   readonly #runs = new Map<RunKind, { count: number; readonly waiting: Set<() => void> }>();
 
-  constructor(features: Features = FEATURES) {
+  constructor(features: Features = FEATURES, hosts: readonly string[] | null = null) {
+    this.hosts = hosts;
     this.features = features;
   }
 
@@ -88,6 +93,7 @@ export class ClientPool {
 
   closeIdle(): void {
     warmPools.delete(this);
+    this.indexes.clear();
     for (const each of this.sockets.values()) each.closeIdle();
     for (const each of this.agents.splice(0)) each.destroy();
   }

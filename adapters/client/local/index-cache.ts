@@ -1,8 +1,9 @@
 /**
- * Caches the index that was last read or uploaded for each path, in the user's cache directory.
+ * Caches the index that was last read or uploaded for each cluster and path, in the user's cache directory.
  *
  * The next command then downloads and parses only the difference. The reconstructed index is verified against its own
- * digest.
+ * digest, so a wrong entry costs only time. An entry is dropped when the current index is too small to replace it, or
+ * every later read would checksum it in vain.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +19,9 @@ import {
 import { byteString } from "../../../kernel/core/base/text.ts";
 import { selectFileSystem } from "../../disk/select-file-system.ts";
 import type { RealFileSystem } from "../../disk/port/file-system.ts";
-import { createCacheDirectory, touchCacheFile, indexCacheFileOf } from "./scan-cache.ts";
+import type { ClusterAccess } from "../connection/cluster-access.ts";
+import type { CachedIndex, RecentIndexes } from "./recent-indexes.ts";
+import { createCacheDirectory, deleteCacheFile, touchCacheFile, indexCacheFileOf } from "./scan-cache.ts";
 import { createSourceStorage, type SourceStorage } from "./source-storage.ts";
 
 /** An index smaller than this is not cached, because downloading it in full is as fast as downloading a delta. */
@@ -33,6 +36,19 @@ export type PathIndexCache = {
   readonly storage: SourceStorage;
 };
 
+/** `hosts` identifies the cluster. They are those that the user named, even if the read was redirected to another server. */
+export type IndexCacheKey = {
+  readonly access: ClusterAccess;
+  readonly hosts: readonly string[];
+  readonly path: VPath;
+};
+
+type EntryLocation = {
+  readonly file: ScanCacheLocation;
+  readonly name: string;
+  readonly recent: RecentIndexes;
+};
+
 let fileSystem: Promise<RealFileSystem> | null = null;
 
 /** One instance serves all caches, because each use is synchronous. */
@@ -40,33 +56,46 @@ function cacheFileSystem(): Promise<RealFileSystem> {
   return (fileSystem ??= selectFileSystem());
 }
 
-/** Opens the index cache for a path. If `isEnabled` is false, the cache directory is neither read nor written. */
-export async function openIndexCache(path: VPath, isEnabled: boolean): Promise<PathIndexCache> {
+function locateEntry({ access, hosts, path }: IndexCacheKey): EntryLocation | null {
+  const { pool, port } = access;
+  const file = indexCacheFileOf(pool.hosts ?? hosts, port, path);
+  return file === null ? null : { file, name: join(file.directory, file.file), recent: pool.indexes };
+}
+
+/**
+ * Opens the index cache for a path. Without a key, the cache directory is neither read nor written.
+ *
+ * @param isCurrent false if the reader requests a particular version, whose size says nothing about the current one
+ */
+export async function openIndexCache(key: IndexCacheKey | null, isCurrent: boolean): Promise<PathIndexCache> {
   const disk = await createSourceStorage(1);
-  const cacheFile = isEnabled ? indexCacheFileOf(path) : null;
-  if (cacheFile === null) return { last: {}, storage: disk };
+  const location = key && locateEntry(key);
+  if (location === null) return { last: {}, storage: disk };
   const fs = await cacheFileSystem();
-  const cached = existsSync(join(cacheFile.directory, cacheFile.file))
-    ? runRoutine(fs, readScanCache(cacheFile))
-    : null;
-  fs.closeRoots();
-  let previous: ParsedIndexText | null =
-    cached === null || cached.text.length === 0 ? null : { text: cached.text, index: cached.tree };
+  let previous = location.recent.get(location.name) ?? readEntry(fs, location);
   const storage: SourceStorage = {
     ...disk,
     run(request, done) {
+      const entry = previous;
+      if (request.kind === "sum_index" && request.text === entry?.text) {
+        if (entry.sums !== undefined) return void setImmediate(done, entry.sums);
+        return disk.run(request, (result) => done((entry.sums = result)));
+      }
       if (request.kind !== "check_index") return disk.run(request, done);
       const { text } = request;
-      if (previous !== null && Buffer.compare(previous.text, text) === 0) {
-        touchCacheFile(cacheFile);
+      if (entry !== null && Buffer.compare(entry.text, text) === 0) {
+        touchCacheFile(location.file);
         return void setImmediate(done, {
           ok: true,
-          value: { kind: "index", index: restoreParsedIndex(previous) },
+          value: { kind: "index", index: restoreParsedIndex(entry) },
         });
       }
-      disk.run(previous === null ? request : { ...request, like: previous }, (result) => {
+      const like = entry === null ? {} : { like: { text: entry.text, index: entry.index } };
+      disk.run({ ...request, ...like }, (result) => {
         const index = result.ok && result.value.kind === "index" ? result.value.index : null;
-        if (index !== null && writeToCache(fs, cacheFile, { text, index })) previous = { text, index };
+        if (index !== null && isCacheable({ text, index }))
+          previous = writeEntry(fs, location, { text, index });
+        else if (index !== null && entry !== null && isCurrent) dropEntry(location);
         done(result);
       });
     },
@@ -78,23 +107,49 @@ export async function openIndexCache(path: VPath, isEnabled: boolean): Promise<P
  * Caches an index that was just uploaded. The next command will usually find it on the servers, and need not download
  * or parse it.
  */
-export async function cacheUploadedIndex(path: VPath, uploaded: ParsedIndexText): Promise<void> {
-  const cacheFile = uploaded.text.length < CACHED_BYTES_MIN ? null : indexCacheFileOf(path);
-  if (cacheFile !== null) writeToCache(await cacheFileSystem(), cacheFile, uploaded);
+export async function cacheUploadedIndex(key: IndexCacheKey, uploaded: ParsedIndexText): Promise<void> {
+  const location = isCacheable(uploaded) ? locateEntry(key) : null;
+  if (location !== null) writeEntry(await cacheFileSystem(), location, uploaded);
 }
 
-/** Writes an index to the cache. Returns false if the index is too small or has an unsupported format. */
-function writeToCache(
-  fs: RealFileSystem,
-  cacheFile: ScanCacheLocation,
-  { text, index: tree }: ParsedIndexText,
-): boolean {
-  if (tree.hashName !== "blake2b/256" || tree.blockBytes !== BLOCK_BYTES || text.length < CACHED_BYTES_MIN)
-    return false;
-  createCacheDirectory(cacheFile);
-  runRoutine(fs, writeScanCache(cacheFile, { tree, stamps: new Uint32Array(), text }));
+/** Drops the entry of a path whose new version has an index that is too small to cache. */
+export function dropReplacedIndex(key: IndexCacheKey, { textBytes }: PackedIndex): void {
+  const location = textBytes < CACHED_BYTES_MIN ? locateEntry(key) : null;
+  if (location !== null) dropEntry(location);
+}
+
+function isCacheable({ text, index }: ParsedIndexText): boolean {
+  return (
+    index.hashName === "blake2b/256" && index.blockBytes === BLOCK_BYTES && text.length >= CACHED_BYTES_MIN
+  );
+}
+
+function readEntry(fs: RealFileSystem, { file, name, recent }: EntryLocation): CachedIndex | null {
+  if (!existsSync(name)) return null;
+  const cached = runRoutine(fs, readScanCache(file));
   fs.closeRoots();
-  return true;
+  if (cached === null || cached.text.length === 0) return null;
+  const entry = { text: cached.text, index: cached.tree };
+  recent.set(name, entry);
+  return entry;
+}
+
+function writeEntry(
+  fs: RealFileSystem,
+  { file, name, recent }: EntryLocation,
+  { text, index }: ParsedIndexText,
+): CachedIndex {
+  createCacheDirectory(file);
+  runRoutine(fs, writeScanCache(file, { tree: index, stamps: new Uint32Array(), text }));
+  fs.closeRoots();
+  const entry = { text, index };
+  recent.set(name, entry);
+  return entry;
+}
+
+function dropEntry({ file, name, recent }: EntryLocation): void {
+  recent.delete(name);
+  if (existsSync(name)) deleteCacheFile(file);
 }
 
 /**

@@ -30,12 +30,13 @@ export function scanCacheFileOf(source: RootName): ScanCacheLocation | null {
   return tryOr(null, () => cacheFileFor(resolve(source))); // The working directory may have been removed.
 }
 
-/**
- * Returns the cache file for the last index of a virtual path. All clusters share it, since another cluster's index
- * only makes the delta larger.
- */
-export function indexCacheFileOf(path: VPath): ScanCacheLocation | null {
-  return cacheFileFor(`index of ${path}`);
+/** Returns the cache file for the last index of a virtual path on the cluster with these hosts, in any order. */
+export function indexCacheFileOf(
+  hosts: readonly string[],
+  port: number,
+  path: VPath,
+): ScanCacheLocation | null {
+  return cacheFileFor(`index of ${JSON.stringify([path, port, ...hosts.toSorted()])}`);
 }
 
 function cacheFileFor(key: string): ScanCacheLocation | null {
@@ -58,11 +59,7 @@ export function touchCacheFile({ directory, file }: ScanCacheLocation): void {
   tryOr(null, () => lutimesSync(join(directory, file), new Date(), new Date())); // The file may not exist yet.
 }
 
-/**
- * Deletes a cache file after a source file changed without a change in its timestamps, since other cached hashes may be
- * stale too.
- */
 export function deleteCacheFile({ directory, file }: ScanCacheLocation): void {
-  // If the cache file cannot be deleted, uploads keep failing until the user passes `--no-cache`.
+  // If a stale scan cache cannot be deleted, uploads keep failing until the user passes `--no-cache`.
   tryOr(null, () => rmSync(join(directory, file), { force: true }));
 }

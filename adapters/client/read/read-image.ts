@@ -38,6 +38,8 @@ export type ReadSource = Pick<ReadSettings, "access" | "features" | "entryPoints
     readonly version?: ImageId;
     /** If set, the index is cached locally, so that the next command downloads only the difference. */
     readonly keepsIndex?: boolean;
+    /** The hosts that the user named, which identify the cluster in that cache. The default is `entryPoints`. */
+    readonly namedHosts?: readonly string[];
     /** The text of a similar index, against which the server sends a delta. */
     readonly last?: Uint8Array | undefined;
   };
@@ -76,7 +78,9 @@ export async function prepareReader(path: VPath, wanted: ReadTarget, source: Rea
     wantsNewest: source.wantsNewest === true,
     calledAt: source.calledAt,
   };
-  const { last, storage } = await openIndexCache(path, source.keepsIndex === true);
+  const cacheKey =
+    source.keepsIndex === true ? { access, hosts: source.namedHosts ?? entryPoints, path } : null;
+  const { last, storage } = await openIndexCache(cacheKey, version === null);
   const config = {
     path,
     version,

@@ -33,6 +33,7 @@ export function statusPerformers(access: ClusterAccess): StepPerformers {
 export function queryPerformers(
   { path, access, features }: Pick<UploadSettings, "access" | "features"> & { readonly path: VPath },
   trust: () => TrustPolicy,
+  namedHosts: readonly string[],
 ): StepPerformers {
   return {
     ...statusPerformers(access),
@@ -40,7 +41,7 @@ export function queryPerformers(
       readImage(
         path,
         wanted,
-        { ...from, access, features, keepsIndex: true },
+        { ...from, access, features, keepsIndex: true, namedHosts },
         acceptsAnySigner ? NO_TRUST : trust(),
       ),
     survey: (from) =>
@@ -54,7 +55,12 @@ export function uploadPerformer(
 ): TaskPerformer<"upload"> {
   return async ({ job, entryPoints, rules, onReport }, stop) => {
     const target = withEntryPoints({ ...options, ...rules }, entryPoints);
-    const run = await runUpload([job], target, progressMs, keys, onReport, { ...overrides, ...rules, stop });
+    const run = await runUpload([job], target, progressMs, keys, onReport, {
+      ...overrides,
+      ...rules,
+      stop,
+      namedHosts: entryPointsOf(options),
+    });
     return { ...run, index: run.transfers[0]?.source.index ?? null };
   };
 }

@@ -82,7 +82,7 @@ export function createReplaceSession(
 
   return {
     performers: {
-      ...observeBuilds(reporter, queryPerformers(command, trust)),
+      ...observeBuilds(reporter, queryPerformers(command, trust, entryPointsOf(command))),
       upload(request, stop) {
         latest = { state: createOutputState(), startedAt: performance.now() };
         const onReport = (report: UploaderReport): void => {

@@ -34,6 +34,8 @@ export type UploadOverrides = {
   readonly onIndex?: (index: PackedIndex) => void;
   /** How many servers receive the upload from the client. With one, the index is sent once and passed on by servers. */
   readonly connections?: number;
+  /** The hosts that the user named for the first cluster, if the upload goes to other servers of it. */
+  readonly namedHosts?: readonly string[];
   /** Wraps the storage port, to apply exclusions or to supply files that are not on the local disk. */
   readonly storage?: (disk: Storage) => Storage;
 };
@@ -154,17 +156,26 @@ async function runUploader(
     disk.close();
     return disk.stopWorkers();
   });
-  await cacheChangedIndexes(state);
+  await updateIndexCache(state, options, overrides.namedHosts);
   return { succeeded: didUploadsSucceed(state), sourceFailed, transfers: state.transfers };
 }
 
-/** After uploading a change to an existing image, stores the new image's index in the local index cache. */
-async function cacheChangedIndexes({ transfers }: UploaderState): Promise<void> {
-  const changed = new Map(
-    transfers.flatMap(({ job, source }) => (source.base === null ? [] : [[job.path, source] as const])),
-  );
-  for (const [path, { index, text }] of changed) {
-    const { cacheUploadedIndex } = await import("../local/index-cache.ts");
-    if (index !== null && text !== null) await cacheUploadedIndex(path, { index, text });
+/**
+ * Stores the index of each changed image in the local index cache, and drops the entries that small images have
+ * replaced. It does so only for the first cluster, from which changes read their base version.
+ */
+async function updateIndexCache(
+  state: UploaderState,
+  { access, clusters }: UploadSettings,
+  hosts = clusters[0]?.entryPoints ?? [],
+): Promise<void> {
+  const { cacheUploadedIndex, dropReplacedIndex } = await import("../local/index-cache.ts");
+  const hasSucceeded = didUploadsSucceed(state);
+  for (const [path, { base, index, text }] of new Map(
+    state.transfers.map(({ job, source }) => [job.path, source]),
+  )) {
+    if (index === null) continue;
+    if (hasSucceeded) dropReplacedIndex({ access, hosts, path }, index);
+    if (base !== null && text !== null) await cacheUploadedIndex({ access, hosts, path }, { index, text });
   }
 }
