@@ -19,6 +19,7 @@ import {
   processorSecondsOf,
   runMeasured,
 } from "./process-usage.ts";
+import { slowDiskPrefix } from "./slow-disk.ts";
 import { type RunCost, sumCosts } from "../results.ts";
 
 const PEER_DISCOVERY_TIMEOUT_MS = 120_000;
@@ -48,6 +49,8 @@ type ClusterSetup = {
   readonly settleMs: number;
   /** Path of another built checkout whose server and client to run, or null for this checkout. */
   readonly checkout: string | null;
+  /** Delay of each of the servers' flushes. */
+  readonly flushMs: number;
   /** If true, the servers stay in our Linux session, so that the scheduler gives them no more CPU time than our other children. */
   readonly sharesScheduling: boolean;
 };
@@ -60,6 +63,7 @@ const DEFAULT_SETUP: ClusterSetup = {
   settings: "",
   settleMs: SETTLE_MS,
   checkout: null,
+  flushMs: 0,
   sharesScheduling: false,
 };
 
@@ -175,15 +179,20 @@ export class BenchCluster extends ServerProcesses {
   }
 
   /** Starts a server and returns the seconds until it responds to its first request. */
-  async start(server: number, checkout = this.#setup.checkout): Promise<number> {
+  async start(
+    server: number,
+    checkout = this.#setup.checkout,
+    flushMs = this.#setup.flushMs,
+  ): Promise<number> {
     const [config, db, host] = [this.configOf(server), this.dbOf(server), this.addressOf(server)];
     const command = serverCommand({ config, db, host, port: this.port, number: server }).map((word) =>
       word === SERVER_PROGRAM ? this.#program(word, checkout) : word,
     );
+    const prefix = slowDiskPrefix(flushMs);
     const begin = performance.now();
     await this.run(
       server,
-      [...command, ...this.#setup.options],
+      [...prefix, ...command, ...this.#setup.options],
       {
         env: { ...BASE_ENVIRONMENT, ...this.#home },
         group: !this.#setup.sharesScheduling,

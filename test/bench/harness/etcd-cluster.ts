@@ -3,7 +3,9 @@ import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../../support/rig/child-processes.ts";
 import { freePort } from "../../support/rig/test-network.ts";
+import { prefixCommand } from "./cluster.ts";
 import { startBackground, stopProcess } from "./process-usage.ts";
+import { slowDiskPrefix } from "./slow-disk.ts";
 
 const START_TIMEOUT_MS = 60_000;
 
@@ -11,8 +13,10 @@ const START_TIMEOUT_MS = 60_000;
 export async function usingEtcd<T>(
   directory: string,
   servers: number,
+  flushMs: number,
   use: (url: string) => Promise<T>,
 ): Promise<T> {
+  const command = prefixCommand(slowDiskPrefix(flushMs), ["etcd"]);
   mkdirSync(directory, { recursive: true });
   const port = await freePort("0.0.0.0");
   const clientUrlOf = (server: number): string => `http://127.0.0.${server}:${port}`;
@@ -21,7 +25,7 @@ export async function usingEtcd<T>(
   const logFile = join(directory, "log");
   const log = openSync(logFile, "a");
   const children = numbers.map((each) =>
-    startBackground(["etcd"], log, {
+    startBackground(command, log, {
       ETCD_NAME: `n${each}`,
       ETCD_DATA_DIR: join(directory, `n${each}`),
       ETCD_INITIAL_CLUSTER: numbers.map((peer) => `n${peer}=${peerUrlOf(peer)}`).join(),

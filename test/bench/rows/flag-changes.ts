@@ -22,6 +22,8 @@ const ROWS = {
   "flags-closed": "flags: in memory, closed cluster",
   "flags-default": "flags: in memory, default settings",
   "flags-disk": "flags: on the disk",
+  "flags-2ms": "flags: in memory, each flush delayed by 2 ms",
+  "flags-10ms": "flags: in memory, each flush delayed by 10 ms",
 } as const;
 type RowId = keyof typeof ROWS;
 /** Each figure, its title, and its target as a multiple of etcd's time. */
@@ -32,8 +34,14 @@ const FIGURES = [
   ["concurrent", "16 concurrent calls", 3],
 ] as const;
 
-type RunId = RowId | "etcd" | "etcd-disk";
-const etcdRunOf = (id: RowId): RunId => (id === "flags-disk" ? "etcd-disk" : "etcd");
+type RunId = RowId | "etcd" | "etcd-disk" | "etcd-2ms" | "etcd-10ms";
+const ETCD_RUNS: Partial<Record<RowId, RunId>> = {
+  "flags-disk": "etcd-disk",
+  "flags-2ms": "etcd-2ms",
+  "flags-10ms": "etcd-10ms",
+};
+const etcdRunOf = (id: RowId): RunId => ETCD_RUNS[id] ?? "etcd";
+const flushMsOf = (id: RunId): number => Number(/-(\d+)ms$/.exec(id)?.[1] ?? 0);
 
 export const flagBenchmarks: BenchmarkGroup = {
   rows: ROWS,
@@ -63,16 +71,20 @@ export const flagBenchmarks: BenchmarkGroup = {
 };
 
 async function measureRun(id: RunId, directory: string, scale: number): Promise<FlagTimes> {
-  const isDefault = id === "flags-default";
+  const [isDefault, flushMs] = [id === "flags-default", flushMsOf(id)];
   async function runService(target: FlagWorkload["target"]): Promise<FlagTimes> {
     const workload: FlagWorkload = { target, scale, documents: isDefault ? WARM_UP_DOCUMENTS : 1 };
     const args = [...process.execArgv, SERVICE, JSON.stringify(workload)];
     const env = { ...BASE_ENVIRONMENT, HOME: directory, TMPDIR: directory };
     return JSON.parse((await promisify(execFile)(process.execPath, args, { env })).stdout) as FlagTimes;
   }
-  if (id.startsWith("etcd")) return usingEtcd(directory, SERVERS, runService);
+  if (id.startsWith("etcd")) return usingEtcd(directory, SERVERS, flushMs, runService);
   const settings = isDefault ? "" : "mtime-step: 1ms\n";
-  const servers = await BenchCluster.open(directory, SERVERS, { isClosed: id === "flags-closed", settings });
+  const servers = await BenchCluster.open(directory, SERVERS, {
+    isClosed: id === "flags-closed",
+    settings,
+    flushMs,
+  });
   try {
     const hosts = servers.started.map((each) => servers.addressOf(each));
     return await runService({ hosts, port: servers.port, key: servers.key.file });

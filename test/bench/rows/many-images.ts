@@ -44,17 +44,36 @@ export const manyImagesBenchmarks: BenchmarkGroup = {
 const BUSY_IMAGES = 100;
 const BUSY_LOOPS = 8;
 const CATCH_UP_PATHS = 3_000;
+const SLOW_CATCH_UP_PATHS = 1_000;
+const SLOW_FLUSH_MS = 10;
 const LOAD_TITLES = {
   busy: `${BUSY_IMAGES} tiny images to 3 servers beside ${BUSY_LOOPS} busy loops`,
   "catch-up": `a new server catches up on ${CATCH_UP_PATHS} paths of 3 small files`,
+  "catch-up-10ms": `a new server with ${SLOW_FLUSH_MS} ms flushes catches up on ${SLOW_CATCH_UP_PATHS} paths of 3 small files`,
 };
+/** Each row's target is half of the other checkout's `figure`. Only the new server has the slow disk. */
+const CATCH_UPS = {
+  "catch-up": {
+    paths: CATCH_UP_PATHS,
+    flushMs: 0,
+    figure: "processorSeconds",
+    what: "CPU time / that of the other checkout (the target is for 5b655ecd)",
+  },
+  "catch-up-10ms": {
+    paths: SLOW_CATCH_UP_PATHS,
+    flushMs: SLOW_FLUSH_MS,
+    figure: "seconds",
+    what: "time / that of the other checkout (the target is for 41827fe6)",
+  },
+} as const;
 
 export const manyPathsBenchmarks: BenchmarkGroup = {
   rows: LOAD_TITLES,
   isOptional: true,
   measure: async (context) => [
     ...(context.isSelected("busy") ? [await measureBusyMachine(context)] : []),
-    ...(context.isSelected("catch-up") ? [await measureCatchUp(context)] : []),
+    ...(context.isSelected("catch-up") ? [await measureCatchUp(context, "catch-up")] : []),
+    ...(context.isSelected("catch-up-10ms") ? [await measureCatchUp(context, "catch-up-10ms")] : []),
   ],
 };
 
@@ -171,10 +190,14 @@ async function measureBusyMachine(context: BenchmarkContext): Promise<BenchmarkR
   return { id: "busy", title: LOAD_TITLES.busy, costs, checks: [{ what, unit: "x", most: 1.5, values }] };
 }
 
-async function measureCatchUp(context: BenchmarkContext): Promise<BenchmarkResult> {
+async function measureCatchUp(
+  context: BenchmarkContext,
+  id: keyof typeof CATCH_UPS,
+): Promise<BenchmarkResult> {
+  const { paths, flushMs, figure, what } = CATCH_UPS[id];
   const costs = new CostsByTool();
-  const count = Math.ceil(CATCH_UP_PATHS / context.scale);
-  const cluster = await BenchCluster.open(join(context.directory, "catch-up"), SERVERS);
+  const count = Math.ceil(paths / context.scale);
+  const cluster = await BenchCluster.open(join(context.directory, id), SERVERS);
   try {
     await cluster.stop(2);
     const sources = makeTinySources(cluster.path("source"), count);
@@ -183,29 +206,24 @@ async function measureCatchUp(context: BenchmarkContext): Promise<BenchmarkResul
     for (let at = 0; at < count; at += BUSY_IMAGES)
       await cluster.replaceAll(sources.slice(at, at + BUSY_IMAGES), "--confirm", "1");
     for (const _ of context.rounds()) {
-      costs.add("new server", await catchUp(cluster, count, null));
+      costs.add("new server", await catchUp(cluster, count, null, flushMs));
       if (context.baselineCheckout !== null)
-        costs.add(BASELINE_CHECKOUT, await catchUp(cluster, count, context.baselineCheckout));
+        costs.add(BASELINE_CHECKOUT, await catchUp(cluster, count, context.baselineCheckout, flushMs));
     }
   } finally {
     await cluster.close();
   }
-  const values = costs.compareByRound(
-    "new server",
-    BASELINE_CHECKOUT,
-    (a, b) => a.processorSeconds / b.processorSeconds,
-  );
-  const what = "CPU time / that of the other checkout (the target is for 5b655ecd)";
-  return {
-    id: "catch-up",
-    title: LOAD_TITLES["catch-up"],
-    costs,
-    checks: [{ what, unit: "x", most: 0.5, values }],
-  };
+  const values = costs.compareByRound("new server", BASELINE_CHECKOUT, (a, b) => a[figure] / b[figure]);
+  return { id, title: LOAD_TITLES[id], costs, checks: [{ what, unit: "x", most: 0.5, values }] };
 }
 
 /** Starts the second server with an empty disk. Returns its cost, with that of its source under `servers`. */
-async function catchUp(cluster: BenchCluster, count: number, checkout: string | null): Promise<RunCost> {
+async function catchUp(
+  cluster: BenchCluster,
+  count: number,
+  checkout: string | null,
+  flushMs: number,
+): Promise<RunCost> {
   for (const directory of [cluster.dbOf(2), cluster.rootOf(2)]) {
     rmSync(directory, { recursive: true });
     mkdirSync(directory);
@@ -215,7 +233,7 @@ async function catchUp(cluster: BenchCluster, count: number, checkout: string | 
     peakMiB: cluster.memoryMiBOf(server, "VmHWM"),
   });
   const [begin, before] = [performance.now(), usageOf(1).processorSeconds];
-  await cluster.start(2, checkout);
+  await cluster.start(2, checkout, flushMs);
   // Polling the status page would add to the server's CPU time.
   while (readdirSync(cluster.rootOf(2)).filter((name) => !name.startsWith(".")).length < count) {
     cluster.assertAlive();
