@@ -66,25 +66,30 @@ const DISK_REJECTIONS: readonly (keyof typeof DISK_ERROR_EXPLANATIONS)[] = [
 const SEE_MESSAGE =
   /^(?:(?:follow the advice|fix the problem described|fix the line given) in the message|see the message for the cause)$/;
 
+/**
+ * The client prints the remedy of a source, read, patch or voter error from the same table as its meaning, so a reader
+ * who looks up such a code has already seen the remedy.
+ */
+const MEANING_ONLY = ["Code", "Meaning"];
+const WITH_REMEDY = [...MEANING_ONLY, "What to do"];
+
 export function reasonSections(): Readonly<Record<string, string>> {
   return {
     "server rejections": errorTableExcept(
+      WITH_REMEDY,
       UPLOAD_REASONS,
       DISK_REJECTIONS,
       "[disk codes](server.md#disk-codes), which a retry does not fix",
     ),
-    "source errors": errorTable(SOURCE_REASONS),
-    "read errors": errorTable(READ_REASONS),
+    "source errors": errorTable(MEANING_ONLY, SOURCE_REASONS),
+    "read errors": errorTable(MEANING_ONLY, READ_REASONS),
     "patch errors": errorTableExceptReads(CHANGE_REASONS),
     "voter errors": errorTableExceptReads(VOTERS_REASONS),
-    "command errors": errorTable(COMMAND_REASONS),
-    warnings: table(
-      ["Code", "Meaning", "What to do"],
-      Object.entries<ReasonText>(WARNING_REASONS).map(explanationRow),
-    ),
+    "command errors": errorTable(WITH_REMEDY, COMMAND_REASONS),
+    warnings: table(WITH_REMEDY, Object.entries<ReasonText>(WARNING_REASONS).map(explanationRow)),
     "upload outcomes": blocks([
       table(
-        ["Code", "Meaning"],
+        MEANING_ONLY,
         Object.entries(OUTCOMES).map(([name, meaning]) => [code(name), meaning]),
       ),
       ...retryNote(Object.entries(OUTCOME_RETRY_ADVICE)),
@@ -92,19 +97,24 @@ export function reasonSections(): Readonly<Record<string, string>> {
   };
 }
 
-function errorTable(reasons: Reasons): string {
+function errorTable(head: MarkdownRow, reasons: Reasons): string {
   const entries = Object.entries(reasons);
   return blocks([
-    table(["Code", "Meaning", "What to do"], mergeEqualRows(entries.map(explanationRow))),
+    table(head, mergeEqualRows(entries.map((entry) => explanationRow(entry).slice(0, head.length)))),
     ...retryNote(entries.map(([name, [, , advice]]) => [name, advice])),
   ]);
 }
 
 /** Names the codes in `omitted` below the table, with the link `home` to their explanations. */
-function errorTableExcept(reasons: Reasons, omitted: readonly string[], home: string): string {
+function errorTableExcept(
+  head: MarkdownRow,
+  reasons: Reasons,
+  omitted: readonly string[],
+  home: string,
+): string {
   const own = Object.fromEntries(Object.entries(reasons).filter(([name]) => !omitted.includes(name)));
   return blocks([
-    errorTable(own),
+    errorTable(head, own),
     paragraph(`The other codes are ${home}: ${omitted.map(code).join(", ")}.`),
   ]);
 }
@@ -114,6 +124,7 @@ function errorTableExceptReads(reasons: Reasons): string {
     isDeepStrictEqual(reasons[name], text),
   );
   return errorTableExcept(
+    MEANING_ONLY,
     reasons,
     repeated.map(([name]) => name),
     "[read errors](#read-errors)",

@@ -50,6 +50,14 @@ test("the manual generator names the exit statuses of a command, and describes o
   ]);
 });
 
+test("the manual generator describes only the success of a command whose failures the overview covers", () => {
+  expect(statusList({ 0: "done", 65: "invalid", 74: "disk full" }, [], true).split("\n")).toEqual([
+    "Exit statuses, besides [65, 74](#exit-statuses):",
+    "",
+    "- 0: Done.",
+  ]);
+});
+
 test("the manual generator keeps a command's own meaning or default of a shared option", () => {
   const usual = { short: null, long: "--wait", form: null, value: null, about: "wait", defaultText: "1s" };
   const slow = { ...usual, defaultText: "1h" };
