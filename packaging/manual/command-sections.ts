@@ -25,10 +25,12 @@ const COMMON_USAGE = "[options] [--] [HOST...]";
 const EXPLAINED_IN: Readonly<Partial<Record<string, string>>> = {
   approve:
     "[Require a second person](../teams.md#require-a-second-person) and [Policies](records.md#policies)",
+  cat: "[Inspect a deployment](../deploy.md#inspect-a-deployment) and [Reading](behaviour.md#reading)",
   delete: "[Delete a path](../deploy.md#delete-a-path) and [Deletion](../versions.md#deletion)",
   diff: "[Roll back](../rollouts.md#roll-back)",
   doctor: "[Doctor](doctor.md)",
   edit: "[Change individual files](../deploy.md#change-individual-files), and the [default editors](platforms.md#conventions). Only the file that you edit is downloaded",
+  get: "[Inspect a deployment](../deploy.md#inspect-a-deployment) and [Reading](behaviour.md#reading)",
   history:
     "the [example](../tutorial.md#roll-back), [List who deployed what](../teams.md#list-who-deployed-what) and [The log](records.md#the-log)",
   init: "[Project file](project-file.md), and the [assets that it recognises](../web-application.md#set-it-up)",

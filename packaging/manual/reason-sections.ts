@@ -67,8 +67,8 @@ const SEE_MESSAGE =
   /^(?:(?:follow the advice|fix the problem described|fix the line given) in the message|see the message for the cause)$/;
 
 /**
- * The client prints the remedy of a source, read, patch or voter error from the same table as its meaning, so a reader
- * who looks up such a code has already seen the remedy.
+ * The client prints the remedy of a rejection, or of a source, read, patch or voter error, together with its meaning.
+ * A reader who looks up such a code has therefore seen the remedy already.
  */
 const MEANING_ONLY = ["Code", "Meaning"];
 const WITH_REMEDY = [...MEANING_ONLY, "What to do"];
@@ -76,7 +76,6 @@ const WITH_REMEDY = [...MEANING_ONLY, "What to do"];
 export function reasonSections(): Readonly<Record<string, string>> {
   return {
     "server rejections": errorTableExcept(
-      WITH_REMEDY,
       UPLOAD_REASONS,
       DISK_REJECTIONS,
       "[disk codes](server.md#disk-codes), which a retry does not fix",
@@ -106,15 +105,10 @@ function errorTable(head: MarkdownRow, reasons: Reasons): string {
 }
 
 /** Names the codes in `omitted` below the table, with the link `home` to their explanations. */
-function errorTableExcept(
-  head: MarkdownRow,
-  reasons: Reasons,
-  omitted: readonly string[],
-  home: string,
-): string {
+function errorTableExcept(reasons: Reasons, omitted: readonly string[], home: string): string {
   const own = Object.fromEntries(Object.entries(reasons).filter(([name]) => !omitted.includes(name)));
   return blocks([
-    errorTable(head, own),
+    errorTable(MEANING_ONLY, own),
     paragraph(`The other codes are ${home}: ${omitted.map(code).join(", ")}.`),
   ]);
 }
@@ -124,7 +118,6 @@ function errorTableExceptReads(reasons: Reasons): string {
     isDeepStrictEqual(reasons[name], text),
   );
   return errorTableExcept(
-    MEANING_ONLY,
     reasons,
     repeated.map(([name]) => name),
     "[read errors](#read-errors)",
