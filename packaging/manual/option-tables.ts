@@ -5,6 +5,11 @@ import { code, commandLink, type MarkdownRow, paragraph, sentence, table } from 
 /** The start of the help of `-i` and `-k`, which says what one command does with the key. "Keys" covers all commands. */
 const KEY_PURPOSE = /^.*(?= the private key in )/;
 
+/** The help of `--trusted-keys`, which says what one command checks. "Trusted keys" covers all commands. */
+const SIGNER_CHECK = /^.*signed by a key in FILE.*$/;
+const ANY_SIGNER_CHECK =
+  "require a key in FILE to have [signed the versions](behaviour.md#trusted-keys) that the command reads, restores or builds on";
+
 /** The list of protocol extensions in the help of `--disable-feature`. */
 const EXTENSIONS = /extension to the 0\.6\.12 protocol \(.*\)/;
 
@@ -42,7 +47,10 @@ function withGroups(names: readonly string[]): readonly string[] {
 export function optionsOf({ options }: CommandModel): readonly OptionModel[] {
   return options
     .filter(({ long }) => long !== "--help")
-    .map((option) => ({ ...option, about: option.about.replace(KEY_PURPOSE, "use") }));
+    .map((option) => ({
+      ...option,
+      about: option.about.replace(KEY_PURPOSE, "use").replace(SIGNER_CHECK, ANY_SIGNER_CHECK),
+    }));
 }
 
 /** Returns the most frequent definition of each option, in alphabetical order, unless only one command has it. */

@@ -1,5 +1,5 @@
 /**
- * Benchmarks the Debian repository example from docs/deploy.md. It uploads a large repository to three servers, then
+ * Benchmarks adding a package to a Debian repository. It uploads a large repository to three servers, then
  * twice uses `ciruela patch` to add a package and update the index files. A TCP relay in front of the first server
  * counts the bytes transferred.
  *
