@@ -24,6 +24,8 @@ const WORKER_START_BYTES_MIN = 512 * 1024 * 1024;
 const WORKER_START_DELAY_MS = 8_000;
 const WORKER_START_BACKLOG_MIN = 6;
 const REQUESTS_PER_WORKER = 3; // Requests in flight per worker thread, so that the next one is ready when one finishes.
+/** An index of at most this many entries and blocks is built in well under a millisecond. */
+const IMMEDIATE_SEAL_ITEMS_MAX = 256;
 const CONTEXT = { db: "" as RootName }; // A client has no database directory.
 const MAIN_THREAD_CONTEXT = { ...CONTEXT, precompose }; // A function cannot be sent to a worker.
 
@@ -83,7 +85,9 @@ export async function createSourceStorage(threads: number, usesCache = false): P
 
   function runOnMainThread({ request, done }: QueuedRequest): void {
     running.push({ routine: flattenRoutine(routineFor(request, MAIN_THREAD_CONTEXT)), done });
-    scheduleResume();
+    // Yielding would first send the end of the preceding read, and so wake the server just before the offer.
+    if (running.length === 1 && !isScheduled && isSmallSeal(request)) queueMicrotask(resumeRoutines);
+    else scheduleResume();
   }
 
   /** Dispatches queued hashing requests to any free thread. */
@@ -178,4 +182,11 @@ export async function createSourceStorage(threads: number, usesCache = false): P
       dispatchHashRequests();
     },
   };
+}
+
+function isSmallSeal(request: DiskRequest): boolean {
+  return (
+    request.kind === "seal_index" &&
+    request.tree.entryCount + request.tree.blockCount <= IMMEDIATE_SEAL_ITEMS_MAX
+  );
 }
