@@ -24,6 +24,7 @@ import { createKeySigner, type Signature } from "../../crypto/ssh-keys/key-signe
 import { POOLED_PORTS } from "../../runtime/pool-driver.ts";
 import type { Machine, Storage, BlockSink, Ports } from "../../runtime/ports.ts";
 import { createVerifier } from "../../crypto/primitives/signature-verifier.ts";
+import { type OwnSignatureVerifier, withOwnSignatures } from "../trust/own-signatures.ts";
 import type { ClusterAccess } from "./cluster-access.ts";
 import { leasePool, type PageOptions } from "./pool-lease.ts";
 
@@ -47,11 +48,15 @@ export type ClientDriverOptions = {
   readonly pages?: PageOptions;
 };
 
-type SharedPorts = Pick<Ports, "digester" | "compressor" | "verifier">;
+type SharedPorts = Pick<Ports, "digester" | "compressor"> & { readonly verifier: OwnSignatureVerifier };
 let sharedPorts: Promise<SharedPorts> | null = null;
 
 async function createSharedPorts(): Promise<SharedPorts> {
-  return { digester: await createDigester(), compressor: createCompressor(), verifier: createVerifier() };
+  return {
+    digester: await createDigester(),
+    compressor: createCompressor(),
+    verifier: withOwnSignatures(createVerifier()),
+  };
 }
 
 export async function runClientMachine(
@@ -106,7 +111,8 @@ export async function runClientMachine(
           storage: storage ?? { run: () => assert(false, "a machine that uses the disk is given storage") },
           ...shared,
           signer: {
-            sign: (payloads, done) => void signAll(keys, payloads, access).then(done, reject),
+            sign: (payloads, done) =>
+              void signAll(keys, payloads, access, shared.verifier).then(done, reject),
           },
           reporter: { report },
           tracer: { trace: () => {} },
@@ -147,9 +153,14 @@ async function signAll(
   keys: readonly SigningKey[],
   payloads: readonly Uint8Array[],
   access: ClusterAccess,
+  verifier: OwnSignatureVerifier,
 ): Promise<readonly (readonly Signature[])[]> {
   const signer = createKeySigner(access.warn);
   const all: (readonly Signature[])[] = [];
-  for (const payload of payloads) all.push(await signer.sign(keys, payload));
+  for (const payload of payloads) {
+    const signatures = await signer.sign(keys, payload);
+    verifier.recordOwn(payload, signatures);
+    all.push(signatures);
+  }
   return all;
 }
