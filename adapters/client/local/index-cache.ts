@@ -112,9 +112,18 @@ export async function cacheUploadedIndex(key: IndexCacheKey, uploaded: ParsedInd
   if (location !== null) writeEntry(await cacheFileSystem(), location, uploaded);
 }
 
-/** Drops the entry of a path whose new version has an index that is too small to cache. */
-export function dropReplacedIndex(key: IndexCacheKey, { textBytes }: PackedIndex): void {
-  const location = textBytes < CACHED_BYTES_MIN ? locateEntry(key) : null;
+/**
+ * Drops the entry of a path whose new version has an index that is too small to cache.
+ *
+ * @param baseText the index that a change has read. If that was small too, the read has dropped the entry.
+ */
+export function dropReplacedIndex(
+  key: IndexCacheKey,
+  { textBytes }: PackedIndex,
+  baseText?: Uint8Array,
+): void {
+  const wasSmall = baseText !== undefined && baseText.length < CACHED_BYTES_MIN;
+  const location = textBytes < CACHED_BYTES_MIN && !wasSmall ? locateEntry(key) : null;
   if (location !== null) dropEntry(location);
 }
 

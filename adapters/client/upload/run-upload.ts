@@ -171,11 +171,11 @@ async function updateIndexCache(
 ): Promise<void> {
   const { cacheUploadedIndex, dropReplacedIndex } = await import("../local/index-cache.ts");
   const hasSucceeded = didUploadsSucceed(state);
-  for (const [path, { base, index, text }] of new Map(
+  for (const [path, { base, baseText, index, text }] of new Map(
     state.transfers.map(({ job, source }) => [job.path, source]),
   )) {
     if (index === null) continue;
-    if (hasSucceeded) dropReplacedIndex({ access, hosts, path }, index);
+    if (hasSucceeded) dropReplacedIndex({ access, hosts, path }, index, baseText?.text);
     if (base !== null && text !== null) await cacheUploadedIndex({ access, hosts, path }, { index, text });
   }
 }
