@@ -57,6 +57,7 @@ export async function runExample(source, programs, steps) {
   } finally {
     await example.close();
   }
+  process.exit(); // An interrupted start is still polling for its servers.
 }
 
 function exit(status, message) {
@@ -111,7 +112,9 @@ class Example {
         fs.mkdirSync(this.pathOn(server, basename(file, ".yaml")));
     }
     console.log("Starting three servers: web1, web2 and web3 stand for 127.0.0.1, 127.0.0.2 and 127.0.0.3.");
-    await Promise.all(SERVERS.map((server) => this.#cluster.start(server)));
+    const started = Promise.all(SERVERS.map((server) => this.#cluster.start(server)));
+    await Promise.race([started, once(this.#signal, "abort")]);
+    this.#signal.throwIfAborted();
   }
 
   /** Provides `ciruela` as a command and as a package, and keeps it away from the user's keys, caches and clusters. */
