@@ -94,6 +94,15 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   "consistency/conditional-changes": [...NAMESPACES, NFTABLES],
   "degraded-environment": [ROOT, debian("mount", "losetup"), debian("util-linux", "nsenter"), STRACE],
   doctor: [...NAMESPACES, NFTABLES],
+  "examples/currency-rates": [SYSTEMD],
+  "examples/debian-repository": [
+    NGINX,
+    debian("dpkg-dev", "dpkg-scanpackages"),
+    debian("openssh-client", "ssh-keygen"),
+    ...["gpg", "gpg-agent", "jq"].map((name) => debian(name)),
+  ],
+  "examples/feature-flags": [debian("curl"), debian("python3")],
+  "examples/static-site": [debian("curl"), NGINX],
   "faults/": [...LOOP_DISKS, STRACE],
   "fleet-lifecycle": NAMESPACES,
   "fuse-mount": [
