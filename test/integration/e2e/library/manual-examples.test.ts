@@ -1,4 +1,7 @@
-/** Type-checks and runs the examples of `docs/library.md` in a project that has only the packed file. */
+/**
+ * Type-checks and runs the examples of `docs/library.md` in a project that has only the packed file, and then runs the
+ * flag service to which that page links.
+ */
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { copyFileSync, mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { resolve } from "node:path";
@@ -8,6 +11,7 @@ import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 import { TEST_TIMEOUT_MS } from "../../../support/time-limits.ts";
 
 const SERVERS = [1, 2, 3];
+const FLAG_SERVICE = "examples/feature-flags/project/flag-service.mjs";
 
 test("the manual's examples pass strict type checks, and work against three servers", async () => {
   await build();
@@ -30,7 +34,15 @@ test("the manual's examples pass strict type checks, and work against three serv
     skipLibCheck: false,
   };
   const cwd = writeFileTree(rig.path("project"), {
-    "main.mts": examplesIn("ts"),
+    "main.mts": `${examplesIn("ts")}await cluster.deploy("/site/flags", { files: { "flags.json": "{}" } });\n`,
+    "ciruela.yaml": JSON.stringify({
+      targets: {
+        production: {
+          hosts: SERVERS.map((server) => `${rig.addressOf(server)}:${rig.port}`),
+          identity: "deploy.key",
+        },
+      },
+    }),
     "typed.cts": `import ciruela = require("ciruela");\n// @ts-expect-error\nciruela.connect({ hosts: "web1" });\n`,
     "tsconfig.json": JSON.stringify({ compilerOptions }),
     "build/index.html": "page",
@@ -65,7 +77,9 @@ test("the manual's examples pass strict type checks, and work against three serv
   expect(readdirSync(`${cwd}/copy`)).toEqual(["index.html"]);
 
   const services = [8, 9].map((host) => {
-    const text = examplesIn("js").replace('8080, "127.0.0.1"', `${rig.port}, "${rig.addressOf(host)}"`);
+    const text = readFileSync(FLAG_SERVICE, "utf8")
+      .replaceAll("/flags/current", "/site/flags")
+      .replace('8080, "127.0.0.1"', `${rig.port}, "${rig.addressOf(host)}"`);
     writeFileTree(cwd, { [`${host}.mjs`]: text });
     const service = spawn(process.execPath, [`${host}.mjs`], {
       cwd,
