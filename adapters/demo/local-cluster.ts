@@ -25,13 +25,23 @@ export type DemoCluster = {
   /** Returns the directory in which a server stores the images of `/site`. */
   siteOf(number: number): string;
   addressOf(number: number): string;
-  /** Runs the client and returns its exit status. With "inherit", its output goes to the terminal. */
-  client(args: readonly string[], streams: "inherit" | "ignore"): Promise<number>;
+  /** Runs the client and returns its exit status. With "stdout", all its output goes to our stdout. */
+  client(args: readonly string[], streams: "stdout" | "ignore"): Promise<number>;
   status(number: number): Promise<unknown>;
   close(): Promise<void>;
 };
 
-export async function createDemoCluster(servers: number): Promise<DemoCluster> {
+export type DemoOptions = {
+  /** The start of each server's host name, which its number completes. */
+  readonly namePrefix?: string;
+  /** The text of each server's `server.yaml`. */
+  readonly serverYaml?: string;
+  /** The programs to run, for a caller that is not part of `dist/`. */
+  readonly programs?: { readonly server: string; readonly client: string };
+};
+
+export async function createDemoCluster(servers: number, options: DemoOptions = {}): Promise<DemoCluster> {
+  const { namePrefix = "server-", serverYaml, programs = { server: SERVER, client: CLIENT } } = options;
   const directory = mkdtempSync(join(tmpdir(), "ciruela-demo-"));
   const port = await freePort(servers);
   const keys = newKeyPair("demonstration");
@@ -47,6 +57,7 @@ export async function createDemoCluster(servers: number): Promise<DemoCluster> {
     for (const each of [join(config, "configs"), join(serverDirectory, "db"), siteOf(number)])
       mkdirSync(each, { recursive: true });
     writeFileSync(join(config, "master.key"), `${keys.public}\n`);
+    if (serverYaml !== undefined) writeFileSync(join(config, "server.yaml"), serverYaml);
     // `peers.txt` lists only the first three servers. The fourth still catches up, because it contacts those three
     // itself.
     const peers = Array.from({ length: 3 }, (_, at) => addressOf(at + 1)).join("\n");
@@ -60,13 +71,19 @@ export async function createDemoCluster(servers: number): Promise<DemoCluster> {
 
   async function start(number: number): Promise<void> {
     const serverDirectory = configure(number);
-    const args = [SERVER, "-c", join(serverDirectory, "config"), "--db-dir", join(serverDirectory, "db")];
+    const args = [
+      programs.server,
+      "-c",
+      join(serverDirectory, "config"),
+      "--db-dir",
+      join(serverDirectory, "db"),
+    ];
     args.push("--host", addressOf(number), "--port", String(port));
     args.push(
       "--override-machine-id",
       String(number).padStart(32, "0"),
       "--override-hostname",
-      `server-${number}`,
+      `${namePrefix}${number}`,
     );
     const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe"] });
     processes.set(number, child);
@@ -91,8 +108,8 @@ export async function createDemoCluster(servers: number): Promise<DemoCluster> {
     siteOf,
     addressOf,
     client(args, streams) {
-      const child = spawn(process.execPath, [CLIENT, "--port", String(port), ...args], {
-        stdio: ["ignore", streams, streams],
+      const child = spawn(process.execPath, [programs.client, "--port", String(port), ...args], {
+        stdio: streams === "stdout" ? ["ignore", process.stdout, process.stdout] : "ignore",
       });
       return new Promise((done, fail) => {
         child.on("error", fail);

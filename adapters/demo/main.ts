@@ -16,6 +16,7 @@ import { basename, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { type DemoCluster, createDemoCluster } from "./local-cluster.ts";
+import { isManualEntry } from "./manual-files.ts";
 import { digestTree } from "./tree-digest.ts";
 import { tryOr } from "../process/io/os-error.ts";
 import { asObject } from "../../kernel/boundary/status/json-values.ts";
@@ -84,10 +85,12 @@ async function runDemo(cluster: DemoCluster, original: string, once: boolean): P
     return value;
   };
   const source = join(cluster.directory, "source");
-  cpSync(original, source, { recursive: true, verbatimSymlinks: true });
+  const filter = (path: string): boolean => original !== DEFAULT_SOURCE || isManualEntry(path);
+  cpSync(original, source, { recursive: true, verbatimSymlinks: true, filter });
   const tree = digestTree(source);
   const upload = [
     "sync",
+    "--concise", // A person reads this output, even through a pipe.
     "-i",
     cluster.keyFile,
     "--replace",
@@ -100,7 +103,7 @@ async function runDemo(cluster: DemoCluster, original: string, once: boolean): P
 
   printLine(`\n$ ciruela sync --replace ${basename(original)}:/site/current 127.0.0.1\n`);
   const note = `${tree.files} files, ${tree.bytes} bytes`;
-  const status = await timed("Deploy to three servers", note, () => cluster.client(upload, "inherit"));
+  const status = await timed("Deploy to three servers", note, () => cluster.client(upload, "stdout"));
   if (status !== 0) return fail(`the deployment failed with exit status ${status}`);
   if (!equalEverywhere(cluster, [1, 2, 3], tree.digest))
     return fail("the files on a server differ from the source");

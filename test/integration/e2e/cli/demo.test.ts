@@ -18,6 +18,7 @@ test("the demo deploys one image to four servers and then cleans up and exits wh
   const { status, stdout, stderr } = await collectOutput(child);
   expect(stderr.includes("npm start:"), stderr).toBe(false);
   expect(status).toBe(0);
+  expect(stdout).toMatch(/^Deployed [0-9a-f]{8} to \/site\/current on 3 of 3 servers in /m);
   const images = [...stdout.matchAll(/^127\.0\.0\.([1-4]) {2}\/site\/current {2}([0-9a-f]{64})$/gm)];
   expect(images.map(([, server]) => server)).toEqual(["1", "2", "3", "4"]);
   expect(new Set(images.map(([, , image]) => image)).size).toBe(1);
