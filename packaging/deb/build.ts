@@ -24,6 +24,7 @@ import { gzipSync } from "node:zlib";
 import { readVersion } from "../../adapters/process/package-version.ts";
 import { runBuildCommand } from "../build-command.ts";
 import { layOut, librariesOf, licences } from "../layout.ts";
+import { isManualEntry } from "../../adapters/demo/manual-files.ts";
 import { DOCUMENTATION_PATHS } from "./documentation.ts";
 
 const SCRIPT_DIRECTORY = import.meta.dirname;
@@ -81,7 +82,7 @@ function buildPackage(directory: string): string {
       symlinkSync(basename(path), join(root, path.replace(/ciruela(?=[^/]*$)/, "ciruela-server")));
     put(PYTHON_READER, readFileSync("readers/ciruela_reader.py"));
     for (const path of DOCUMENTATION_PATHS)
-      cpSync(path, join(root, "usr/share/doc/ciruela", path), { recursive: true });
+      cpSync(path, join(root, "usr/share/doc/ciruela", path), { recursive: true, filter: isManualEntry });
     put("usr/share/doc/ciruela/copyright", licences(process.execPath));
     put("usr/share/doc/ciruela/NEWS.gz", gzipSync(readFileSync("CHANGELOG.md"), { level: 9 }));
     put("usr/share/doc/ciruela/changelog.gz", gzipSync(changelog(debianVersion(version)), { level: 9 }));

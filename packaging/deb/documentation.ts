@@ -7,6 +7,7 @@ export const DOCUMENTATION_PATHS = [
   "CONTRIBUTING.md",
   "SECURITY.md",
   "docs",
+  "examples",
   "packaging/kubernetes",
   "packaging/nginx",
   "packaging/pipelines",

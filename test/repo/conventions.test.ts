@@ -1,6 +1,7 @@
 /** Checks the whole repository against its conventions, and checks that each rule detects a violation. */
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { expect, test } from "vitest";
+import { listManualFiles } from "../../adapters/demo/manual-files.ts";
 import { codeOf, importsOf, resolveImport, type Source, violations } from "./conventions.ts";
 import { followsServerOrder, UPWARD_IMPORTS } from "./layers.ts";
 
@@ -15,10 +16,7 @@ function readTree(): readonly Source[] {
 }
 
 const tree = readTree();
-const pages = [
-  ...readdirSync("."),
-  ...readdirSync("docs", { recursive: true, encoding: "utf8" }).map((path) => `docs/${path}`),
-];
+const pages = [...readdirSync("."), ...listManualFiles()];
 
 test("no file in the repository violates a rule of the convention checker", () => {
   expect(tree.filter((source) => source.path.startsWith("kernel/")).length).toBeGreaterThan(5);

@@ -40,6 +40,9 @@ const inventory: CommandInventory = {
   exists: existsSync,
 };
 
+/** Describes the options of the examples' own scripts. */
+const EXAMPLE_RUNNER_PAGE = "examples/README.md";
+
 const findErrors = (text: string) => findInvalidCommands([parseMarkdown("docs/a.md", text)], inventory);
 
 test("every npm script, command and option in the documentation exists", () => {
@@ -53,7 +56,7 @@ test("every npm script, command and option in the documentation exists", () => {
 const EXEMPT_PAGES = /^docs\/(?:dev\/|performance|reference\/compatibility)/;
 
 test("every option mentioned in the manual's prose exists", () => {
-  const manual = readPages().filter(({ path }) => !EXEMPT_PAGES.test(path));
+  const manual = readPages().filter(({ path }) => !EXEMPT_PAGES.test(path) && path !== EXAMPLE_RUNNER_PAGE);
   expect(manual.length).toBeGreaterThan(5);
   expect(findUnknownOptions(manual, inventory)).toEqual([]);
 });

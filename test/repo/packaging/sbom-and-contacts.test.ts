@@ -2,6 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
+import { listManualFiles } from "../../../adapters/demo/manual-files.ts";
 import { addNodeToSbom } from "../../../packaging/contents.ts";
 import { build } from "../../support/ensure-built.ts";
 
@@ -34,7 +35,7 @@ test("the SBOM lists every bundled package at the version in the lock file", asy
 }, 120_000);
 
 test("no documentation page or manifest contains a placeholder email address", () => {
-  const paths = ["package.json", "README.md", "SECURITY.md", "docs", "packaging", "adapters"];
+  const paths = ["package.json", "README.md", "SECURITY.md", ...listManualFiles(), "packaging", "adapters"];
   const found = spawnSync("grep", ["-rlF", "@example.invalid", ...paths], { encoding: "utf8" });
   expect([found.status, found.stdout]).toEqual([1, ""]);
 });

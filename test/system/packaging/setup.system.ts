@@ -6,6 +6,7 @@ import { execFileSync } from "node:child_process";
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { isManualEntry } from "../../../adapters/demo/manual-files.ts";
 import { readVersion } from "../../../adapters/process/package-version.ts";
 import { until } from "../../support/rig/child-processes.ts";
 import { NspawnNetwork } from "./nspawn-network.ts";
@@ -78,7 +79,7 @@ beforeAll(async () => {
   });
   await network.start();
   symlinkSync(files.executable, join(home, "bin/ciruela"));
-  cpSync("docs", join(home, "project/site"), { recursive: true });
+  cpSync("docs", join(home, "project/site"), { recursive: true, filter: isManualEntry });
   await network.boot(1, 2, 3, 4);
   await network.succeed("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519");
 });
