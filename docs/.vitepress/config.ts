@@ -1,0 +1,55 @@
+/** Configures the documentation site. Set DOCS_BASE, such as `/ciruela/`, if the site is not served from the root of its host. */
+import { join } from "node:path";
+import { slug } from "github-slugger";
+import { defineConfig, type MarkdownRenderer, type Plugin } from "vitepress";
+import { buildSidebar, buildTopBar } from "./navigation.ts";
+import { INDEX_OPTIONS } from "./search.ts";
+import { readText, stagePages } from "./stage-pages.ts";
+
+const PAGES = join(import.meta.dirname, "pages");
+const { description } = JSON.parse(readText("package.json")) as { readonly description: string };
+const ICON = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32"><circle cx="16" cy="19" r="12" fill="#8e3a80"/><path d="M16 8c0-5 4-7 10-7 0 5-4 7-10 7" fill="#4c9a52"/></svg>`;
+const ICON_URL = `data:image/svg+xml,${encodeURIComponent(ICON)}`;
+
+/** The theme's search dialog has no option for ranking, so this gives it our index class in place of MiniSearch. */
+const useManualSearch: Plugin = {
+  name: "manual-search",
+  enforce: "pre",
+  resolveId: (id, importer) =>
+    id === "minisearch" && importer?.includes("VPLocalSearchBox") === true
+      ? join(import.meta.dirname, "search.ts")
+      : null,
+};
+
+/** Stops Vue from evaluating `{{ }}` in inline code, as in the expressions of GitHub Actions and Helm. */
+function keepInlineCodeLiteral(markdown: MarkdownRenderer): void {
+  markdown.renderer.rules["code_inline"] = (tokens, at) =>
+    `<code v-pre>${markdown.utils.escapeHtml(tokens[at]?.content ?? "")}</code>`;
+}
+
+stagePages(PAGES);
+
+export default defineConfig({
+  title: "Ciruela",
+  description,
+  lang: "en-GB",
+  base: process.env["DOCS_BASE"] ?? "/",
+  srcDir: PAGES,
+  head: [["link", { rel: "icon", href: ICON_URL }]],
+  metaChunk: true,
+  markdown: {
+    // The pages must mean the same here as on GitHub.
+    anchor: { slugify: (heading) => slug(heading) },
+    attrs: { disable: true },
+    linkify: false,
+    config: keepInlineCodeLiteral,
+  },
+  vite: { plugins: [useManualSearch] },
+  themeConfig: {
+    logo: ICON_URL,
+    nav: buildTopBar(["Tutorial", "Guides", "Reference", "Development"]),
+    sidebar: buildSidebar(),
+    outline: [2, 3],
+    search: { provider: "local", options: { detailedView: true, miniSearch: { options: INDEX_OPTIONS } } },
+  },
+});
