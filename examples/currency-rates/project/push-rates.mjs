@@ -9,7 +9,9 @@ const CHANGE_PERCENT_MAX = Number(process.env.CHANGE_PERCENT_MAX ?? 20);
 async function readFeed(source) {
   if (source === undefined) throw new Error("RATES_FEED is not set");
   if (!/^https?:/.test(source)) return JSON.parse(await readFile(source, "utf8"));
-  const response = await fetch(source, { signal: AbortSignal.timeout(30_000) });
+  const response = await fetch(source, { signal: AbortSignal.timeout(30_000) }).catch((error) => {
+    throw new Error(`the feed did not respond: ${(error.cause ?? error).message}`);
+  });
   if (!response.ok) throw new Error(`the feed returned status ${response.status}`);
   return response.json();
 }
