@@ -87,6 +87,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
     debian("fonts-dejavu-core", "/usr/share/fonts/truetype/dejavu"),
   ],
   "browser/dashboard-tls-and-proxy": [NGINX, debian("firefox-esr", process.env["FIREFOX"] ?? "firefox-esr")],
+  "browser/documentation-site": [NGINX],
   "browser/web-application": [NGINX],
   chaos: [...NAMESPACES, ...LOOP_DISKS],
   "check-hooks-and-canary": [NGINX],
