@@ -13,6 +13,7 @@ export const REPOSITORY = join(import.meta.dirname, "../..");
 /** The prefix of the pages that show a source file or list a directory. */
 export const SOURCE_PREFIX = "source/";
 
+const EXAMPLE_PAGE = /^examples\/[^/]+\/README\.md$/;
 const IMAGE = /\.(?:png|svg)$/;
 /** Matches code, which stays unchanged, or else the target of a link. */
 const CODE_OR_LINK = /^ *(`{3,})[^]*?^ *\1 *$|(`+)[^`][^]*?\2|\]\((?![a-z]+:|#)([^)#\s]+)/gm;
@@ -60,7 +61,16 @@ export function resolveLink(from: string, link: string): string {
   return isDirectory(path) && namesIn(path).includes("README.md") ? posix.join(path, "README.md") : path;
 }
 
+/** GitHub lists a directory's files above its README. On the site, the page must list them itself. */
+function listExampleFiles(readme: string): string {
+  const directory = join(REPOSITORY, posix.dirname(readme));
+  const files = listManualFiles(directory).map((file) => posix.relative(directory, file));
+  const items = files.filter((file) => file !== "README.md").map((file) => `- [\`${file}\`](${file})\n`);
+  return `\n## All files\n\n${items.join("")}`;
+}
+
 function markdownOf(path: string): string {
+  if (EXAMPLE_PAGE.test(path)) return readText(path) + listExampleFiles(path);
   if (path.endsWith(".md")) return readText(path);
   const header = `---\nsearch: false\naside: false\nprev: false\nnext: false\n---\n\n# \`${path}\`\n\n`;
   if (isDirectory(path)) {
