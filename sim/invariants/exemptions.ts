@@ -380,7 +380,7 @@ export const EXEMPTIONS = {
   },
   unused_list_of_two: {
     page: "migrate.md",
-    sentence: "An unpinned list of two stays unused until `voters init`.",
+    sentence: "A list of two voters is not used until you run `voters init`, unless `server.yaml` pins it.",
   },
   dns_lost_most_addresses: {
     page: "reference/voters.md",
