@@ -35,8 +35,7 @@ import { type AccessOptions, clusterKeyHeaders } from "../net/http/access-contro
 import { createPageClient } from "../net/http/page-client.ts";
 import type { Machine, HttpPort, Tracer } from "../runtime/ports.ts";
 import { createProcessStats } from "../process/process-stats.ts";
-import type { StorageThreadOptions } from "../disk/storage-message.ts";
-import { openStorageThreadPool } from "../disk/storage-threads.ts";
+import { openStorageThreadPool, type StorageThreadPoolOptions } from "../disk/storage-threads.ts";
 import { createSealedDatagrams } from "../net/udp/encrypted-datagrams.ts";
 import { openUdp } from "../net/udp/socket.ts";
 import type { SavedChangeLog } from "./dashboard/change-log-file.ts";
@@ -87,7 +86,7 @@ export type ServeOptions = {
   readonly features: Features;
   readonly version: string;
   readonly machine: Machine;
-  readonly storage: StorageThreadOptions & { readonly threads: number };
+  readonly storage: Omit<StorageThreadPoolOptions, "died">;
   /** Returns the kernel's status page for a path, or null if there is none. */
   readonly page: (path: string) => unknown;
   /** Returns the addresses of the peers that this server has seen. */

@@ -12,6 +12,7 @@ import { describeOsError, errnoOf } from "../process/io/os-error.ts";
 import { readVersion } from "../process/package-version.ts";
 import { createOffsetClock, readClockOffset } from "./lifecycle/clock-override.ts";
 import { connectionLimitFor, readOpenFilesLimit, watcherLimitFor } from "./lifecycle/descriptor-limit.ts";
+import { startLibuvPool } from "./lifecycle/libuv-pool.ts";
 import { installEarlySignalHandlers } from "./lifecycle/signals.ts";
 import { explainMissingBindings, hasNativeBindings } from "../process/native-bindings.ts";
 
@@ -69,6 +70,7 @@ async function start(
   hasVerdict = true,
 ): Promise<number> {
   const onHangup = installEarlySignalHandlers();
+  const concurrentFlushes = startLibuvPool();
   // The other modules are imported lazily, so that `--help` and `--version` respond at once.
   const path = options.configBaseDir;
   const preflightProblems = [
@@ -146,6 +148,7 @@ async function start(
         ...(options.aggressiveIndexGc ? { indexCollectMs: AGGRESSIVE_INDEX_GC_MS } : {}),
       },
     },
+    concurrentFlushes,
     host: options.host,
     db: resolve(options.dbDir) as RootName,
     diskThreads: options.diskThreads,

@@ -60,6 +60,7 @@ type ServeSettings = Pick<
 
 export type DaemonSettings = ServeSettings & {
   readonly config: Config;
+  readonly concurrentFlushes: number;
   /** Maximum number of storage threads. A machine with few CPUs uses fewer. */
   readonly diskThreads: number;
   readonly logMachineId: boolean;
@@ -138,6 +139,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       machine: recording.machine,
       storage: {
         threads: storageThreadCount(settings.diskThreads),
+        concurrentFlushes: settings.concurrentFlushes,
         context: { db: settings.db },
       },
       page: withVersionSigners(

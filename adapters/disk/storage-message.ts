@@ -32,6 +32,8 @@ export type StorageThreadData = StorageThreadOptions & {
   readonly slots: SharedArrayBuffer;
   readonly watched: SharedArrayBuffer;
   readonly verified: SharedArrayBuffer;
+  /** The number of further flushes that may run on libuv's thread pool (`flush-runner.ts`). */
+  readonly freeFlushSlots: Int32Array;
 };
 
 export type StorageRequestBatch = readonly {

@@ -1,8 +1,9 @@
 /**
  * Entry point of a storage thread, which runs storage routines with synchronous system calls.
  *
- * Routines are scheduled cooperatively: in each round, every routine runs until it yields at a checkpoint. New requests
- * wait for the end of the round. Results are sent in one message per round, or earlier if the round takes long.
+ * Routines are scheduled cooperatively: in each round, every routine runs until it yields at a checkpoint or a barrier.
+ * It rejoins the rounds when the barrier's flushes have ended. New requests wait for the end of the round.
+ * Results are sent in one message per round, or earlier if the round takes long.
  */
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
@@ -11,7 +12,12 @@ import { assert } from "../../kernel/core/base/assert.ts";
 import type { OpId } from "../../kernel/core/model/ids.ts";
 import { markBufferShared } from "../../kernel/core/base/shared-buffers.ts";
 import { detachResult, markSharedArguments } from "../../kernel/storage/buffer-ownership.ts";
-import type { FileSystem, FlattenedRoutine } from "../../kernel/storage/io/syscall-types.ts";
+import type {
+  FileSystem,
+  FlattenedRoutine,
+  FsFailure,
+  Handle,
+} from "../../kernel/storage/io/syscall-types.ts";
 import {
   borrowIndex,
   returnBorrowedIndex,
@@ -20,9 +26,10 @@ import {
 } from "../../kernel/storage/database/parsed-index-cache.ts";
 import { routineFor, type StorageContext } from "../../kernel/storage/request-table.ts";
 import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
-import { flattenRoutine, resumeRoutine } from "../../kernel/storage/io/interpreter.ts";
+import { advanceRoutine, flattenRoutine } from "../../kernel/storage/io/interpreter.ts";
 import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import { createBufferReleaser, type TrackedBuffer } from "../process/buffer-release.ts";
+import { createFlushRunner } from "./flush-runner.ts";
 import { selectFileSystem } from "./select-file-system.ts";
 import { indexSizeBytes, resultIndexBytes, shareIndex } from "./shared-index-cache.ts";
 import { freeBuffer } from "../process/frame-transfer.ts";
@@ -59,6 +66,9 @@ type RunningRequest = {
   readonly parsed: CachedIndex[];
   /** Large buffers that this routine has allocated for reads. */
   readonly readBuffers: TrackedBuffer[];
+  /** The failure of the last barrier, until the routine has received it. */
+  flushFailure: FsFailure | null;
+  progressSentAt: number;
 };
 
 async function main(port: MessagePort, start: StorageThreadData): Promise<void> {
@@ -67,21 +77,52 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
   const onRead = (buffer: ArrayBuffer): unknown => current?.readBuffers.push(...releaser.track(buffer));
   const fs = await selectFileSystem(start.watched, onRead, undefined, start.verified);
   markBufferShared(start.slots); // A slot is reused as soon as its request completes.
-  let running: readonly RunningRequest[] = [];
-  let progressSentAt = 0;
+  const flushes = createFlushRunner(fs, start.freeFlushSlots);
+  /** The requests of the next round, and the number of those that wait at a barrier. */
+  let runnable: RunningRequest[] = [];
+  let flushing = 0;
+  let isRoundScheduled = false;
   /** The request whose routine is currently executing. */
   let current: RunningRequest | null = null;
 
+  /** Yields first, so that new messages can arrive. */
+  function scheduleRound(): void {
+    if (!isRoundScheduled) setImmediate(runRound);
+    isRoundScheduled = true;
+  }
+
+  function waitAtBarrier(request: RunningRequest, handles: readonly Handle[]): void {
+    flushing += 1;
+    flushes.add(handles, (failure) => {
+      flushing -= 1;
+      request.flushFailure = failure;
+      runnable.push(request);
+      scheduleRound();
+    });
+  }
+
   function runRound(): void {
-    const unfinished: RunningRequest[] = [];
+    const round = runnable;
+    runnable = [];
+    isRoundScheduled = false;
     const finished: RunningRequest[] = [];
     let results: StorageResultBatch[number][] = [];
     let sentAt = performance.now();
-    for (const each of running) {
+    for (const each of round) {
       current = each;
-      const result = runTimeSlice(fs, each.routine);
-      if (result === null) unfinished.push(each);
-      else {
+      const step = runTimeSlice(fs, each);
+      if (step.kind === "paused" || step.kind === "flushing") {
+        if (step.kind === "paused") runnable.push(each);
+        else waitAtBarrier(each, step.handles);
+        if (sentAt - each.progressSentAt > PROGRESS_INTERVAL_MS) {
+          each.progressSentAt = sentAt;
+          results.push({ op: each.op, result: null, parsed: [] });
+        }
+      } else {
+        const result: DiskResult =
+          step.kind === "ended"
+            ? step.value
+            : { ok: false, code: step.failure.code, detail: step.failure.message };
         results.push({ op: each.op, result, parsed: each.parsed });
         releaser.trackSmall(resultIndexBytes(result));
         finished.push(each);
@@ -93,21 +134,17 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
         sentAt = performance.now();
       }
     }
-    if (unfinished.length > 0 && performance.now() - progressSentAt > PROGRESS_INTERVAL_MS) {
-      progressSentAt = performance.now();
-      results.push(...unfinished.map(({ op }) => ({ op, result: null, parsed: [] })));
-    }
     if (results.length > 0) send(port, results);
-    running = unfinished;
+    flushes.start();
     current = null;
     // Free the buffers only after sending, because results may point into them.
     for (const { readBuffers, exclusiveBuffer } of finished) {
       releaser.free(readBuffers);
       if (exclusiveBuffer !== null) freeBuffer(exclusiveBuffer);
     }
-    if (unfinished.length > 0) {
+    if (runnable.length + flushing > 0) {
       releaser.onYield();
-      setImmediate(runRound); // Yield so that new messages can arrive.
+      if (runnable.length > 0) scheduleRound();
     } else {
       fs.onIdle();
       releaser.onIdle();
@@ -124,26 +161,26 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
   });
 
   port.on("message", (requests: StorageRequestBatch) => {
-    const idle = running.length === 0;
     markSharedArguments(requests.map(({ request }) => request));
     for (const sharedIndex of requests.flatMap((each) => each.lent)) {
       borrowIndex(sharedIndex);
       releaser.trackShared(sharedIndex.index.image, indexSizeBytes(sharedIndex.index));
     }
-    running = [
+    const progressSentAt = performance.now();
+    runnable = [
       ...requests.map((each) => ({
         op: each.op,
         exclusiveBuffer: transferableBufferOf(each.request),
         sharedIndexes: each.lent,
         parsed: [],
         readBuffers: [],
+        flushFailure: null,
+        progressSentAt,
         routine: flattenRoutine(module.programOf(requestOf(each, start.slots), start.context)),
       })),
-      ...running,
+      ...runnable,
     ];
-    if (!idle) return;
-    progressSentAt = performance.now();
-    runRound();
+    if (!isRoundScheduled) runRound();
   });
   port.postMessage([] satisfies StorageResultBatch);
 }
@@ -157,13 +194,15 @@ function requestOf({ request, slot }: StorageRequestBatch[number], slots: Shared
   return { ...request, bytes: viewOfAllocation(slots, slot) };
 }
 
-function runTimeSlice(fs: FileSystem, routine: FlattenedRoutine<DiskResult>): DiskResult | null {
+function runTimeSlice(
+  fs: FileSystem,
+  request: RunningRequest,
+): ReturnType<typeof advanceRoutine<DiskResult>> {
   const until = performance.now() + TIME_SLICE_MS;
-  let step = resumeRoutine(fs, routine);
-  while (step.kind === "paused" && performance.now() < until) step = resumeRoutine(fs, routine);
-  if (step.kind === "paused") return null;
-  if (step.kind === "ended") return step.value;
-  return { ok: false, code: step.failure.code, detail: step.failure.message };
+  let step = advanceRoutine(fs, request.routine, request.flushFailure);
+  request.flushFailure = null;
+  while (step.kind === "paused" && performance.now() < until) step = advanceRoutine(fs, request.routine);
+  return step;
 }
 
 function send(port: MessagePort, results: StorageResultBatch): void {

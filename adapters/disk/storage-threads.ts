@@ -69,6 +69,8 @@ export type StorageThreadPool = Storage & {
 export type StorageThreadPoolOptions = StorageThreadOptions & {
   /** Maximum number of threads. */
   readonly threads: number;
+  /** Maximum number of flushes on libuv's thread pool. By default, the storage threads flush by themselves. */
+  readonly concurrentFlushes?: number;
   /** Called when a thread crashes. Its requests will never complete, so the process must exit. */
   readonly died: (error: Error) => void;
 };
@@ -106,6 +108,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
   const releaser = createBufferReleaser();
   const watched = new SharedArrayBuffer(SYNC_WATCH_TABLE_BYTES);
   const verified = new SharedArrayBuffer(VERIFIED_TABLE_BYTES);
+  const freeFlushSlots = new Int32Array(new SharedArrayBuffer(4)).fill(options.concurrentFlushes ?? 0);
   let startAllowedAt = 0;
   let closing = false;
   let dispatchScheduled = false;
@@ -126,6 +129,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
         slots,
         watched,
         verified,
+        freeFlushSlots,
       } satisfies StorageThreadData,
       resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MIB },
       trackUnmanagedFds: false, // Descriptors come from our own `openat`, which Node cannot track.

@@ -1,9 +1,9 @@
 /**
  * The life of a download's stage: prepares it, creates the slots for its missing blocks, finalises it and commits it.
  *
- * The upload record, the index and the stage each take a few milliseconds to become durable. An early-started download
- * (`EarlyStart`) requests blocks in the meantime and buffers them in memory. Its stage must not be prepared until both the
- * upload record and the index are durable, so that a power failure leaves the same files as in a normal download.
+ * The upload record, the index and the stage each take a few milliseconds to store. An early-started download
+ * (`EarlyStart`) requests blocks in the meantime and buffers them in memory. Its stage must not be prepared until the
+ * upload record is durable and the index is stored, so that a power failure leaves the same files as in a normal download.
  */
 import { createSlots } from "./blocks/block-states.ts";
 import { deferDuplicateBlocks } from "./blocks/deduplication.ts";
@@ -35,10 +35,10 @@ type PreparedStageSummary = Extract<DiskValue, { kind: "stage" }>;
 
 /**
  * Requests preparation of the stage. An early-started download first waits until its upload record and index are
- * durable.
+ * stored.
  */
 export function requestStagePreparation(download: Download, view: DownloadContext): void {
-  const { pending, early } = download;
+  const { pending, early, pushed } = download;
   if (download.phase.kind !== "blocks") download.phase = { kind: "preparing" };
   if (early !== null) {
     if (!early.isRecordDurable || !early.isIndexStored || early.isPreparing) return;
@@ -54,6 +54,8 @@ export function requestStagePreparation(download: Download, view: DownloadContex
     wall: view.wall,
     ...(view.supportsNonUtf8Names() ? {} : { textOnly: true }),
     ...(view.features.includes("block-deltas") ? { shiftedTails: true } : {}),
+    ...(pushed?.data &&
+      download.phase.kind === "preparing" && { pushed: { block: pushed.block, bytes: pushed.data } }),
   };
   view.out.push({ kind: "disk", download, purpose: { kind: "prepare" }, request });
 }
@@ -79,16 +81,19 @@ export function repeatStagePreparation(download: Download, view: DownloadContext
 }
 
 /**
- * Reports the bytes that one preparation of the stage linked and copied. A later preparation does not report them
+ * Reports the bytes that one preparation of the stage linked, copied and wrote. A later preparation does not report them
  * again.
  */
 export function countReusedData(download: Download, stage: PreparedStageSummary): DownloadOutput {
+  const { pushedBytes } = stage;
   download.progress.linkedBytes += stage.linkedBytes;
+  download.progress.fetchedBytes += pushedBytes ?? 0;
   return {
     kind: "moved",
     amount: {
       linked: { bytes: stage.linkedBytes, blocks: stage.linkedBlocks },
       reused: { bytes: stage.reusedBytes, blocks: stage.reusedBlocks },
+      ...(pushedBytes !== undefined && { fetched: { bytes: pushedBytes, blocks: 1 } }),
     },
   };
 }
@@ -125,7 +130,7 @@ export function handlePreparedStage(
     openSlots(download, index, view);
   }
   // Do not report the start of a small download, because it would finish before peers received the report.
-  const { length } = download.blocks;
+  const length = download.blocks.length + (stage.pushedBytes === undefined ? 0 : 1);
   if (length === 0 || length > SMALL_DOWNLOAD_BLOCKS) view.out.push({ kind: "progress", download });
   if (!isOpen) requestNeighbours(download, view);
 }

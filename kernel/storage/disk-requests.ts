@@ -103,6 +103,13 @@ type DiskRequestFields = {
      * it.
      */
     canary?: CanaryPlan;
+    /** Set if `draft_record` was requested for this upload. */
+    isDrafted?: true;
+  };
+  /** Prepares the file of a later `put_promise`, which then needs one flush instead of two. Null deletes the draft. */
+  draft_record: {
+    place: ImageLocation;
+    record: { readonly state: SignedState; readonly stage: string; readonly mode: UploadMode } | null;
   };
   /**
    * Stores new signatures for the committed image. `supersedes` is the stage ID of a pending upload that they make
@@ -133,7 +140,7 @@ type DiskRequestFields = {
     resignedImages: readonly ImageId[];
   };
   /**
-   * Verifies an index against its image ID, parses it and stores it durably. `like` names a similar stored index for
+   * Verifies an index against its image ID, parses it and stores it. `like` names a similar stored index for
    * incremental parsing.
    */
   store_index: { image: ImageId; text: Uint8Array; like?: ImageId };
@@ -207,6 +214,8 @@ type DiskRequestFields = {
      * Rejects an image with a non-UTF-8 path. Set if the cluster may contain a server that would crash on such a path.
      */
     textOnly?: true;
+    /** The block that came with the offer. If it completes the stage, it is written here, which saves a request. */
+    pushed?: { readonly block: number; readonly bytes: Uint8Array };
   };
   /** Verifies a received block against its hash, and writes it to its position in the stage. */
   write_block: BlockData & StagedImage;

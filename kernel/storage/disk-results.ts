@@ -164,6 +164,8 @@ export type DiskValue =
        * allow copying them.
        */
       readonly hasDeferredCopies?: true;
+      /** The size of the request's `pushed` block, if it was written. */
+      pushedBytes?: number;
       /** Set if the image has a manifest. */
       readonly release?: Release;
     };

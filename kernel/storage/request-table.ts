@@ -36,7 +36,13 @@ import { matchPieces } from "./deltas/match-pieces.ts";
 import { rebuildBlocks } from "./deltas/rebuild-blocks.ts";
 import { summariseBlocks, summariseSources } from "./deltas/summarise-ranges.ts";
 import { parseTag } from "./io/on-disk-names.ts";
-import { abortUpload, deleteReplacedTree, writeUploadRecord, putState } from "./database/state-files.ts";
+import {
+  abortUpload,
+  deleteReplacedTree,
+  putDraftRecord,
+  writeUploadRecord,
+  putState,
+} from "./database/state-files.ts";
 import { countReclaimable } from "./commit/reclaimable-space.ts";
 import { recoverDirectory, recoverDatabase } from "./recovery/startup-recovery.ts";
 import { FailureBeforeSwitch, StorageRefusal } from "./io/storage-error.ts";
@@ -191,6 +197,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   check_start: row(START_CHECK, WRITES, runStartCheck, done),
   // Upload records, state files and hook state of a path.
   put_promise: row(PATH, WRITES_RECORD, finishEarlierAndWriteRecord, done),
+  draft_record: row(PATH, WRITES_RECORD, putDraftRecord, done),
   put_state: row(PATH, WRITES_RECORD, putState, done),
   revert_records: row(PATH, WRITES_RECORD, revertRecords, done),
   put_mark: row(PATH, WRITES_RECORD, (db, { place, mark }) => writeHookState(db, place.path, mark), done),

@@ -50,6 +50,8 @@ const EARLY_WRITE_BACK_BYTES_MIN = 256 * 1024;
 const buffer = Buffer.alloc(READ_BUFFER_BYTES);
 
 export type RealFileSystem = FileSystem & {
+  /** Performs `sync` on libuv's thread pool. The portable file system does not offer this. */
+  readonly flush?: (handle: Handle, done: (failure: FsFailure | null) => void) => void;
   /**
    * Call when no storage routine is running. Closes the handles of replaced root directories, so that their file
    * systems can be unmounted.
@@ -244,16 +246,23 @@ export async function createFileSystem(
     }
   }
 
+  /** Converts an operating-system error to a failure. Rethrows anything else. */
+  function failureOf(error: unknown, call: FsCall): FsFailure {
+    const errno = error instanceof FsFailure ? null : osErrorName(error);
+    if (errno === null) throw error;
+    return new FsFailure(codeOfErrno(errno), call.call, errno, files.locationOf(call));
+  }
+
   return {
     perform(call) {
       try {
         return perform(call);
       } catch (error) {
-        const errno = error instanceof FsFailure ? null : osErrorName(error);
-        if (errno === null) throw error;
-        throw new FsFailure(codeOfErrno(errno), call.call, errno, files.locationOf(call));
+        throw failureOf(error, call);
       }
     },
+    flush: (handle, done) =>
+      fs.fsync(handle, (error) => done(error === null ? null : failureOf(error, { call: "sync", handle }))),
     onIdle() {
       directories.onIdle();
       closeStaleHandles();

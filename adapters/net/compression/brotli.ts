@@ -12,7 +12,7 @@ import { plainBytes } from "../../process/io/buffer-to-uint8array.ts";
 import type { Compressor } from "../../runtime/ports.ts";
 import { looksIncompressible } from "./entropy-probe.ts";
 
-/** Maximum number of concurrent jobs in each direction. The pool has four threads by default. */
+/** Maximum number of concurrent jobs in each direction. Four threads of the pool are free of flushes. */
 const COMPRESSIONS_MAX = 3;
 const DECOMPRESSIONS_MAX = 2;
 /** Data that does not shrink to this fraction is sent as it is, which saves the receiver from decompressing it. */

@@ -25,6 +25,7 @@ export const FEATURES = [
   "small-changes", // a small change travels with its offer, and the voters' receipts decide it
   "watch", // a server pushes the versions of the paths that a client watches
   "multiplex", // one connection carries all of a client's uploads, reads, watches and status pages
+  "early-offers", // a client offers a reserved change to other servers before the first one has stored it
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

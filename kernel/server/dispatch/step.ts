@@ -388,6 +388,8 @@ function handleDiskResult(node: NodeState, waiting: PendingOperation, result: Di
       return handleDirectoryScan(node, waiting.directory, result);
     case "check_start":
       return handleStartupCheck(node, waiting.check, result);
+    case "draft_record":
+      return;
     case "store":
       return handleStoreResult(node, waiting.ticket, result);
     case "fetch": {

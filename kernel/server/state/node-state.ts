@@ -114,6 +114,7 @@ export type PendingOperation =
       readonly candidates: readonly SignedPayload[];
     }
   | { readonly kind: "verify" | "store"; readonly ticket: UploadTicket }
+  | { readonly kind: "draft_record" }
   | { readonly kind: "own_digest"; readonly base: VPath; readonly revision: number }
   | { readonly kind: "listing_digest"; readonly key: string; readonly listing: Listing }
   | { readonly kind: "page" | "peer_keys"; readonly address: Address }

@@ -2,17 +2,18 @@
  * Commit: turns a stage into the visible image at its path, and its upload record into the state file.
  *
  *   finalise   set modes and times (`file-times.ts`), create empty files, then symbolic links
- *   sync       sync the new files and every directory
+ *   sync       first barrier: the new files, every directory, and the names of the index, hook state and base directory
  *   verify     re-read data that may have been lost; this follows the sync, so that it sees what the disk has
- *   switch     rename the stage, or atomically exchange it with the current tree; then sync the parent
- *   record     raise the floor, rename the upload record to the state file, and sync their directory
+ *   switch     rename the stage, or atomically exchange it with the current tree
+ *   floor      second barrier: the base directory and the contents of the raised floor
+ *   record     rename the floor and the upload record into place; third barrier: their directory
  *
  * The first three steps skip entries that were moved from a spare tree (`reuse/recycle-tree.ts`), because an earlier commit covered
  * them. For the same reason, a hard link with a record in the verified-file cache (`reuse/verified-files.ts`) is not read.
  *
  * A power failure at any point leaves either the complete old image or the complete new one. After the exchange, the
  * replaced tree has the stage's name. A failed sync clears the dirty flags of the affected pages, so such a stage must
- * never be reused. `docs/dev/architecture.md` explains the design.
+ * never be reused. `docs/dev/decisions.md` has the graph of what must be durable before what.
  */
 import { isSwitchedIn } from "./previous-tree.ts";
 import { nameOf } from "../../core/model/ids.ts";
@@ -20,7 +21,7 @@ import type { PackedIndex } from "../../core/index/packed.ts";
 import { versionOf, type UploadMode } from "../../reconciliation/version.ts";
 import type { FloorFile, VersionRef } from "../../core/wire/files/floor-file.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
-import { usingBase } from "../io/base-directory.ts";
+import { usingBaseAndParents } from "../io/base-directory.ts";
 import { discardTree } from "../io/atomic-file.ts";
 import {
   FsFailure,
@@ -31,6 +32,7 @@ import {
 } from "../io/syscall-types.ts";
 import {
   apart,
+  barrier,
   close,
   openDirectory,
   orElse,
@@ -52,8 +54,8 @@ import {
   timeBoundsOf,
 } from "./file-times.ts";
 import { raiseFloor, readFloor } from "../database/replay-protection.ts";
-import { writeHookState } from "../database/hook-state.ts";
-import { loadIndex } from "../database/index-file.ts";
+import { putHookState } from "../database/hook-state.ts";
+import { usingIndex } from "../database/index-file.ts";
 import { addReleaseToUploadRecord, readUploadRecord } from "../database/state-files.ts";
 import {
   foreignName,
@@ -81,14 +83,25 @@ export function* commitStage(
   request: CommitRequest,
   largeBytes = SYNCFS_BYTES_MIN,
 ): StorageRoutine<DiskValue> {
-  const { place, image } = request;
-  const progress: CommitProgress = { db, request, largeBytes, hasReachedSwitch: false, foreign: null };
+  const { place, image, mark, isReady } = request;
+  const progress: CommitProgress = {
+    db,
+    request,
+    largeBytes,
+    unflushed: [],
+    hasReachedSwitch: false,
+    foreign: null,
+  };
   try {
-    const index = yield* loadIndex(db, image);
-    if (request.mark !== undefined) yield* writeHookState(db, place.path, request.mark);
-    const descent = yield* usingDatabase(db, statePathOf(place.path), (states) =>
-      commitPendingUpload(states, index, progress),
-    );
+    const descent = yield* usingIndex(db, image, (index, indexDirectories) => {
+      const commit = (hookDirectories: readonly Handle[]): StorageRoutine<FileGenerations | null> => {
+        progress.unflushed.push(...hookDirectories, ...(isReady === true ? [] : indexDirectories));
+        return usingDatabase(db, statePathOf(place.path), (states) =>
+          commitPendingUpload(states, index, progress),
+        );
+      };
+      return mark === undefined ? commit([]) : putHookState(db, place.path, mark, commit);
+    });
     if (progress.foreign !== null) return { kind: "done", foreign: progress.foreign };
     return descent === null ? { kind: "done" } : { kind: "committed", descent };
   } catch (failure) {
@@ -101,6 +114,8 @@ type CommitProgress = {
   readonly db: RootName;
   readonly request: CommitRequest;
   readonly largeBytes: number;
+  /** The directories outside the stage that must be durable before the switch. `ready_stage` flushes them too. */
+  readonly unflushed: Handle[];
   hasReachedSwitch: boolean;
   foreign: FileName | null;
 };
@@ -129,29 +144,50 @@ function* finishFirstCommit(db: RootName, states: Handle, place: ImageLocation):
   if ((yield* statIfPresent(states, stateFile(name))) !== null) return;
   const earlier = yield* readUploadRecord(states, name);
   if (earlier === null) return;
-  yield* usingBase(place, function* (base) {
+  yield* usingBaseAndParents(place, function* (base, parents) {
     if ((yield* statIfPresent(base, imageName(name))) === null) return;
-    const index = yield* loadIndex(db, earlier.state.image);
-    if (yield* isDurableImage(base, imageName(name), index))
-      yield* recordCommit(base, states, name, earlier.state);
+    yield* usingIndex(db, earlier.state.image, function* (index, directories) {
+      if (yield* isDurableImage(base, imageName(name), index, [...directories, ...parents]))
+        yield* recordCommit(base, states, name, earlier.state);
+    });
   });
 }
 
 /** Finalises, syncs and verifies a stage without making it visible. */
-export function* finaliseWithoutCommit(
+export function finaliseWithoutCommit(
   db: RootName,
   request: FinaliseRequest,
   largeBytes = SYNCFS_BYTES_MIN,
 ): StorageRoutine<DiskValueFields<"ready">> {
+  return usingIndex(db, request.image, (index, directories) =>
+    finalisePendingUpload(db, request, { index, largeBytes, alongside: directories }),
+  );
+}
+
+/** What finalising a stage needs besides its request. The directories `alongside` are flushed with the stage. */
+type StageContext = {
+  readonly index: PackedIndex;
+  readonly largeBytes: number;
+  readonly alongside: readonly Handle[];
+};
+
+function* finalisePendingUpload(
+  db: RootName,
+  request: FinaliseRequest,
+  context: StageContext,
+): StorageRoutine<DiskValueFields<"ready">> {
   const { place, image, stage } = request;
-  const index = yield* loadIndex(db, image);
   return yield* usingDatabase(db, statePathOf(place.path), function* (states) {
     const name = nameOf(place.path);
     const pending = yield* readUploadRecord(states, name);
     if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
     const timesAfter = chooseFileTimes.bind(null, yield* readFloor(states, name), pending.state, request);
-    return yield* usingBase(place, function* (base) {
-      const finalised = yield* finaliseNamedStage(base, states, name, request, index, timesAfter, largeBytes);
+    return yield* usingBaseAndParents(place, function* (base, parents) {
+      const alongside = [...context.alongside, ...parents];
+      const finalised = yield* finaliseNamedStage(base, states, name, request, timesAfter, {
+        ...context,
+        alongside,
+      });
       if (finalised === null) return { isThere: true };
       // Setting the stage directory's mtime was the last change to the stage, so that directory's ctime tells us when
       // the tree became complete.
@@ -178,14 +214,17 @@ function* commitPendingUpload(
   const isDone = pending === null && (yield* committedImageOf(states, name)) === image;
   if (isDone) {
     progress.hasReachedSwitch = true;
-    yield* sync(states); // That attempt may have failed at this final sync.
+    yield* barrier([states, ...progress.unflushed]); // That attempt may have failed at this final sync.
     return null;
   }
   if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
   const { release } = progress.request;
   if (release !== undefined && pending.state.release === undefined)
     yield* addReleaseToUploadRecord(states, place.path, pending, release);
-  return yield* usingBase(place, (base) => commitIn(base, states, index, pending.state, progress));
+  return yield* usingBaseAndParents(place, (base, parents) => {
+    if (progress.request.isReady !== true) progress.unflushed.push(...parents);
+    return commitIn(base, states, index, pending.state, progress);
+  });
 }
 
 /** Computes the modification times for the files of a stage that replaces the tree `before`. */
@@ -210,7 +249,7 @@ function* commitIn(
   state: SignedState,
   progress: CommitProgress,
 ): StorageRoutine<FileGenerations | null> {
-  const { request, largeBytes } = progress;
+  const { request, largeBytes, unflushed: alongside } = progress;
   const { place, stage, mode, again, isReady } = request;
   const name = nameOf(place.path);
   const hasStateFile = (yield* statIfPresent(states, stateFile(name))) !== null;
@@ -219,8 +258,13 @@ function* commitIn(
   const isInPlace = again && (yield* isSwitchedIn(base, states, name, index));
   const floor = yield* readFloor(states, name);
   const timesAfter = chooseFileTimes.bind(null, floor, state, request);
-  const finalise = finaliseNamedStage(base, states, name, request, index, timesAfter, largeBytes);
+  const finalise = finaliseNamedStage(base, states, name, request, timesAfter, {
+    index,
+    largeBytes,
+    alongside,
+  });
   const finalised: FinalisedStage | null = isInPlace ? null : isReady === true ? {} : yield* finalise;
+  if (finalised === null || isReady === true) yield* barrier(alongside);
   if (finalised !== null && hasStateFile)
     progress.foreign = yield* foreignNameFor(progress.db, base, states, name, stage, index.image, floor);
   progress.hasReachedSwitch = true;
@@ -246,10 +290,11 @@ export function* recordCommit(
   state: SignedState,
   knownFloor?: FloorFile,
 ): StorageRoutine<VersionRef | null> {
-  yield* sync(base);
   const version = versionOf(state);
   const { modifiedMs } = yield* statName(base, imageName(name));
-  const floor = version === null ? null : yield* raiseFloor(states, name, version, modifiedMs, knownFloor);
+  if (version === null) yield* sync(base);
+  const floor =
+    version === null ? null : yield* raiseFloor(states, name, version, { modifiedMs, base }, knownFloor);
   yield* rename(states, uploadRecordFile(name), states, stateFile(name), "replace");
   yield* sync(states);
   return floor;
@@ -266,9 +311,8 @@ function* finaliseNamedStage(
   states: Handle,
   name: string,
   request: Pick<CommitRequest, "stage" | "comeback" | "inherited" | "verifiedCache" | "copyBytesMax">,
-  index: PackedIndex,
   timesAfter: FileTimesFactory,
-  largeBytes: number,
+  { index, largeBytes, alongside }: StageContext,
 ): StorageRoutine<FinalisedStage | null> {
   const { stage, comeback, inherited = null, copyBytesMax = Infinity } = request;
   const stageDirectory = stageName(name, stage);
@@ -281,7 +325,16 @@ function* finaliseNamedStage(
     try {
       const times = yield* timesAfter(dir, before);
       const descent = yield* apart(
-        finaliseStage(dir, index, { times, before, largeBytes, hidden, inherited, cache, copyBytesMax }),
+        finaliseStage(dir, index, {
+          times,
+          before,
+          largeBytes,
+          hidden,
+          inherited,
+          cache,
+          copyBytesMax,
+          alongside,
+        }),
       );
       return descent === null ? {} : { descent };
     } finally {

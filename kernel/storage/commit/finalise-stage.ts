@@ -78,6 +78,8 @@ type FinaliseOptions = {
   readonly cache: VerifiedCacheMode | null;
   /** Disk space in bytes that is reserved for replacing hard links with copies. */
   readonly copyBytesMax: number;
+  /** Other directories to flush in the stage's barrier. */
+  readonly alongside: readonly Handle[];
 };
 
 /**
@@ -104,6 +106,7 @@ export function* finaliseStage(
     known: new Uint32Array(index.entryCount),
     files: new Set(),
     folders: 0,
+    alongside: options?.alongside ?? [],
     times: options?.times ?? null,
     written: new Uint32Array(index.entryCount),
     bytes: 0,

@@ -20,16 +20,17 @@ import {
   type StorageRoutine,
 } from "../io/syscall-types.ts";
 import {
+  barrier,
+  BARRIER_FILES_MAX,
   checkpoint,
   close,
+  closeAll,
   openDirectory,
   openFile,
   orElse,
-  sync,
   syncFileSystem,
   takeWatch,
   unless,
-  using,
 } from "../io/syscalls.ts";
 import {
   entryName,
@@ -63,6 +64,8 @@ export type UnsyncedEntries = {
   readonly usesCache?: boolean;
   /** Mount points inside the tree, which are not synced. A stage never contains any. */
   readonly mounts?: MountPoints;
+  /** Directories outside the tree that must also be durable before the switch, and share the tree's barrier. */
+  readonly alongside?: readonly Handle[];
 };
 
 /**
@@ -101,8 +104,10 @@ export function* syncStage(
       const isWorthIt = isLarge(unsynced) || unsynced.bytes >= largeBytes;
       const { known, written } = unsynced;
       for (let at = 0; at < known.length; at++) if (known[at] !== 0) written[at] = known[at] ?? 0;
-      if (isWorthIt && (yield* orElse("lost", syncFileSystem(watch))) !== "lost")
+      if (isWorthIt && (yield* orElse("lost", syncFileSystem(watch))) !== "lost") {
+        yield* barrier(unsynced.alongside ?? []);
         return yield* differenceSinceWrite(dir, index, written, unsynced);
+      }
     } finally {
       yield* close(watch);
     }
@@ -130,7 +135,8 @@ export function* syncTree(
   known: Uint32Array | null = null,
 ): StorageRoutine<string | null> {
   if (!isLarge(unsynced) || (yield* unless("unsupported", syncFileSystem(dir))) === null)
-    yield* syncDirectory(dir, index, rootDirectoryOf(index), unsynced);
+    yield* syncEntries(dir, index, unsynced);
+  else yield* barrier(unsynced.alongside ?? []);
   return known === null
     ? yield* differenceAfterSync(dir, index, unsynced.mounts)
     : yield* differenceSinceWrite(dir, index, known, unsynced);
@@ -140,9 +146,14 @@ export function* syncTree(
  * Like `treeMatchesImage`, but also makes the tree durable. An operator may have just copied the same image into place without
  * syncing it.
  */
-export function* isDurableImage(dir: Handle, name: FileName, index: PackedIndex): StorageRoutine<boolean> {
+export function* isDurableImage(
+  dir: Handle,
+  name: FileName,
+  index: PackedIndex,
+  alongside: readonly Handle[] = [],
+): StorageRoutine<boolean> {
   try {
-    return yield* treeMatchesImage(dir, name, index, syncAndCompare);
+    return yield* treeMatchesImage(dir, name, index, syncAndCompare.bind(null, alongside));
   } catch (failure) {
     if (failure instanceof FsFailure && isWriteLoss(failure)) return false;
     throw failure;
@@ -150,6 +161,7 @@ export function* isDurableImage(dir: Handle, name: FileName, index: PackedIndex)
 }
 
 function* syncAndCompare(
+  alongside: readonly Handle[],
   tree: Handle,
   index: PackedIndex,
   mounts = NO_MOUNTS,
@@ -158,26 +170,51 @@ function* syncAndCompare(
   for (let at = 0; at < index.entryCount; at++) if (kindOf(index, at) !== KIND_LINK) files.add(at);
   return (
     (yield* metadataDifference(tree, index, mounts)) ??
-    (yield* syncTree(tree, index, { files, folders: 0, settled: null, mounts }))
+    (yield* syncTree(tree, index, { files, folders: 0, settled: null, mounts, alongside }))
   );
 }
 
-/** Syncs a directory tree bottom-up: files before their directory, and subdirectories before their parent. */
-function* syncDirectory(
+/** Flushes the new files and the directories of a tree, in any order, because nothing relies on them before the switch. */
+function* syncEntries(dir: Handle, index: PackedIndex, unsynced: UnsyncedEntries): StorageRoutine<void> {
+  const opened: Handle[] = [];
+  try {
+    yield* openEntries(dir, index, rootDirectoryOf(index), unsynced, opened);
+    yield* barrier([...opened, dir, ...(unsynced.alongside ?? [])]);
+  } finally {
+    yield* closeAll(opened);
+  }
+}
+
+/** Adds the entries below a directory to `opened`. */
+function* openEntries(
   dir: Handle,
   index: PackedIndex,
   directory: IndexDirectory,
   unsynced: UnsyncedEntries,
+  opened: Handle[],
 ): StorageRoutine<void> {
   const { files, settled, mounts = NO_MOUNTS } = unsynced;
   for (let at = directory.first; at < directory.end; at++) {
     if (mounts.length > 0 && isMounted(mounts, directory, entryName(index, at))) continue;
-    if (files.has(at)) yield* using(openFile(dir, entryName(index, at)), sync);
+    if (files.has(at)) opened.push(yield* openNext(opened, () => openFile(dir, entryName(index, at))));
   }
   for (const inner of subdirectoriesIn(directory)) {
     if (isRecycled(settled, inner.first - 1) || isMounted(mounts, directory, inner.name)) continue;
-    yield* using(openDirectory(dir, inner.name), (handle) => syncDirectory(handle, index, inner, unsynced));
+    const handle = yield* openNext(opened, () => openDirectory(dir, inner.name));
+    try {
+      yield* openEntries(handle, index, inner, unsynced, opened);
+    } finally {
+      opened.push(handle);
+    }
   }
-  yield* sync(dir);
   yield* checkpoint();
+}
+
+/** Opens another entry. If too many are open, it first flushes and closes them. */
+function* openNext(opened: Handle[], open: () => StorageRoutine<Handle>): StorageRoutine<Handle> {
+  const handle = opened.length < BARRIER_FILES_MAX ? yield* unless("too_many_open", open()) : null;
+  if (handle !== null) return handle;
+  yield* barrier([...opened]);
+  yield* closeAll(opened);
+  return yield* open();
 }

@@ -11,34 +11,44 @@ import {
   isEmptyHookState,
 } from "../../core/wire/files/hook-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, list, openDirectory, statName, sync, unlink, using } from "../io/syscalls.ts";
+import { barrier, checkpoint, list, openDirectory, statName, sync, unlink, using } from "../io/syscalls.ts";
 import { hookFile, hookPathOf, HOOK_SUFFIX } from "../io/on-disk-names.ts";
 import { childPathOf } from "./num-levels-conflicts.ts";
-import { readBoundedFile, replaceFile } from "../io/atomic-file.ts";
+import { putFile, readBoundedFile } from "../io/atomic-file.ts";
 import type { DiskRequest } from "../disk-requests.ts";
-import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
+import { usingDatabaseAndParents, usingDatabaseIfPresent } from "../io/database-directory.ts";
 
 const HOOK_STATE_BYTES_MAX = 4_096; // A hook state file describes only a few versions.
 const TAG = "hook";
 
 /** Durably writes the hook state of a path, or deletes its file if the state is empty. */
-export function* writeHookState(
+export function writeHookState(
   db: RootName,
   path: VPath,
   hookState: PersistedHookState,
 ): StorageRoutine<void> {
+  return putHookState(db, path, hookState, barrier);
+}
+
+/** Like `writeHookState`, but leaves it to `use` to flush the directories that it receives. */
+export function* putHookState<T>(
+  db: RootName,
+  path: VPath,
+  hookState: PersistedHookState,
+  use: (directories: readonly Handle[]) => StorageRoutine<T>,
+): StorageRoutine<T> {
   const file = hookFile(nameOf(path));
   const directories = hookPathOf(path);
-  if (!isEmptyHookState(hookState)) {
-    yield* usingCreatedDatabase(db, directories, (dir) =>
-      replaceFile(dir, file, encodeHookState(hookState), TAG),
-    );
-    return;
-  }
+  if (!isEmptyHookState(hookState))
+    return yield* usingDatabaseAndParents(db, directories, "create", function* (dir, parents) {
+      yield* putFile(dir, file, encodeHookState(hookState), TAG, parents);
+      return yield* use([dir]);
+    });
   yield* usingDatabaseIfPresent(db, directories, function* (dir) {
     yield* unlink(dir, file);
     yield* sync(dir);
   });
+  return yield* use([]);
 }
 
 /** Reads the hook state of every path under one configured directory (`key`). */

@@ -21,9 +21,9 @@ import { findNonUtf8File } from "../../core/index/format/non-utf8-names.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { okResult, type Result } from "../../core/base/result.ts";
 import { byteString, compareText, toHex } from "../../core/base/text.ts";
-import { readBoundedFile, replaceFile, moveToBackup } from "../io/atomic-file.ts";
-import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { digest, list, orElse, unlink } from "../io/syscalls.ts";
+import { putFile, readBoundedFile, moveToBackup } from "../io/atomic-file.ts";
+import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
+import { digest, list, orElse, root, unlink } from "../io/syscalls.ts";
 import { cacheParsedIndex, indexInMemory, findParsedIndex } from "./parsed-index-cache.ts";
 import {
   INDEXES_PATH,
@@ -37,7 +37,7 @@ import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import type { Release } from "../../core/model/release.ts";
 import { ownTreeOf, readManifest, isDerivedImage } from "../../core/index/retain-manifest.ts";
-import { usingDatabase, usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
+import { usingDatabase, usingDatabaseAndParents, usingDatabaseIfPresent } from "../io/database-directory.ts";
 
 const TAG = "index";
 const LF = 0x0a;
@@ -101,17 +101,39 @@ export function* checkIndex(
   return parsed.ok ? parsed.value : refuse("index_invalid", `${parsed.code} ${parsed.detail}`);
 }
 
-/** Verifies and parses a received index, and stores it durably. */
+/** Verifies, parses and stores a received index. Its name becomes durable with the stage (`usingIndex`). */
 export function* storeIndex(db: RootName, request: DiskRequest<"store_index">): StorageRoutine<PackedIndex> {
   const { image, text, like } = request;
   const parsed = yield* parseText(text, image, yield* readSimilarIndex(db, like));
   if (!parsed.ok) return refuse("index_invalid", `${parsed.code} ${parsed.detail}`);
-  yield* usingCreatedDatabase(db, indexPathOf(image), (dir) => replaceFile(dir, indexFile(image), text, TAG));
+  yield* usingDatabaseAndParents(db, indexPathOf(image), "create", (dir) =>
+    putFile(dir, indexFile(image), text, TAG),
+  );
   return parsed.value;
 }
 
 export function* loadIndex(db: RootName, image: ImageId): StorageRoutine<PackedIndex> {
   return (yield* readVerified(db, image)).index;
+}
+
+/** Loads an index, and runs `use` on it and on the directories that must be flushed before its image becomes visible. */
+export function* usingIndex<T>(
+  db: RootName,
+  image: ImageId,
+  use: (index: PackedIndex, directories: readonly Handle[]) => StorageRoutine<T>,
+): StorageRoutine<T> {
+  let isFound = false;
+  try {
+    return yield* usingDatabaseAndParents(db, indexPathOf(image), "fail", function* (dir, parents) {
+      const { index } = (yield* readVerifiedIn(dir, image)) ?? refuse("index_missing", image);
+      isFound = true;
+      return yield* use(index, [dir, ...parents]);
+    });
+  } catch (failure) {
+    if (isFound || !(failure instanceof FsFailure) || failure.code !== "missing") throw failure;
+    yield* root(db); // A missing database is an error.
+    return refuse("index_missing", image);
+  }
 }
 
 /**

@@ -15,7 +15,8 @@ import {
   statName,
   unless,
   using,
-  usingMadePath,
+  type NestedDirectoryRoutine,
+  usingPathAndParents,
   statIfPresent,
 } from "../io/syscalls.ts";
 import { imageName, uploadRecordFile, keyPathOf, stateFile } from "../io/on-disk-names.ts";
@@ -96,7 +97,7 @@ export function* rejectIfContainsImages(states: Handle, path: VPath): StorageRou
 export function* usingStateDirectory<T>(
   db: RootName,
   path: VPath,
-  use: (states: Handle) => StorageRoutine<T>,
+  use: NestedDirectoryRoutine<T>,
 ): StorageRoutine<T> {
   const ancestors = suffixOf(path).slice(0, -1);
   return yield* usingCreatedDatabase(db, keyPathOf(path), (dir) =>
@@ -108,14 +109,17 @@ function* usingAncestors<T>(
   dir: Handle,
   base: string,
   [name, ...rest]: readonly string[],
-  use: (states: Handle) => StorageRoutine<T>,
+  use: NestedDirectoryRoutine<T>,
+  parents: readonly Handle[] = [],
 ): StorageRoutine<T> {
-  if (name === undefined) return yield* use(dir);
+  if (name === undefined) return yield* use(dir, parents);
   const path = `${base}/${name}`;
   // A directory left by an earlier `num-levels` setting may have a name that is too long to append `.state` to. Such a
   // directory cannot be an image.
   if (yield* unless("name_too_long", hasStateOrUploadRecord(dir, name))) rejectLevelConflict(path);
-  return yield* usingMadePath(dir, [imageName(name)], (inner) => usingAncestors(inner, path, rest, use));
+  return yield* usingPathAndParents(dir, [imageName(name)], "create", (inner) =>
+    usingAncestors(inner, path, rest, use, [...parents, dir]),
+  );
 }
 
 function* hasStateOrUploadRecord(dir: Handle, name: string): StorageRoutine<boolean> {

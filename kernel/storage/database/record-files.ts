@@ -16,10 +16,20 @@ import {
 } from "../../core/wire/cbor/schema.ts";
 import { text, unsigned } from "../../core/wire/cbor/value-codecs.ts";
 import { SIGNED_PAYLOADS, encodeSignedPayloads } from "../../core/wire/record-codec.ts";
-import { type BackupReporter, moveToBackup, putFile, readBoundedFile } from "../io/atomic-file.ts";
+import { type BackupReporter, moveToBackup, putFiles, readBoundedFile } from "../io/atomic-file.ts";
 import { logPathOf, TEMPORARY_PREFIX } from "../io/on-disk-names.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, digest, list, orElse, sync, unless, unlink, usingPath } from "../io/syscalls.ts";
+import {
+  checkpoint,
+  digest,
+  type FileContents,
+  list,
+  orElse,
+  sync,
+  unless,
+  unlink,
+  usingPath,
+} from "../io/syscalls.ts";
 import { usingCreatedDatabase } from "../io/database-directory.ts";
 
 const POLICY_FILE = "policy" as FileName;
@@ -103,11 +113,13 @@ export function saveLog(db: RootName, write: LogWrite): StorageRoutine<void> {
 }
 
 function* saveLogIn(dir: Handle, { buckets, policy }: LogWrite): StorageRoutine<void> {
-  for (const { number, body } of buckets) yield* putHashedFile(dir, String(number), body);
-  if (policy !== null) yield* putHashedFile(dir, POLICY_FILE, encodeCbor(POLICY.encode(policy)));
+  const files: FileContents[] = [];
+  for (const { number, body } of buckets) files.push(yield* hashedFile(String(number), body));
+  if (policy !== null) files.push(yield* hashedFile(POLICY_FILE, encodeCbor(POLICY.encode(policy))));
+  yield* putFiles(dir, files, TAG);
   yield* sync(dir);
 }
 
-function* putHashedFile(dir: Handle, name: string, body: Uint8Array): StorageRoutine<void> {
-  yield* putFile(dir, name as FileName, concatChunks([body, yield* digest("blake2b/256", body)]), TAG);
+function* hashedFile(name: string, body: Uint8Array): StorageRoutine<FileContents> {
+  return { name: name as FileName, bytes: concatChunks([body, yield* digest("blake2b/256", body)]) };
 }

@@ -22,6 +22,7 @@ import {
 } from "../../core/wire/files/floor-file.ts";
 import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import type { FileStat, Handle, StorageRoutine } from "../io/syscall-types.ts";
+import { barrier } from "../io/syscalls.ts";
 import { floorFile } from "../io/on-disk-names.ts";
 import { memoiseByContent } from "../../core/base/memoise.ts";
 
@@ -55,7 +56,8 @@ export function* putFloor(states: Handle, name: string, floor: FloorFile): Stora
  * The write becomes durable when the caller syncs the directory for the state file. Until then, the upload record holds
  * the same version.
  *
- * @param treeTimeMs  modification time of the tree now at the path; null if the tree has not changed
+ * @param tree  the new tree at the path, or null if it has not changed. Its base directory is flushed with the floor's
+ *   contents, so that the floor never describes a tree that a power failure can take back.
  * @param knownFloor  the current floor, if the caller has read it while holding the path's lock
  * @returns the resulting high-water mark
  */
@@ -63,15 +65,17 @@ export function* raiseFloor(
   states: Handle,
   name: string,
   version: VersionRef,
-  treeTimeMs: number | null,
+  tree: { readonly modifiedMs: number; readonly base: Handle } | null,
   knownFloor?: FloorFile,
 ): StorageRoutine<VersionRef> {
   const before = knownFloor ?? (yield* readFloor(states, name));
   const isRaised = before.published === null || compareVersions(version, before.published) > 0;
   const published = isRaised ? { timestamp: version.timestamp, image: version.image } : before.published;
-  const floor = { ...before, published, ...(treeTimeMs !== null && splitTime(treeTimeMs)) };
+  const floor = { ...before, published, ...(tree !== null && splitTime(tree.modifiedMs)) };
+  const alongside = tree === null ? [] : [tree.base];
   if (isRaised || floor.treeTime !== before.treeTime || floor.treeMillis !== before.treeMillis)
-    yield* putFile(states, floorFile(name), encodeFloor(floor), TAG);
+    yield* putFile(states, floorFile(name), encodeFloor(floor), TAG, alongside);
+  else yield* barrier(alongside);
   return published;
 }
 

@@ -24,6 +24,7 @@ import {
   statIfPresent,
 } from "../io/syscalls.ts";
 import {
+  draftRecordFile,
   imageName,
   uploadRecordFile,
   parseTag,
@@ -39,6 +40,7 @@ import type { CanaryPlan } from "../../core/model/canary-plan.ts";
 import { usingBaseIfPresent } from "../io/base-directory.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
 import type { Release } from "../../core/model/release.ts";
+import { equalBytes } from "../../core/base/text.ts";
 import { memoiseByContent } from "../../core/base/memoise.ts";
 import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
 
@@ -96,21 +98,59 @@ export function uploadRecordOf({ state, pending, canary }: StateFile): StoredUpl
  * - Images stored under another `num-levels` are never overwritten.
  */
 export function* writeUploadRecord(db: RootName, request: UploadRecordRequest): StorageRoutine<void> {
-  yield* usingStateDirectory(db, request.place.path, (dir) => writeUploadRecordIn(dir, request));
+  yield* usingStateDirectory(db, request.place.path, (dir, parents) =>
+    writeUploadRecordIn(dir, parents, request),
+  );
 }
 type UploadRecordRequest = DiskRequest<"put_promise">;
 
-function* writeUploadRecordIn(dir: Handle, request: UploadRecordRequest): StorageRoutine<void> {
+function* writeUploadRecordIn(
+  dir: Handle,
+  parents: readonly Handle[],
+  request: UploadRecordRequest,
+): StorageRoutine<void> {
   const { place, state, stage, mode, canary } = request;
   const name = nameOf(place.path);
   yield* rejectIfContainsImages(dir, place.path);
   if (yield* imageExists(place)) yield* rejectConflictingTree(dir, request);
   const bytes = encodeUploadRecord(place.path, state, stage, mode, canary);
+  const file = uploadRecordFile(name);
+  const isDrafted = request.isDrafted === true && (yield* isDraftOf(dir, name, bytes));
   yield* restoreOnFailure(
     dir,
-    uploadRecordFile(name),
-    replaceFile(dir, uploadRecordFile(name), bytes, stage),
+    file,
+    isDrafted ? renameDraft(dir, name) : replaceFile(dir, file, bytes, stage, parents),
   );
+}
+
+/**
+ * Writes and flushes an upload record under a temporary name while the voters reserve its version, or deletes that
+ * draft. The draft has no effect, and start-up deletes it. It gets its name after the flush, so an existing one is
+ * complete. Only a path with a committed version has drafts, so its state directory is durable.
+ */
+export function putDraftRecord(
+  db: RootName,
+  { place: { path }, record }: DiskRequest<"draft_record">,
+): StorageRoutine<unknown> {
+  const draft = draftRecordFile(nameOf(path));
+  return usingDatabaseIfPresent(db, statePathOf(path), (dir) =>
+    record === null
+      ? unlink(dir, draft)
+      : putFile(dir, draft, encodeUploadRecord(path, record.state, record.stage, record.mode), record.stage),
+  );
+}
+
+/** Returns true if the draft has these contents. Any other draft is outdated, and is deleted. */
+function* isDraftOf(dir: Handle, name: string, bytes: Uint8Array): StorageRoutine<boolean> {
+  const draft = yield* orElse(null, readBoundedFile(dir, draftRecordFile(name), STATE_BYTES_MAX));
+  if (draft?.kind === "bytes" && equalBytes(draft.bytes, bytes)) return true;
+  yield* orElse(undefined, unlink(dir, draftRecordFile(name)));
+  return false;
+}
+
+function* renameDraft(dir: Handle, name: string): StorageRoutine<void> {
+  yield* rename(dir, draftRecordFile(name), dir, uploadRecordFile(name), "replace");
+  yield* sync(dir);
 }
 
 /** Rewrites an upload record, so that the state file that it becomes names the image's release. The commit syncs `dir`. */

@@ -12,7 +12,7 @@ import { encodeCbor, ARRAY, cborHead } from "../../core/wire/cbor/codec.ts";
 import { type Codec, decodeFile } from "../../core/wire/cbor/schema.ts";
 import { VOTE_ID_BYTES, VOTE_RECORD, VOTER_STATE, grant } from "../../core/wire/vote-codec.ts";
 import type { DiskRequest } from "../disk-requests.ts";
-import { putFile, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
+import { putFiles, readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import { SIGNATURES, TEMPORARY_PREFIX, VOTES, votesPathOf } from "../io/on-disk-names.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import {
@@ -151,7 +151,8 @@ function* saveVotesIn(dir: Handle, request: SaveRequest): StorageRoutine<void> {
 
 function* saveRecords(paths: Handle, { records, deleted = [] }: SaveRequest): StorageRoutine<void> {
   for (const path of deleted) yield* unless("missing", unlink(paths, hashOf(path) as FileName));
-  for (const { path, bytes } of records) yield* putFile(paths, hashOf(path) as FileName, bytes, TAG);
+  const files = records.map(({ path, bytes }) => ({ name: hashOf(path) as FileName, bytes }));
+  yield* putFiles(paths, files, TAG);
   yield* sync(paths);
 }
 

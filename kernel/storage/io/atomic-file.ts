@@ -5,8 +5,10 @@
 import { assert } from "../../core/base/assert.ts";
 import { type FileName, FsFailure, type Handle, type StorageRoutine } from "./syscall-types.ts";
 import {
+  BARRIER_FILES_MAX,
   close,
-  durableReplace,
+  createFile,
+  type FileContents,
   openFile,
   orElse,
   read,
@@ -15,41 +17,48 @@ import {
   sync,
   unless,
   unlink,
-  wholeReplace,
+  replaceTogether,
 } from "./syscalls.ts";
-import { backupName, temporaryName, trashName } from "./on-disk-names.ts";
+import { backupName, trashName } from "./on-disk-names.ts";
 import { removeTree } from "./remove-tree.ts";
 
 const BACKUPS_MAX = 1000; // Limit on the backups of one file with one tag. No file is corrupted that often.
 
-/** Replaces a file atomically and durably. */
+/** Replaces a file atomically and durably. The handles `alongside` are flushed before the file gets its name. */
 export function* replaceFile(
   dir: Handle,
   name: FileName,
   bytes: Uint8Array,
   tag: string,
+  alongside: readonly Handle[] = [],
 ): StorageRoutine<void> {
-  yield* retryOverStaleTemporary(dir, temporaryName(name, tag), () => durableReplace(dir, name, bytes, tag));
+  yield* putFile(dir, name, bytes, tag, alongside);
+  yield* sync(dir);
 }
 
-/** Replaces a file atomically. The replacement becomes durable when the caller syncs the directory. */
-export function* putFile(dir: Handle, name: FileName, bytes: Uint8Array, tag: string): StorageRoutine<void> {
-  yield* retryOverStaleTemporary(dir, temporaryName(name, tag), () => wholeReplace(dir, name, bytes, tag));
-}
-
-/**
- * Runs `put`, and retries once after deleting a stale temporary file. Writers of a file exclude each other, so only a
- * killed process can have left it.
- */
-function* retryOverStaleTemporary(
+/** Like `replaceFile`, but the replacement becomes durable only when the caller flushes the directory. */
+export function putFile(
   dir: Handle,
-  temporary: FileName,
-  put: () => StorageRoutine<void>,
+  name: FileName,
+  bytes: Uint8Array,
+  tag: string,
+  alongside: readonly Handle[] = [],
 ): StorageRoutine<void> {
-  const first = yield* unless("exists", put());
-  if (first !== null) return;
+  return replaceTogether(dir, [{ name, bytes }], tag, alongside, createOverStaleTemporary);
+}
+
+/** Like `putFile` for each file, but flushes them concurrently. */
+export function* putFiles(dir: Handle, files: readonly FileContents[], tag: string): StorageRoutine<void> {
+  for (let at = 0; at < files.length; at += BARRIER_FILES_MAX)
+    yield* replaceTogether(dir, files.slice(at, at + BARRIER_FILES_MAX), tag, [], createOverStaleTemporary);
+}
+
+/** Writers of a file exclude each other, so only a killed process can have left its temporary file. */
+function* createOverStaleTemporary(dir: Handle, temporary: FileName): StorageRoutine<Handle> {
+  const file = yield* unless("exists", createFile(dir, temporary));
+  if (file !== null) return file;
   yield* unlink(dir, temporary);
-  yield* put();
+  return yield* createFile(dir, temporary);
 }
 
 /** Renames a corrupt file to a backup name without overwriting an earlier backup. Returns the new name. */

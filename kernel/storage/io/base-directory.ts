@@ -13,7 +13,16 @@ import {
   type StorageRoutine,
   type FileStat,
 } from "./syscall-types.ts";
-import { imagesRoot, unless, usingMadePath, usingPath, listMounts, orElse, stat } from "./syscalls.ts";
+import {
+  imagesRoot,
+  type NestedDirectoryRoutine,
+  unless,
+  usingPathAndParents,
+  usingPath,
+  listMounts,
+  orElse,
+  stat,
+} from "./syscalls.ts";
 import { basePathOf, imageName, stageName, partsOfPath } from "./on-disk-names.ts";
 import type { ImageLocation } from "../disk-requests.ts";
 import type { ByteString } from "../../core/base/text.ts";
@@ -65,9 +74,17 @@ export function* usingBaseIfPresent<T>(
   return yield* unless("missing", usingPath(top, basePathOf(place.path), use, "cross"));
 }
 
-/** Like `usingBase`, but first creates any missing directories durably. */
+/** Like `usingBase`, but first creates any missing directories. The commit makes them durable. */
 export function* usingCreatedBase<T>(place: ImageLocation, use: DirectoryRoutine<T>): StorageRoutine<T> {
-  return yield* usingMadePath(yield* rootOf(place), basePathOf(place.path), use, "cross");
+  return yield* usingPathAndParents(yield* rootOf(place), basePathOf(place.path), "create", use, "cross");
+}
+
+/** Like `usingBase`, but also passes the base directory's parents, up to the configured directory. */
+export function* usingBaseAndParents<T>(
+  place: ImageLocation,
+  use: NestedDirectoryRoutine<T>,
+): StorageRoutine<T> {
+  return yield* usingPathAndParents(yield* rootOf(place), basePathOf(place.path), "fail", use, "cross");
 }
 
 /** Runs `use` on the directory tree of a stage, or on the committed tree if `stage` is null. */

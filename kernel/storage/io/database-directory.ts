@@ -7,7 +7,15 @@
  */
 import { INDEXES_PATH } from "./on-disk-names.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "./syscall-types.ts";
-import { root, unless, usingMadePath, usingPath } from "./syscalls.ts";
+import {
+  afterBarrier,
+  type NestedDirectoryRoutine,
+  root,
+  unless,
+  usingMadePath,
+  usingPath,
+  usingPathAndParents,
+} from "./syscalls.ts";
 
 type DirectoryRoutine<T> = (dir: Handle) => StorageRoutine<T>;
 
@@ -37,18 +45,32 @@ export function* usingDatabaseIfPresent<T>(
   return yield* unless("missing", usingDatabase(db, names, use));
 }
 
-/** Like `usingDatabase`, but first creates any missing directories durably. */
-export function* usingCreatedDatabase<T>(
+/**
+ * Like `usingDatabase`, but can create missing directories. `use` must flush the parents that it receives before
+ * anything relies on the directory's name.
+ */
+export function* usingDatabaseAndParents<T>(
   db: RootName,
   names: readonly FileName[],
-  use: DirectoryRoutine<T>,
+  missing: "create" | "fail",
+  use: NestedDirectoryRoutine<T>,
 ): StorageRoutine<T> {
   const prefix = cachedPrefixOf(names);
   const rest = names.slice(prefix.length);
   const cached = yield { call: "find_directory", root: db, path: prefix };
-  if (typeof cached === "number") return yield* usingMadePath(cached, rest, use);
+  if (typeof cached === "number") return yield* usingPathAndParents(cached, rest, missing, use);
+  if (missing === "fail") return yield* usingPathAndParents(yield* root(db), names, missing, use);
   return yield* usingMadePath(yield* root(db), prefix, function* (dir) {
     yield { call: "cache_directory", root: db, path: prefix, dir };
-    return yield* usingMadePath(dir, rest, use);
+    return yield* usingPathAndParents(dir, rest, missing, use);
   });
+}
+
+/** Like `usingDatabase`, but first creates any missing directories durably. */
+export function usingCreatedDatabase<T>(
+  db: RootName,
+  names: readonly FileName[],
+  use: DirectoryRoutine<T>,
+): StorageRoutine<T> {
+  return usingDatabaseAndParents(db, names, "create", (dir, parents) => afterBarrier(parents, use, dir));
 }

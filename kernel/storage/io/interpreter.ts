@@ -3,6 +3,8 @@
  * to the next.
  */
 import {
+  type Barrier,
+  type Handle,
   type SubroutineCall,
   type FlattenedRoutine,
   type FileSystem,
@@ -28,7 +30,7 @@ export function* flattenRoutine<T>(routine: StorageRoutine<T>): FlattenedRoutine
   let value: FsValue = undefined;
   let failed: { readonly reason: unknown } | null = null;
   for (;;) {
-    let step: IteratorResult<FsCall | SubroutineCall, unknown>;
+    let step: IteratorResult<FsCall | Barrier | SubroutineCall, unknown>;
     try {
       step = failed === null ? current.next(value) : current.throw(failed.reason);
       failed = null;
@@ -59,17 +61,24 @@ export function* flattenRoutine<T>(routine: StorageRoutine<T>): FlattenedRoutine
 }
 
 /**
- * Runs a routine until its next checkpoint, its end, or an uncaught file-system failure. Any other exception is a bug
- * and is rethrown.
+ * Runs a routine until its next checkpoint or barrier, its end, or an uncaught file-system failure. Any other exception
+ * is a bug and is rethrown.
+ * @param flushFailure  the failure of the barrier at which the routine last stopped, if any
  */
-export function resumeRoutine<T>(fs: FileSystem, routine: FlattenedRoutine<T>): RoutineStep<T> {
+export function advanceRoutine<T>(
+  fs: FileSystem,
+  routine: FlattenedRoutine<T>,
+  flushFailure: FsFailure | null = null,
+): RoutineStep<T> | { readonly kind: "flushing"; readonly handles: readonly Handle[] } {
   try {
-    let next = routine.next();
+    let next = flushFailure === null ? routine.next() : routine.throw(flushFailure);
     while (next.done !== true) {
-      if (next.value.call === "checkpoint") return { kind: "paused" };
+      const call = next.value;
+      if (call.call === "checkpoint") return { kind: "paused" };
+      if (call.call === "barrier") return { kind: "flushing", handles: call.handles };
       let value: FsValue;
       try {
-        value = fs.perform(next.value);
+        value = fs.perform(call);
       } catch (failure) {
         if (!(failure instanceof FsFailure)) throw failure;
         next = routine.throw(failure);
@@ -80,6 +89,27 @@ export function resumeRoutine<T>(fs: FileSystem, routine: FlattenedRoutine<T>): 
     return { kind: "ended", value: next.value };
   } catch (failure) {
     if (failure instanceof FsFailure) return { kind: "failed", failure };
+    throw failure;
+  }
+}
+
+/** Like `advanceRoutine`, but performs the flushes of each barrier itself, one after another. */
+export function resumeRoutine<T>(fs: FileSystem, routine: FlattenedRoutine<T>): RoutineStep<T> {
+  let step = advanceRoutine(fs, routine);
+  while (step.kind === "flushing") {
+    const failures = step.handles.map((handle) => flushNow(fs, handle));
+    step = advanceRoutine(fs, routine, failures.find(Boolean));
+  }
+  return step;
+}
+
+/** Flushes a file or directory, and returns the failure or null. */
+export function flushNow(fs: FileSystem, handle: Handle): FsFailure | null {
+  try {
+    fs.perform({ call: "sync", handle });
+    return null;
+  } catch (failure) {
+    if (failure instanceof FsFailure) return failure;
     throw failure;
   }
 }

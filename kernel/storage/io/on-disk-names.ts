@@ -45,6 +45,11 @@ export function uploadRecordFile(name: string): FileName {
   return component(`${name}.new.state`);
 }
 
+/** Returns the temporary name of an upload record that has been flushed while its version is being reserved. */
+export function draftRecordFile(name: string): FileName {
+  return temporaryName(uploadRecordFile(name), "draft");
+}
+
 /** Returns the name of the floor file, which holds a path's tombstone and high-water mark. */
 export function floorFile(name: string): FileName {
   return component(`${name}.floor`);

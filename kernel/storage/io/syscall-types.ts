@@ -110,7 +110,7 @@ export type FsCall =
   | { readonly call: "set_mode"; readonly handle: Handle; readonly mode: number }
   /** Sets the modification and access times, in whole milliseconds since 1970. */
   | { readonly call: "set_times"; readonly handle: Handle; readonly ms: number }
-  /** Calls fsync(2) on a file or directory. */
+  /** Calls fsync(2) on a file or directory. Routines request it through a `Barrier`. */
   | { readonly call: "sync"; readonly handle: Handle }
   /**
    * Calls syncfs(2). Fails with `unsupported` if that would be weaker than syncing every file. A write-back error may
@@ -471,17 +471,22 @@ export type FsValue =
   | ByteString
   | readonly ByteString[];
 /** A storage routine: a generator that yields file-system calls and returns a `T`. */
-export type StorageRoutine<T> = Generator<FsCall | SubroutineCall, T, FsValue>;
+export type StorageRoutine<T> = Generator<FsCall | Barrier | SubroutineCall, T, FsValue>;
+/**
+ * Asks the interpreter to flush one or more files and directories, concurrently and in any order. The routine resumes
+ * when every flush has ended, with the failure of one of them if any failed. Other routines may run in the meantime.
+ */
+export type Barrier = { readonly call: "barrier"; readonly handles: readonly Handle[] };
 /**
  * Asks the interpreter to run a subroutine directly, and to return its result. This avoids the cost of passing each of
  * its calls through every enclosing `yield*`.
  */
 export type SubroutineCall = { readonly call: "apart"; readonly program: StorageRoutine<unknown> };
 /**
- * A storage routine that yields only file-system calls, because the interpreter (`interpreter.ts`) already runs its
+ * A storage routine that yields only file-system calls and barriers, because the interpreter (`interpreter.ts`) already runs its
  * nested routines.
  */
-export type FlattenedRoutine<T> = Generator<FsCall, T, FsValue>;
+export type FlattenedRoutine<T> = Generator<FsCall | Barrier, T, FsValue>;
 
 /** Performs one call, or throws FsFailure. Implemented by the real file system and by the simulator's disk. */
 export type FileSystem = { perform(call: FsCall): FsValue };

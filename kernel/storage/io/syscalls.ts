@@ -123,8 +123,24 @@ export function* setMode(handle: Handle, mode: number): StorageRoutine<void> {
 export function* setTimes(handle: Handle, ms: number): StorageRoutine<void> {
   yield { call: "set_times", handle, ms };
 }
+/** Closes every handle, even if closing one of them fails, and empties the list. */
+export function* closeAll(handles: Handle[]): StorageRoutine<void> {
+  const handle = handles.pop();
+  if (handle === undefined) return;
+  try {
+    yield { call: "close", handle };
+  } finally {
+    yield* closeAll(handles);
+  }
+}
+/** Flushes files and directories concurrently, and waits for all of them. */
+export function* barrier(handles: readonly Handle[]): StorageRoutine<void> {
+  if (handles.length > 0) yield { call: "barrier", handles };
+}
+/** Maximum number of files that a routine keeps open for one barrier. */
+export const BARRIER_FILES_MAX = 32;
 export function* sync(handle: Handle): StorageRoutine<void> {
-  yield { call: "sync", handle };
+  yield { call: "barrier", handles: [handle] };
 }
 export function* syncFileSystem(dir: Handle): StorageRoutine<void> {
   yield { call: "sync_file_system", dir };
@@ -263,23 +279,52 @@ export function* usingPath<T>(
   }
 }
 
+/** A routine on a directory. Its name is durable once all of its `parents` have been flushed. */
+export type NestedDirectoryRoutine<T> = (dir: Handle, parents: readonly Handle[]) => StorageRoutine<T>;
+
+/** Like `usingPath`, but also passes the directories on the way to `use`. It can create missing ones, but flushes nothing. */
+export function* usingPathAndParents<T>(
+  dir: Handle,
+  names: readonly FileName[],
+  missing: "create" | "fail",
+  use: NestedDirectoryRoutine<T>,
+  mounts?: MountPolicy,
+): StorageRoutine<T> {
+  const opened: Handle[] = [];
+  try {
+    for (const name of names) {
+      const parent = opened.at(-1) ?? dir;
+      if (missing === "create" && (yield* statIfPresent(parent, name)) === null)
+        yield* unless("exists", makeDirectory(parent, name));
+      opened.push(yield* openDirectory(parent, name, mounts));
+    }
+    return yield* apart(use(opened.at(-1) ?? dir, [dir, ...opened].slice(0, -1)));
+  } finally {
+    yield* closeAll(opened);
+  }
+}
+
 /**
- * Like `usingPath`, but creates missing directories. Each parent is synced even if the directory already existed,
- * because the process that created it may have died before its own sync.
+ * Like `usingPath`, but durably creates missing directories. Each parent is flushed even if the directory already
+ * existed, because the process that created it may have died before its own flush.
  */
-export function* usingMadePath<T>(
+export function usingMadePath<T>(
   dir: Handle,
   names: readonly FileName[],
   use: (dir: Handle) => StorageRoutine<T>,
   mounts?: MountPolicy,
 ): StorageRoutine<T> {
-  const first = names[0];
-  if (first === undefined) return yield* apart(use(dir));
-  yield* unless("exists", makeDirectory(dir, first));
-  yield* sync(dir);
-  return yield* using(openDirectory(dir, first, mounts), (inner) =>
-    usingMadePath(inner, names.slice(1), use, mounts),
-  );
+  const flushAndUse: NestedDirectoryRoutine<T> = (inner, parents) => afterBarrier(parents, use, inner);
+  return usingPathAndParents(dir, names, "create", flushAndUse, mounts);
+}
+
+export function* afterBarrier<T>(
+  handles: readonly Handle[],
+  use: (dir: Handle) => StorageRoutine<T>,
+  dir: Handle,
+): StorageRoutine<T> {
+  yield* barrier(handles);
+  return yield* use(dir);
 }
 
 /**
@@ -297,25 +342,46 @@ export function* durableReplace(
 }
 
 /** Like `durableReplace`, but leaves syncing the directory to the caller, who can combine it with other changes. */
-export function* wholeReplace(
+export function wholeReplace(
   dir: Handle,
   name: FileName,
   bytes: Uint8Array,
   tag: string,
 ): StorageRoutine<void> {
-  const temporary = temporaryName(name, tag);
-  // Create the file outside the `try`, so that an existing temporary file of another writer is not deleted.
-  const file = yield* createFile(dir, temporary);
+  return replaceTogether(dir, [{ name, bytes }], tag, [], createFile);
+}
+
+export type FileContents = { readonly name: FileName; readonly bytes: Uint8Array };
+
+/**
+ * Writes temporary files, flushes them in one barrier with the handles `alongside`, and renames them over their names.
+ * If `create` fails because a temporary file exists, that file is left alone.
+ */
+export function* replaceTogether(
+  dir: Handle,
+  files: readonly FileContents[],
+  tag: string,
+  alongside: readonly Handle[],
+  create: typeof createFile,
+): StorageRoutine<void> {
+  const opened: Handle[] = [];
+  const temporaries: FileName[] = [];
   try {
     try {
-      yield* write(file, 0, bytes);
-      yield* sync(file);
+      for (const { name, bytes } of files) {
+        const temporary = temporaryName(name, tag);
+        const file = yield* create(dir, temporary);
+        opened.push(file);
+        temporaries.push(temporary);
+        yield* write(file, 0, bytes);
+      }
+      yield* barrier([...alongside, ...opened]);
     } finally {
-      yield* close(file);
+      yield* closeAll(opened);
     }
-    yield* rename(dir, temporary, dir, name, "replace");
+    for (const { name } of files) yield* rename(dir, temporaryName(name, tag), dir, name, "replace");
   } catch (failure) {
-    yield* unless("missing", unlink(dir, temporary));
+    for (const temporary of temporaries) yield* unless("missing", unlink(dir, temporary));
     throw failure;
   }
 }

@@ -11,7 +11,7 @@ import type { FileName, FileStat, Handle, RootName, StorageRoutine } from "../io
 import { checkpoint, imagesRoot, statName, sync, unless, usingPath, list, orElse } from "../io/syscalls.ts";
 import { recordCommit, preserveForeignTree } from "../commit/commit.ts";
 import { hasRecordedTime } from "../database/replay-protection.ts";
-import { loadIndex } from "../database/index-file.ts";
+import { usingIndex } from "../database/index-file.ts";
 import type { StoredUploadRecord } from "../database/state-files.ts";
 import {
   directoriesBelowRoot,
@@ -167,10 +167,16 @@ function* isCommitted(
   const name = nameOf(record.path);
   if (yield* isPreviousTree(base, name, record, record.committed?.image ?? null, pending.state.image))
     return false;
-  const isSame = record.committed === null ? isDurableImage : treeMatchesImage;
-  const index = yield* unlessRefused(loadIndex(recovery.db, pending.state.image));
+  const tree = imageName(name);
+  // Our own commit flushes the tree and the index before the switch, but a first tree may be an operator's copy.
+  const isSame =
+    record.committed === null
+      ? usingIndex(recovery.db, pending.state.image, (index, directories) =>
+          isDurableImage(base, tree, index, directories),
+        )
+      : usingIndex(recovery.db, pending.state.image, (index) => treeMatchesImage(base, tree, index));
   // If the pending image's index was never stored, that image cannot have been committed.
-  return index !== null && (yield* isSame(base, imageName(name), index));
+  return (yield* unlessRefused(isSame)) === true;
 }
 
 function addToInventory(

@@ -8,7 +8,14 @@
 import { nameOf } from "../../core/model/ids.ts";
 import { duplicateBlockRings } from "../../core/index/blocks/duplicate-blocks.ts";
 import { KIND_DIRECTORY, type PackedIndex } from "../../core/index/packed.ts";
-import { firstBlockOf, hashesOf, locateBlock, sizeOf } from "../../core/index/accessors.ts";
+import {
+  firstBlockOf,
+  hashesOf,
+  hashOfBlock,
+  locateBlock,
+  pathOf,
+  sizeOf,
+} from "../../core/index/accessors.ts";
 import { countRemovedFiles } from "../../core/index/trees/removed-files.ts";
 import { runsBetween } from "../database/parsed-index-cache.ts";
 import { equalBytes } from "../../core/base/text.ts";
@@ -66,7 +73,16 @@ import {
   type ReusedImage,
   type ReuseTarget,
 } from "../reuse/reuse-local-files.ts";
-import { fitsIn, missingBytes, missingFiles, PAGE_BYTES, remainingBytes } from "./stage-size.ts";
+import { writeVerifiedBlock, writeWithSentinelTime } from "./block-io.ts";
+import { unlessRefused } from "../io/storage-error.ts";
+import {
+  allocatedBytes,
+  fitsIn,
+  missingBytes,
+  missingFiles,
+  PAGE_BYTES,
+  remainingBytes,
+} from "./stage-size.ts";
 import { recycleSpareTree } from "../reuse/recycle-tree.ts";
 import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { treeMatchesImage } from "../recovery/verify-tree.ts";
@@ -244,13 +260,29 @@ function* fillStage(
   // Predict which hard links the commit will have to copy. A failure here is harmless: the commit then refuses to make
   // the copies, and the stage is prepared again.
   if (hasCandidates(copyCandidates)) yield* orElse(undefined, predict(target, preparation, before === null));
-  if (copies.length === 0) return;
+  if (copies.length === 0 && preparation.pushed === undefined) return;
   const inodes = prepared.newInodes + (prepared.pendingInodes ?? 0);
   const { copyBytesMax = Infinity, copyInodesMax = Infinity, shiftedTails = false } = preparation;
   const limit = { bytes: copyBytesMax, inodes: copyInodesMax };
-  if (fitsIn({ bytes: remainingBytes(index, prepared), inodes }, limit))
-    yield* copyFromSources(target, copies, shiftedTails);
-  else prepared.hasDeferredCopies = true;
+  if (!fitsIn({ bytes: remainingBytes(index, prepared), inodes }, limit)) {
+    if (copies.length > 0) prepared.hasDeferredCopies = true;
+    return;
+  }
+  if (copies.length > 0) yield* copyFromSources(target, copies, shiftedTails);
+  yield* writePushedBlock(dir, preparation);
+}
+
+/** Leaves a block that does not match its hash to the download, which penalises the sender. */
+function* writePushedBlock(dir: Handle, { index, prepared, pushed }: Preparation): StorageRoutine<void> {
+  if (pushed === undefined || pushed.block >= index.blockCount || isStored(prepared.stored, pushed.block))
+    return;
+  const { block, bytes } = pushed;
+  if (missingBytes(index, prepared.stored) !== allocatedBytes(bytes.length)) return;
+  const { entry, offset } = locateBlock(index, block);
+  const data = { file: pathOf(index, entry), offset, hash: hashOfBlock(index, block), bytes };
+  if ((yield* unlessRefused(writeVerifiedBlock(dir, data, writeWithSentinelTime))) === null) return;
+  setStored(prepared.stored, block);
+  prepared.pushedBytes = bytes.length;
 }
 
 /** Counts the directories below the root that were not moved from a spare tree. */

@@ -151,6 +151,8 @@ export const FIXTURE_IMAGES: readonly FixtureImage[] = [
 export const fixtureLocationOf = (path: VPath): ImageLocation => ({ path, root: IMAGES_ROOT });
 
 export type FixtureUpload = {
+  /** Set for a conditional change, whose upload record is drafted first. */
+  readonly isDrafted?: true;
   readonly path: VPath;
   readonly sealed: FixtureImage;
   readonly stage: string;
@@ -178,12 +180,15 @@ export function* uploadRequests({
   heritage,
   kept,
   descended,
+  isDrafted,
 }: FixtureUpload): DiskRequestSequence {
   const { index, text } = fixture;
   const { image } = index;
   const location = fixtureLocationOf(path);
   const signature = { timestamp, bytes: new Uint8Array(64).fill(1) };
-  yield { kind: "put_promise", place: location, stage, mode, state: { image, signatures: [signature] } };
+  const record = { stage, mode, state: { image, signatures: [signature] } };
+  if (isDrafted) yield { kind: "draft_record", place: location, record };
+  yield { kind: "put_promise", place: location, ...record, ...(isDrafted && { isDrafted }) };
   yield { kind: "store_index", image, text };
   const [prepareFields, commitFields] =
     kept === undefined ? [{}, {}] : [{ kept }, { comeback: { kept, hidden: [kept] } }];

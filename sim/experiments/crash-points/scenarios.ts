@@ -372,6 +372,10 @@ export const SWEEP_SCENARIOS: readonly SweepScenario[] = [
     [NEIGHBOUR_UPLOAD],
   ),
   defineScenario("replace", () => ({ after: NEW_IMAGE, requests: replaceRequests })),
+  defineScenario("conditional change", () => ({
+    after: NEW_IMAGE,
+    requests: () => replaceRequests({ isDrafted: true }),
+  })),
   defineScenario("equal files", () => replacedBy(DUPLICATE_FILES_IMAGE)),
   defineScenario("removal", () => ({ after: null, requests: removalRequests })),
   defineScenario("collection", (disk) => {

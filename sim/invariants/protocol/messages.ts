@@ -33,6 +33,7 @@ const TYPES_BY_FEATURE: Readonly<Record<string, readonly string[]>> = {
   records: ["PutRecords", "GetRecords"],
   compression: ["Compression"],
   reset: ["Reset"],
+  "early-offers": ["Reserved"],
   watch: ["Watch"],
 };
 /** An index ends with its image ID and a newline. */

@@ -2,7 +2,12 @@
  * Validates the storage routines of a custom protocol. An invalid file-system call is reported as an API error, and
  * never reaches the simulated disk.
  */
-import { type FsCall, FsFailure, type StorageRoutine } from "../../../kernel/storage/io/syscall-types.ts";
+import {
+  type Barrier,
+  type FsCall,
+  FsFailure,
+  type StorageRoutine,
+} from "../../../kernel/storage/io/syscall-types.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { flattenRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
@@ -44,9 +49,11 @@ export function* validatedRoutine(
   return step.value;
 }
 
-function validateCall(name: string, call: FsCall): FsCall {
+function validateCall(name: string, call: FsCall | Barrier): FsCall | Barrier {
   if (typeof call.call !== "string")
     throwApiError(`${name} yields no call: write \`yield*\` before each of \`calls\``);
+  if (call.call === "barrier")
+    for (const handle of call.handles) validateCall(name, { call: "sync", handle });
   for (const [field, value] of Object.entries(call)) {
     const [expected] = ARGUMENT_RULES.find(([, names, is]) => names.test(field) && !is(value)) ?? [];
     if (expected !== undefined)

@@ -51,7 +51,7 @@ export type ServerActivity = {
 
 export const REQUESTS_BY_PHASE: { readonly [Each in Phase]?: readonly DiskRequestKind[] } = {
   recovering: ["recover"],
-  promising: ["put_promise", "put_state", "revert_records"],
+  promising: ["draft_record", "put_promise", "put_state", "revert_records"],
   indexing: ["store_index", "load_index"],
   preparing: ["prepare_stage"],
   fetching: ["write_block", "write_blocks", "repeat_blocks", "build_basis", "match_pieces", "rebuild_blocks"],

@@ -3,6 +3,7 @@
  *
  * Storage routines run on a few virtual threads, one file-system call at a time. They interleave with each other and
  * with all other simulated activity, and complete asynchronously. A crash can stop a routine between any two calls.
+ * The flushes of a barrier occupy no thread. Each takes effect, or fails, at the end of its own random latency.
  *
  * Requests and results cross `thread-boundary.ts`, so that a routine shares no memory with the state machine.
  */
@@ -10,9 +11,11 @@ import { assert } from "../../../kernel/core/base/assert.ts";
 import { randomBelow } from "../../../kernel/core/base/prng.ts";
 import type { OpId } from "../../../kernel/core/model/ids.ts";
 import {
+  type Barrier,
   type FsCall,
   FsFailure,
   type FsValue,
+  type Handle,
   type FlattenedRoutine,
   type StorageRoutine,
 } from "../../../kernel/storage/io/syscall-types.ts";
@@ -23,6 +26,13 @@ import {
   finishRequest,
   startNextRequest,
 } from "../../../kernel/storage/lock-scheduler.ts";
+import {
+  CONCURRENT_FLUSHES_MAX,
+  finishFlush,
+  type FlushQueue,
+  queueBarrier,
+  takeFlush,
+} from "../../../kernel/storage/io/flush-queue.ts";
 import { flattenRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { markShared } from "../../../kernel/core/base/shared-buffers.ts";
@@ -82,8 +92,9 @@ type StorageJob = {
   toldAt: number;
   /** Trace ID of the event that issued the request. */
   readonly cause: number;
-  answer: { readonly failure: unknown } | { readonly value: FsValue } | null;
+  answer: CallAnswer | null;
 };
+type CallAnswer = { readonly failure: unknown } | { readonly value: FsValue };
 
 /** The latency of one kind of call: `least` microseconds, plus a random amount below `spread` from `source`. */
 type CallLatency = { readonly least: number; readonly spread: number; readonly source: StreamSource };
@@ -104,6 +115,10 @@ export function createSimStorage(options: StorageOptions): SimStorage {
   const dispatch = createDispatch();
   const jobs = new Map<OpId, StorageJob>();
   const ready: StorageJob[] = [];
+  const flushes: FlushQueue = new Map();
+  /** For each waiting flush, a job that requested it. */
+  const flushOwners = new Map<Handle, StorageJob>();
+  let runningFlushes = 0;
   let kinds: ReadonlySet<DiskRequest["kind"]> | null = null;
   let idle = THREADS;
   let ops = 0;
@@ -135,6 +150,10 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     }
     if (++dispatches % DISPATCHES_PER_CHECK === 0)
       crossing("scheduling disk requests", () => assertInvariants(dispatch));
+    wakeThreads();
+  }
+
+  function wakeThreads(): void {
     while (idle > 0 && ready.length > 0) {
       idle -= 1;
       timeline.after(wakeMicros(), () => runThread());
@@ -196,7 +215,11 @@ export function createSimStorage(options: StorageOptions): SimStorage {
         ready.push(job);
         return true;
       }
-      perform(job, call);
+      if (call.call === "barrier") {
+        waitAtBarrier(job, call);
+        return true;
+      }
+      job.answer = perform(job, call);
       reportProgress(job);
       const due = timeline.now() + sampleLatency(call) + options.stallOf(call);
       if (!turns.proceed(due)) {
@@ -211,6 +234,35 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     }
   }
 
+  function waitAtBarrier(job: StorageJob, { handles }: Barrier): void {
+    for (const handle of handles) flushOwners.set(handle, job);
+    queueBarrier(flushes, handles, (failure) => {
+      job.answer = failure === null ? { value: undefined } : { failure };
+      ready.push(job);
+      wakeThreads();
+    });
+    startFlushes();
+  }
+
+  function startFlushes(): void {
+    while (runningFlushes < CONCURRENT_FLUSHES_MAX) {
+      const flush = takeFlush(flushes);
+      if (flush === null) return;
+      const call = { call: "sync", handle: flush.handle } as const;
+      const job = flushOwners.get(flush.handle);
+      assert(job !== undefined, "a waiting flush belongs to a job");
+      flushOwners.delete(flush.handle);
+      runningFlushes += 1;
+      timeline.after(sampleLatency(call) + options.stallOf(call), () => {
+        if (dead) return;
+        runningFlushes -= 1;
+        const answer = perform(job, call);
+        finishFlush(flush, "failure" in answer ? (answer.failure as FsFailure) : null);
+        startFlushes();
+      });
+    }
+  }
+
   function reportProgress(job: StorageJob): void {
     if (timeline.now() - job.toldAt < PROGRESS_INTERVAL_MICROS) return;
     job.toldAt = timeline.now();
@@ -219,24 +271,26 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     });
   }
 
-  function perform(job: StorageJob, call: FsCall): void {
+  function perform(job: StorageJob, call: FsCall): CallAnswer {
+    let answer: CallAnswer;
     try {
       const value = disk.perform(call);
       if (value instanceof Uint8Array) markShared(value); // The simulated disk returns its own chunks and digests.
-      job.answer = { value };
+      answer = { value };
     } catch (failure) {
       if (!(failure instanceof FsFailure) && options.isUserProtocol !== true) throw failure;
-      job.answer = { failure };
+      answer = { failure };
     }
     options.performed(call, job.kind, job.op);
+    return answer;
   }
 
   /** Resumes a routine and returns its next call, or null if it has finished. */
-  function resume(job: StorageJob): FsCall | null {
+  function resume(job: StorageJob): FsCall | Barrier | null {
     const { answer, routine } = job;
     assert(routine !== null, "a job is sent to a thread before it runs");
     job.answer = null;
-    let step: IteratorResult<FsCall, DiskResult>;
+    let step: IteratorResult<FsCall | Barrier, DiskResult>;
     try {
       step =
         answer === null

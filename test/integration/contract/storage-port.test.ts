@@ -36,7 +36,13 @@ async function openThreads(routines: Routines): Promise<Port> {
   let died: (error: Error) => void = () => {};
   const crash = new Promise<never>((_, reject) => (died = reject));
   const program = routines === "careless" ? { program: CARELESS.href } : {};
-  const pool = await openStorageThreadPool({ threads: 1, context: CONTEXT, died, ...program });
+  const pool = await openStorageThreadPool({
+    threads: 1,
+    concurrentFlushes: 2,
+    context: CONTEXT,
+    died,
+    ...program,
+  });
   cleanups.push(() => pool.close());
   return {
     run: (request, done) => pool.run(request, done),

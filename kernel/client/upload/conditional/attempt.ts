@@ -158,6 +158,19 @@ function markPublished({ condition, transfer }: Change): void {
   condition.published = { first: condition.published?.first ?? last, last };
 }
 
+/** Handles the entry server's notice of a reservation, which precedes its response by one flush. */
+export function handleReserved(
+  change: Change,
+  conn: ConnId,
+  { attempt, timestamp }: Extract<Notification, { type: "Reserved" }>,
+): void {
+  const { condition, transfer } = change;
+  if (condition.inFlight?.kind !== "offer" || condition.inFlight.conn !== conn) return;
+  if (attempt !== condition.attempt || timestamp !== transfer.signed?.timestamp) return;
+  markPublished(change);
+  condition.isReserved = true;
+}
+
 /** Handles the response to an offer. Returns false if the uploader's ordinary handling applies as well. */
 export function handleOfferResponse(
   change: Change,

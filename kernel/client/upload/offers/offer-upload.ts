@@ -23,6 +23,7 @@ import {
   advanceChange,
   changeOf,
   handleOfferResponse,
+  handleReserved,
   handleRequestLost,
   noteOvertaken,
   noteProgress,
@@ -289,8 +290,11 @@ export function handleUploadResponse(
   if (!isBehind) emitTransferReport(state, transfer, { type: "rejected", host: address, reason, fatal });
 }
 
-/** Handles a receipt or an abort notification, which the sender may have forwarded for a peer. */
+/** Handles the notice of a reservation, or a receipt or an abort notification, which the sender may have forwarded for a peer. */
 export function handleUploadNotification(state: UploaderState, conn: ConnId, message: Notification): void {
+  if (message.type === "Reserved")
+    for (const change of state.transfers.flatMap((each) => changeOf(state, each) ?? []))
+      handleReserved(change, conn, message);
   const address = state.links.conns.get(conn)?.address;
   if (address === undefined || (message.type !== "ReceivedImage" && message.type !== "AbortedImage")) return;
   const { machine, hostname, forwarded } = message;

@@ -73,6 +73,7 @@ import {
   CHANGE_OPTIONS,
   OUTCOME_REQUEST,
   OUTCOME_RESPONSE,
+  RESERVATION_NOTICE,
   RESERVATION_STATUS,
   VOTE_REQUEST,
   VOTE_RESPONSE,
@@ -394,6 +395,7 @@ export type PushedChange = Decoded<typeof pushedChange>;
 
 export const NOTIFICATIONS = messages({
   Epoch: EPOCH_ANNOUNCEMENT,
+  Reserved: RESERVATION_NOTICE,
   /**
    * Announces that a client can supply an image. `part` is the server's share of the upload, and is only sent to
    * servers that support the `follow` feature.

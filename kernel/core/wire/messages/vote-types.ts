@@ -146,6 +146,9 @@ export const CHANGE_OPTIONS = struct({
 });
 export type ChangeOptions = Decoded<typeof CHANGE_OPTIONS>;
 
+/** Notifies a client that a majority has reserved the signature in its offer. Requires `early-offers`. */
+export const RESERVATION_NOTICE = { attempt: id, timestamp: unsigned };
+
 const missingVoter = struct({ name: shortText, address: nullable(address), cause: oneOf(VOTER_ABSENCES) });
 const WITHOUT_MAJORITY = {
   unguarded: { reason: oneOf(UNGUARDED_REASONS) },

@@ -51,6 +51,7 @@ function isMutation({ kind }: PendingOperation): boolean {
   switch (kind) {
     case "adopt":
     case "store":
+    case "draft_record":
     case "fetch":
     case "restore":
     case "revert_records":

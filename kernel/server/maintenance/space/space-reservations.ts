@@ -203,7 +203,10 @@ export function reserveSpace(
   space.reservations.delete(pending.stage);
   chargeSpace(node, root, reserved, -1);
   const countsLinks = space.volumes.get(root)?.inodes?.countsLinks === true;
-  const written = { bytes: stage.reusedBytes, inodes: countsLinks ? (stage.newLinks ?? 0) : 0 };
+  const written = {
+    bytes: stage.reusedBytes + (stage.pushedBytes ?? 0),
+    inodes: countsLinks ? (stage.newLinks ?? 0) : 0,
+  };
   const copies = {
     bytes: stage.pendingCopies?.diskBytes ?? 0,
     inodes: countsLinks ? 0 : (stage.pendingInodes ?? 0),

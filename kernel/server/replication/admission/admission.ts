@@ -45,7 +45,14 @@ import { FOLLOW_LISTING_KEY } from "../../state/replication/anti-entropy.ts";
 import { connSupports, isConnOpen } from "../../../rpc/connections.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
-import { refusalFor, requestReservation, reservationBaseOf, reservationStatusOf } from "./reservation.ts";
+import {
+  announceReservation,
+  refusalFor,
+  requestReservation,
+  reservationBaseOf,
+  reservationStatusOf,
+} from "./reservation.ts";
+import { claimDraft, discardExpiredDrafts, draftRecord } from "./draft-records.ts";
 import { retryReverts, scheduleRevert } from "./revert-failed-writes.ts";
 import type {
   IncomingUpload,
@@ -194,11 +201,12 @@ export function evaluateNextUpload(node: NodeState, path: VPath): void {
 }
 
 /**
- * Retries failed reverts, and re-evaluates uploads that are blocked by an orphaned download. Called once per gossip
- * round.
+ * Retries failed reverts, deletes unused drafts, and re-evaluates uploads that are blocked by an orphaned download.
+ * Called once per gossip round.
  */
 export function retryBlockedUploads(node: NodeState): void {
   retryReverts(node);
+  discardExpiredDrafts(node);
   evaluateQueuedUploads(node);
 }
 
@@ -234,6 +242,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   if (base !== null) {
     dequeue(node, upload);
     requestReservation(node, upload, base);
+    draftRecord(node, path, version);
     return evaluateNextUpload(node, path);
   }
   const { supersedes } = verdict;
@@ -268,11 +277,13 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   // An append would fail on an existing tree that has no state file. If we published this same image here before and
   // only lost its state file, commit it as a replace.
   const isPublished = sparseMetadataAt(node.catalog.sparse, path).published?.image === version.image;
-  const stage = randomHex(node.runtime.prng, 1);
+  const drafted = claimDraft(node, path, version);
+  const stage = drafted ?? randomHex(node.runtime.prng, 1);
   const known = withProvenance(localVersionOf(node, path, version.image), version, headOf(entry));
   const promised: PendingUpload = { ...known, stage, mode: isPublished ? "replace" : verdict.mode };
   node.admission.storing.set(upload.ticket, { kind: "promised", promised, superseded: supersedes });
-  storeRecord(node, upload, promised);
+  storeRecord(node, upload, promised, drafted !== null);
+  announceReservation(node, upload);
   maybeStartEarly(node, upload, promised);
 }
 
@@ -299,14 +310,19 @@ function checkCapacityFor(
 }
 
 /** Writes the upload record. If the upload has a canary plan, this also starts tracking the release. */
-function storeRecord(node: NodeState, upload: IncomingUpload, promised: PendingUpload): void {
+function storeRecord(
+  node: NodeState,
+  upload: IncomingUpload,
+  promised: PendingUpload,
+  isDrafted = false,
+): void {
   const { ticket, path, directory, canary } = upload;
   const { stage, mode } = promised;
   if (canary !== undefined) beginCanary(node, path, promised, canary);
   const plan = canary === undefined ? canaryFieldOf(node, path, promised) : { canary };
   const place = { path, root: directory.root };
   const request: DiskRequest = { kind: "put_promise", place, state: stateOf(promised), stage, mode, ...plan };
-  requestDisk(node, { kind: "store", ticket }, request);
+  requestDisk(node, { kind: "store", ticket }, isDrafted ? { ...request, isDrafted } : request);
 }
 
 /**
@@ -335,12 +351,12 @@ function storeState(
 /** Starts the download while the upload record is still being written, if the sender supports the `follow` feature. */
 function maybeStartEarly(
   node: NodeState,
-  { origin, path, directory }: IncomingUpload,
+  { origin, path, directory, reservation }: IncomingUpload,
   pending: PendingUpload,
 ): void {
   if (origin.kind === "client" && connSupports(node.connections, origin.conn, "follow")) {
     recordUploader(node.receipts, origin.conn, pending.image, node.config.limits);
-    startEarlyDownload(node, { path, directory, pending }, origin.conn);
+    startEarlyDownload(node, { path, directory, pending }, origin.conn, reservation?.kind === "reserved");
   }
   if (origin.kind === "peer" && origin.listing === FOLLOW_LISTING_KEY)
     startEarlyDownload(node, { path, directory, pending }, null);

@@ -43,6 +43,7 @@ export function assertInvariants({ admission, votes, config }: NodeState, work: 
     assert(isRunning === reverting.some((each) => each.path === path), "a running revert has a disk request");
     assert(isRunning || !isOutdated, "only a running revert is outdated");
   }
+  assert(admission.drafts.size <= config.limits.pendingUploadsMax, "the drafts are within their limit");
   assert(reverts.size <= PENDING_REVERTS_MAX, "the pending reverts are within their limit");
   assert(admission.signers.length <= RECENT_SIGNERS_MAX, "the recent signers are within their limit");
 }

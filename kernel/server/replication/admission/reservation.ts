@@ -8,6 +8,8 @@ import type { ReservationStatus } from "../../../core/wire/messages/vote-types.t
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type Version, rankOf } from "../../../reconciliation/version.ts";
 import { finalisableUntil, isRollbackOf } from "../../../reconciliation/version-role.ts";
+import { connSupports } from "../../../rpc/connections.ts";
+import { sendNotification } from "../../state/network-effects.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { IncomingUpload, ReservationResult, Upload } from "../../state/replication/admission.ts";
 import { CONSULTATION_MS_MAX, consultVoters, openDirectoryVotes } from "../../state/replication/votes.ts";
@@ -51,6 +53,14 @@ export function requestReservation(node: NodeState, upload: IncomingUpload, base
   const purpose = { kind: "reserve", ticket, operation: { kind: "reserve", grant, key, signature } } as const;
   const directory = openDirectoryVotes(node.votes, keyOf(path));
   consultVoters(directory, { path, purpose }, origin.change?.waitMs ?? CONSULTATION_MS_MAX, node.now.mono);
+}
+
+/** Lets the client offer a reserved version to other servers while this one still writes its upload record. */
+export function announceReservation(node: NodeState, { origin, version, reservation }: Upload): void {
+  if (origin.kind === "peer" || origin.change === undefined || reservation?.kind !== "reserved") return;
+  if (!connSupports(node.connections, origin.conn, "early-offers")) return;
+  const { attempt } = origin.change;
+  sendNotification(node, origin.conn, { type: "Reserved", attempt, timestamp: version.timestamp });
 }
 
 const REASON_BY_RESULT = {

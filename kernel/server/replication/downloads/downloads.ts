@@ -151,23 +151,28 @@ function setRunning(node: NodeState, download: Download): void {
  *
  * @param client The connection that carried the upload. Null if a subscribing peer announced the version, in which case
  *   it is forwarded to our neighbours immediately.
+ * @param isReserved True for a conditional change. The voters must commit it too, so it is also forwarded immediately,
+ *   unless the client sends it to them itself.
  */
 export function startEarlyDownload(
   node: NodeState,
   { path, directory, pending }: Pick<Download, "path" | "directory" | "pending">,
   client: ConnId | null,
+  isReserved = false,
 ): void {
   const reuse = reusableImagesFor(node, path, pending.image);
   const view = schedulerView(node);
   const sent = client === null ? undefined : node.downloads.pushedIndexes.get(client);
+  const isForwarded = client === null || (isReserved && (sent?.change?.recipients.length ?? 0) === 0);
+  // Neighbours wait for the index, so it must be verified without waiting for its flush.
   const uploaded =
-    client !== null && sent?.image === pending.image
+    !isForwarded && sent?.image === pending.image
       ? { holder: `conn:${client}` as const, text: sent.text }
       : null;
   const download = startDownload(path, directory, pending, reuse, view, false, uploaded);
   node.downloads.early.set(path, download);
   prioritiseDownloads(node.downloads, node.now);
-  if (client === null) subscribeToNeighbours(node, download);
+  if (isForwarded) subscribeToNeighbours(node, download);
   applyDownloadActions(node, view.out);
   if (client !== null && sent?.image === pending.image) deliverIndex(node, download, client, sent);
 }

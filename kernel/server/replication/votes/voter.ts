@@ -28,6 +28,7 @@ import {
   type DirectoryVotes,
 } from "../../state/replication/votes.ts";
 import { authorisedKeysFor } from "../../cluster/auth/authorised-keys.ts";
+import { draftRecord } from "../admission/draft-records.ts";
 import { isHandoverToOne, supportsDissolution } from "./dissolution.ts";
 import { type LoadedVotes, respondWhenDurable, respondWithError, updateVoterState } from "./persistence.ts";
 import { currentRecordOf, isActiveVoter, readPath, release, reserve } from "./register.ts";
@@ -139,10 +140,13 @@ function perform(
   switch (operation.kind) {
     case "status":
       return statusOf(node, directory, epoch, operation);
-    case "reserve":
-      return isVoter
-        ? { kind: "reservation", verdict: reserve(node, directory, path, operation.grant) }
-        : NO_RESULT;
+    case "reserve": {
+      if (!isVoter) return NO_RESULT;
+      const { grant, signature } = operation;
+      const verdict = reserve(node, directory, path, grant);
+      if (verdict === "granted") draftRecord(node, path, { ...grant.version, signatures: [signature] });
+      return { kind: "reservation", verdict };
+    }
     case "release":
       release(directory, path, operation.version);
       return NO_RESULT;

@@ -2,11 +2,12 @@
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import type { SignedRecord } from "../../../core/model/record.ts";
 import type { PendingUpload } from "../../../reconciliation/catalog.ts";
-import type { Version, UploadMode } from "../../../reconciliation/version.ts";
+import type { Version, VersionRank, UploadMode } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { Address, ConnId, ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
 import type { ChangeOptions, ReservationStatus } from "../../../core/wire/messages/vote-types.ts";
 import type { PublicKey } from "../../../signatures/public-key.ts";
+import type { ImageLocation } from "../../../storage/disk-requests.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
 /** The origin of an upload: a client's request, which needs a response, or an entry in a peer's listing. */
@@ -92,12 +93,21 @@ export type PendingRevert = {
   isOutdated: boolean;
 };
 
+/** An upload record that is flushed under a temporary name before its upload is accepted (`admission/draft-records.ts`). */
+export type DraftRecord = {
+  readonly place: ImageLocation;
+  readonly version: VersionRank;
+  readonly stage: string;
+  readonly expiresAt: MonoMs;
+};
+
 export type AdmissionState = {
   readonly uploads: Map<UploadTicket, IncomingUpload>;
   /** Queue of verified uploads for each path. Only the upload at the head is evaluated and stored. */
   readonly queues: Map<VPath, UploadTicket[]>;
   readonly storing: Map<UploadTicket, AcceptedChange>;
   readonly reverts: Map<VPath, PendingRevert>;
+  readonly drafts: Map<VPath, DraftRecord>;
   /** Keys that recently signed uploads, most recent first. */
   signers: readonly PublicKey[];
   nextTicket: UploadTicket;
@@ -109,6 +119,7 @@ export function createAdmissionState(): AdmissionState {
     queues: new Map(),
     storing: new Map(),
     reverts: new Map(),
+    drafts: new Map(),
     signers: [],
     nextTicket: 1,
   };

@@ -101,7 +101,7 @@ describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory
     },
   );
 
-  test.each(["append", "replace", ...VARIED_SCENARIOS, "foreign tree"])(
+  test.each(["append", "replace", "conditional change", ...VARIED_SCENARIOS, "foreign tree"])(
     "the %s scenario recovers from a random sample of power cuts, including cuts during recovery",
     (name) => {
       const { points, covered, again, unanswered, wrong } = sweepScenario(findScenario(name), model, {

@@ -35,6 +35,7 @@ async function openPool(threads: number): Promise<void> {
   crashes.length = 0;
   storage = await openStorageThreadPool({
     threads,
+    concurrentFlushes: 2,
     program: new URL("./stub-storage-routines.mjs", import.meta.url).href,
     context: { image },
     died: (error) => crashes.push(error),

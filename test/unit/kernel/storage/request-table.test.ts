@@ -56,8 +56,13 @@ function drive(world: StorageWorld, request: DiskRequest, before: (call: FsCall)
   while (step.done !== true) {
     let value: FsValue;
     try {
-      before(step.value);
-      value = step.value.call === "checkpoint" ? undefined : world.fs.perform(step.value);
+      const { value: call } = step;
+      for (const each of call.call === "barrier"
+        ? call.handles.map((handle) => ({ call: "sync", handle }))
+        : [call]) {
+        before(each);
+        value = each.call === "checkpoint" ? undefined : world.fs.perform(each);
+      }
     } catch (failure) {
       step = routine.throw(failure);
       continue;

@@ -22,6 +22,7 @@ import {
   statPath,
   withStatus,
   type WorldEdit,
+  interceptCalls,
 } from "../path-fixtures.ts";
 import {
   createSimWorld,
@@ -34,7 +35,6 @@ import {
   signedStateOf,
   type StorageWorld,
   type TreeSpec,
-  withCallObserver,
   withFailingCalls,
 } from "../storage-fixtures.ts";
 
@@ -191,7 +191,10 @@ test.each([
     const world = { ...createSimWorld("weak"), context: { db: "/db" as RootName, largeBytes } };
     const made: string[] = [];
     mustRun(
-      withCallObserver(world, ({ call }) => made.push(call)),
+      interceptCalls(world, (label, perform) => {
+        if (label.includes(STAGED)) made.push(label.split(" ")[0]);
+        return perform();
+      }),
       "ready",
       { ...stageTree(world, tree), ...cache, kind: "ready_stage" },
     );

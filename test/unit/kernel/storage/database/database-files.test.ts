@@ -41,9 +41,13 @@ test.each([
   "raising a floor of version 7 and tree time 5001 to %i and %s yields %i, in %i writes",
   (timestamp, time, published, writes) => {
     const { world, image } = deployTree();
-    atPath(world, `${STATES}/app`, (dir, name) => raiseFloor(dir, name, { image, timestamp: 7 }, 5_001));
+    atPath(world, `${STATES}/app`, (dir, name) =>
+      raiseFloor(dir, name, { image, timestamp: 7 }, { modifiedMs: 5_001, base: dir }),
+    );
     const raise = (view: StorageWorld) =>
-      atPath(view, `${STATES}/app`, (dir, name) => raiseFloor(dir, name, { image, timestamp }, time));
+      atPath(view, `${STATES}/app`, (dir, name) =>
+        raiseFloor(dir, name, { image, timestamp }, time === null ? null : { modifiedMs: time, base: dir }),
+      );
     expect(pathsCalled(world, "write", raise)).toHaveLength(writes);
     expect(atPath(world, `${STATES}/app`, readFloor).published).toEqual({ image, timestamp: published });
   },

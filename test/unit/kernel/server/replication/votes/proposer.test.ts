@@ -62,6 +62,22 @@ test.each([
   },
 );
 
+test("a change drafts its upload record during the reservation, and the write names the draft", () => {
+  const requests = reserve(["granted", "pending"]).rig.all.flatMap(({ request }) => request ?? []);
+  const [draft, put] = requests.filter(({ kind }) => kind === "draft_record" || kind === "put_promise");
+  expect(draft.kind).toBe("draft_record");
+  expect(put).toMatchObject({ ...draft.record, kind: "put_promise", isDrafted: true });
+});
+
+test("the draft of a change that the voters refuse is deleted after a while", () => {
+  const { rig, wait } = reserve(["stale_time", "stale_base"]);
+  const drafts = () =>
+    rig.all.flatMap(({ request }) => (request?.kind === "draft_record" ? [request.record !== null] : []));
+  expect(drafts()).toEqual([true]);
+  wait(5_000);
+  expect(drafts()).toEqual([true, false]);
+});
+
 test.each([
   ["is unconditional", { oldImage: null, change: undefined }, "admitted"],
   ["is unguarded", { change: { ...CHANGE, isUnguarded: true } }, "admitted"],
