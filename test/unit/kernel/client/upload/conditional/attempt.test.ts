@@ -4,6 +4,7 @@ import {
   advanceChange,
   changeOf,
   handleOutcomeResponse,
+  handleReserved,
   recordCount,
 } from "../../../../../../kernel/client/upload/conditional/attempt.ts";
 import { addressOf, BASE, IMAGE, machineOf, RIVAL, START, uploadTo, WALL } from "../transfer-fixture.ts";
@@ -162,4 +163,20 @@ test("only the final signature of a rollout bypasses the voters from the start",
     return changeOf(state, transfer) !== null;
   };
   expect(["deploy", "restore", "finalise"].map(consultsVoters)).toEqual([true, true, false]);
+});
+
+test.each([
+  ["of the offer in flight", 1, {}, true],
+  ["from another server", 2, {}, false],
+  ["of another attempt", 1, { attempt: "other" }, false],
+  ["of an earlier signature", 1, { timestamp: WALL - 8 }, false],
+])("the notice of a reservation %s permits other offers: %i, %j, %s", (_, conn, fields, isReserved) => {
+  const change = uploadTo(["open", "open"], { condition: { inFlight: { kind: "offer", conn: 1 } } });
+  handleReserved(change, conn, {
+    type: "Reserved",
+    attempt: change.condition.attempt,
+    timestamp: WALL,
+    ...fields,
+  });
+  expect(change.condition).toMatchObject(isReserved ? RESERVED : { isReserved, published: null });
 });
