@@ -103,10 +103,15 @@ export async function parseCommandLine(
   return result;
 }
 
-/** Returns true if `--version` is given to a command that defines it. The program's own option would consume it first. */
+/**
+ * Returns true if `--version` is meant for the command, which defines it or receives it with a value. The program's own
+ * option would consume it first, and a script would take the program's version for the command's output.
+ */
 async function hasOwnVersionOption(args: readonly string[]): Promise<boolean> {
   const name = findCommandName(args);
   if (name === undefined || !args.some((arg) => /^--version(?:=|$)/.test(arg))) return false;
+  const at = args.indexOf("--version");
+  if (at > args.indexOf(name) && args[at + 1]?.startsWith("-") === false) return true;
   const specs = Object.values((await loadCommand(name)).options);
   return specs.some(({ options }) => options.some(({ long }) => long === "--version"));
 }

@@ -238,6 +238,14 @@ test("`watch` parses the words after `--` as the command to run, and -d as a loc
   });
 });
 
+test("a command without a --version option rejects it with a value, instead of printing the program's version", async () => {
+  expect(await parse("cat", "--version", "abcd", "-d", "/site/x", "-f", "/a", "host")).toMatchObject({
+    ok: false,
+    code: "usage",
+  });
+  expect(await parse("cat", "--version")).toMatchObject({ value: { kind: "text", text: "1.2.3\n" } });
+});
+
 test("the client's argument parser returns text to print for --help and --version, and a hint when no command is given", async () => {
   expect(await parse("--version")).toMatchObject({ value: { kind: "text", text: "1.2.3\n" } });
   for (const args of [["-h"], ["--help"], ["sync", "-h"], ["sync", "--help"]]) {
