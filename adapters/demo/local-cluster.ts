@@ -93,8 +93,10 @@ export async function createDemoCluster(servers: number, options: DemoOptions = 
     });
     const deadline = performance.now() + START_MS_MAX;
     while (!(await acceptsConnections(addressOf(number), port))) {
-      if (child.exitCode !== null)
-        throw new Error(`server ${number} exited with status ${child.exitCode}:\n${stderrTail}`);
+      if (child.exitCode !== null || child.signalCode !== null)
+        throw new Error(
+          `server ${number} exited with status ${child.exitCode ?? child.signalCode}:\n${stderrTail}`,
+        );
       if (performance.now() > deadline) throw new Error(`server ${number} is not responding:\n${stderrTail}`);
       await sleep(20);
     }
