@@ -234,7 +234,7 @@ class Example {
     console.log(`\nTo continue in another terminal, run: . ${script}`);
     console.log(`Dashboard: http://${this.#cluster.addressOf(1)}:${this.#cluster.port}/`);
     if (this.#children.size > 0)
-      console.log(this.localise("For web1, use http://web1/, and likewise for the others."));
+      console.log(`Application on the first server: ${this.localise("http://web1/")}`);
     console.log("The cluster keeps running until you press Ctrl-C.");
     await sleep(2 ** 31 - 1, undefined, { signal: this.#signal });
   }

@@ -21,8 +21,11 @@ const useManualSearch: Plugin = {
       : null,
 };
 
-/** Stops Vue from evaluating `{{ }}` in inline code, as in the expressions of GitHub Actions and Helm. */
-function keepInlineCodeLiteral(markdown: MarkdownRenderer): void {
+/** Stops Vue from changing the text. */
+function keepTextLiteral(markdown: MarkdownRenderer): void {
+  // Vue would drop a line break between two elements, and join their words.
+  markdown.renderer.rules["softbreak"] = () => " ";
+  // It would also evaluate `{{ }}` in inline code, as in the expressions of GitHub Actions and Helm.
   markdown.renderer.rules["code_inline"] = (tokens, at) =>
     `<code v-pre>${markdown.utils.escapeHtml(tokens[at]?.content ?? "")}</code>`;
 }
@@ -42,7 +45,7 @@ export default defineConfig({
     anchor: { slugify: (heading) => slug(heading) },
     attrs: { disable: true },
     linkify: false,
-    config: keepInlineCodeLiteral,
+    config: keepTextLiteral,
   },
   vite: { plugins: [useManualSearch] },
   themeConfig: {
