@@ -6,9 +6,10 @@
  * A deletion or an expiry is judged once, here. The log holds only those that took effect, so a later change of the policy
  * neither brings a path back nor activates a deletion that was refused.
  */
+import { blake2b } from "@noble/hashes/blake2.js";
 import { type DirectoryConfig, directoryFor } from "../../boundary/config.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
-import { equalBytes, fromHex } from "../../core/base/text.ts";
+import { equalBytes, fromHex, toHex } from "../../core/base/text.ts";
 import { type Address, keyOf, type MonoMs } from "../../core/model/ids.ts";
 import { isPolicyReason } from "../../core/model/record-reasons.ts";
 import {
@@ -18,7 +19,7 @@ import {
   type SignedRecord,
 } from "../../core/model/record.ts";
 import { RECORDS_PER_MESSAGE_MAX } from "../../core/wire/limits.ts";
-import { decodeRecord } from "../../core/wire/record-codec.ts";
+import { decodeRecord, encodeSignedPayloads } from "../../core/wire/record-codec.ts";
 import { bucketOf, hasRecord, isRemoval } from "../../reconciliation/record-log.ts";
 import type { PublicKey } from "../../signatures/public-key.ts";
 import { logEvent, type NodeState } from "../state/node-state.ts";
@@ -26,10 +27,11 @@ import { invalidateReconciledDirectory } from "../state/replication/anti-entropy
 import {
   forgetReconciledLogs,
   logAt,
+  type LogReconciliation,
   type RecordSource,
   type RecordsOperation,
 } from "../state/replication/records.ts";
-import { storeRecord } from "./log-store.ts";
+import { markReconciled, storeRecord } from "./log-store.ts";
 import { judgeEnvironment } from "./permissions.ts";
 import { isAuthorised, policyOf, recordRejection, hasHadPolicy } from "./policy-history.ts";
 import { judgeRemoval } from "./policy.ts";
@@ -70,6 +72,11 @@ export function receiveRecords(
     noteRefusedKey(node, record.statement);
     return false;
   });
+  if (source.kind === "peer" && source.reconciliation !== null) {
+    const known = decoded.filter((record) => hasRecord(logAt(node.records, record.statement.path), record));
+    if (known.length + records.length < payloads.length)
+      confirmRefusal(node, source.reconciliation, payloads);
+  }
   if (records.length === 0) return "signature_mismatch";
   if (source.kind === "peer" && node.records.verifying++ === 0)
     node.records.offersHeldUntil = (node.now.mono + OFFER_HOLD_MS) as MonoMs;
@@ -79,6 +86,20 @@ export function receiveRecords(
     checks: records.map(({ payload, signature, key }) => ({ payload, signature, publicKey: fromHex(key) })),
   });
   return null;
+}
+
+/**
+ * A record that is refused without verification may have been damaged in transit, which its ID does not show. The peer's
+ * digests therefore count as reconciled only once the same bytes have arrived twice.
+ */
+function confirmRefusal(
+  node: NodeState,
+  reconciliation: LogReconciliation,
+  payloads: readonly SignedPayload[],
+): void {
+  const response = toHex(blake2b(encodeSignedPayloads(payloads), { dkLen: 16 }));
+  if (!node.records.reconciled.has(response)) reconciliation.covered = null;
+  markReconciled(node.records, [response]);
 }
 
 /** Handles the records that accompany a peer's listing or announcement. */

@@ -256,11 +256,11 @@ test("sends a version's record and approval with a listing, but not its own sign
   expect(listingRecordsOf(apply(node, ...records), "/site" as VPath)).toEqual({ records });
 });
 
-test.each(["valid", "refused", "withheld", "forged", "early", "overtaken"])(
+test.each(["valid", "refused", "refused twice", "withheld", "forged", "early", "overtaken"])(
   "fetches the differing buckets, and compares again until their records are settled: %s",
   (kind) => {
     const shared = deletion(0);
-    const extra = deletion(kind === "early" ? SKEW_MS + 1 : 1, { key: kind === "refused" ? 9 : 1 });
+    const extra = deletion(kind === "early" ? SKEW_MS + 1 : 1, { key: kind.startsWith("refused") ? 9 : 1 });
     const [node, peer] = [serverAfter("start", shared), serverAfter("start other site", shared, extra)];
     const compareAt = (time: number) => {
       compareLogs(apply(node, time));
@@ -268,30 +268,32 @@ test.each(["valid", "refused", "withheld", "forged", "early", "overtaken"])(
       compareLogs(node);
       return node.records.reconciliation;
     };
-    const reconciliation = compareAt(0)!;
-    const sizes: number[][] = [];
-    while (reconciliation.queries.length > 0) {
-      const response = respondWithRecords(peer.records, {
-        type: "GetRecords",
-        ...reconciliation.queries[0],
-      }) as Extract<Response, { type: "GetRecords" }>;
-      sizes.push([response.digests.size, response.records.length]);
-      handleRecordsResponse(
-        node,
-        reconciliation,
-        kind === "withheld" ? { ...response, records: [] } : response,
-      );
+    for (let round = kind === "refused twice" ? 2 : 1; round > 0; round--) {
+      const reconciliation = compareAt(0)!;
+      const sizes: number[][] = [];
+      while (reconciliation.queries.length > 0) {
+        const response = respondWithRecords(peer.records, {
+          type: "GetRecords",
+          ...reconciliation.queries[0],
+        }) as Extract<Response, { type: "GetRecords" }>;
+        sizes.push([response.digests.size, response.records.length]);
+        handleRecordsResponse(
+          node,
+          reconciliation,
+          kind === "withheld" ? { ...response, records: [] } : response,
+        );
+      }
+      expect(sizes).toEqual([
+        [2, 0],
+        [2, 0],
+        [0, 1],
+      ]);
+      if (kind === "overtaken") apply(node, TWO_KEYS);
+      if (reconciliation.isBusy) verify(node, [kind !== "forged"]);
+      reconciliation.isBusy = false;
+      advanceReconciliation(node);
     }
-    expect(sizes).toEqual([
-      [2, 0],
-      [2, 0],
-      [0, 1],
-    ]);
-    if (kind === "overtaken") apply(node, TWO_KEYS);
-    if (reconciliation.isBusy) verify(node, [kind !== "forged"]);
-    reconciliation.isBusy = false;
-    advanceReconciliation(node);
-    const expected = { valid: -1, refused: 3_600_000, early: 30_000 }[kind] ?? 0;
+    const expected = { valid: -1, "refused twice": 3_600_000, early: 30_000 }[kind] ?? 0;
     expect([0, 29_999, 30_000, 3_599_999, 3_600_000].find(compareAt) ?? -1).toBe(expected);
   },
 );
