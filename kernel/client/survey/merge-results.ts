@@ -82,8 +82,13 @@ function isSameServer(
   first: SurveyTarget,
   secondary: SurveyTarget,
 ): boolean {
-  if (secondary.phase === "done") return (first.page?.run ?? null) === (secondary.page?.run ?? null);
+  if (isResponding(secondary)) return (first.page?.run ?? null) === (secondary.page?.run ?? null);
   return ![...secondary.names].some((name) => duplicateIdAddresses.has(name));
+}
+
+/** A server that has moved during the survey has responded at its former address, but does not do so again. */
+function isResponding({ phase, recheck }: SurveyTarget): boolean {
+  return phase === "done" && recheck !== "unanswered";
 }
 
 /**
@@ -92,7 +97,7 @@ function isSameServer(
  */
 function rankAddress(state: SurveyState, server: SurveyTarget): number {
   const known = state.initial.has(server.address) ? 2 : sightingOf(state, server) === undefined ? 0 : 1;
-  return known + (server.phase !== "done" ? 0 : server.relayedBy === null ? 6 : 3);
+  return known + (!isResponding(server) ? 0 : server.relayedBy === null ? 6 : 3);
 }
 
 /**

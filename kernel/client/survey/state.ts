@@ -169,8 +169,8 @@ export type SurveyTarget = {
   readonly relayBackoff: { until: MonoMs; count: number };
   /** True once the server has sent at least one page. */
   hasResponded: boolean;
-  /** True if the status page was fetched a second time because another server has the same machine ID. */
-  isRechecked: boolean;
+  /** The second request for the status page, which is sent if another process responds with the same machine ID. */
+  recheck: "none" | "unanswered" | "answered";
   page: ServerStatus | null;
   aheadMs: number | null;
   /**

@@ -268,6 +268,7 @@ function applyPage(
   switch (page) {
     case "/status/":
       server.page = parseServerStatus(body);
+      if (server.recheck === "unanswered") server.recheck = "answered";
       for (const peer of server.page.silent ?? [])
         if (discoverAddress(state, peer.addr, out)) recordSilentPeer(state, server, server.page, peer);
       for (const { addr, name, machine, lastHeard: lastSeen } of server.page.copies) {
@@ -394,8 +395,8 @@ function recheckDuplicateId(
   if (machine === null || server.isBalancer) return;
   const other = state.byMachine.get(machine);
   state.byMachine.set(machine, server);
-  if (other === undefined || other === server || other.page?.run === run || other.isRechecked) return;
-  other.isRechecked = true;
+  if (other === undefined || other === server || other.page?.run === run || other.recheck !== "none") return;
+  other.recheck = "unanswered";
   refetchPage(state, other, "/status/", out);
 }
 
@@ -445,7 +446,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     relayedErrors: new Map(),
     relayBackoff: { until: 0 as MonoMs, count: 0 },
     hasResponded: false,
-    isRechecked: false,
+    recheck: "none",
     page: null,
     aheadMs: null,
     keys: null,
