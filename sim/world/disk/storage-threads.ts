@@ -126,8 +126,8 @@ export function createSimStorage(options: StorageOptions): SimStorage {
   let dead = false;
   let paused = false;
   let slowness = 1;
-  /** No result overtakes a commit's, because the real port holds a request's locks until it delivers the result. */
-  let commitResultAt = 0;
+  /** No result overtakes a commit's or a removal's, because the real port holds a request's locks until it delivers the result. */
+  let switchResultAt = 0;
   const waiting: (() => void)[] = [];
 
   const wakeDelays = draws.source("thread", host);
@@ -317,8 +317,8 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     kinds = null;
     options.changed();
     const delay = 1 + randomBelow(resultDelays.next(), RESULT_DELAY_MICROS_MAX);
-    const due = Math.max(timeline.now() + delay, commitResultAt + 1);
-    if (job.kind === "commit") commitResultAt = due;
+    const due = Math.max(timeline.now() + delay, switchResultAt + 1);
+    if (job.kind === "commit" || job.kind === "remove") switchResultAt = due;
     turns.at(due, () => {
       if (!dead) job.done(result);
     });
