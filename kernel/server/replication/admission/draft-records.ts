@@ -10,7 +10,9 @@ import type { MonoMs, VPath } from "../../../core/model/ids.ts";
 import { randomHex } from "../../../gossip/address-aliases.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions, rankOf, stateOf, type Version } from "../../../reconciliation/version.ts";
+import { withProvenance } from "../../../reconciliation/version-role.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
+import { localVersionOf } from "../../releases/history/restore.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
 
 const DRAFT_LIFETIME_MS = 2_000;
@@ -26,7 +28,8 @@ export function draftRecord(node: NodeState, path: VPath, version: Version): voi
   const [place, stage] = [{ path, root }, randomHex(node.runtime.prng, 1)];
   const expiresAt = (node.now.mono + DRAFT_LIFETIME_MS) as MonoMs;
   drafts.set(path, { place, version: rankOf(version), stage, expiresAt });
-  requestDraft(node, { place, record: { state: stateOf(version), stage, mode: "replace" } });
+  const state = stateOf(withProvenance(localVersionOf(node, path, version.image), version, committed));
+  requestDraft(node, { place, record: { state, stage, mode: "replace" } });
 }
 
 /** Returns the stage ID in the draft of this version, or null. The write of the upload record then takes over the file. */
