@@ -22,7 +22,7 @@ function setUp(slots: Int32Array = Int32Array.of(4)) {
     start: () => runner.start(),
     add: (name: string, ...handles) => runner.add(handles, (failure) => (results[name] = failure)),
     running: () => running.map(({ handle }) => handle),
-    finish(handle: number, failure: FsFailure | null = null) {
+    finish: (handle: number, failure: FsFailure | null = null) => {
       const at = running.findIndex((each) => each.handle === handle);
       running.splice(at, 1)[0].done(failure);
     },

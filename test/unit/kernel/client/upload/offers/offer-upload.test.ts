@@ -146,6 +146,7 @@ test.each([
   [false, "up problem", { transfer: { receipts: new Map() } }],
   [true, "up", SINGLE],
   [false, "up", { at: 2_000 }],
+  [true, "up", { at: 2_000, transfer: { disconnectedSince: START } }],
   [false, "up", { ...SINGLE, at: 1_999 }],
   [false, "up", { ...SINGLE, transfer: { supersededAt: START } }],
   [false, "up older", SINGLE],
@@ -156,7 +157,10 @@ test.each([
     { ...SINGLE, at: 5_000 },
   ]),
 ])("a direct offer is due (%s) to a server that is '%s' with %j", (isDue, server, options) => {
-  const { state, transfer } = uploadTo(["done", server], options);
+  const { state, transfer } = uploadTo(["done", server], {
+    ...options,
+    transfer: { disconnectedSince: null, ...options.transfer },
+  });
   expect(directOfferTargets(state, transfer)).toEqual(isDue ? [addressOf(2)] : []);
 });
 
