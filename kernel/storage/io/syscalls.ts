@@ -282,7 +282,7 @@ export function* usingPath<T>(
 /** A routine on a directory. Its name is durable once all of its `parents` have been flushed. */
 export type NestedDirectoryRoutine<T> = (dir: Handle, parents: readonly Handle[]) => StorageRoutine<T>;
 
-/** Like `usingPath`, but also passes the directories on the way to `use`. It can create missing ones, but flushes nothing. */
+/** Like `usingPath`, but also passes the parent directories to `use`. It can create missing ones, but flushes nothing. */
 export function* usingPathAndParents<T>(
   dir: Handle,
   names: readonly FileName[],

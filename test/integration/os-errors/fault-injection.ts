@@ -120,6 +120,10 @@ for (const name of NODE_CALLS) {
     return errno === null ? real(...args) : Promise.reject(nodeError(errno, name, args[0]));
   });
 }
+replace(fs, "fsync", (real) => (fd, done) => {
+  const errno = errnoFor("fsync", fd);
+  return errno === null ? real(fd, done) : setImmediate(done as Call, nodeError(errno, "fsync"));
+});
 replace(fs, "existsSync", (real) => (path) => errnoFor("access", path) === null && real(path));
 syncBuiltinESMExports();
 

@@ -324,7 +324,16 @@ describe("disks and clocks", () => {
       world.runUntil(SECOND);
       expect(host.disk.callCount()).toBe(before);
     }
-    for (let count = 1; count <= 5; count++) expect(calls).toContain(count);
+    // The gap after a flush lasts only microseconds, so a random time rarely falls into it.
+    for (let count = 1; count <= 8; count++) {
+      const world = createWorld({ seed: "1" });
+      const host = addToyHost(world, "n1", counter([]));
+      host.start();
+      for (let micros = 0; host.disk.callCount() < count; micros++) world.runUntil(micros);
+      host.crash("weak");
+      world.runUntil(SECOND);
+      expect(host.disk.callCount()).toBe(count);
+    }
     expect(calls.size).toBeGreaterThan(20);
   });
 
