@@ -64,7 +64,12 @@ export class TracedServer {
     const strace =
       straceOptions?.from === "start" ? ["strace", "-D", "-f", ...straceArguments(straceOptions, root)] : [];
     const server = serverCommand({ config, db: join(root, "db"), host, port, number: 1 });
-    const env = preload === undefined ? process.env : { ...process.env, LD_PRELOAD: preload };
+    const env = {
+      ...process.env,
+      ...(preload !== undefined && { LD_PRELOAD: preload }),
+      // strace counts calls per thread. Without spare threads in libuv's pool, the storage thread makes every flush.
+      ...(straceOptions !== null && { UV_THREADPOOL_SIZE: "4" }),
+    };
     this.#server = spawnProcess([...strace, ...server, "--disk-threads", "1", "--keep-replaced", "2s"], {
       env,
     });
