@@ -9,7 +9,7 @@
 import { blake2b } from "@noble/hashes/blake2.js";
 import { type DirectoryConfig, directoryFor } from "../../boundary/config.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
-import { equalBytes, fromHex, toHex } from "../../core/base/text.ts";
+import { concatChunks, equalBytes, fromHex, toHex } from "../../core/base/text.ts";
 import { type Address, keyOf, type MonoMs } from "../../core/model/ids.ts";
 import { isPolicyReason } from "../../core/model/record-reasons.ts";
 import {
@@ -19,7 +19,7 @@ import {
   type SignedRecord,
 } from "../../core/model/record.ts";
 import { RECORDS_PER_MESSAGE_MAX } from "../../core/wire/limits.ts";
-import { decodeRecord, encodeSignedPayloads } from "../../core/wire/record-codec.ts";
+import { decodeRecord } from "../../core/wire/record-codec.ts";
 import { bucketOf, hasRecord, isRemoval } from "../../reconciliation/record-log.ts";
 import type { PublicKey } from "../../signatures/public-key.ts";
 import { logEvent, type NodeState } from "../state/node-state.ts";
@@ -74,8 +74,8 @@ export function receiveRecords(
   });
   if (source.kind === "peer" && source.reconciliation !== null) {
     const known = decoded.filter((record) => hasRecord(logAt(node.records, record.statement.path), record));
-    if (known.length + records.length < payloads.length)
-      confirmRefusal(node, source.reconciliation, payloads);
+    const refused = payloads.length - known.length - records.length;
+    if (refused > 0) confirmRefusal(node, source.reconciliation, payloads, refused);
   }
   if (records.length === 0) return "signature_mismatch";
   if (source.kind === "peer" && node.records.verifying++ === 0)
@@ -96,8 +96,11 @@ function confirmRefusal(
   node: NodeState,
   reconciliation: LogReconciliation,
   payloads: readonly SignedPayload[],
+  refused: number,
 ): void {
-  const response = toHex(blake2b(encodeSignedPayloads(payloads), { dkLen: 16 }));
+  // A recording replaces keys with pseudonyms, so a damaged key shows only in the count.
+  const bytes = concatChunks(payloads.flatMap(({ payload, signature }) => [payload, signature]));
+  const response = `${refused} ${toHex(blake2b(bytes, { dkLen: 16 }))}`;
   if (!node.records.reconciled.has(response)) reconciliation.covered = null;
   markReconciled(node.records, [response]);
 }
