@@ -8,6 +8,7 @@ const LOST = new FsFailure("io", "sync", "EIO");
 function setUp(slots: Int32Array = Int32Array.of(4)) {
   const running: { handle: number; done: (failure: FsFailure | null) => void }[] = [];
   const blocking: number[] = [];
+  const clock = { now: 0, flushMs: 10 };
   const results: Record<string, FsFailure | null> = {};
   const runner = createFlushRunner(
     {
@@ -15,8 +16,10 @@ function setUp(slots: Int32Array = Int32Array.of(4)) {
       flush: (handle, done) => void running.push({ handle, done }),
     },
     slots,
+    () => (clock.now += clock.flushMs),
   );
   return {
+    clock,
     blocking,
     results,
     start: () => runner.start(),
@@ -73,4 +76,18 @@ test("threads share the slots, and one that gets none flushes by itself", () => 
   expect([second.running(), second.blocking, second.results]).toEqual([[], [4, 5], { b: null }]);
   for (const handle of [1, 2, 3]) first.finish(handle);
   expect([first.results, slots[0]]).toEqual([{ a: null }, 2]);
+});
+
+test("a thread flushes by itself while the disk is fast, and stops soon after it has become slow", () => {
+  const { add, start, running, finish, blocking, clock } = setUp();
+  const countBlocking = (flushMs: number): number => {
+    clock.flushMs = flushMs;
+    for (let nth = 0; nth < 50; nth++) {
+      add("a", 1);
+      start();
+      for (const handle of running()) finish(handle);
+    }
+    return blocking.splice(0).length;
+  };
+  expect([10, 0.1, 10, 10].map(countBlocking)).toEqual([0, 44, 6, 0]);
 });
