@@ -235,7 +235,10 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         return signature.steps.length > 0 && hasCanaryFailed(signature);
       case "no_space":
       case "disk_full":
-        return model.isImpairedSince(host, signedAt, "disk_full");
+        return (
+          model.isImpairedSince(host, signedAt, "disk_full") ||
+          logErrors.get(`${host} ${directoryKeyOf(path)}`) === reason
+        );
       case "superseded_by_newer":
         return rivals.some((each) => isOlder(signature, each)) || hasRival;
       case "index_not_text":

@@ -246,12 +246,16 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       isIntact(name, path, download) &&
       keeps(name, path, download);
     if (model.config(host.name).peers.some(({ name }) => isSource(name))) return false;
-    if (!model.replica(host.name, path).failed.has(download.image)) return false;
+    const { failed } = model.replica(host.name, path);
     const isRepair = model.env.records(host.name, path).committed?.image === download.image;
+    // A repair may never get to fail, because each new attempt at a later version without a source supersedes it.
+    if (!failed.has(download.image) && !(isRepair && failed.size > 0)) return false;
     const servers = [...model.servers.keys()];
+    const isDamagedAt = (name: string): boolean =>
+      model.env.records(name, path).committed?.image === download.image && !isIntact(name, path, download);
     const isAdvertised = servers.some(
       (name) =>
-        !healthyNames.has(name) &&
+        (!healthyNames.has(name) || isDamagedAt(name)) &&
         world.host(name)?.state() === "running" &&
         model.replica(name, path).admitted.some((each) => isSame(each, download)),
     );

@@ -29,15 +29,20 @@ export function isolated({ model, clients }: CheckedRun): Invariant {
       );
   }
 
+  function hasNamed(host: string, peer: string, time: number): boolean {
+    return (
+      hasListed(model, host, peer, time) ||
+      model.configsSince(host, time).some(({ unresolvedPeers = [] }) => unresolvedPeers.includes(peer))
+    );
+  }
+
   /** A server follows another cluster only after a reset, and only if it and a server of that cluster list each other. */
   function checkVoters({ host, state: { epoch } }: Fact<"votes_stored">): void {
     const [own, next] = [foundingOf(model, host), model.foundings.get(epoch?.id ?? "")];
     if (own === undefined || next === undefined || own === next) return;
     const isInvited = [...model.servers.keys()].some(
       (peer) =>
-        model.host(peer).clusters.has(next) &&
-        hasListed(model, host, peer, next.at) &&
-        hasListed(model, peer, host, next.at),
+        model.host(peer).clusters.has(next) && hasNamed(host, peer, next.at) && hasNamed(peer, host, next.at),
     );
     if (
       !isInvited &&

@@ -77,7 +77,14 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
     );
     const isAhead = ({ name }: Host): boolean => {
       const { tree, version } = model.replica(name, path);
-      return imageOf(tree) !== null && imageOf(tree) !== last?.image && isOlder(last, version);
+      // A later signature of the reported image changes no file, so the watcher does not report it.
+      const isOvertaken = servers.some((each) => {
+        const other = model.replica(each.name, path).version;
+        return other !== null && other.image === last?.image && isOlder(version, other);
+      });
+      return (
+        imageOf(tree) !== null && imageOf(tree) !== last?.image && isOlder(last, version) && !isOvertaken
+      );
     };
     // A server that does not take the version of a failed rollout is not lagging.
     const hasFailed = ({ name }: Host): boolean => {

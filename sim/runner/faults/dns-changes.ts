@@ -66,12 +66,13 @@ function tick(cluster: SimulatedCluster, host: Host, names: PeerNames): void {
   world.timeline.after(RESOLVE_INTERVAL_MICROS, () => tick(cluster, host, names));
 }
 
-function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, { list }: PeerNames): void {
+function notifyResolvedPeers(cluster: SimulatedCluster, host: Host, { list, resolutions }: PeerNames): void {
   const spec = cluster.nodes.get(host.name);
   const isResolving = [...list.resolutions.values()].some(({ isResolving }) => isResolving);
   const update = cluster.healed || isResolving ? null : takePeerListUpdate(list, host.clock.now().mono);
   if (spec === undefined || update === null) return;
-  recordPeers(cluster, spec, update.peers);
+  const unresolvedPeers = [...resolutions].flatMap(([name, to]) => (to === "none" ? name : []));
+  recordPeers(cluster, { ...spec, unresolvedPeers }, update.peers);
   host.feed({ kind: "peers_resolved", ...update });
 }
 

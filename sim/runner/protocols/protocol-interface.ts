@@ -52,6 +52,8 @@ export type NodeSpec = {
   readonly listedAddress?: Address | null;
   /** True if the peer file also has a name that does not resolve. */
   readonly hasUnresolvedName?: boolean;
+  /** The servers that the peer file names, but that are missing from `peers` while their names do not resolve. */
+  readonly unresolvedPeers?: readonly string[];
   /** The signing keys that may upload, or that could until they expired. */
   readonly keys: readonly SigningKeyRule[];
   /** True if the server emulates version 0.6.12. */
