@@ -34,7 +34,8 @@ export function createFlushRunner(
 ): FlushRunner {
   const queue: FlushQueue = new Map();
   let running = 0;
-  let fastShare = 0;
+  // Start by assuming a fast disk. On a busy machine, the hand-over itself would make every disk look slow.
+  let fastShare = 1;
 
   function finish(flush: Flush, startedAt: number, failure: FsFailure | null): void {
     fastShare += (Number(nowMs() - startedAt < FAST_FLUSH_MS) - fastShare) * LATEST_WEIGHT;

@@ -18,6 +18,10 @@ function setUp(slots: Int32Array = Int32Array.of(4)) {
     slots,
     () => (clock.now += clock.flushMs),
   );
+  // The runner needs six slow flushes to start using the pool.
+  runner.add([1, 2, 3, 4, 5, 6], () => {});
+  runner.start();
+  expect(blocking.splice(0)).toHaveLength(6);
   return {
     clock,
     blocking,
