@@ -115,6 +115,9 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
       !model.config(server.name).features.includes("watch") ||
       watcher.polls;
     if (model.excuse("watcher_unaware_of_lag", lagging.some(isSilent))) return null;
+    const keepsFirstVersion = ({ name }: Host): boolean =>
+      model.config(name).append && last !== null && imageOf(model.replica(name, path).tree) === last.image;
+    if (model.excuse("append_only", lagging.some(keepsFirstVersion))) return null;
     const served = model.describe(path, model.replica(witness.name, path).version);
     return [
       "watch_stale",
