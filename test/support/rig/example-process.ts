@@ -67,7 +67,7 @@ export async function keepExample(name: string): Promise<KeptExample> {
   expect(documented.length).toBeGreaterThan(3);
   expect(example.log().split("\n")).toEqual(expect.arrayContaining([...documented]));
   const [, script = ""] = /run: \. (.*)/.exec(example.log()) ?? [];
-  const [, port] = /use http:\/\/127\.0\.0\.1:(\d+)/.exec(example.log()) ?? [];
+  const [, port] = /first server: http:\/\/127\.0\.0\.1:(\d+)/.exec(example.log()) ?? [];
   return {
     ...example,
     shell: (command) => spawnProcess(["sh", "-c", `. ${script}\n${command}`]).ended,
