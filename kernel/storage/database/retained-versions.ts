@@ -26,6 +26,7 @@ import {
 import { readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest, RetainedTree, ImageLocation } from "../disk-requests.ts";
+import type { FoundImage } from "../disk-results.ts";
 import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
 
 /**
@@ -128,17 +129,25 @@ function decodeRecord(bytes: Uint8Array): RetainedTree | null {
 /**
  * Returns the records whose trees exist. A record without a tree is deleted, unless the path's current image is missing
  * too, because then the file system may not be mounted.
+ *
+ * A record is also deleted if an upload record in `paths` still names its stage. The server then stopped while it was
+ * aborting a rejected upload, and the resumed download owns the tree.
  */
 export function* filterRecordsWithTrees(
   db: RootName,
   images: RootName,
   records: readonly RetainedTree[],
+  paths: readonly FoundImage[],
 ): StorageRoutine<readonly RetainedTree[]> {
+  const pendingStages = new Map(
+    paths.flatMap(({ path, promised }) => (promised ? [[path, promised.stage]] : [])),
+  );
   const found: RetainedTree[] = [];
   for (const record of records) {
     const { path, stage } = record;
     const place: ImageLocation = { path, root: images };
-    if (yield* hasTree(place, stageName(nameOf(path), stage))) found.push(record);
+    if (pendingStages.get(path) === stage) yield* deleteRetainedRecord(db, path, stage);
+    else if (yield* hasTree(place, stageName(nameOf(path), stage))) found.push(record);
     else if (yield* hasTree(place, imageName(nameOf(path)))) yield* deleteRetainedRecord(db, path, stage);
     yield* checkpoint();
   }

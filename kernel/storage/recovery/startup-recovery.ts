@@ -175,7 +175,7 @@ function* recoverKey(
   recovery.records = yield* attempt(recovery, path, readRetainedRecords(db, key, undeleted));
   reportUndeleted(recovery, path, { root: null, names: retainedRecordsPathOf(key) }, undeleted);
   yield* attempt(recovery, path, unless("missing", open));
-  const withTrees = filterRecordsWithTrees(recovery.db, images, recovery.records ?? []);
+  const withTrees = filterRecordsWithTrees(recovery.db, images, recovery.records ?? [], recovery.found);
   recovery.retained.push(...((yield* attempt(recovery, path, withTrees)) ?? []));
   if (recovery.otherDepthImage !== null)
     reportOtherDepth(recovery, path, recovery.otherDepthImage, { kind: "levels", ...configured });
