@@ -50,7 +50,7 @@ export function authenticateDatagram(
   const envelope = mode === "open" ? null : decodeEnvelope(bytes);
   if (envelope === null) return null;
   if (envelope.ask !== null && isOwnNonce(node, envelope.ask)) {
-    handleOwnIdDatagram(node, from);
+    handleOwnIdDatagram(node, from, true);
     return null;
   }
   const replayWindow = replayWindowAt(node.auth, from, seal);

@@ -36,12 +36,16 @@ export function handleIdentityPage(node: NodeState, address: Address, body: Uint
 /**
  * Handles a datagram with our own machine ID. At most once a minute, checks whether it came from ourselves or from a
  * clone.
+ *
+ * @param mayBeReflected  True for our own encrypted challenge, which anyone can send back from a peer's address. The
+ *   address counts as ours only once TCP has confirmed it, or an attacker could hide an unreachable peer from clients.
  */
-export function handleOwnIdDatagram(node: NodeState, from: Address): void {
+export function handleOwnIdDatagram(node: NodeState, from: Address, mayBeReflected = false): void {
   const { view } = node.gossip;
   const entry = view.listed.get(from);
-  if (entry !== undefined && !view.selfAt.has(from) && !node.membership.ownAddresses.has(from))
-    requestIdentity(node, entry);
+  const isConfirmed = node.membership.ownAddresses.has(from);
+  if (entry !== undefined && !view.selfAt.has(from) && !isConfirmed) requestIdentity(node, entry);
+  if (mayBeReflected && !isConfirmed) return;
   if (recordOwnPacket(node.gossip.view, from, node.now.mono))
     logEvent(node, "own_machine_id_heard", { from });
 }
