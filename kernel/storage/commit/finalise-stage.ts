@@ -105,7 +105,7 @@ export function* finaliseStage(
     hidden,
     known: new Uint32Array(index.entryCount),
     files: new Set(),
-    folders: 0,
+    directories: 0,
     alongside: options?.alongside ?? [],
     times: options?.times ?? null,
     written: new Uint32Array(index.entryCount),
@@ -151,7 +151,7 @@ function* finaliseFiles(
   state: FinaliseState,
   { before, retained }: PreviousDirectories,
 ): StorageRoutine<void> {
-  state.folders += 1;
+  state.directories += 1;
   if ((yield* stat(dir)).mode !== DIRECTORY_MODE) yield* setMode(dir, DIRECTORY_MODE);
   if (state.usesCache && state.times !== null)
     yield* finaliseInBatches(dir, before, directory, state.times, state);

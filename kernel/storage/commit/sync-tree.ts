@@ -58,7 +58,7 @@ const INDIVIDUAL_SYNCS_MAX = 64;
  */
 export type UnsyncedEntries = {
   readonly files: Set<number>;
-  folders: number;
+  directories: number;
   readonly settled: Uint8Array | null;
   /** True if the files that pass verification are recorded in the verified-file cache. */
   readonly usesCache?: boolean;
@@ -120,7 +120,7 @@ export function isWorthWatching({ entryCount, totalBytes }: PackedIndex, largeBy
   return entryCount > INDIVIDUAL_SYNCS_MAX || totalBytes >= largeBytes;
 }
 
-function isLarge({ files, folders: directories }: UnsyncedEntries): boolean {
+function isLarge({ files, directories }: UnsyncedEntries): boolean {
   return files.size > INDIVIDUAL_SYNCS_MAX || directories > INDIVIDUAL_SYNCS_MAX;
 }
 
@@ -170,7 +170,7 @@ function* syncAndCompare(
   for (let at = 0; at < index.entryCount; at++) if (kindOf(index, at) !== KIND_LINK) files.add(at);
   return (
     (yield* metadataDifference(tree, index, mounts)) ??
-    (yield* syncTree(tree, index, { files, folders: 0, settled: null, mounts, alongside }))
+    (yield* syncTree(tree, index, { files, directories: 0, settled: null, mounts, alongside }))
   );
 }
 
