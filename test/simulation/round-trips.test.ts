@@ -9,16 +9,10 @@
  * cluster therefore needs two more for each handshake that it waits for in turn: the entry server's, and then its peers'.
  */
 import { expect, test } from "vitest";
-import { createFastCrypto } from "../../sim/cli/workers/fast-crypto.ts";
-import { kernelCast } from "../../sim/runner/protocols/kernel-protocol.ts";
-import { runScript } from "../../sim/runner/run.ts";
-import { parseScript } from "../../sim/scenarios/script/parse-script.ts";
-import { createCrypto } from "../../sim/world/determinism/cached-crypto.ts";
-import { MILLISECOND } from "../../sim/world/hosts/timeline.ts";
+import { timeClient } from "./support/timed-client.ts";
 
 /** With a much longer one, the polls that a client sends every 250 ms would overlap round trips and hide them. */
 const ROUND_TRIP_MS = 80;
-const crypto = createCrypto(await createFastCrypto());
 
 const UPLOADS = [
   "upload c1 /site/a #1 files=1 bytes=100 to n1",
@@ -40,7 +34,9 @@ const COMMANDS = [
 ] as const;
 
 function measure(earlier: readonly string[], line: string) {
-  const parsed = parseScript(`seed 1
+  const { ms, connections, idle } = timeClient(
+    "c3",
+    `seed 1
     cluster 3 versions=2
     secure * closed keys=K1
     link *>* delay=200us..200us
@@ -49,43 +45,10 @@ function measure(earlier: readonly string[], line: string) {
     at 1s ${earlier[0]}
     at 2s ${earlier[1]}
     at 3s ${line}
-    run until 5s`);
-  if (!parsed.ok) throw new Error(`line ${parsed.line}: ${parsed.what}`);
-  let now = (): number => 0;
-  const client = { startedAt: Infinity, endedAt: Infinity, connections: 0, hasFailed: false };
-  const { failure, idle } = runScript(parsed.script, kernelCast, {
-    crypto,
-    counted: true,
-    built(world) {
-      const { timeline, links, network } = world;
-      now = () => timeline.now();
-      network.resolve = (_, name, done) => {
-        const address = world.host(name)?.station.address ?? name;
-        timeline.after(0, () => done([address]));
-      };
-      // A page that does not use the pool takes a connection of its own.
-      const [dial, getPage] = [links.dial.bind(links), network.getPage.bind(network)];
-      const count = ({ name }): number => (client.connections += Number(name === "c3"));
-      links.dial = (from, ...rest) => (count(from), dial(from, ...rest));
-      network.getPage = (from, ...rest) => (count(from), getPage(from, ...rest));
-    },
-    observer: {
-      stepped(host, _, effects) {
-        host.setSlowness(0);
-        if (host.name !== "c3") return;
-        client.startedAt = Math.min(client.startedAt, now());
-        if (effects.some(({ kind }) => kind === "stopped")) client.endedAt = now();
-        client.hasFailed ||= effects.some((each) => each.kind === "trace" && each.fields["ok"] === false);
-      },
-    },
-  });
-  expect({ failure, idle, hasFailed: client.hasFailed }).toEqual({
-    failure: null,
-    idle: [],
-    hasFailed: false,
-  });
-  const roundTrips = (client.endedAt - client.startedAt) / (ROUND_TRIP_MS * MILLISECOND);
-  return { roundTrips: Math.round(roundTrips), connections: client.connections };
+    run until 5s`,
+  );
+  expect(idle).toEqual([]);
+  return { roundTrips: Math.round(ms / ROUND_TRIP_MS), connections };
 }
 
 test.each(COMMANDS)(
