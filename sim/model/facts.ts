@@ -146,7 +146,8 @@ type FactFields = {
   // What clients do.
   signed: { signature: Signature };
   record_signed: { record: SignedStatement };
-  outcome_reported: { outcome: Outcome };
+  /** `isCurrent` is true if the voters have decided a conditional change, and the client knows of no later version. */
+  outcome_reported: { outcome: Outcome; isCurrent: boolean; elapsedMs: number };
   /** `delete` has told its user that this server no longer serves the path. */
   deletion_confirmed: AtPath & { time: number };
   change_updated: { change: Change };

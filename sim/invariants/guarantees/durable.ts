@@ -1,10 +1,12 @@
 /**
  * Durable: a server confirms only a version that it has, and a power cut loses neither that version nor the record of an
  * accepted upload. A client counts only servers that have had its version, and reports no majority on the minority
- * side of a partition, even if DNS hides the other side. With `majority` or `auto`, it excuses no server that is running.
+ * side of a partition, even if DNS hides the other side. With `majority` or `auto`, it excuses no server that is running,
+ * and neither does a conditional change.
  */
 import { sum } from "../../../kernel/core/base/iterables.ts";
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
 import { type Fact, imageOf, isOlder, newestOf } from "../../model/facts.ts";
 import { serves } from "../../model/configuration.ts";
 import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
@@ -168,6 +170,21 @@ export function durable({ model, world }: CheckedRun): Invariant {
       throw new Violation("false_success", `${name} succeeded without ${skipped}, which is running`, skipped);
   }
 
+  function checkChange({ outcome, isCurrent, elapsedMs }: Fact<"outcome_reported">): void {
+    const { client, path, image, ok } = outcome;
+    if (!ok || !isCurrent || !model.changes.has(client) || elapsedMs >= UPLOADER_DEFAULTS.earlyMs) return;
+    const skipped = permanentMembers(path).find((host) => {
+      const replica = model.replica(host, path);
+      return replica.download?.image === image && !replica.hasServed(image) && hasBeenReachable(client, host);
+    });
+    if (skipped !== undefined)
+      throw new Violation(
+        "false_success",
+        `${client} succeeded while ${skipped} was still storing its change`,
+        skipped,
+      );
+  }
+
   function hasBeenReachable(client: string, host: string): boolean {
     const [own, other] = [world.host(client)?.station, world.host(host)?.station];
     return (
@@ -183,6 +200,7 @@ export function durable({ model, world }: CheckedRun): Invariant {
       if (fact.kind === "configured" && fact.config.hasDnsName === true && fact.config.isOld !== true)
         trackHiddenPeers(fact.config);
       if (fact.kind === "tree_changed" && fact.by === "power_cut") checkPowerCut(fact);
+      if (fact.kind === "outcome_reported") checkChange(fact);
       if (fact.kind === "started")
         for (const path of model.host(fact.host).replicas.keys()) checkRecord(fact.host, path);
       if (fact.kind !== "receipt_sent" && fact.kind !== "committed") return;

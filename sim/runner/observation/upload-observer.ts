@@ -50,11 +50,13 @@ export function observeClientEffects(
       monitor.record({ kind: "record_signed", record });
     }
     if (effect.kind !== "report" || effect.report.type !== "finished") continue;
-    const { path, image, offer, ok } = effect.report;
+    const { path, image, offer, ok, outcome, elapsedMs } = effect.report;
     if (offer !== undefined)
       monitor.record({
         kind: "outcome_reported",
         outcome: { client: name, path, image, timestamp: offer.timestamp, ok },
+        isCurrent: outcome?.kind === "made" && outcome.replacedBy === null,
+        elapsedMs,
       });
   }
 }

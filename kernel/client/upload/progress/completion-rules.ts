@@ -261,11 +261,21 @@ function isReceived({ config, now }: UploaderState, transfer: UploadTransfer): b
 
 /** Returns true if every known server has reported, or is down according to the latest survey, which an earlier upload may have made. */
 function haveLiveServersReported(state: UploaderState, transfer: UploadTransfer): boolean {
-  if (transfer.receipts.size === 0) return false;
+  if (transfer.receipts.size === 0 || awaitsUndiscoveredServer(state, transfer)) return false;
   return outstandingServersOf(transfer).every(([machine]) => {
     const server = transfer.surveyed.byMachine.get(machine);
     if (server !== undefined) return isServerDown(transfer, server);
     return addressesOfMachine(transfer, machine).some((each) => isStillDown(state, each));
+  });
+}
+
+/** A response lists only the server's peers, so a slow entry server stays undiscovered until it sends its own receipt. */
+function awaitsUndiscoveredServer({ links }: UploaderState, transfer: UploadTransfer): boolean {
+  return [...transfer.conns].some(([conn, stage]) => {
+    const address = links.conns.get(conn)?.address;
+    if (stage !== "accepted" || address === undefined || isDoneAt(transfer, address)) return false;
+    const machine = machineIdentifiedAt(transfer, address);
+    return machine === null || !transfer.discovered.has(machine);
   });
 }
 
