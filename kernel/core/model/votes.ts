@@ -131,6 +131,8 @@ export const VOTER_ABSENCES = [
 ] as const;
 export type MissingVoter = Pick<Member, "name" | "address"> & {
   readonly cause: (typeof VOTER_ABSENCES)[number];
+  /** Set if an `unreachable` voter is running and has our request. It is not a cause, because older clients reject new ones. */
+  readonly isSlow?: boolean;
 };
 
 export function majorityOf(size: number): number {

@@ -67,15 +67,15 @@ export function formatVoterWarning(report: VoterReport): string {
 
 function formatMissingVoters({ epoch, size, missing }: MissingMajority): string {
   // An epoch lists its voters in the order in which they got their seats, which means nothing to a reader.
-  const voters = missing
-    .map(
-      (voter) =>
-        `${printable(voter.name)} ${epoch > 0 && isUnlisted(voter) ? "is not listed" : ABSENCE_TEXTS[voter.cause]}`,
-    )
-    .sort();
+  const voters = missing.map((voter) => `${printable(voter.name)} ${describeAbsence(voter, epoch)}`).sort();
   // Without an epoch, `missing` may be truncated, so the number of available servers is unknown.
   if (epoch === 0) return voters.join(", ");
   return `${size - missing.length} of ${size} available; ${voters.join(", ")}`;
+}
+
+function describeAbsence(voter: MissingVoter, epoch: number): string {
+  if (voter.isSlow === true) return "is slow to respond";
+  return epoch > 0 && isUnlisted(voter) ? "is not listed" : ABSENCE_TEXTS[voter.cause];
 }
 
 function isUnlisted({ address, cause }: MissingVoter): boolean {
@@ -88,9 +88,10 @@ export function formatPeerLineRemedy(
     readonly name: string;
     readonly address: string | null;
     readonly cause?: MissingVoter["cause"];
+    readonly isSlow?: boolean;
   }[],
 ): string | null {
-  const silent = missing.filter(({ cause }) => cause !== "abstains");
+  const silent = missing.filter(({ cause, isSlow }) => cause !== "abstains" && isSlow !== true);
   if (silent.length === 0) return null;
   const lines = [...new Set(silent.map(({ name }) => quoted(name)))].sort();
   // A name may stand for the whole cluster, in which case its line must stay.
@@ -110,7 +111,18 @@ export function formatFirstListHint(finished: ReportOf<"finished"> | null): stri
   return remedy === null ? "" : `: ${remedy}`;
 }
 
-function remediesFor({ epoch, missing }: MissingMajority): readonly string[] {
+const SLOW_VOTER_REMEDY =
+  "check the disks and the load of the slow servers, and allow more time with --deadline";
+
+/** Offers no remedy that can lose a change if the slow voters would complete a majority. */
+function remediesFor({ epoch, size, missing }: MissingMajority): readonly string[] {
+  const absent = missing.filter(({ isSlow }) => isSlow !== true);
+  if (absent.length === missing.length) return remediesForAbsence(epoch, absent);
+  const isEnough = size - absent.length >= (epoch === 0 ? size : majorityOf(size));
+  return [SLOW_VOTER_REMEDY, ...(isEnough ? [] : remediesForAbsence(epoch, absent))];
+}
+
+function remediesForAbsence(epoch: number, missing: readonly MissingVoter[]): readonly string[] {
   const unlisted = epoch === 0 ? [] : missing.filter(isUnlisted);
   const isDown = missing.some((voter) => voter.cause !== "abstains" && !unlisted.includes(voter));
   const remedies: string[] = [];

@@ -149,7 +149,12 @@ export type ChangeOptions = Decoded<typeof CHANGE_OPTIONS>;
 /** Notifies a client that a majority has reserved the signature in its offer. Requires `early-offers`. */
 export const RESERVATION_NOTICE = { attempt: id, timestamp: unsigned };
 
-const missingVoter = struct({ name: shortText, address: nullable(address), cause: oneOf(VOTER_ABSENCES) });
+const missingVoter = struct({
+  name: shortText,
+  address: nullable(address),
+  cause: oneOf(VOTER_ABSENCES),
+  isSlow: optional(flag),
+});
 const WITHOUT_MAJORITY = {
   unguarded: { reason: oneOf(UNGUARDED_REASONS) },
   no_majority: { epoch: unsigned, size: unsigned, missing: listOf(missingVoter, VOTERS_MAX) },

@@ -1,6 +1,6 @@
 /** Interprets the replies of a round: the state of each voter and peer, and whether a majority is missing. */
 import { settingsOf } from "../../../boundary/config.ts";
-import type { MachineId } from "../../../core/model/ids.ts";
+import type { Address, MachineId } from "../../../core/model/ids.ts";
 import {
   type Epoch,
   isDissolved,
@@ -277,7 +277,16 @@ export function missingMajorityIn(
     const address = response === null && round.replies.get(target)?.kind === "response" ? null : target;
     if (response !== null || (state !== "unreachable" && state !== "not_listed"))
       return { name, address, cause: "abstains" };
-    return { name, address, cause: machine === null ? "never_seen" : "unreachable" };
+    if (machine === null) return { name, address, cause: "never_seen" };
+    const isSlow = isSlowToRespond(node, round, machine, target);
+    return { name, address, cause: "unreachable", ...(isSlow && { isSlow }) };
   });
   return { epoch: epoch?.number ?? 0, size, missing };
+}
+
+/** Returns true if a server has our request and still gossips, which usually means that it waits for its disk. */
+function isSlowToRespond(node: NodeState, round: Round, machine: MachineId, target: Address | null): boolean {
+  if (machine === node.config.machine) return round.replies.get(null)?.kind === "pending";
+  const lastSeenAt = node.gossip.view.peers.get(machine)?.lastSeenAt ?? -Infinity;
+  return target !== null && round.replies.get(target)?.kind === "pending" && lastSeenAt > round.startedAt;
 }

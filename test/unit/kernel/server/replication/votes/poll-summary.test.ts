@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { recordPeerSeen } from "../../../../../../kernel/gossip/peer-table.ts";
 import {
   isProvisional,
   missingMajorityIn,
@@ -77,6 +78,15 @@ test.each([
   expect(missingMajorityIn(node, directory, round)).toEqual(
     missing && { epoch: options.epoch === null ? 0 : 1, size: 3, missing },
   );
+});
+
+test("a voter that has not responded is slow if it is this server, or if it has gossiped since the request", () => {
+  const { node, directory, round } = pollOf({ all: "pending" });
+  const { view } = node.gossip;
+  recordPeerSeen(view, machineOf(1), view.listed.get(addressOf(1)), round.startedAt + 1);
+  recordPeerSeen(view, machineOf(2), view.listed.get(addressOf(2)), round.startedAt);
+  const { missing } = missingMajorityIn(node, directory, round);
+  expect(missing.map(({ isSlow }) => isSlow)).toEqual([true, true, undefined]);
 });
 
 test("voters that have no source for their records are no majority", () => {
