@@ -35,7 +35,6 @@ import {
   orElse,
   root,
   statName,
-  sync,
   unless,
   using,
   usingPath,
@@ -93,7 +92,7 @@ export function* recoverDatabase(
     // Load the cache before any leftover tree is deleted, so that the records follow the new ctimes of shared files.
     if (wasClean) yield* loadVerifiedFiles(top);
     yield* attemptSweep(recovery, "database", { root: null, names: [] }, top);
-    const sweep = usingPath(top, INDEXES_PATH, (indexes) => sweepIndexes(recovery, indexes, wasClean));
+    const sweep = usingPath(top, INDEXES_PATH, (indexes) => sweepIndexes(recovery, indexes));
     yield* attempt(recovery, "indexes", unless("missing", sweep));
     const transfer =
       (yield* attempt(recovery, "database", loadTransfer(top, tag, reportBackup))) ?? NO_TRANSFER;
@@ -221,18 +220,15 @@ function* probe(recovery: RecoveryContext, images: RootName): StorageRoutine<boo
   return yield* canExchange(dir, recovery.tag);
 }
 
-function* sweepIndexes(recovery: RecoveryContext, indexes: Handle, wasClean: boolean): StorageRoutine<void> {
+/** Flushes nothing, because a commit flushes the name of its index, whichever process stored it. */
+function* sweepIndexes(recovery: RecoveryContext, indexes: Handle): StorageRoutine<void> {
   for (const name of (yield* list(indexes)).filter(isIndexDirectoryName)) {
     if ((yield* statName(indexes, name)).kind !== "directory") continue;
     const directory = { root: null, names: [...INDEXES_PATH, name] };
     yield* attempt(
       recovery,
       "indexes",
-      using(openDirectory(indexes, name), function* (dir) {
-        yield* attemptSweep(recovery, "indexes", directory, dir);
-        // The previous process may have died before it synced an index, which a download would now load instead of storing it.
-        if (!wasClean) yield* sync(dir);
-      }),
+      using(openDirectory(indexes, name), (dir) => attemptSweep(recovery, "indexes", directory, dir)),
     );
   }
 }

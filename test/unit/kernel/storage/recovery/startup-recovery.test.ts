@@ -11,6 +11,7 @@ import {
   deployTree,
   failAt,
   listPath,
+  pathsCalled,
   putPath,
   runForCode,
   STAGED,
@@ -261,4 +262,10 @@ test.each([
   );
   expect(codes).toEqual(["io", "fine"]);
   expect(listPath(world, "/images")).toEqual(["group"]);
+});
+
+test("a start after a crash flushes no index directory, of which there can be 256", () => {
+  const flushed = pathsCalled(deployTree().world, "sync", (world) => restartAndRecover(world));
+  expect(flushed).toContain(STATES);
+  expect(flushed.filter((path) => path.startsWith("/db/indexes/"))).toEqual([]);
 });
