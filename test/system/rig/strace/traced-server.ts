@@ -67,8 +67,8 @@ export class TracedServer {
     const env = {
       ...process.env,
       ...(preload !== undefined && { LD_PRELOAD: preload }),
-      // strace counts calls per thread. Without spare threads in libuv's pool, the storage thread makes every flush.
-      ...(straceOptions !== null && { UV_THREADPOOL_SIZE: "4" }),
+      // strace counts calls per thread, so the storage thread must make every flush.
+      ...(straceOptions !== null && { CIRUELA_SERIAL_FLUSHES: "1" }),
     };
     this.#server = spawnProcess([...strace, ...server, "--disk-threads", "1", "--keep-replaced", "2s"], {
       env,
