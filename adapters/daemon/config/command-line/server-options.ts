@@ -169,7 +169,7 @@ export function defineServerCommand(
     )
     .option(
       "--disk-threads <n>",
-      "maximum number of threads for disk I/O",
+      "maximum number of threads for disk I/O, besides the 12 that flush",
       integerArgument(1, THREADS_MAX),
       8,
     )
