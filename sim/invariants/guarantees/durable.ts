@@ -10,7 +10,7 @@ import { UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
 import { type Fact, imageOf, isOlder, newestOf } from "../../model/facts.ts";
 import { serves } from "../../model/configuration.ts";
 import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
-import type { CheckedRun, Invariant } from "../invariant.ts";
+import { type CheckedRun, type Invariant, perProcess } from "../invariant.ts";
 import { hasCommand } from "../../model/membership.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { getOrCreate } from "../tables.ts";
@@ -23,6 +23,9 @@ export function durable({ model, world }: CheckedRun): Invariant {
   /** By server: the peers that DNS has dropped while they were on the other side of a partition, and when. */
   const hiddenPeers = new Map<string, Map<string, number>>();
   const listedPeers = new Map<string, NodeSpec["peers"]>();
+
+  /** By server process: when it first received gossip from each peer. */
+  const firstSeenBy = perProcess(() => new Map<string, number>());
 
   /** The clients since whose start no host has stopped, no link has changed and no message was lost. */
   const [started, undisturbed] = [new Set<string>(), new Set<string>()];
@@ -172,12 +175,18 @@ export function durable({ model, world }: CheckedRun): Invariant {
 
   function checkChange({ outcome, isCurrent, elapsedMs }: Fact<"outcome_reported">): void {
     const { client, path, image, ok } = outcome;
-    if (!ok || !isCurrent || !model.changes.has(client) || elapsedMs >= UPLOADER_DEFAULTS.earlyMs) return;
+    const change = model.changes.get(client);
+    if (!ok || !isCurrent || change === undefined || elapsedMs >= UPLOADER_DEFAULTS.earlyMs) return;
     const skipped = permanentMembers(path).find((host) => {
       const replica = model.replica(host, path);
       return replica.download?.image === image && !replica.hasServed(image) && hasBeenReachable(client, host);
     });
-    if (skipped !== undefined)
+    if (skipped === undefined) return;
+    const hasNotSeen = (name: string): boolean => {
+      const host = name === skipped ? undefined : world.host(name);
+      return host !== undefined && (firstSeenBy(host).get(skipped) ?? Infinity) > change.startedAt;
+    };
+    if (!model.excuse("unseen_peers_uncounted", change.to.some(hasNotSeen)))
       throw new Violation(
         "false_success",
         `${client} succeeded while ${skipped} was still storing its change`,
@@ -213,6 +222,10 @@ export function durable({ model, world }: CheckedRun): Invariant {
           "false_success",
           `${host} confirmed ${model.describe(path, image)}, but has ${model.describe(path, imageOf(tree))} at ${path}`,
         );
+    },
+    onStep(host, { event }) {
+      const peer = event.kind === "datagram" ? world.network.endpointAt(event.from)?.name : undefined;
+      if (peer !== undefined) getOrCreate(firstSeenBy(host), peer, () => model.env.now());
     },
     findPending(healthy) {
       for (const { name } of healthy)
