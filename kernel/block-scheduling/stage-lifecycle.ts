@@ -216,7 +216,8 @@ export function handleCommitResult(download: Download, result: DiskResult, view:
   recordStageFailure(download, result);
   if (!result.ok) return false;
   if (pendingCopies !== null) view.out.push({ kind: "moved", amount: { reused: pendingCopies } });
-  view.out.push({ kind: "done", download });
+  const hasPreservedTree = result.value.kind === "done" && result.value.foreign !== undefined;
+  view.out.push({ kind: "done", download, ...(hasPreservedTree && { hasPreservedTree }) });
   return true;
 }
 

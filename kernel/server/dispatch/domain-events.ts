@@ -92,8 +92,8 @@ import { removalCauseOf } from "../records/removal-rules.ts";
 import { noteFailedVersion } from "../monitoring/problems/failed-versions.ts";
 
 export type DomainEvent =
-  /** A download was committed, and its image is now live. `isFirst` is true if the path had no version. */
-  | { readonly kind: "committed"; readonly download: Download; readonly isFirst: boolean }
+  /** A download was committed, and its image is now live. `hasOldTree` is true if its stage's name now holds the replaced tree. */
+  | { readonly kind: "committed"; readonly download: Download; readonly hasOldTree: boolean }
   | { readonly kind: "given_up"; readonly download: Download; readonly reason: string }
   /** A newer version superseded a running download. */
   | { readonly kind: "superseded"; readonly download: Download; readonly by: VersionRank }
@@ -418,7 +418,7 @@ function updateGc(node: NodeState, event: EventExcept<"resigned">): void {
   // The commit may have retained the replaced tree and dropped it at once, which has already queued it.
   if (isRetained || node.gc.oldTrees.some((tree) => tree.path === path && tree.stage === stage)) return;
   if (event.kind === "committed")
-    deferTreeDeletion(node, { path, directory, stage, isUncounted: event.isFirst });
+    deferTreeDeletion(node, { path, directory, stage, isUncounted: !event.hasOldTree });
   else requestCleanup(node, "superseded", { kind: "delete_old", place: location, stage });
 }
 

@@ -423,7 +423,8 @@ function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[
       case "done":
         if (isRunning(node, each.download)) {
           const isFirst = getEntry(node.catalog, each.download.path).committed === null;
-          emitDomainEvent(node, { kind: "committed", download: each.download, isFirst });
+          const hasOldTree = !isFirst && each.hasPreservedTree !== true;
+          emitDomainEvent(node, { kind: "committed", download: each.download, hasOldTree });
         }
         break;
       case "aborted":

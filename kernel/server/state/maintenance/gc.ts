@@ -44,7 +44,7 @@ export type OldTree = {
   readonly directory: DirectoryConfig;
   readonly stage: string;
   readonly at: MonoMs;
-  /** True for the stage of a path's first version. It has replaced no tree, and must not displace one that has readers. */
+  /** True if the stage's name holds no tree, as after a path's first version. It must not displace one that has readers. */
   readonly isUncounted?: boolean;
 };
 
