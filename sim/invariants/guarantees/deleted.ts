@@ -37,11 +37,14 @@ export function deleted({ model }: CheckedRun): Invariant {
   }
 
   function checkConfirmation({ host, path, time }: Fact<"deletion_confirmed">): void {
-    const { version, tree } = model.replica(host, path);
+    const { version, tree, committedAt } = model.replica(host, path);
     if (tree.kind !== "image" || version === null || version.timestamp > time) return;
     const signedAt =
       records.statementsOf(model, path, "delete").find((each) => each.time >= time)?.signedAt ?? 0;
-    if (ignoresRecords(host) || model.excuse("replaced_disk", model.host(host).diskReplacedAt > signedAt))
+    const { diskReplacedAt } = model.host(host);
+    // A database from a backup that predates the commit may not identify the tree, which the server must then leave alone.
+    const isUnrecorded = diskReplacedAt > committedAt && model.env.records(host, path).committed === null;
+    if (ignoresRecords(host) || model.excuse("replaced_disk", diskReplacedAt > signedAt || isUnrecorded))
       return;
     if (hasTrueMessages(model, signedAt))
       throw new Violation(
