@@ -175,7 +175,14 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         const own = records
           .statementsOf(model, path, "deploy")
           .find((each) => each.time === timestamp && each.image === image && each.key === signature.key);
-        const isCarried = own !== undefined && configs.every(({ features }) => features.includes("records"));
+        // Another client with the same key may have signed that record, for the same image in the same millisecond.
+        const isOfOtherClient =
+          model.signaturesOf(path, signature).some(({ client }) => client !== signature.client) &&
+          (clients.get(signature.client)?.upload.environment ?? null) !== own?.environment;
+        const isCarried =
+          own !== undefined &&
+          !isOfOtherClient &&
+          configs.every(({ features }) => features.includes("records"));
         const mayBeStripped =
           (fact.kind === "rejected" && fact.isFromPeer) ||
           clients.get(signature.client)?.features.includes("records") !== true;
