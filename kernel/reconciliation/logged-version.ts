@@ -18,6 +18,7 @@ import {
 } from "./record-log.ts";
 import { cancelledTimestampOf, type VersionRole, statedRoleOf, inferRole, ROLES } from "./version-role.ts";
 import { type VersionRank, compareVersions } from "./version.ts";
+import type { StepBuilds, Origin } from "../core/model/origin.ts";
 
 /** Returns the record of a version's deployment. One by a key that did not sign the version does not count. */
 export function deploymentRecordOf(entry: LogEntry | null, image: ImageId): SignedRecord | null {
@@ -108,4 +109,18 @@ export function annotationsAt(log: RecordLog, path: VPath, version: VersionRank)
   const { message, meta } = origin?.statement ?? {};
   const expires = expiryAt(log, path, version) ?? undefined;
   return mergeAnnotations(annotationsOf({ message, meta }), annotationsOf({ ...own?.statement, expires }));
+}
+
+/** Returns the origin that was stated when a version's files were deployed. */
+export function originAt(log: RecordLog, path: VPath, version: VersionRank): Origin | undefined {
+  return log.statements === 0 ? undefined : traceDeployment(log, path, version).at(-1)?.statement.origin;
+}
+
+/** Returns the builds that a version names, if it is a step of `retain`. */
+export function stepAt(
+  log: RecordLog,
+  path: VPath,
+  { image, timestamp }: VersionRank,
+): StepBuilds | undefined {
+  return deploymentRecordOf(entryAt(log, path, timestamp), image)?.statement.step;
 }

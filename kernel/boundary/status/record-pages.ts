@@ -22,7 +22,10 @@ import {
   text,
   textOrNull,
   where,
+  isJsonObject,
 } from "./json-values.ts";
+import type { Origin } from "../../core/model/origin.ts";
+import { parseImageId } from "../../core/model/ids.ts";
 
 /** Annotations in JSON. Every field is present, so that a script need not test for it. */
 export type AnnotationsJson = {
@@ -71,6 +74,23 @@ export function parseAnnotations(value: unknown): Annotations | null {
     })
   );
 }
+
+export type OriginJson = Omit<Origin, "parent"> & {
+  readonly parent?: { readonly image: string; readonly timestamp: string };
+};
+
+export function originToJson({ parent, ...rest }: Origin): OriginJson {
+  return { ...rest, ...(parent && { parent: { ...parent, timestamp: rfc3339(parent.timestamp) } }) };
+}
+
+const image = parsed(text, parseImageId);
+const build = object({ id: image, commit: optional(text) });
+const origin = object({ parent: optional(object({ image, timestamp: time })), root: optional(build) });
+/** Parses the fields of a history row that state what its version was made from, and for. */
+export const parseOriginFields = object({
+  origin: (value: unknown) => (isJsonObject(value) ? origin(value) : undefined),
+  step: optional(object({ live: build, coming: optional(build) })),
+});
 
 export const DELETIONS_LISTED_MAX = 100;
 const PEER_NAMES_MAX = 1_000;

@@ -68,6 +68,7 @@ import { runRelease } from "./release/run-release.ts";
 import { undoFailedDeployment } from "./release/undo-failure.ts";
 import { reportReplacements } from "./replaced-version.ts";
 import { uploadJobs, concludeSteps, retainsNothing } from "./upload-steps.ts";
+import { COMPLETE_BUILD, type Origin } from "../../core/model/origin.ts";
 
 const SOURCE_READ_TIMEOUT_MS = 60_000;
 
@@ -180,6 +181,7 @@ function* planTargets(
   run: DeploymentRun,
   targets: readonly Target[],
   annotations: DeploymentFields = {},
+  origin: Origin = COMPLETE_BUILD,
 ): UpdateRoutine<PlannedTargets | RefusedOutcome> {
   const {
     canary,
@@ -220,6 +222,8 @@ function* planTargets(
       ...(newest === undefined ? { scanStartedAt: startedAt } : { startedAt, newest }),
       ...target.upload,
       ...rollout,
+      // An appended version follows no other, so it needs no record to tell it from a change.
+      ...(target.upload.mode === "replace" && { origin }),
       ...(view && knownServersOf(view)),
       ...(withoutMajority === true && { withoutMajority: "conditional" }),
     });
@@ -299,7 +303,8 @@ function* promote(
   const targets = [
     { ...place, upload: { source: yield* host.open(from, version, read), path, mode, oldImage: null } },
   ];
-  const planned = yield* planTargets(run, targets, record.value);
+  const { root } = version.origin ?? {};
+  const planned = yield* planTargets(run, targets, record.value, root && { root });
   if ("kind" in planned) return planned;
   host.notify(place, {
     kind: "promoting",

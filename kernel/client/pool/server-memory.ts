@@ -8,6 +8,7 @@ import type { PackedIndex } from "../../core/index/packed.ts";
 import type { Address, MonoMs, VPath } from "../../core/model/ids.ts";
 import type { Hosts } from "../../core/wire/messages/message-types.ts";
 import type { Version } from "../../reconciliation/version.ts";
+import type { BuildRef } from "../../core/model/origin.ts";
 
 const SERVERS_MAX = 1_024;
 /** After this time, a survey must show again that a server is down. It may have returned behind a bastion. */
@@ -31,6 +32,7 @@ export type WrittenVersion = {
   readonly text: Uint8Array;
   readonly hosts: Hosts;
   readonly content: SmallFile;
+  readonly root: BuildRef | undefined;
 };
 
 export type ServerMemory = {

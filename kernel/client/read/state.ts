@@ -21,6 +21,7 @@ import type { ChangeAttempt, ChangeVerdict, LocatedVersion } from "../../core/wi
 import type { ServerMemory, WrittenVersion, SmallFile } from "../pool/server-memory.ts";
 import { type ReaderFetchState, requeueConnectionBlocks, type BlockLookupMethod } from "./block-queue.ts";
 import type { DiskRequest } from "../../storage/disk-requests.ts";
+import type { BuildRef } from "../../core/model/origin.ts";
 
 /** The parameters of a read, including the keys whose signatures the reader checks. */
 export type ReaderConfig = TrustedSigners & {
@@ -109,6 +110,8 @@ export type IndexOrigin = {
   readonly hasCanaryPlan?: true;
   /** Present if this client has deployed the version itself, without a rollout or an expiry. */
   readonly isOwn?: true;
+  /** The build at the root of such a version. */
+  readonly root?: BuildRef;
   /** Present if a majority of the voters was asked. A non-null `address` is a server that has a newer version. */
   readonly newest?: { readonly address: Address | null };
   /** The outcome of the configured `attempt`. Absent unless a majority of the voters was asked. */
@@ -199,8 +202,9 @@ export type CandidateIndex = {
   readonly text: Uint8Array;
   readonly hosts: Hosts;
   readonly hasCanaryPlan?: true;
-  /** Present if this client has deployed the version: the file that it changed. */
+  /** Present if this client has deployed the version: the file that it changed, and the build at its root. */
   readonly content?: SmallFile;
+  readonly root?: BuildRef | undefined;
 };
 
 export type VerifiedIndex = CandidateIndex & { readonly origin: IndexOrigin };

@@ -159,6 +159,7 @@ export function acceptIndex(
     hosts: candidate.hosts,
     arriving: newer,
     ...(candidate.content && { isOwn: true as const }),
+    ...(candidate.root && { root: candidate.root }),
   };
   continueAfterQuorumRead(state, {
     ...verified,

@@ -14,8 +14,9 @@ import { VERSION_SIGNATURES_MAX } from "../../reconciliation/version.ts";
 import { uploadPayload } from "../../signatures/payload.ts";
 import { fromBase64 } from "../../core/base/text.ts";
 import type { Annotations } from "../../core/model/record.ts";
-import { parseAnnotations } from "../../boundary/status/record-pages.ts";
-import type { Release } from "../../core/model/release.ts";
+import { parseAnnotations, parseOriginFields } from "../../boundary/status/record-pages.ts";
+import { type Release, releaseIdOf } from "../../core/model/release.ts";
+import { type StepBuilds, type BuildRef, buildRefOf, type Origin, rootOf } from "../../core/model/origin.ts";
 
 export type ListedVersion = ListedSigning & {
   readonly image: ImageId;
@@ -38,6 +39,9 @@ export type ListedVersion = ListedSigning & {
   readonly annotations?: Annotations;
   /** The role of the latest signature. Absent for an ordinary deployment, and on older servers. */
   readonly role?: VersionRole;
+  /** What the version was made from, and for. Both are absent if the client or the server is older. */
+  readonly origin?: Origin;
+  readonly step?: StepBuilds;
   /** For the live image of a release, a lower limit on how long it has been live on this server. */
   readonly liveMs?: number;
   /** The time of the last deployment of the image, if the latest signature only restored or confirmed it. */
@@ -116,6 +120,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         ...(isPresent && typeof liveMs === "number" && liveMs >= 0 && { liveMs }),
         ...(annotations && { annotations }),
         ...(role && { role }),
+        ...parseOriginFields(row),
         ...(author.timestamp > 0 && { deployedAt: author.timestamp }),
         ...latest,
         ...(author.isRevoked && !latest.isRevoked && { isRevoked: true, revokedAuthor: author }),
@@ -140,6 +145,13 @@ export function roleOf(
   version: Pick<ListedVersion, "image" | "timestamp" | "role" | "release">,
 ): VersionRole {
   return version.role ?? (version.release?.isDerived === true ? "restore" : inferRole(version));
+}
+
+/** Returns the build at the root of a version, which is the version itself unless it is a change to files. */
+export function listedRootOf(
+  version: Pick<ListedVersion, "image" | "release" | "annotations" | "origin"> | undefined,
+): BuildRef | undefined {
+  return version && rootOf(buildRefOf(releaseIdOf(version), version.annotations), version.origin);
 }
 
 function parseCanarySteps(value: unknown): readonly (readonly string[])[] {

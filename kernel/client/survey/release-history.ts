@@ -181,17 +181,17 @@ function mergeVersions(servers: readonly SurveyedServer[]): readonly MergedVersi
       const known = byImage.get(each.image);
       const newest = known === undefined || isBetterReport(each, known) ? each : known;
       const release = each.release ?? known?.release; // An older server does not report it.
-      const annotations = [each, known].find(
-        (one) => one?.timestamp === newest.timestamp && one.annotations,
-      )?.annotations;
-      const { deployedAt } =
-        [each, known].find((one) => one?.timestamp === newest.timestamp && one.deployedAt) ?? {};
+      // A server that is older, or is missing the record, omits these fields.
+      const { annotations, deployedAt, origin, step } =
+        known?.timestamp === each.timestamp ? { ...known, ...each } : newest;
       const first = [known?.first, each.first].flatMap((one) => one ?? []);
       byImage.set(each.image, {
         ...newest,
         ...(release && { release }),
         ...(annotations && { annotations }),
         ...(deployedAt && { deployedAt }),
+        ...(origin && { origin }),
+        ...(step && { step }),
         isPresent: each.isPresent || known?.isPresent === true,
         afterFailed: each.afterFailed && known?.afterFailed !== false,
         first: first.toSorted((a, b) => a.timestamp - b.timestamp)[0] ?? null,

@@ -13,11 +13,17 @@ import type { IndexBody } from "../../core/index/builder.ts";
 import { KIND_DIRECTORY } from "../../core/index/packed.ts";
 import type { VPath } from "../../core/model/ids.ts";
 import { type ChangeIntent, findVersionFaults, GUARDS } from "../deployment/guards.ts";
-import { isAuthorUnknown, type ListedVersion, parseListedVersions } from "../survey/history-page.ts";
+import {
+  isAuthorUnknown,
+  type ListedVersion,
+  parseListedVersions,
+  listedRootOf,
+} from "../survey/history-page.ts";
 import { isHistoryIncomplete, mergeReleaseHistories } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/state.ts";
 import { type BaseVersion, ROLLOUT_SURVEY_MS } from "./read-base.ts";
 import { runTask, type UpdateRoutine, notify } from "./routine.ts";
+import type { BuildRef } from "../../core/model/origin.ts";
 
 /** The number of files that a version had `before`, and of the `hidden` ones that remain, as after `rm -rf ./site/*`. */
 export type EmptiedTree = { readonly before: number; readonly hidden: number };
@@ -96,17 +102,29 @@ export function* filePathsOf(tree: IndexBody): Iterable<ByteString> {
     if (tree.kinds[entry] !== KIND_DIRECTORY) yield pathOf(tree, entry);
 }
 
-/** Queries the server that sent the base of a change, and the others if needed. */
-export function* findRefusedBase(
+/** The reason to refuse the base of a change, if any, and the build at its root, if that is known. */
+export type BaseVerdict = { readonly refusal: RefusedBase | null; readonly root: BuildRef | undefined };
+
+/** Queries the server that sent the base of a change, and the others if needed. A named base costs no request. */
+export function* examineBase(
   intent: ChangeIntent,
   path: VPath,
   { index, origin, entryPoints }: BaseVersion,
   named: string | null,
-): UpdateRoutine<RefusedBase | null> {
-  if (origin.isOwn === true || (named !== null && index.image.startsWith(named))) return null;
+): UpdateRoutine<BaseVerdict> {
+  if (origin.isOwn === true || (named !== null && index.image.startsWith(named)))
+    return { refusal: null, root: origin.root };
   const page = yield* runTask("page", { address: origin.address, target: historyPagePath(path) });
   const listed = parseListedVersions(page ?? {}, path).find(({ image }) => image === index.image);
-  if (listed === undefined) return null;
+  const refusal = listed === undefined ? null : yield* findRefusal(intent, listed, entryPoints);
+  return { refusal, root: listedRootOf(listed) };
+}
+
+function* findRefusal(
+  intent: ChangeIntent,
+  listed: ListedVersion,
+  entryPoints: readonly string[],
+): UpdateRoutine<RefusedBase | null> {
   const rules = GUARDS[intent];
   const judge = (base: ListedVersion, servers: readonly SurveyedServer[]): RefusedBase | null => {
     const silent = servers.filter(({ answered }) => !answered).length;
@@ -124,5 +142,5 @@ export function* findRefusedBase(
   if (listed.isUnverified !== true && !isAuthorUnknown(listed) && !needsAllServers) return null;
   const servers = yield* runTask("survey", { entryPoints, deadlineMs: ROLLOUT_SURVEY_MS });
   const { versions } = mergeReleaseHistories(servers);
-  return judge(versions.find(({ image }) => image === index.image) ?? listed, servers);
+  return judge(versions.find(({ image }) => image === listed.image) ?? listed, servers);
 }

@@ -12,7 +12,7 @@ import { adoptWrittenFiles } from "../../core/index/retain-manifest.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import { PUSHED_BLOCK_BYTES_MAX } from "../../core/wire/limits.ts";
 import type { ChangeIntent } from "../deployment/guards.ts";
-import { type ChangeRefusal, checkChangedFiles, filePathsOf, findRefusedBase } from "./change-guards.ts";
+import { type ChangeRefusal, checkChangedFiles, examineBase, filePathsOf } from "./change-guards.ts";
 import { type BaseReadOptions, type BaseVersion, type FailedRead, readNextBase } from "./read-base.ts";
 import {
   type ReplaceResult,
@@ -106,7 +106,7 @@ export function* applyChange<Exit>(
     if (!base.ok) return { kind: "unreadable", error: base };
     const { image } = base.index;
     if (!image.startsWith(settings.oldImage ?? "")) return { kind: "mismatch", current: image };
-    const refusedBase = yield* findRefusedBase(intent, settings.path, base, settings.oldImage);
+    const { refusal: refusedBase, root } = yield* examineBase(intent, settings.path, base, settings.oldImage);
     if (refusedBase !== null) return { kind: "refused", refusal: refusedBase };
     const prepared: PreparedChange<Exit> = yield* outsideDeadline(command, strategy.prepare(base, previous));
     if (prepared.kind === "exit") return prepared;
@@ -117,7 +117,8 @@ export function* applyChange<Exit>(
     });
     if (refusal !== null) return { kind: "refused", refusal };
     const replaced = { ...replacedVersionOf(base), tree: base.index };
-    const options = { redosLeft, ...(isExclusive ? { isExclusive } : {}) };
+    const origin = { parent: { image, timestamp: base.origin.timestamp ?? 0 }, ...(root && { root }) };
+    const options = { redosLeft, origin, ...(isExclusive ? { isExclusive } : {}) };
     const result: ReplaceResult = yield* replaceVersion(
       yield* remaining(),
       withAdoptedFiles(prepared.source, base.index),

@@ -21,8 +21,8 @@ import {
   type ChangeRefusal,
   checkChangedFiles,
   filePathsOf,
-  findRefusedBase,
-  type RefusedBase,
+  examineBase,
+  type BaseVerdict,
 } from "./change-guards.ts";
 import { type BaseVersion, isRollingOut, type UpdateTarget } from "./read-base.ts";
 import {
@@ -33,6 +33,8 @@ import {
 } from "./replace.ts";
 import { SURVEY_TIMEOUT_MS } from "./unguarded-race.ts";
 import { notify, runTask, sleep, type UpdateRoutine, currentTime, remainingTime } from "./routine.ts";
+import type { BuildRef } from "../../core/model/origin.ts";
+import { listedRootOf } from "../survey/history-page.ts";
 
 /** An earlier commit of the same mount whose outcome is not known. */
 export type EarlierCommit = {
@@ -86,6 +88,7 @@ type MountedStanding = {
   readonly aheadServers: readonly string[];
   /** True if a canary rollout of the image is running, or its key has been revoked. */
   readonly needsCheck: boolean;
+  readonly root: BuildRef | undefined;
 };
 
 type CommitSettings = {
@@ -103,8 +106,7 @@ export type VersionQueries = {
   /** Returns whether the voters have decided an attempt in its favour, or null if they no longer know. */
   wasMade(attempt: LoggedAttempt): UpdateRoutine<boolean | null>;
   surveyMounted(image: ImageId): UpdateRoutine<MountedStanding>;
-  /** See `findRefusedBase`. */
-  findRefused(base: BaseVersion, named: string | null): UpdateRoutine<RefusedBase | null>;
+  examineBase(base: BaseVersion, named: string | null): UpdateRoutine<BaseVerdict>;
   /** Returns true if one of these images reached enough servers and was not rolled back. */
   wasCommitted(images: readonly ImageId[]): UpdateRoutine<boolean>;
   /**
@@ -171,6 +173,7 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
   for (let redosLeft = redo; ; redosLeft--) {
     let next = changed;
     let after = changes.mountedAt;
+    let { root } = surveyed;
     let standing: Standing | null = null;
     let replaced: Omit<ReplacedVersion, "image"> & { readonly index: PackedIndex } = {
       index: mounted,
@@ -194,8 +197,9 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
       if (!index.image.startsWith(oldImage ?? "")) return { kind: "mismatch", current: index.image };
       const isRival = !ownImages.has(index.image);
       if (isRival && redo <= 0) return { kind: "superseded", by: index.image };
-      const refusedBase = yield* cluster.findRefused(current, oldImage);
-      if (refusedBase !== null) return { kind: "refused", refusal: refusedBase };
+      const verdict = yield* cluster.examineBase(current, oldImage);
+      if (verdict.refusal !== null) return { kind: "refused", refusal: verdict.refusal };
+      if (index.image !== mounted.image) ({ root } = verdict);
       if (isRival && redosLeft === redo) yield* notify({ kind: "merging", winner: index.image });
       if (index.hashName !== changed.tree.hashName || index.blockBytes !== changed.tree.blockBytes)
         return { kind: "unsupported" };
@@ -224,7 +228,16 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
     const { image } = next;
     const attempt = { id: changes.newAttemptId(), image, after };
     log.add(image, attempt); // Log the attempt before anything is sent.
-    const options = { redosLeft, attempt: attempt.id, onUnguarded: () => log.dropAttempts(image) };
+    const parent = {
+      image: replaced.index.image,
+      timestamp: standing === "minority" ? changes.mountedAt : after,
+    };
+    const options = {
+      redosLeft,
+      origin: { parent, ...(root && { root }) },
+      attempt: attempt.id,
+      onUnguarded: () => log.dropAttempts(image),
+    };
     const result = yield* cluster.replace(
       next,
       { ...replaced, image: replaced.index.image },
@@ -301,9 +314,10 @@ export function createVersionQueries({
       return {
         aheadServers: serversThatReplaced(servers, image),
         needsCheck: isSuspect || isRollingOut(servers, image),
+        root: listedRootOf(versions.find((each) => each.image === image)),
       };
     },
-    findRefused: (base, named) => findRefusedBase("mount", path, base, named),
+    examineBase: (base, named) => examineBase("mount", path, base, named),
     *wasCommitted(images) {
       const servers = yield* survey();
       const { versions } = mergeReleaseHistories(servers.filter(({ answered }) => answered));

@@ -132,7 +132,7 @@ export function* readBaseVersion(
  */
 export function isRollingOut(servers: readonly SurveyedServer[], image: ImageId): boolean {
   const listed = mergeReleaseHistories(servers).versions.find((each) => each.image === image);
-  // A failed rollout that has no fallback never ends, so `findRefusedBase` refuses its version instead.
+  // A failed rollout that has no fallback never ends, so `examineBase` refuses its version instead.
   if (listed?.isUnverified === true && listed.shownBy > 0 && chooseRolloutFallback(servers) !== null)
     return true;
   const copies = servers.flatMap(({ holdings }) => holdings.filter((each) => each.image === image));

@@ -54,6 +54,7 @@ export type ReplaceOptions = Pick<
   | "inheritedExpiry"
   | "withoutMajority"
   | "record"
+  | "origin"
   | "nextImage"
   | "startedAt"
 > & {

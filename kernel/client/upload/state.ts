@@ -39,6 +39,7 @@ import type { ConfirmRequirement } from "../../core/model/confirm-requirement.ts
 import type { ConditionState } from "./conditional/state.ts";
 import type { ThroughputMeter } from "./progress/throughput.ts";
 import type { RelayedPoll, ServerRecord } from "./server-records.ts";
+import type { Origin } from "../../core/model/origin.ts";
 
 export type UploadMode = "append" | "append_weak" | "replace";
 
@@ -104,6 +105,8 @@ export type UploadJob = {
   readonly trusted?: TrustedSigners;
   /** The fields of the deployment's record. An ordinary deployment without any has no record. */
   readonly record?: DeploymentFields;
+  /** What the image was made from, which the record states too. */
+  readonly origin?: Origin | undefined;
   /** An image that the same deployment uploads next, and that therefore needs the same approvals. */
   readonly nextImage?: ImageId;
   /** The canary servers for each step of the release, and the image to restore if one of them fails, with its expiry. */

@@ -2,10 +2,11 @@
  * Records: small signed statements about a path. They travel beside the signature of a version, and never change an image ID.
  *
  * Informational fields are entries of `meta`, which servers and clients store and display without knowing their names. Only
- * a field on which a server acts has a name in `Statement`.
+ * a field on which a server or a rollback acts has a name in `Statement`.
  */
 import { utf8Length } from "../base/text.ts";
 import type { ImageId, VPath } from "./ids.ts";
+import type { StepBuilds, Origin } from "./origin.ts";
 
 /** The fields that a user attaches to a deployment, a deletion or an approval. */
 export type Annotations = {
@@ -23,6 +24,8 @@ export type DeploymentFields = Annotations & {
   readonly action?: string;
   /** If the signer took the build from the servers and made a new image of it, the image that it came from. */
   readonly base?: ImageId;
+  readonly origin?: Origin;
+  readonly step?: StepBuilds;
 };
 
 export type Statement = DeploymentFields & {

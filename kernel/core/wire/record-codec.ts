@@ -53,6 +53,7 @@ export const ANNOTATIONS = {
   message: optional(text),
   meta: optional(meta),
 };
+const build = struct({ id: image, commit: optional(text) });
 const STATEMENT: Codec<Statement> = struct({
   kind: where(text, (kind) => kind !== RECORD_KINDS.version),
   path,
@@ -60,6 +61,8 @@ const STATEMENT: Codec<Statement> = struct({
   image: optional(image),
   action: optional(text),
   base: optional(image),
+  origin: optional(struct({ parent: optional(struct({ image, timestamp: time })), root: optional(build) })),
+  step: optional(struct({ live: build, coming: optional(build) })),
   fallback: optional(image),
   fallbackExpires: optional(time),
   issued: optional(time),

@@ -36,6 +36,9 @@ import {
   remainingTime,
   type UploadRequest,
 } from "../../update/routine.ts";
+import { type BuildRef, buildRefOf } from "../../../core/model/origin.ts";
+import { buildIdOfTree } from "../build-ids.ts";
+import { releaseIdOf } from "../../../core/model/release.ts";
 
 /** A rollback is an emergency tool, so it waits only this long for an index, or for a server that is behind. */
 export const ROLLBACK_WAIT_MS = 5_000;
@@ -58,6 +61,7 @@ export type RetainSettings = ImageSettings & {
 export type Deployment = {
   readonly settings: RetainSettings;
   readonly build: IndexBody;
+  readonly buildRef: BuildRef;
   readonly command: DeploymentRun;
   /** The latest survey that any server has responded to. */
   view: PathView | undefined;
@@ -227,13 +231,17 @@ export function* upload(
           // The interim image has the build of its base, so it does not get the new build's message or expiry.
           record: {
             ...annotationsOf({ environment: record.environment }),
-            ...(image && { base: image }),
+            ...(image && {
+              base: image,
+              step: { live: liveBuildOf(run, image, tree), coming: run.buildRef },
+            }),
           },
           ...(nextImage && { nextImage }),
         } as const)
       : ({
           withoutMajority: withoutMajority ? "conditional" : "conditional_on_most",
-          record,
+          record: { ...record, step: { live: run.buildRef } },
+          origin: job.origin,
           role: job.role ?? (settings.isDerived ? "restore" : "deploy"),
           inheritedExpiry: job.inheritedExpiry,
           isExclusive: job.oldImage !== null && job.isExclusive === true,
@@ -257,6 +265,11 @@ export function* upload(
   run.signedAt = Math.max(run.signedAt, result.transfers?.[0]?.signed?.timestamp ?? 0);
   run.approved.add(result.image);
   return result;
+}
+
+function liveBuildOf({ view }: Deployment, base: ImageId, interim: IndexBody): BuildRef {
+  const live = view?.responding.flatMap(({ versions }) => versions ?? []).find(({ image }) => image === base);
+  return buildRefOf(live ? releaseIdOf(live) : buildIdOfTree(interim), live?.annotations);
 }
 
 /**

@@ -57,6 +57,8 @@ import { replaceRollout, watchUntilServed } from "./replace-rollout.ts";
 import { type MissingBase, readMissingBase } from "./missing-base.ts";
 import { imageIdOf, type RetainPlan } from "./retain-plan.ts";
 import { currentTime, sleep, type UpdateRoutine, remainingTime } from "../../update/routine.ts";
+import { buildRefOf } from "../../../core/model/origin.ts";
+import { buildIdOfTree } from "../build-ids.ts";
 
 /** How many times a deployment starts again because other changes came first. */
 const REDOS_MAX = 100;
@@ -77,6 +79,7 @@ export function* deployWithRetention(
     command,
     view,
     build: ownTreeOf(settings.build),
+    buildRef: buildRefOf(buildIdOfTree(settings.build), settings.job.record),
     precededBy: view === undefined ? null : (findPrecedingTimestamp(command, view) ?? 0),
     // A rollback leaves time to sign its target again instead.
     assetsDeadline: settings.isDerived

@@ -33,7 +33,15 @@ export function rememberTransfer(
   if (condition.outcome.replacedBy !== null) return;
   const version = { image: index.image, timestamp: signed.timestamp, signatures: signed.signatures };
   const hosts = new Map(Array.from(discovered, ([machine, name]) => [machine, unqualifiedPeerName(name)]));
-  recordWritten(memory, job.path, { version, signedAt: transfer.startedAt, index, text, hosts, content });
+  recordWritten(memory, job.path, {
+    version,
+    signedAt: transfer.startedAt,
+    index,
+    text,
+    hosts,
+    content,
+    root: job.origin?.root,
+  });
 }
 
 /** Dials the servers that an earlier upload has found to be down, so that this one waits for any that has returned. */

@@ -16,12 +16,13 @@ type Payloads = Readonly<
 
 function payloadsOf({ job, source: { index } }: UploadTransfer, time: number, issued: number): Payloads {
   assert(index !== null, "only a sealed source is signed");
-  const { path, canary, role = "deploy", inheritedExpiry } = job;
+  const { path, canary, role = "deploy", inheritedExpiry, origin } = job;
   const { action } = ROLES[role];
   const subject = { path, time, image: index.image };
   const fields = {
     ...annotationsOf({ expires: inheritedExpiry }),
     ...job.record,
+    ...(origin && { origin }),
     ...(action !== null && { action }),
     ...(role === "cancel" && { issued }),
     ...(canary?.before && { fallback: canary.before }),

@@ -2,7 +2,7 @@
  * The `/history/PATH/` endpoint: the live and retained versions of a path, newest first. In its JSON, "present" means
  * live, "kept" means retained, and `taken_back` means rolled back.
  */
-import { roleAt } from "../../../reconciliation/logged-version.ts";
+import { roleAt, originAt, stepAt } from "../../../reconciliation/logged-version.ts";
 import type { VersionRole } from "../../../reconciliation/version-role.ts";
 import { hasAfterHookFailed } from "../../state/releases/hooks.ts";
 import { newerRejectedVersionAt } from "../outdated-paths.ts";
@@ -18,12 +18,18 @@ import { parseRfc3339, rfc3339 } from "../../../core/base/rfc3339.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
 import { toBase64 } from "../../../core/base/text.ts";
 import type { Signing } from "../../../core/wire/signed-state.ts";
-import { type AnnotationsJson, recordFieldOf } from "../../../boundary/status/record-pages.ts";
+import {
+  type AnnotationsJson,
+  recordFieldOf,
+  type OriginJson,
+  originToJson,
+} from "../../../boundary/status/record-pages.ts";
 import type { Version, VersionRank } from "../../../reconciliation/version.ts";
 import { lastAcceptedFieldOf, pathRulesFieldOf, type PathRulesJson } from "../../records/log-endpoint.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { retainedAt, type RetainedVersion, unchangedSince } from "../../state/releases/history.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
+import type { StepBuilds } from "../../../core/model/origin.ts";
 
 export type HistoryPage = {
   readonly path: VPath;
@@ -67,6 +73,10 @@ export type HistoryRow = {
   readonly record?: AnnotationsJson;
   /** The role of `signatures`. Absent for an ordinary deployment. */
   readonly role?: VersionRole;
+  /** What the version's files were made from. Absent if its client did not state that. */
+  readonly origin?: OriginJson;
+  /** Set for a step of `retain`. */
+  readonly step?: StepBuilds;
 };
 type SignatureRow = { readonly timestamp: string; readonly signature: string };
 
@@ -81,11 +91,14 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const isOnDisk = committed !== null && heldVersionAt(node, path) !== null;
   const ageOf = (time = node.runtime.startedAt): number => Math.max(0, Math.floor(node.now.mono - time));
   const log = logAt(node.records, path);
-  const recordOf = (version: VersionRank): Pick<HistoryRow, "record" | "role"> => {
+  const recordOf = (version: VersionRank): Pick<HistoryRow, "record" | "role" | "origin" | "step"> => {
     const role = roleAt(log, path, version);
+    const [origin, step] = [originAt(log, path, version), stepAt(log, path, version)];
     return {
       ...recordFieldOf(versionAnnotationsOf(node, path, version)),
       ...(role !== "deploy" && { role }),
+      ...(origin && { origin: originToJson(origin) }),
+      ...(step && { step }),
     };
   };
   const currentRowOf = (version: Version): HistoryRow => ({

@@ -460,7 +460,7 @@ export class TestMount {
       standingOf: () => locally(async () => "committed" as const),
       // `replace` detects a newer version instead.
       surveyMounted: () => locally(async () => ({ aheadServers: [], needsCheck: false })),
-      findRefused: () => locally(async () => null),
+      examineBase: () => locally(async () => ({ refusal: null })),
       wasCommitted: (images) =>
         locally(async () => {
           this.#faultPoint();

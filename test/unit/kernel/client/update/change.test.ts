@@ -202,7 +202,7 @@ test.each([
     const cluster = {
       surveyMounted: () => constant({ aheadServers }),
       newest: () => constant(options.read ?? readOf(indexOf(RIVAL, "b"))),
-      findRefused: () => constant(null),
+      examineBase: () => constant({ refusal: null }),
       standingOf: () => constant(standing),
       wasMade: () => constant(wasMade),
       wasCommitted: () => constant(wasCommitted),
