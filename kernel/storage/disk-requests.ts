@@ -513,6 +513,8 @@ export type RetainedTree = {
   readonly isTakenBack: boolean;
   /** Set if the `after` hook failed for this version. */
   readonly hasFailed?: true;
+  /** If that hook failed or was skipped, whether it has succeeded for the same build before. */
+  readonly passed?: boolean;
   readonly isRejected?: true;
   readonly canarySteps?: CanaryPlan["steps"];
 };

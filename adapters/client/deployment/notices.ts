@@ -33,7 +33,7 @@ import { checkBaseSigner } from "../trust/check-base-signer.ts";
 import { describeSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf } from "../trust/trusted-keys.ts";
 import type { PlaceContext } from "./command.ts";
-import { reportUndo, warnAboutAmbiguity } from "./rollback-messages.ts";
+import { labelOfBuild, nameOfBuild, reportUndo, warnAboutAmbiguity } from "./rollback-messages.ts";
 import { printReplacementNotice } from "./replacement-messages.ts";
 import { announceRollout, formatCanarySteps } from "./rollout-messages.ts";
 
@@ -123,6 +123,12 @@ export function printNotice(
     }
     case "ambiguous_rollback":
       return warnAboutAmbiguity(context, notice.ambiguity);
+    case "deployment_superseded":
+      return warn(
+        notice.kind,
+        `this rollback also cancels the unfinished deployment of ${nameOfBuild(notice.build)}; if you want that build, deploy it again`,
+        notice.build.id,
+      );
     case "undo_ended":
       return reportUndo(context, notice.image, notice.result);
     case "rollback_completed":
@@ -234,7 +240,7 @@ export function printReleaseLabels(
 /** Describes a plan, as a message for the plain format and as structured data for the concise format. */
 export function describeRelease(
   path: VPath,
-  { action, history, target, from, outdated, isReversible }: ReleasePlan,
+  { action, history, target, from, stopped, outdated, isReversible }: ReleasePlan,
 ): { readonly message: string; readonly operation: ReleaseOperation } {
   const [shown, replaced] = [asDeployed(target), history.versions.find(({ image }) => image === from)];
   const back = `back to ${shown.image}, ${formatSignedBy(shown)}`;
@@ -251,7 +257,13 @@ export function describeRelease(
   const keepsFiles =
     target.isPresent || (replaced !== undefined && releaseIdOf(replaced) === releaseIdOf(target));
   const redeploy = { kind: "redeploy", ...deployed } as const;
-  const stop = { kind: "stop", ...deployed } as const;
+  // An interim image has the ID of the live build, so it stands for the build whose assets it adds.
+  const coming = stopped ?? (keepsFiles ? replaced?.step?.coming : undefined);
+  const stop = {
+    kind: "stop",
+    ...deployed,
+    ...(coming && { from: coming.id, fromLabel: labelOfBuild(coming) }),
+  } as const;
   const rollback = [
     `from ${from}, ${replaced ? formatSignedBy(replaced) : "which is still being deployed"}, ${back}${target.isPresent ? `; ${describeCancellation(from)}` : ""}`,
     keepsFiles

@@ -7,7 +7,6 @@ import { filesOf } from "../../../kernel/client/deployment/retain/retain-plan.ts
 import { SOURCE_EMPTY } from "../../../kernel/client/upload/uploader.ts";
 import { type ErrorResult, errorResult } from "../../../kernel/core/base/result.ts";
 import { isAddingAssets } from "../../../kernel/client/deployment/build-ids.ts";
-import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { pluralise } from "../../plural.ts";
 import { isReadAccessDenied, withDenials } from "../connection/access-denials.ts";
 import { formatReadError, READ_ACCESS_DENIED } from "../read/read-errors.ts";
@@ -29,7 +28,7 @@ import { formatRevokedRefusal } from "../trust/check-base-signer.ts";
 import type { PlaceContext } from "./command.ts";
 import { describeHolders, HALT_REMEDY } from "./halt-messages.ts";
 import { reportSigner, describeFinding, SKIP_CAUSES } from "./notices.ts";
-import { nameOf } from "./rollback-messages.ts";
+import { describeChange, nameOf } from "./rollback-messages.ts";
 import { explainUnmatchedName } from "./rollout-messages.ts";
 
 /** A lower `--confirm` would succeed, but a server that returns with the faulty version would still spread it. */
@@ -163,7 +162,12 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
         errorResult("no_such_version", noTargetMessage(settings, refusal, reporter))
       );
     case "target_is_faulty":
-      return fail("usage", `--from and --to both name ${id(refusal.image)}`);
+      return fail(
+        "usage",
+        refusal.isChange
+          ? `--to names ${id(refusal.image)}, which is a change to the files of the version in --from: choose an earlier one from \`ciruela history\``
+          : `--from and --to both name ${id(refusal.image)}`,
+      );
     case "faulty_unknown": {
       const live = refusal.history.versions.find(({ isPresent }) => isPresent);
       const state =
@@ -177,17 +181,11 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
         ? errorResult(refused.code, `${refused.detail}; ${SILENT_SERVER_REMEDY}`)
         : refused;
     }
-    case "faulty_changed": {
-      const { name, current, target } = refusal;
-      const remedy =
-        target === null
-          ? "deploy a corrected build"
-          : `run \`ciruela rollback\` with --to ${shortId(releaseIdOf(target))}, which also undoes the later changes`;
+    case "faulty_changed":
       return fail(
         "ambiguous_rollback",
-        `nothing was changed, because the live version, ${nameOf(current)}, records no commit, and may be a change to the files of commit ${shortId(name)}: if so, ${remedy}`,
+        `nothing was changed: ${describeChange(context, shortId(refusal.name), refusal)}`,
       );
-    }
     case "faulty_unconfirmed": {
       const { name, holders, silent } = refusal;
       const causes = [

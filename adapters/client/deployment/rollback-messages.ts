@@ -5,6 +5,7 @@ import type {
   RollbackAmbiguity,
   RollbackChoice,
   UndoResult,
+  ChangedBuild,
 } from "../../../kernel/client/deployment/outcome.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
@@ -12,16 +13,40 @@ import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { formatPathCommand } from "../report/notices/record-messages.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
-import { printWarning, type Reporter } from "../report/reporter.ts";
+import { printWarning, type Reporter, displayId, type Warning } from "../report/reporter.ts";
 import { printable, shortId } from "../report/text-formatting.ts";
 import { uploadKeyOf } from "../report/upload-state.ts";
 import { describeAnnotations } from "../report/version-label.ts";
 import type { PlaceContext } from "./command.ts";
+import type { BuildRef } from "../../../kernel/core/model/origin.ts";
 
 /** Names a release for a person, such as `19076ed6 (commit 1a2b3c4 "Fix the menu")`. */
 export function nameOf(version: HistoryVersion): string {
   const label = describeAnnotations(version.annotations);
   return `${shortId(releaseIdOf(version))}${label === null ? "" : ` (${label})`}`;
+}
+
+export function labelOfBuild({ commit }: BuildRef): string | null {
+  return describeAnnotations(commit === undefined ? undefined : { meta: { commit } });
+}
+
+export function nameOfBuild(build: BuildRef): string {
+  const label = labelOfBuild(build);
+  return `${shortId(build.id)}${label === null ? "" : ` (${label})`}`;
+}
+
+/** Explains that a later change keeps the build `id` live, and how to remove both. */
+export function describeChange(
+  { settings, where }: PlaceContext,
+  id: string,
+  { current, isCertain, target }: ChangedBuild,
+): string {
+  const state = isCertain
+    ? `${id} is still live, because ${nameOf(current)} is a later change to its files`
+    : `${id} may still be live, because the records do not show whether ${nameOf(current)} is a change to its files`;
+  if (target === null) return `${state}; the servers keep no earlier version, so deploy a corrected build`;
+  const command = formatPathCommand(settings, "rollback", where.path, ["--to", shortId(releaseIdOf(target))]);
+  return `${state}; to remove it together with the later changes, run \`${command}\``;
 }
 
 function findListed({ versions }: VersionHistory, image: ImageId): HistoryVersion | undefined {
@@ -106,7 +131,7 @@ export function reportNotLive(
   if (!isKnown)
     warn(
       "version_unknown",
-      `no server has received a version with the ID or commit ${name}: check the name and the path`,
+      `no server has received a version with the ID or commit ${name}: check the name and the path; if a later commit was deployed with its changes, name that one`,
     );
   if (holders.length > 0)
     warn(
@@ -115,37 +140,54 @@ export function reportNotLive(
     );
   const unchecked = silent.length === 0 ? "" : `; ${formatServerNames(silent)} did not respond`;
   const live = current === null ? "has no live version" : `is serving ${nameOf(current)}`;
-  return `${id} is not live${holders.length > 0 ? " on the other servers" : ""}, so nothing was changed. ${where} ${live}${unchecked}.`;
+  const state = isKnown
+    ? `${id} is not live${holders.length > 0 ? " on the other servers" : ""}`
+    : `No version has the ID or commit ${id}`;
+  return `${state}, so nothing was changed. ${where} ${live}${unchecked}.`;
 }
 
-const UNDO_OBSTACLES: Readonly<Record<Exclude<UndoResult["kind"], "undone" | "not_live">, string>> = {
-  not_rejected:
-    "no server has rejected it, and no hook has failed; to undo it anyway, use `ciruela rollback --from`",
-  was_live: "the same files were live before this command",
-  no_target: "the servers keep no earlier version that you can restore; deploy a corrected one",
-  unreachable: "no server responded; check `ciruela status`, and use `ciruela rollback --from`",
-};
+/** @param command the rollback that names the failed version */
+function describeObstacle(
+  kind: Exclude<UndoResult["kind"], "undone" | "not_live" | "changed">,
+  command: string,
+): string {
+  return {
+    not_rejected: `no server has rejected it, and no hook has failed; to undo it anyway, run ${command}`,
+    was_live: "the same files were live before this command",
+    redeployed: `a later command has made the same files live again; to undo that, run ${command}`,
+    hook_running: `its \`after\` hook is still running; it is still live, so check \`ciruela status\`, and if the hook fails, run ${command}`,
+    contested: `a later deployment has not finished; it is still live, and to remove it and cancel that deployment, run ${command}`,
+    no_target: "the servers keep no earlier version that you can restore; deploy a corrected one",
+    unreachable: `no server responded; check \`ciruela status\`, and run ${command}`,
+  }[kind];
+}
 
-export function reportUndo(
-  { reporter, where, settings }: PlaceContext,
-  image: ImageId,
-  result: UndoResult,
-): void {
+export function reportUndo(context: PlaceContext, image: ImageId, result: UndoResult): void {
+  const { reporter, where, settings } = context;
   const { path } = where;
-  const warn = (text: string): void =>
+  const id = shortId(displayId(reporter, image));
+  const command = `\`${formatPathCommand(settings, "rollback", path, ["--from", id])}\``;
+  const warn = (text: string, reason: Warning["reason"] = "not_rolled_back"): void =>
     printWarning(reporter, {
-      reason: "not_rolled_back",
+      reason,
       message: `${printable(path)}: ${text}`,
       ...where,
       image,
     });
   if (result.kind === "not_live") return;
+  if (result.kind === "changed")
+    return warn(`the deployment was not rolled back: ${describeChange(context, id, result)}`);
   if (result.kind !== "undone")
-    return warn(`the deployment was not rolled back, because ${UNDO_OBSTACLES[result.kind]}`);
-  const { target, holders } = result;
+    return warn(`the deployment was not rolled back, because ${describeObstacle(result.kind, command)}`);
+  const { target, holders, unhealthy } = result;
+  if (unhealthy.length > 0)
+    warn(
+      `the \`after\` hook has also failed for the restored version, ${nameOf(target)}, on ${formatServerNames(unhealthy)}, so the cause may lie outside the build; that version stays live`,
+      "restored_unhealthy",
+    );
   if (holders.length > 0)
     return warn(
-      `the rollback to ${nameOf(target)} has not reached ${formatServerNames(holders)}; to wait for it or see the cause, run \`${formatPathCommand(settings, "rollback", path, ["--from", shortId(image)])}\``,
+      `the rollback to ${nameOf(target)} has not reached ${formatServerNames(holders)}; to wait for it or see the cause, run ${command}`,
     );
   const upload = reporter.uploads?.get(uploadKeyOf(where));
   if (upload !== undefined) upload.isUndone = true;

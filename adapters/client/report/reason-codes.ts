@@ -363,7 +363,7 @@ export const COMMAND_REASONS = {
     "fix the line given in the message",
   ],
   ambiguous_rollback: [
-    "a plain `rollback` follows a rollback or a deployment that is not live, which is only a warning without `on-ambiguity: refuse`; or `--from` names a commit whose files the live version may still have",
+    "a plain `rollback` follows a rollback or a deployment that is not live, which is only a warning without `on-ambiguity: refuse`; or `--from` names a build that a later change to files keeps live, or may",
     "name the faulty version with `--from`, or the one to restore with `--to`",
   ],
   ambiguous_target: [

@@ -173,8 +173,8 @@ export const WARNING_REASONS = {
     "to change the version, name it with `--to`",
   ],
   version_unknown: [
-    "`rollback --from` names a full ID or commit that no server has received, so it is not live",
-    "no action is needed if its deployment failed before the upload; otherwise check the name and the path",
+    "`rollback --from` names a full ID or commit that no server has received",
+    "no action is needed if its deployment failed before the upload; otherwise check the name and the path, or name the later commit that was deployed",
   ],
   still_served: [
     "the version that `rollback --from` names is still live on servers that `--confirm` does not require",
@@ -182,7 +182,15 @@ export const WARNING_REASONS = {
   ],
   not_rolled_back: [
     "`--rollback-on-failure` has left a failed deployment live on some servers",
-    "see the message for the cause; `ciruela rollback --from` rolls the version back in any case",
+    "see the message for the cause, and for the command that removes the build",
+  ],
+  restored_unhealthy: [
+    "the `after` hook has also failed for the version that `--rollback-on-failure` has restored",
+    "check the services that the hook depends on, and then deploy again",
+  ],
+  deployment_superseded: [
+    "`rollback --from` has named the live build, and also cancels a deployment that started earlier and has not finished",
+    "deploy that build again if you want it",
   ],
   permanent_replaced: [
     "a version that expires replaces a permanent one, so the servers will remove the path",

@@ -33,13 +33,14 @@ export function recordSurvey(builds: BuildIds, servers: readonly SurveyedServer[
       if (release !== undefined) builds.set(image, release.id);
 }
 
-/** Adds the derived images that no server keeps any longer. The record of each names the image whose build it has. */
+/** Adds the images that no server keeps. The record of each names its build, or else the image whose build it has. */
 export function recordLog(builds: BuildIds, log: RecordLog): void {
-  for (const { image, base } of log.entries.flatMap(({ records }) =>
+  for (const { image, base, step } of log.entries.flatMap(({ records }) =>
     records.map(({ statement }) => statement),
-  ))
-    if (image !== undefined && base !== undefined && !builds.has(image))
-      builds.set(image, buildIdOf(builds, base));
+  )) {
+    const build = step?.live.id ?? (base && buildIdOf(builds, base));
+    if (image !== undefined && build !== undefined && !builds.has(image)) builds.set(image, build);
+  }
 }
 
 /** Returns the image's own ID if its build is unknown, as with servers that do not report releases. */

@@ -16,6 +16,7 @@ import type { ClusterJob, UploadJob } from "../upload/state.ts";
 import type { Finding } from "./guards.ts";
 import type { HistoryRefusal, SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
 import type { PlanNotice } from "./retain/retain-base.ts";
+import type { BuildRef } from "../../core/model/origin.ts";
 
 /** A path in one cluster. */
 export type Place = { readonly path: VPath; readonly cluster: ClusterJob };
@@ -35,6 +36,8 @@ export type ReleasePlan = {
   /** The version that the path serves afterwards, and the image that it replaces. */
   readonly target: HistoryVersion;
   readonly from: ImageId;
+  /** If `from` is the first step of `retain`, the build whose deployment ends. */
+  readonly stopped?: BuildRef;
   /** The servers that are missing the target, if it is the newest version already. */
   readonly outdated: readonly SurveyedServer[];
   /** True if a second rollback without `--to` would undo this one. */
@@ -65,14 +68,26 @@ export type RollbackChoice = {
   } | null;
 };
 
+/** A change to files, `current`, keeps a faulty build live, or may. `target` is the last version without that build. */
+export type ChangedBuild = {
+  readonly current: HistoryVersion;
+  readonly isCertain: boolean;
+  readonly target: HistoryVersion | null;
+};
+
 /** The result of `--rollback-on-failure`. */
 export type UndoResult =
-  /** `holders` are the responding servers that still serve the failed version. */
-  | { readonly kind: "undone"; readonly target: HistoryVersion; readonly holders: readonly SurveyedServer[] }
-  /** The version is live nowhere, or another command has replaced or cancelled it. */
+  /** `holders` still serve the failed build, and the `after` hook has failed for the target on the `unhealthy` servers. */
+  | ({ readonly kind: "undone"; readonly target: HistoryVersion } & Readonly<
+      Record<"holders" | "unhealthy", readonly SurveyedServer[]>
+    >)
+  /** The build is live nowhere, or another command has replaced or cancelled it. */
   | { readonly kind: "not_live" }
-  /** The deployment has only missed servers, or its files were live before it. */
-  | { readonly kind: "not_rejected" | "was_live" }
+  | ({ readonly kind: "changed" } & ChangedBuild)
+  /** The deployment has only missed servers, or another command has deployed the same files, before it or since. */
+  | { readonly kind: "not_rejected" | "was_live" | "redeployed" }
+  /** The wait for the build's `after` hook, or for the result of a later deployment, has timed out. */
+  | { readonly kind: "hook_running" | "contested" }
   | { readonly kind: "no_target" | "unreachable" };
 
 export type RolloutPlan = {
@@ -140,15 +155,9 @@ export type DeploymentRefusal =
       readonly history: VersionHistory;
       readonly avoided?: ReadonlySet<ImageId>;
     }
-  | { readonly kind: "target_is_faulty"; readonly image: ImageId }
+  | { readonly kind: "target_is_faulty"; readonly image: ImageId; readonly isChange: boolean }
   | { readonly kind: "faulty_unknown"; readonly name: string; readonly history: VersionHistory }
-  /** Only versions without a commit have followed the named one. `target` is the last version before it. */
-  | {
-      readonly kind: "faulty_changed";
-      readonly name: string;
-      readonly current: HistoryVersion;
-      readonly target: HistoryVersion | null;
-    }
+  | ({ readonly kind: "faulty_changed"; readonly name: string } & ChangedBuild)
   /** Too few servers show that the version named by `--from` is not live. */
   | ({ readonly kind: "faulty_unconfirmed" } & Pick<NotLiveOutcome, "name" | "holders" | "silent">)
   | {
@@ -179,6 +188,7 @@ export type DeploymentNotice =
       readonly image: ImageId;
       readonly cause: SkipCause | "faulty" | "rolled_back";
     }
+  | { readonly kind: "deployment_superseded"; readonly build: BuildRef }
   | { readonly kind: "ambiguous_rollback"; readonly ambiguity: RollbackAmbiguity }
   /** The result of `--rollback-on-failure` for a failed upload of `image`. */
   | { readonly kind: "undo_ended"; readonly image: ImageId; readonly result: UndoResult }

@@ -16,6 +16,7 @@ import { CANARY_FAILED, hookFailuresOf, rejectionsOf, REMOVED, SUPERSEDED, TAKEN
 import { isSameServer, type NamedServer, serverAt } from "./server-identity.ts";
 import { holderCount, type UploadRecord } from "./upload-record.ts";
 import { buildIdOf, type BuildIds } from "../deployment/build-ids.ts";
+import { containsBuild, lineageOf } from "../deployment/lineage.ts";
 
 export type Outcome = {
   /** The version that the outcome concerns, and the one that a failed canary restores. */
@@ -33,6 +34,8 @@ export type Outcome = {
   readonly live: readonly { readonly server: NamedServer; readonly image: ImageId | null }[];
   /** The servers that serve the upload. */
   readonly serving: readonly NamedServer[];
+  /** A later image that is live and contains the uploaded build: a change to its files, or the first step of `retain`. */
+  readonly containedIn: ImageId | null;
   /** True if a server that does not serve the version yet may activate it without another command. */
   readonly mayGoLive: boolean;
   /** The servers that are known to keep trying. */
@@ -58,6 +61,7 @@ export function deriveOutcome(upload: UploadRecord): Outcome {
       state,
       live: receipts,
       serving: holders,
+      containedIn: null,
       mayGoLive,
       retrying: [],
       arriving: null,
@@ -71,7 +75,7 @@ export function deriveOutcome(upload: UploadRecord): Outcome {
   const newer = wasAccepted ? newerVersionsOf(upload, responding) : [];
   const isRepeated = newer[0]?.image === image; // Another command has deployed the same image since.
   const isRemoved = wasAccepted && rejections.some(({ reason }) => REMOVED.includes(reason));
-  const ending = isRepeated ? null : isRemoved ? "cancelled" : findEnding(upload, newer);
+  const ending = isRepeated ? null : isRemoved || upload.isUndone ? "cancelled" : findEnding(upload, newer);
   const live = [
     ...responding.map((server) => ({ server, image: servedImageOf(server) })),
     ...receipts.filter(
@@ -118,6 +122,7 @@ export function deriveOutcome(upload: UploadRecord): Outcome {
     state,
     live,
     serving: live.flatMap((each) => (each.image === image ? each.server : [])),
+    containedIn: ending === "superseded" ? findContainingImage(upload, responding) : null,
     mayGoLive,
     retrying: isOver || mayResume || finished?.why === "canary_left" ? [] : retrying,
     arriving,
@@ -141,6 +146,7 @@ export function deriveBuildOutcome(upload: UploadRecord, builds: BuildIds): Outc
     ...outcome,
     image: buildIdOf(builds, outcome.image),
     fallback: idOf(outcome.fallback),
+    containedIn: idOf(outcome.containedIn),
     live,
     arriving: live.every(({ image }) => image === arriving) ? null : arriving,
   };
@@ -175,6 +181,18 @@ export function consequencesOf({ state }: Outcome): readonly string[] {
 
 export function hasEnded({ state }: Outcome): boolean {
   return state === "cancelled" || state === "superseded";
+}
+
+function findContainingImage(
+  { image, assetsOf }: UploadRecord,
+  servers: readonly SurveyedServer[],
+): ImageId | null {
+  const lineage = lineageOf(servers);
+  const current = lineage.releases.versions.find(({ isPresent }) => isPresent)?.image;
+  if (current === undefined || current === image || assetsOf !== undefined) return null;
+  return containsBuild(lineage, current, new Set([buildIdOf(lineage.builds, image)])) === "yes"
+    ? current
+    : null;
 }
 
 function isRejectedByCheck(upload: UploadRecord): boolean {

@@ -27,6 +27,8 @@ export type ListedVersion = ListedSigning & {
   readonly afterFailed: boolean;
   /** Set if the `after` hook has not finished. Older servers report that only on their status page. */
   readonly isAfterPending?: true;
+  /** If that hook has not succeeded, whether it has for the same build before. Absent on older servers. */
+  readonly afterPassed?: boolean;
   /** Set if the `check` hook rejected the version. */
   readonly isRejected?: true;
   /** True if the server has not seen the version pass its canary rollout. Absent on older servers. */
@@ -112,6 +114,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         isTakenBack: taken_back === true,
         afterFailed: after_failed === true,
         ...(row["after_pending"] === true && { isAfterPending: true }),
+        ...(typeof row["after_passed"] === "boolean" && { afterPassed: row["after_passed"] }),
         ...(rejected === true ? { isRejected: true } : {}),
         ...(canarySteps.length > 0 ? { canarySteps } : {}),
         first: Array.isArray(first) ? signingOf(first, "first_") : null,

@@ -10,6 +10,7 @@ import type { Address, ImageId } from "../../core/model/ids.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { type Folded, foldReleases } from "./fold-releases.ts";
 import type { ListedVersion, SurveyedServer } from "./survey.ts";
+import { releaseIdOf } from "../../core/model/release.ts";
 
 /**
  * A version across the cluster. `isPresent` marks the newest one served anywhere, and `afterFailed` a failure on every
@@ -107,6 +108,16 @@ export function listMissingAsLive(servers: readonly SurveyedServer[]): readonly 
   return servers.map((server) =>
     server.missing ? { ...server, versions: [server.missing, ...(server.versions ?? [])] } : server,
   );
+}
+
+/** Returns true if the build of an image has been live and has passed its `after` hook on some server, at any time. */
+export function hasSucceeded(servers: readonly SurveyedServer[], image: ImageId): boolean {
+  const reports = servers.flatMap(({ versions }) => versions ?? []);
+  const build = releaseIdOf(reports.find((each) => each.image === image && each.release) ?? { image });
+  // An older server keeps only the last result. If the image was signed again, that is not the result of its deployment.
+  const hasPassed = ({ afterPassed, afterFailed, isAfterPending, first }: ListedVersion): boolean =>
+    afterPassed ?? (first !== null || (!afterFailed && isAfterPending !== true));
+  return reports.some((each) => releaseIdOf(each) === build && !each.isTakenBack && hasPassed(each));
 }
 
 /** Returns the time of the latest deletion that any server has applied to the path, or -1. */

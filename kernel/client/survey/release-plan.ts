@@ -29,6 +29,7 @@ import {
   servedImageOf,
   type VersionList,
   type VersionSummary,
+  hasSucceeded,
 } from "./release-history.ts";
 import type { SurveyedServer } from "./survey.ts";
 
@@ -42,8 +43,8 @@ type SurveyedReleases<Version extends VersionSummary> = ReleaseView<Version> & {
   readonly silent: readonly SurveyedServer[];
 };
 
-/** Why the cluster returns to an earlier version: a canary rollout fails, or a user runs `release stop` or `rollback`. */
-export type ReturnCause = "rollout" | "stop" | "rollback";
+/** Why the cluster returns to an earlier version: a canary rollout or a deployment fails, or a user runs `release stop` or `rollback`. */
+export type ReturnCause = "rollout" | "undo" | "stop" | "rollback";
 
 /**
  * Chooses the version to return to from `from`. It skips versions that were cancelled, are unverified, or belong to an earlier use
@@ -60,18 +61,26 @@ export function chooseReturnTarget<Version extends VersionSummary>(
   const removedUntil = removalBoundaryOf(releases, cause, from);
   const versions = candidates.filter(({ timestamp }) => timestamp > removedUntil);
   const previous = findPredecessor({ versions }, from);
-  const healthy = findPredecessor({ versions: versions.filter(({ afterFailed }) => !afterFailed) }, from);
+  const findWhere = (isEligible: (version: Version) => boolean): Version | null =>
+    findPredecessor({ versions: versions.filter(isEligible) }, from);
+  // During an outage, the hook also fails for a restored version. Skipping that would take each attempt one release further back.
+  const isProven = ({ image }: Version): boolean => hasSucceeded(releases.responding, image);
+  const isPlausible = (version: Version): boolean => !version.afterFailed || isProven(version);
   switch (cause) {
     case "rollout":
       return previous; // The other servers are serving it.
+    case "undo":
+      return findWhere(isProven) ?? previous;
     case "stop":
-      return healthy ?? previous;
+      return findWhere(isPlausible) ?? previous;
     case "rollback": {
       // If the hook has also failed for the current version, the hook is more likely broken than the version.
       const hasCurrentFailed = releases.versions.some(
         ({ isPresent, afterFailed }) => isPresent && afterFailed,
       );
-      return healthy ?? (hasCurrentFailed ? previous : null);
+      return hasCurrentFailed
+        ? (findWhere(isPlausible) ?? previous)
+        : findWhere(({ afterFailed }) => !afterFailed);
     }
     default:
       return unreachable(cause);
@@ -115,8 +124,26 @@ function removalBoundaryOf(
 }
 
 /** Returns when a version that has been signed again was last deployed, or undefined if no server knows. */
-export function lastDeploymentTimeOf({ source, deployedAt }: VersionSummary): number | undefined {
+function lastDeploymentTimeOf({ source, deployedAt }: VersionSummary): number | undefined {
   return source === undefined ? deployedAt : (source.deployedAt ?? source.timestamp);
+}
+
+/** Returns true if a version that was deployed before this one has been restored since. */
+export function isRolledBack(history: VersionList<VersionSummary>, version: VersionSummary): boolean {
+  const served = history.versions.filter(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified);
+  return served.slice(0, Math.max(0, served.indexOf(version))).some((later, at) => {
+    const role = roleOfNewest(history, later);
+    if (role !== "restore" && role !== "cancel" && role !== "assets") return false;
+    const deployedAt = deploymentTimeOf(later);
+    // If no server knows when the restored version was deployed, only the one that it replaced is known to be rolled back.
+    return deployedAt === later.timestamp
+      ? role === "restore" && served[at + 1] === version
+      : deployedAt < deploymentTimeOf(version);
+  });
+}
+
+function deploymentTimeOf(version: VersionSummary): number {
+  return lastDeploymentTimeOf(version) ?? version.timestamp;
 }
 
 /**

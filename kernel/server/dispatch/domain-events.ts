@@ -57,6 +57,7 @@ import { CANARY_FAILED, failCanaryOnAbort, canaryOf } from "../releases/canary/c
 import { CHECK_FAILED, CHECK_REFUSED } from "../../core/model/hook-report.ts";
 import {
   retryAfterHook,
+  hookStateForCommit,
   queueAfterHook,
   cancelCheckHook,
   cancelDirectoryHooks,
@@ -118,8 +119,7 @@ type DomainEventHandler<Kind extends DomainEvent["kind"]> = (
 const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHandler<Kind>[] } = {
   committed: [
     notifyReplacedClients,
-    updateHistory,
-    updateHooks,
+    updateHistoryAndHooks,
     updateDownloads,
     updateIndexCache,
     updateCatalog,
@@ -201,10 +201,16 @@ function notifyReplacedClients(
     notifyAborted(node, path, committed.image, replacementReason(node, path, committed, pending));
 }
 
-function updateHooks(node: NodeState, event: EventExcept<"resigned">): void {
+/** The history and the hooks each read the other's state from before the commit. */
+function updateHistoryAndHooks(node: NodeState, event: EventOfKind<"committed">): void {
+  const hookState = hookStateForCommit(node, event.download);
+  updateHistory(node, event);
+  queueAfterHook(node, event.download, hookState);
+}
+
+function updateHooks(node: NodeState, event: EventExcept<"committed" | "resigned">): void {
   if (event.kind === "directory_gone") return cancelDirectoryHooks(node, event.directory.key);
   if (event.kind === "removed") return discardHookReport(node, event.removal);
-  if (event.kind === "committed") return queueAfterHook(node, event.download);
   cancelCheckHook(node, event.download);
   if (event.kind === "given_up") failCanaryOnAbort(node, event.download.path, event.download.pending);
 }

@@ -48,7 +48,7 @@ const FILES_PER_CHECKPOINT = 64;
  * Durably records a replaced tree as a retained version. Fails with `stage_incomplete` if no tree has the stage's name.
  */
 export function* retainVersion(db: RootName, request: DiskRequest<"keep_version">): StorageRoutine<void> {
-  const { place, state, stage, isTakenBack, hasFailed, isRejected, canarySteps } = request;
+  const { place, state, stage, isTakenBack, hasFailed, isRejected, passed, canarySteps } = request;
   const { path } = place;
   if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
     refuse("stage_incomplete", `${path} has no replaced version with the stage ID ${stage}`);
@@ -60,7 +60,8 @@ export function* retainVersion(db: RootName, request: DiskRequest<"keep_version"
     steps: canarySteps.flat().length > CANARY_SERVERS_MAX ? [] : canarySteps,
     retreat: null,
   };
-  const bytes = encodeState(path, state, { stage, mode }, plan, isRejected);
+  const verdicts = { ...(isRejected && { isRejected }), ...(passed !== undefined && { passed }) };
+  const bytes = encodeState(path, state, { stage, mode }, plan, verdicts);
   yield* usingCreatedDatabase(db, retainedRecordsPathOf(keyOf(path)), (records) =>
     replaceFile(records, retainedRecordFile(path, stage), bytes, TAG),
   );
@@ -112,7 +113,7 @@ function* readAll(records: Handle, undeleted: UndeletedEntry[]): StorageRoutine<
 function decodeRecord(bytes: Uint8Array): RetainedTree | null {
   const file = decodeStateFile(bytes);
   if (!file.ok) return null;
-  const { path, state, pending, canary, isRejected } = file.value;
+  const { path, state, pending, canary, isRejected, passed } = file.value;
   const stage = parseTag(pending?.stage);
   if (path === null || stage === null) return null;
   const record = {
@@ -121,6 +122,7 @@ function decodeRecord(bytes: Uint8Array): RetainedTree | null {
     stage,
     isTakenBack: pending?.mode === ROLLED_BACK,
     ...(isRejected === undefined ? {} : { isRejected }),
+    ...(passed === undefined ? {} : { passed }),
     ...(canary === null ? {} : { canarySteps: canary.steps }),
   };
   return pending?.mode === AFTER_FAILED ? { ...record, hasFailed: true } : record;

@@ -6,6 +6,7 @@ import { describeCause, UNEXPLAINED_CANCELLATION } from "../../../client/report/
 import { describeOutcome } from "../../../client/report/outcome/describe-outcome.ts";
 import { shortId } from "../../../client/report/text-formatting.ts";
 import type { UploadStatus } from "../../../client/report/upload-state.ts";
+import { hasSucceeded } from "../../../../kernel/client/survey/release-history.ts";
 
 export function describeFailure(upload: UploadStatus, label: string, outcome: Outcome): string {
   const found = describeCause(upload, outcome, true);
@@ -26,6 +27,12 @@ function describeRemedy(upload: UploadStatus, outcome: Outcome, mayBeStopped: bo
   }
   if (upload.assetsOf !== undefined && failure.event === "check")
     return "Fix the cause and run the command again; if the hook objects to the files that are live, add --drop-retained.";
+  if (
+    upload.finished?.isSignedAgain === true &&
+    outcome.state === "partial" &&
+    hasSucceeded(upload.survey, upload.image)
+  )
+    return "This build has passed the hook before, so check the services that the hook depends on, and then run `ciruela release retry`.";
   const hasPredecessor = upload.survey.some(({ versions }) =>
     versions?.some((each) => !each.isTakenBack && releaseIdOf(each) !== outcome.image),
   );

@@ -17,7 +17,7 @@ export function describeOutcome(
   outcome = deriveOutcome(upload),
   cause = describeCause(upload, outcome),
 ): string {
-  const { state, live, serving, mayGoLive, retrying, arriving } = outcome;
+  const { state, live, serving, mayGoLive, retrying, arriving, containedIn } = outcome;
   const id = shortId(outcome.image);
   if (state === "skipped") return `Skipped ${id}: ${path} already has another version.`;
   if (state === "deployed")
@@ -44,7 +44,10 @@ export function describeOutcome(
     cancelled: upload.isUndone
       ? `${id} failed at ${path}, and was rolled back`
       : `the ${isRemoved ? "deployment" : "rollout"} of ${id} to ${path} was cancelled`,
-    superseded: `${id} was superseded at ${path}`,
+    superseded:
+      containedIn === null
+        ? `${id} was superseded at ${path}`
+        : `${id} is still live at ${path}${containedIn === outcome.image ? "" : ` as part of ${shortId(containedIn)}`}, but the deployment failed`,
     not_deployed: `${id} was not deployed to ${path}`,
   }[state];
   const sentences = [`${headline}: ${cause}.`];

@@ -14,21 +14,23 @@ import {
   chooseRollbackTarget,
   findSkippedVersions,
   isInRollout,
-  lastDeploymentTimeOf,
+  isRolledBack,
   planCancellation,
   planRollback,
-  roleOfNewest,
 } from "../../survey/release-plan.ts";
 import type { SurveyedServer } from "../../survey/state.ts";
 import { minimumConfirmations, PAIR_SIZE } from "../../../core/model/confirm-requirement.ts";
 import { buildIdOf } from "../build-ids.ts";
-import { filterTrustedVersions, hasCommit, type HistoryVersion, type VersionHistory } from "../history.ts";
+import { filterTrustedVersions, type HistoryVersion, type VersionHistory } from "../history.ts";
 import { isDown } from "../observe.ts";
-import type { DeploymentNotice, NotLiveOutcome, ReleasePlan } from "../outcome.ts";
+import type { DeploymentNotice, NotLiveOutcome, ReleasePlan, ChangedBuild } from "../outcome.ts";
 import { isVersionInFlight } from "./contested-rollback.ts";
-import { buildsOf, type FaultyVersion } from "./faulty-version.ts";
-import { planStop } from "./plan-stop.ts";
+import type { FaultyVersion } from "./faulty-version.ts";
+import { planInterimStop, planStop } from "./plan-stop.ts";
 import { expiryNoticesOf, type PlannedRelease, type ReleaseRequest } from "./planned-release.ts";
+import { type Containment, containsBuild } from "../lineage.ts";
+import type { BuildRef } from "../../../core/model/origin.ts";
+import { listedRootOf } from "../../survey/history-page.ts";
 
 /** The length of a SHA-1 commit. Shorter names are typed by people, and an unknown one is probably a mistake. */
 const FULL_NAME_DIGITS = 40;
@@ -64,30 +66,43 @@ export function planRollbackFrom(
   { faulty, named }: { readonly faulty: FaultyVersion; readonly named: HistoryVersion | null },
   now: number,
 ): PlannedRelease | NotLiveOutcome {
-  const { name, images } = faulty;
+  const { name, builds, lineage } = faulty;
   const { versions, responding, silent } = history;
   const [newest, current] = [newestReleaseIn(history), versions.find(({ isPresent }) => isPresent)];
-  if (named !== null && images.has(named.image)) return { kind: "target_is_faulty", image: named.image };
-  if (images.size === 0) {
-    const mayBeLiveCommit =
-      name.length < IMAGE_ID_DIGITS && current !== undefined && !current.annotations?.meta?.["commit"];
-    const stop = name.length >= FULL_NAME_DIGITS && faulty.mayBePending ? planStop(history, now) : null;
-    if (stop !== null && !("kind" in stop)) return stop;
-    if (name.length < FULL_NAME_DIGITS || mayBeLiveCommit) return { kind: "faulty_unknown", name, history };
+  const isFaulty = (version: { readonly image: ImageId } | null | undefined): boolean =>
+    version != null && builds.has(buildIdOf(lineage.builds, version.image));
+  const containment = (image: ImageId): Containment => containsBuild(lineage, image, builds);
+  if (named !== null && containment(named.image) === "yes")
+    return { kind: "target_is_faulty", image: named.image, isChange: !isFaulty(named) };
+  const failed = findFailedDeployment(history);
+  const { interim } = lineage;
+  if (builds.size === 0) {
+    const isFull = name.length >= FULL_NAME_DIGITS;
+    // The first step of an older client does not name its build.
+    if (isFull && interim !== null && interim.coming === undefined && history.refused === null && current)
+      return planInterimStop(history, interim, current, now);
+    const mayBeLive =
+      current !== undefined &&
+      (containment(current.image) !== "no" ||
+        (name.length < IMAGE_ID_DIGITS && listedRootOf(current)?.commit === undefined));
+    if (!isFull || mayBeLive) return { kind: "faulty_unknown", name, history };
     // With `auto`, the server that is down may have confirmed this version alone, and would spread it when it returns.
     if (request.confirm === "auto" && responding.length === 1 && silent.length === 1)
       return { kind: "faulty_unconfirmed", name, holders: [], silent };
   }
-  const holders = responding.filter((server) => hasAny(server, images));
-  const isFaulty = (version: { readonly image: ImageId } | null | undefined): boolean =>
-    version != null && images.has(version.image);
   // A rollout that fails returns to the version that the other servers are serving.
+  const fallback = newest && isInRollout(history) ? chooseReturnTarget(history, "rollout", newest) : null;
+  const restoring = isFaulty(current) ? null : versions.find(({ image }) => image === newest?.image);
+  const changed = [current, fallback, restoring].find(
+    (each) => each && !isFaulty(each) && containment(each.image) !== "no",
+  );
+  if (changed) return { kind: "faulty_changed", name, ...describeChangedBuild(history, faulty, changed) };
+  const holders = responding.filter((server) =>
+    imagesOn(server).some((image) => containment(image) === "yes"),
+  );
   if (isFaulty(newest) || isFaulty(current) || (isInRollout(history) && holders.length > 0)) {
     const trusted = filterTrustedVersions(versions, request);
-    const changes = versions.filter(
-      (each) => !each.isPresent && findChangedBuild(history, each, name) !== null,
-    );
-    const avoided = new Set([...images, ...changes.map(({ image }) => image)]);
+    const avoided = findSuspectImages(history, faulty);
     const target = named ?? chooseTargetAvoiding(history, avoided, trusted);
     if (target === null)
       return isFaulty(newest) && (current === undefined || current.isUnverified)
@@ -98,27 +113,22 @@ export function planRollbackFrom(
       newest !== null &&
       newest.image !== target.image &&
       !target.isPresent &&
-      buildIdOf(buildsOf(history), newest.image) === releaseIdOf(target);
+      buildIdOf(lineage.builds, newest.image) === releaseIdOf(target);
     if (isComposed && isVersionInFlight(history) && request.dryRun !== true) return { kind: "overtaken" };
     const { plan, warnings } = planReturnTo(history, target, now);
     const skipped = named === null ? findSkippedVersionsAvoiding(history, avoided, target) : [];
+    const superseded = failed === null ? findSupersededBuild(faulty, target) : undefined;
     return {
       plan,
-      warnings: [...skipped.map((each) => ({ kind: "version_skipped", ...each }) as const), ...warnings],
+      warnings: [
+        ...skipped.map((each) => ({ kind: "version_skipped", ...each }) as const),
+        ...(superseded ? [{ kind: "deployment_superseded", build: superseded } as const] : []),
+        ...warnings,
+      ],
     };
   }
-  const base = current === undefined ? null : findChangedBuild(history, current, name);
-  if (current !== undefined && base !== null)
-    return {
-      kind: "faulty_changed",
-      name,
-      current,
-      target: chooseTargetAvoiding(
-        history,
-        new Set([...images, ...versions.slice(0, versions.indexOf(base)).map(({ image }) => image)]),
-      ),
-    };
-  const failed = findFailedDeployment(history);
+  if (interim?.coming && builds.has(interim.coming.id) && !isFaulty(failed) && current !== undefined)
+    return planInterimStop(history, interim, current, now);
   // A server that does not respond may have completed the version, and would spread it when it returns.
   if (failed !== null && isFaulty(failed) && silent.length > 0 && current?.isUnverified === false) {
     const job = planCancellation(history, failed, current.image, now);
@@ -126,12 +136,43 @@ export function planRollbackFrom(
     return { plan: { ...plan, action: "cancel" }, warnings: [] };
   }
   if (isConfirmed(request, responding.length - holders.length, history))
-    return { kind: "not_live", name, isKnown: images.size > 0, current: current ?? null, holders, silent };
+    return { kind: "not_live", name, isKnown: builds.size > 0, current: current ?? null, holders, silent };
   if (holders.length === 0 || current === undefined)
     return { kind: "faulty_unconfirmed", name, holders, silent };
   // The servers that are behind get the current version again.
   const { plan, warnings } = planReturnTo(history, current, now);
   return { plan: { ...plan, outdated: [...new Set([...holders, ...plan.outdated])] }, warnings };
+}
+
+/** Describes a version that keeps a faulty build live, and finds the last one without that build. */
+export function describeChangedBuild(
+  history: VersionHistory,
+  faulty: Omit<FaultyVersion, "name">,
+  current: HistoryVersion,
+): ChangedBuild {
+  const isCertain = containsBuild(faulty.lineage, current.image, faulty.builds) === "yes";
+  return { current, isCertain, target: chooseTargetAvoiding(history, findSuspectImages(history, faulty)) };
+}
+
+/** Returns the listed images that contain the faulty builds, or may. */
+function findSuspectImages(
+  { versions }: VersionHistory,
+  { lineage, builds }: Omit<FaultyVersion, "name">,
+): ReadonlySet<ImageId> {
+  return new Set(
+    versions.map(({ image }) => image).filter((image) => containsBuild(lineage, image, builds) !== "no"),
+  );
+}
+
+/** Returns the build of another unfinished deployment, which a rollback to `target` ends too. */
+function findSupersededBuild(
+  { lineage, builds }: FaultyVersion,
+  target: HistoryVersion,
+): BuildRef | undefined {
+  const image = lineage.interim?.coming?.id ?? newestReleaseIn(lineage.releases)?.image;
+  const id = image && buildIdOf(lineage.builds, image);
+  if (id === undefined || builds.has(id) || id === releaseIdOf(target)) return undefined;
+  return { ...lineage.known.findLast((each) => each.id === image && each.commit !== undefined), id };
 }
 
 /** Returns the version to which `--from` returns: neither one of `faulty`, nor one that an earlier rollback has left. */
@@ -171,42 +212,6 @@ export function findSkippedVersionsAvoiding(
   });
 }
 
-/**
- * A change to single files records no commit, but keeps the other files of the build. Returns that build, if it has this commit.
- */
-function findChangedBuild(
-  history: VersionHistory,
-  version: HistoryVersion,
-  commit: string,
-): HistoryVersion | null {
-  const base = history.versions
-    .slice(history.versions.indexOf(version))
-    .find(
-      (each) =>
-        each.annotations?.meta?.["commit"] &&
-        (each === version || (!each.isTakenBack && !isRolledBack(history, each))),
-    );
-  return base !== undefined && base !== version && hasCommit(base, commit) ? base : null;
-}
-
-/** Returns true if a version that was deployed before this one has been restored since. */
-function isRolledBack(history: VersionHistory, version: HistoryVersion): boolean {
-  const served = history.versions.filter(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified);
-  return served.slice(0, Math.max(0, served.indexOf(version))).some((later, at) => {
-    const role = roleOfNewest(history, later);
-    if (role !== "restore" && role !== "cancel" && role !== "assets") return false;
-    const deployedAt = deploymentTimeOf(later);
-    // If no server knows when the restored version was deployed, only the one that it replaced is known to be rolled back.
-    return deployedAt === later.timestamp
-      ? role === "restore" && served[at + 1] === version
-      : deployedAt < deploymentTimeOf(version);
-  });
-}
-
-function deploymentTimeOf(version: HistoryVersion): number {
-  return lastDeploymentTimeOf(version) ?? version.timestamp;
-}
-
 /** Returns the deployment that was rejected or aborted since the live version was signed, or the path was removed. */
 export function findFailedDeployment({ versions, refused, responding }: VersionHistory): VersionRank | null {
   const current = versions.find(({ isPresent }) => isPresent);
@@ -227,9 +232,9 @@ export function findFailedDeployment({ versions, refused, responding }: VersionH
   return later.toSorted((a, b) => compareVersions(b, a))[0] ?? null;
 }
 
-function hasAny(server: SurveyedServer, images: ReadonlySet<ImageId>): boolean {
-  return [servedImageOf(server), ...server.holdings.map(({ image }) => image)].some(
-    (image) => image !== null && images.has(image),
+function imagesOn(server: SurveyedServer): readonly ImageId[] {
+  return [servedImageOf(server), ...server.holdings.map(({ image }) => image)].filter(
+    (image) => image !== null,
   );
 }
 

@@ -36,7 +36,7 @@ import { deployWithRetention } from "../retain/two-steps.ts";
 import { uploadJobs, concludeSteps } from "../upload-steps.ts";
 import { findAmbiguity } from "./ambiguity.ts";
 import { cancelsAssetsOfFaultyBuild, isVersionInFlight, runContestedRollback } from "./contested-rollback.ts";
-import { identifyFaultyVersion } from "./faulty-version.ts";
+import { identifyFaultyVersion, identifyTarget } from "./faulty-version.ts";
 import { haltRollout } from "./halt-rollout.ts";
 import type { ReleaseRequest } from "./planned-release.ts";
 
@@ -195,7 +195,7 @@ function* resolvePlan(
   const history = isEmpty ? observed.history : observed;
   if ("kind" in history) return history;
   const faulty = name === null ? null : yield* identifyFaultyVersion(place, history, name);
-  return faulty !== null && "kind" in faulty
-    ? faulty
-    : planRelease(request, history, yield* wallTime(run), faulty);
+  if (faulty !== null && "kind" in faulty) return faulty;
+  const to = request.to === null ? null : yield* identifyTarget(place, history, request.to);
+  return planRelease({ ...request, to }, history, yield* wallTime(run), faulty);
 }

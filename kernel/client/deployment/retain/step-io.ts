@@ -81,6 +81,8 @@ export type Deployment = {
   baseExpiry: number | undefined;
   /** Our latest upload of an interim image. */
   interim: { readonly result: ReplaceResult; readonly endedAt: MonoMs } | null;
+  /** Our upload of the build, if it went live and was replaced before it had succeeded. */
+  replaced: ReplaceResult | null;
   /** A version that is known to have been replaced, so that the next read must not settle for it. */
   superseded: BaseVersion | null;
   /** A base with a file that no server could supply for the interim image. The next image may not need that file. */
@@ -180,6 +182,7 @@ export function* switchServers(
   const result = yield* upload(run, "next", next, replaced, fallback);
   // A version that was rolled back has not lost a race, and must not be deployed again.
   const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
+  if ("isIn" in result.outcome && result.outcome.isIn === true) run.replaced = result;
   // The rival had the same build. The next round signs it again, which gets the confirmations that `--confirm` needs.
   const isTied = result.isUnconfirmed === true && run.redosLeft > 0 && areAllConflicts(result.refusals);
   if (result.outcome.kind === "made") notifyOnce(run, retainedNoticeOf(run.original ?? base.index, next));

@@ -59,6 +59,7 @@ import { imageIdOf, type RetainPlan } from "./retain-plan.ts";
 import { currentTime, sleep, type UpdateRoutine, remainingTime } from "../../update/routine.ts";
 import { buildRefOf } from "../../../core/model/origin.ts";
 import { buildIdOfTree } from "../build-ids.ts";
+import { rollbackTimestampOf } from "../../../reconciliation/version-role.ts";
 
 /** How many times a deployment starts again because other changes came first. */
 const REDOS_MAX = 100;
@@ -93,11 +94,17 @@ export function* deployWithRetention(
     rereadsLeft: REREADS_MAX,
     baseExpiry: undefined,
     interim: null,
+    replaced: null,
     superseded: null,
     damaged: null,
     hasCancelled: false,
   };
   const ended = yield* runSteps(run);
+  // The later version may have been made from our build, so the build must not be reported as undeployed.
+  if (ended.kind === "overtaken" && run.replaced?.outcome.kind === "redo") {
+    const result = { ...run.replaced, outcome: { ...run.replaced.outcome, kind: "superseded" } } as const;
+    return { kind: "uploaded", step: "next", result };
+  }
   const isFinal =
     "current" in ended ||
     (ended.kind === "uploaded" && (ended.step === "next" || "by" in ended.result.outcome));
@@ -211,8 +218,21 @@ function isOvertaken(
   if (run.approved.has(index.image) && timestamp <= run.signedAt) return false;
   // The other job may have the same build. If not, it still builds on ours, because our next timestamp is a tie with its own.
   if (role === "assets" && plan.interim === null) return false;
+  if (role === "cancel" && isUndoOfBase(run, base)) return false;
   const mayBeTie = readManifest(index) !== null && role !== "cancel" && role !== "restore";
   return isLaterCommand(run, timestamp, mayBeTie);
+}
+
+/**
+ * Returns true if a cancellation of our interim image was aimed at the build in it, as that of `--rollback-on-failure` is. One
+ * that a later command has issued still supersedes us, through `latestCancellationOf`.
+ */
+function isUndoOfBase({ signedAt, original }: Deployment, base: BaseVersion): boolean {
+  return (
+    base.origin.timestamp === rollbackTimestampOf({ timestamp: signedAt }) &&
+    original !== null &&
+    !isLive(ownTreeOf(original), base)
+  );
 }
 
 function listedSignatureOf(

@@ -7,19 +7,21 @@
 import type { VPath } from "../../model/ids.ts";
 import { encodeCbor } from "../cbor/codec.ts";
 import { advisory, type Decoded, decodeFile, orElse, orNull, struct, validItemsOf } from "../cbor/schema.ts";
-import { image, marker, text, unsigned } from "../cbor/value-codecs.ts";
+import { flag, image, marker, text, unsigned } from "../cbor/value-codecs.ts";
 
+/** Whether the `after` hook has succeeded for the same build before. Older releases do not store it. */
+const passed = advisory(flag);
 /**
  * A version on which a hook failed. Older releases store neither `why`, the message for the operator, nor `derived`, which
  * marks a rejected image that a client has derived with `retain`.
  */
-const failure = struct({ timestamp: unsigned, image, why: advisory(text), derived: marker });
+const failure = struct({ timestamp: unsigned, image, why: advisory(text), derived: marker, passed });
 export type HookFailureRecord = Decoded<typeof failure>;
 /**
  * A version whose `after` hook is pending. `old` is the image it replaced, or an earlier one if that image's hook never
  * ran.
  */
-const pendingHook = struct({ timestamp: unsigned, image, old: orNull(image) });
+const pendingHook = struct({ timestamp: unsigned, image, old: orNull(image), passed });
 export type PendingAfterHook = Decoded<typeof pendingHook>;
 
 const FILE = struct({

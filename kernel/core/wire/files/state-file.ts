@@ -57,6 +57,8 @@ const FIELDS = {
   canary: omitWhen((plan) => plan === null, orNull(CANARY_PLAN)),
   /** Set in the record of a retained version that the `check` hook rejected. */
   isRejected: keyed("rejected", marker),
+  /** See `RetainedTree`. */
+  passed: advisory(flag),
 };
 export type StateFile = Struct<typeof FIELDS> & {
   /**
@@ -87,10 +89,10 @@ export function encodeState(
   state: SignedState,
   pending: UploadRecordFields | null = null,
   canary?: CanaryPlan,
-  isRejected = false,
+  verdicts: Pick<StateFile, "isRejected" | "passed"> = {},
 ): Uint8Array<ArrayBuffer> {
   const check = checksumOfCbor(CHECKED.encode({ state, pending }));
-  const additions = { canary: canary ?? null, ...(isRejected && { isRejected }), path, check };
+  const additions = { canary: canary ?? null, ...verdicts, path, check };
   return encodeCbor(FILE.encode({ ...state, state, pending, ...additions }));
 }
 
@@ -106,7 +108,7 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
     const hasState = !(SIGNED_STATE.decode(decoded.value) instanceof Malformed);
     return errorResult("state_invalid", hasState ? "damaged" : "not an image with signatures");
   }
-  const { state, pending, canary, isRejected, first, author, release, path = null, check } = file;
+  const { state, pending, canary, isRejected, passed, first, author, release, path = null, check } = file;
   if (check !== undefined && !equalBytes(check, checksumOfCbor(CHECKED.encode(file))))
     return errorResult("state_invalid", "damaged");
   const provenance = { ...(first && { first }), ...(author && { author }), ...(release && { release }) };
@@ -116,6 +118,7 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
     path,
     canary,
     ...(isRejected && { isRejected }),
+    ...(passed !== undefined && { passed }),
   });
 }
 

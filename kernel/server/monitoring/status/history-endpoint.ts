@@ -30,6 +30,7 @@ import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { retainedAt, type RetainedVersion, unchangedSince } from "../../state/releases/history.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 import type { StepBuilds } from "../../../core/model/origin.ts";
+import { type HookRecord, liveHookRecordOf, retainedHookRecordOf } from "../../state/releases/hook-record.ts";
 
 export type HistoryPage = {
   readonly path: VPath;
@@ -55,6 +56,8 @@ export type HistoryRow = {
   readonly after_failed: boolean;
   /** Set while the `after` hook of the live version has not finished. */
   readonly after_pending?: boolean;
+  /** If that hook has failed, is pending or was skipped, whether it has succeeded for the same build before. */
+  readonly after_passed?: boolean;
   /** True if this server's `check` hook rejected the version. `taken_back` is then true as well. */
   readonly rejected: boolean;
   /** True if this server has not seen the version pass its canary release. */
@@ -109,6 +112,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
       isUnverified(node, path, version),
     ),
     ...recordOf(version),
+    ...passedFieldOf(liveHookRecordOf(node, path, version.image)),
     ...((node.hooks.persisted.get(path)?.owed.length ?? 0) > 0 && { after_pending: true }),
   });
   return {
@@ -119,6 +123,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
       ...retainedAt(node.history, path).map((each) => ({
         ...rowOf(each, "kept", each.hasFailed === true),
         ...recordOf(each.version),
+        ...passedFieldOf(retainedHookRecordOf(node, path, each)),
       })),
     ],
     ...(committed !== null && !isOnDisk && { missing: currentRowOf(committed) }),
@@ -128,6 +133,10 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
     refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
     ...lastAcceptedFieldOf(node, path, committed?.timestamp ?? 0),
   };
+}
+
+function passedFieldOf(record: HookRecord | null): Pick<HistoryRow, "after_passed"> {
+  return record?.passed === undefined ? {} : { after_passed: record.passed };
 }
 
 function isKnown(node: NodeState, path: VPath): boolean {

@@ -48,6 +48,8 @@ import {
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
+import { hookRecordOf, liveHookRecordOf, runningHookRecordOf } from "../../state/releases/hook-record.ts";
+import type { HookFailureRecord } from "../../../core/wire/files/hook-file.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
 export function retainReplaced(node: NodeState, download: Download): void {
@@ -71,8 +73,12 @@ export function retainReplaced(node: NodeState, download: Download): void {
     const hasCanaryFailed = (canaryOf(node, path, committed)?.failed ?? null) !== null;
     const isTakenBack = hasCanaryFailed || (isRestore && isRollbackOf(pending, committed));
     const failure = hasAfterHookFailed(node, path, committed) ? ({ hasFailed: true } as const) : {};
+    // A running hook reports to `recordLateFailure`, so that its success needs no second write.
+    const record = runningHookRecordOf(node, path, committed.image)
+      ? null
+      : liveHookRecordOf(node, path, committed.image);
     const { stage } = pending;
-    retain(node, path, { version: committed, directory, stage, isTakenBack, ...failure });
+    retain(node, path, { version: committed, directory, stage, isTakenBack, ...failure, ...record });
   }
   enforcePathLimit(node, path, pending);
 }
@@ -148,8 +154,20 @@ function retain(node: NodeState, path: VPath, replaced: RetainedVersion): void {
   );
   const isWanted = versionsMax(node, path, null) > 0 || isRollbackTarget(node, path, retained.version.image);
   if (isKnown || !isWanted) return;
+  storeRetained(node, path, retained);
+}
+
+/** Records the failure of an `after` hook that has ended after its version was replaced. */
+export function recordLateFailure(node: NodeState, path: VPath, failure: HookFailureRecord): void {
+  const retained = retainedAt(node.history, path).find(({ version }) => version.image === failure.image);
+  if (retained?.isTakenBack === false)
+    storeRetained(node, path, { ...retained, hasFailed: true, ...hookRecordOf(failure) });
+}
+
+function storeRetained(node: NodeState, path: VPath, retained: RetainedVersion): void {
   const { version, directory, ...record } = retained;
-  setSorted(node, path, [...retainedAt(node.history, path), retained]);
+  const others = retainedAt(node.history, path).filter((each) => each.version.image !== version.image);
+  setSorted(node, path, [...others, retained]);
   const place = { path, root: directory.root };
   const request = { kind: "keep_version", place, state: stateOf(version), ...record } as const;
   requestDisk(node, { kind: "keep_version", path, stage: record.stage }, request);

@@ -15,6 +15,8 @@ import { type HookJob, hookReportOf } from "../../state/releases/hooks.ts";
 import { announceHookResults } from "./report-results.ts";
 import { updateHookProblem, describeHookOutcome } from "./report-failures.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
+import { hookRecordOf } from "../../state/releases/hook-record.ts";
+import { recordLateFailure } from "../history/retained-versions.ts";
 
 export const AFTER_HOOK_HANDLER: HookHandler<"after"> = {
   // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.
@@ -28,7 +30,10 @@ export const AFTER_HOOK_HANDLER: HookHandler<"after"> = {
 function finishAfterHook(node: NodeState, job: HookJob<"after">, outcome: HookOutcome | null): void {
   const { path, image, timestamp } = job;
   const succeeded = outcome === null || outcome.kind === "ok";
-  const failed = succeeded ? null : { timestamp, image, why: describeHookOutcome(outcome) };
+  const failed = succeeded
+    ? null
+    : { timestamp, image, why: describeHookOutcome(outcome), ...hookRecordOf(job) };
+  if (failed !== null) recordLateFailure(node, path, failed);
   if (outcome !== null) {
     const before = hookReportOf(node, path, image) ?? EMPTY_HOOK_REPORT;
     const { how, output } = succeeded ? { how: "", output: "" } : outcome;

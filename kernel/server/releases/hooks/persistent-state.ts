@@ -30,6 +30,7 @@ import {
   type HookReport,
 } from "../../../core/model/hook-report.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
+import { buildHookRecordOf, hookRecordOf } from "../../state/releases/hook-record.ts";
 
 /**
  * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook and its
@@ -59,7 +60,9 @@ export function hookStateForCommit(node: NodeState, download: Download): Persist
   // Choose the image against which changed files are listed. When rolling back a version whose hook was skipped, use
   // that version: applications have seen it, and the list would otherwise be empty.
   const old = skipped === undefined || skipped.old === image ? lastRun : skipped.old;
-  const pendingHooks = needsHook ? [...stillPending, { timestamp, image, old }] : stillPending;
+  const pendingHooks = needsHook
+    ? [...stillPending, { timestamp, image, old, ...buildHookRecordOf(node, path, releaseIdOf(pending)) }]
+    : stillPending;
   // Keep the record of the version that `check` rejected if the incoming version is older than it.
   const isOlder = before.refused !== null && compareVersions(pending, before.refused) < 0;
   const refused = isOlder ? before.refused : null;
@@ -108,11 +111,14 @@ export function queueCheckHook({ hooks }: NodeState, { path, pending }: Download
   hooks.queue.push({ kind: "check", path, stage: pending.stage });
 }
 
-/** Queues the `after` hook for a newly committed version. Must be called before the catalog is updated. */
-export function queueAfterHook(node: NodeState, download: Download): void {
+/** Queues the `after` hook for a newly committed version, with the result of `hookStateForCommit`. */
+export function queueAfterHook(
+  node: NodeState,
+  download: Download,
+  hookState: PersistedHookState | null,
+): void {
   const { hooks } = node;
   const { path, pending } = download;
-  const hookState = hookStateForCommit(node, download);
   if (hookState === null) return;
   cacheHookState(node, path, withoutReplacedFailure(hookState, pending));
   // Drop the queued `after` hooks of replaced versions. If such a version is restored later, it gets a new hook with
@@ -151,7 +157,7 @@ export function retryAfterHook(node: NodeState, path: VPath, { timestamp, image 
   const directory = directoryAt(node.config, path);
   if (failed?.image !== image || failed.timestamp >= timestamp || directory === undefined) return;
   if (hookSettingsAt(node, path).after === null) return;
-  const pendingHook = { timestamp, image, old: null };
+  const pendingHook = { timestamp, image, old: null, ...hookRecordOf(failed) };
   const next = { ...hookState, owed: [...hookState.owed, pendingHook], failed: null };
   cacheHookState(node, path, next);
   persistHookState(node, { path, image, stage: null }, next, directory);

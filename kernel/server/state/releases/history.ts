@@ -52,6 +52,8 @@ export type RetainedVersion = {
   readonly isTakenBack: boolean;
   /** Set if this server's `after` hook failed for the version. */
   readonly hasFailed?: true;
+  /** If that hook failed or was skipped, whether it has succeeded for the same build before. */
+  readonly passed?: boolean;
   /** Set if this server's `check` hook rejected the version, so that it was never live here. */
   readonly isRejected?: true;
   /** The steps of the canary release that the version did not pass, because it was rolled back or superseded. */

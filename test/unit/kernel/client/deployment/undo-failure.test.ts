@@ -7,7 +7,9 @@ test("the rollback of a failed deployment does not wait again for a server that 
   const transfer = {
     source: { index: { image: "b" } },
     signed: { timestamp: 20 },
-    job: {},
+    job: { record: { step: { live: { id: "b" } } } },
+    announced: true,
+    receipts: new Map(),
     hasHookFailed: true,
   };
   const before = {

@@ -103,7 +103,8 @@ test("a commit unqueues only the after hooks of other images at its path", () =>
     { ...job, image: B },
   ];
   node.hooks.queue.push(job, ...others);
-  state.queueAfterHook(node, { path: PATH, pending: NEXT });
+  const download = { path: PATH, pending: NEXT };
+  state.queueAfterHook(node, download, state.hookStateForCommit(node, download));
   expect(node.hooks.queue).toEqual([...others, { ...job, ...owed(NEXT, A) }]);
 });
 
