@@ -8,7 +8,7 @@ import { UPLOADER_DEFAULTS } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { CANARY_FAILED, TAKEN_BACK, rejectionsOf } from "../../../kernel/client/outcome/failures.ts";
-import { deriveOutcome } from "../../../kernel/client/outcome/derive-outcome.ts";
+import { deriveOutcome, deriveBuildOutcome } from "../../../kernel/client/outcome/derive-outcome.ts";
 import type { AgentWarning } from "../../crypto/ssh-keys/key-signer.ts";
 import { describeFailureCauses } from "../report/outcome/failure-causes.ts";
 import { ClusterAccess } from "../connection/cluster-access.ts";
@@ -43,6 +43,7 @@ import { CiruelaError, unwrap } from "./error.ts";
 import type { Configuration } from "./configuration.ts";
 import { usageError } from "./arguments.ts";
 import type * as api from "./declarations.d.ts";
+import { type BuildIds, recordSurvey } from "../../../kernel/client/deployment/build-ids.ts";
 
 const PROGRESS_INTERVAL_MS = 1_000;
 const READ_TIMEOUT_MS = 60_000;
@@ -237,7 +238,16 @@ export class Call {
     const connections = [...this.#state.connectionFailures.values()].map((each) =>
       formatConnectionFailure(each, upload.diagnostics),
     );
-    const message = [describeOutcome(upload, upload.path), ...causes.flat(), ...connections].join("\n");
+    const builds: BuildIds = new Map();
+    recordSurvey(builds, upload.survey);
+    const derived = deriveBuildOutcome(upload, builds);
+    const isOpen = outcome === "unknown" && derived.state === "not_deployed";
+    const summary = describeOutcome(
+      upload,
+      upload.path,
+      isOpen ? { ...derived, state: "pending", mayGoLive: true } : derived,
+    );
+    const message = [summary, ...causes.flat(), ...connections].join("\n");
     return new CiruelaError(reasonOf(upload), message, { outcome, imagesToApprove: upload.approval?.images });
   }
 
@@ -312,10 +322,12 @@ export function serverOf({ address, hostname, machine }: ServerName): api.Server
 
 function outcomeOf(upload: UploadStatus): api.Outcome {
   const change = upload.finished?.outcome?.kind;
-  if (change !== undefined)
-    return change === "made" ? "applied" : change === "unknown" ? change : "not_applied";
-  const { state, mayGoLive } = deriveOutcome(upload);
-  if (state === "partial") return "applied";
+  const { state, mayGoLive, containedIn } = deriveOutcome(upload);
+  // The voters give no verdict on a version that the servers have rejected, but a complete survey does.
+  const isSurveyed = upload.survey.length > 0 && upload.survey.every(({ answered }) => answered);
+  if (change === "unknown") return state === "not_deployed" && isSurveyed ? "not_applied" : change;
+  if (change !== undefined) return change === "made" ? "applied" : "not_applied";
+  if (state === "partial" || containedIn !== null) return "applied";
   // A conditional change may have been based on a version that a server has confirmed.
   if (state === "superseded" && upload.holders.length > 0) return "unknown";
   return mayGoLive || upload.finished === null ? "unknown" : "not_applied";

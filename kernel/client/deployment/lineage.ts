@@ -105,6 +105,7 @@ export function containsBuild(lineage: Lineage, image: ImageId, wanted: Readonly
     return "no";
   const at = releases.versions.findIndex((each) => releaseIdOf(each) === id);
   if (at < 0) return "unknown";
+  if (releases.versions[at]?.isUnverified === true) return "no"; // A change has no canaries.
   const earlier = releases.versions
     .slice(at + 1)
     .filter((each) => !each.isTakenBack && !isRolledBack(releases, each));

@@ -103,7 +103,7 @@ export type UploadJob = {
    * `newest`.
    */
   readonly trusted?: TrustedSigners;
-  /** The fields of the deployment's record. An ordinary deployment without any has no record. */
+  /** The fields of the deployment's record. An upload without any, and without an origin, has no record. */
   readonly record?: DeploymentFields;
   /** What the image was made from, which the record states too. */
   readonly origin?: Origin | undefined;

@@ -32,7 +32,7 @@ function describeRemedy(upload: UploadStatus, outcome: Outcome, mayBeStopped: bo
     outcome.state === "partial" &&
     hasSucceeded(upload.survey, upload.image)
   )
-    return "This build has passed the hook before, so check the services that the hook depends on, and then run `ciruela release retry`.";
+    return "Fix the cause, which may lie outside this version, and then run `ciruela release retry`.";
   const hasPredecessor = upload.survey.some(({ versions }) =>
     versions?.some((each) => !each.isTakenBack && releaseIdOf(each) !== outcome.image),
   );

@@ -112,6 +112,7 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
       paths.filter((each) => !removed.has(each.path)),
       names,
     ),
+    ...describeAssetUploads(copies, view),
     ...describeOverdueExpiries(copies, view),
     ...warnings.map(({ message, remedy }) => `Warning: ${message}: ${remedy}.`),
     ...describeUnresponsiveServers(
@@ -228,6 +229,22 @@ function statusOfPath(
     rows,
     outdated: isDeleted ? [] : expected.filter((server) => server.answered && !current.has(server)),
   };
+}
+
+/** The first step of `retain` has the ID of the live build, so the table has no row for it. */
+function describeAssetUploads(copies: readonly ImageReplica[], { builds }: StatusView): readonly string[] {
+  const uploads = copies.filter(
+    ({ state, hasSource, path, image, server }) =>
+      state === "downloading" &&
+      hasSource !== false &&
+      server.holdings.some(
+        (each) =>
+          each.path === path &&
+          each.image !== image &&
+          buildIdOf(builds, each.image) === buildIdOf(builds, image),
+      ),
+  );
+  return [...new Set(uploads.map(({ path }) => `A deployment is adding its assets to ${printable(path)}.`))];
 }
 
 function describeDownload({ hold, hasSource }: ServerHolding, names: ServerNames): string {

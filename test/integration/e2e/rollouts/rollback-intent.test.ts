@@ -98,13 +98,16 @@ test("a rollback after a rejected build keeps the healthy release, unless the us
   expect(served()).toBe("old");
 });
 
-test("--from finds a commit whose files a later commit has deployed again", async () => {
+test("--from and --to find a commit whose files a later commit has deployed again", async () => {
   for (const digit of [6, 7]) await sync(digit, "same");
   expect(await run("rollback", "--from", "6666666")).toMatchObject({ status: 0 });
   expect(served()).toBe("old");
+  expect((await run("rollback", "--to", "6666666", "--dry-run", "--concise")).stdout).toMatch(
+    / to \w{8} \(commit 7777777 /,
+  );
 });
 
-test("--rollback-on-failure undoes its own deployment, but not one that was live before", async () => {
+test("--rollback-on-failure undoes its own deployment, also if an earlier job has left the same failed build live", async () => {
   const failed = await sync(8, "unhealthy", "--rollback-on-failure", "--json");
   expect(parseJsonResult(failed)).toMatchObject({
     status: 3,
@@ -116,9 +119,9 @@ test("--rollback-on-failure undoes its own deployment, but not one that was live
   await sync(8, "unhealthy");
   expect(await sync(8, "unhealthy", "--rollback-on-failure")).toMatchObject({
     status: 3,
-    stderr: expect.stringContaining("the same files were live before"),
+    stderr: expect.stringContaining("was rolled back"),
   });
-  expect(served()).toBe("unhealthy");
+  expect(served()).toBe("old");
 });
 
 test("history --all names a build by one ID, also for images that no server keeps", async () => {

@@ -24,6 +24,11 @@ const UPLOADING = has([A, B_LIVE], fetching("c", 30));
 const CANCELLED = has([A, live("b", 31, { first: B, deployedAt: 20, role: "cancel" }), C]);
 const CANARY = has([A, B, live("c", 30, { isUnverified: true })]);
 const INTERIM = { release: { id: "b", isDerived: true } };
+const BUILD = { origin: {} };
+const changeOf = (image) => ({ origin: { parent: { image }, root: { id: "b", commit: "22" } } });
+const CHANGED = has([A, kept("b", 20, BUILD), kept("c", 30, changeOf("b")), live("d", 40, changeOf("c"))]);
+const STEP = { role: "assets", step: { live: { id: "b" }, coming: { id: "c", commit: "333" } } };
+const betweenSteps = (facts) => has([A, B, live("i", 25, { ...INTERIM, ...built("22"), ...STEP, ...facts })]);
 const FULL = "f".repeat(40);
 
 function historyOf(servers) {
@@ -57,9 +62,9 @@ test.each([
   ["c", "cancel c>b", [REJECTED, REJECTED, DOWN]],
   ["c", "cancel c>b", [UPLOADING]],
   ["d", "cancel c>b", [has([A, B_LIVE], fetching("c", 30, { release: { id: "d" } }))]],
-  ["b", "replace c>a", [UPLOADING]],
+  ["b", "replace c>a supersedes c", [UPLOADING]],
   ["c", "cancel c>b", [CANARY, HEALTHY]],
-  ["b", "replace c>a faulty", [CANARY, HEALTHY]],
+  ["b", "replace c>a faulty supersedes c", [CANARY, HEALTHY]],
   ["b", "replace i>a", [has([A, B, live("i", 25, { role: "assets", ...INTERIM })])]],
   ["a", "not_live", [HEALTHY, HEALTHY, DOWN]],
   ["a", "faulty_unconfirmed", [HEALTHY, DOWN]],
@@ -72,7 +77,28 @@ test.each([
   ["a", "repeat b>b", [HEALTHY, HEALTHY, has([live("a", 10)])]],
   ["a majority", "not_live", [HEALTHY, HEALTHY, has([live("a", 10)])]],
   ["22", "faulty_changed", [has([A, kept("b", 20, built("22")), live("c", 30)])]],
-  ["b", "not_live", [has([A, kept("b", 20, built("22")), live("c", 30)])]],
+  ["b", "faulty_changed", [has([A, kept("b", 20, built("22")), live("c", 30)])]],
+  ["b", "faulty_changed", [has([A, kept("b", 20, BUILD), live("c", 30)])]],
+  ["b", "not_live", [has([A, B, live("c", 30)])]],
+  ["22", "not_live", [has([A, kept("b", 20, built("22")), live("c", 30, BUILD)])]],
+  ["b", "faulty_changed", [CHANGED]],
+  ["22", "faulty_changed", [CHANGED]],
+  ["c", "faulty_changed", [CHANGED]],
+  ["d", "replace d>c", [CHANGED]],
+  ["a", "not_live", [CHANGED]],
+  [FULL, "not_live", [CHANGED]],
+  ["22", "faulty_changed", [has([live("e", 50, changeOf("d"))])]],
+  ["c", "faulty_changed", [has([kept("c", 30, changeOf("b")), live("e", 50, changeOf("d"))])]],
+  ["a", "not_live", [has([A, live("e", 50, changeOf("d"))])]],
+  ["a", "faulty_changed", [has([A, live("e", 50, { origin: { parent: { image: "d" } } })])]],
+  ["b", "faulty_changed", [CHANGED, has([live("e", 50, { ...BUILD, isUnverified: true })])]],
+  ["b", "repeat e>e", [CHANGED, has([live("e", 50, BUILD)])]],
+  ["33", "stop_assets i>i", [betweenSteps()]],
+  ["c", "stop_assets i>i", [betweenSteps({ afterFailed: true })]],
+  ["c", "stop i>b", [betweenSteps(), HEALTHY]],
+  ["22", "replace i>a supersedes c", [betweenSteps()]],
+  [FULL, "not_live", [betweenSteps()]],
+  [FULL, "stop_assets i>i", [betweenSteps({ step: undefined })]],
   ["f", "faulty_unknown", [HEALTHY]],
   [FULL, "not_live", [HEALTHY]],
   [`${FULL} auto`, "not_live", [HEALTHY, HEALTHY, DOWN]],
@@ -87,7 +113,7 @@ test.each([
   const words = plan && [
     plan.action,
     `${plan.from}>${plan.target.image}`,
-    ...warnings.map(({ cause }) => cause),
+    ...warnings.map(({ cause, build }) => cause ?? `supersedes ${build.id}`),
   ];
   expect(kind ?? words.join(" ")).toBe(expected);
 });

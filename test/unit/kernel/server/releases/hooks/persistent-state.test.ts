@@ -13,7 +13,8 @@ import { apply, deletion, deployment, versionOf } from "../../records/records-ri
 const HOOKED = "has a A@0; start after=reload";
 const [LIVE, NEXT] = [versionOf(A, 0), versionOf(B, 2)];
 const SAME_RELEASE = { ...NEXT, release: { id: A, isDerived: true } };
-const owed = (version, old) => ({ ...version, old });
+const owed = (version, old, passed = false) => ({ ...version, old, passed });
+const FAILED = { ...LIVE, passed: false };
 const stateWith = (fields) => fields && { ...EMPTY_HOOK_STATE, ...fields };
 
 test.each([
@@ -21,7 +22,7 @@ test.each([
   ["a repair", LIVE, {}, null],
   ["a repair after a failed hook", LIVE, { failed: LIVE }, { failed: LIVE }],
   ["a repair with a stale hook", LIVE, { owed: [owed(NEXT, A)] }, {}],
-  ["a repair after a failed commit", LIVE, { failed: LIVE }, { owed: [owed(LIVE, C)] }, "uncertain"],
+  ["a repair after a failed commit", LIVE, { failed: FAILED }, { owed: [owed(LIVE, C)] }, "uncertain"],
   ["a successor of a failure", NEXT, { failed: LIVE }, { owed: [owed(NEXT, A)], failed: LIVE }],
   ["a later successor of a failure", NEXT, { failed: versionOf(C, -2) }, { owed: [owed(NEXT, A)] }],
   ["a rejected version", NEXT, { refused: NEXT }, { owed: [owed(NEXT, A)] }],
@@ -35,14 +36,20 @@ test.each([
   ["a rollback of a skipped hook", NEXT, { owed: [owed(LIVE, B)] }, { owed: [owed(LIVE, B), owed(NEXT, A)] }],
   ["a release's second image", SAME_RELEASE, {}, { notified: A }],
   ["a release's third image", SAME_RELEASE, { notified: C }, { notified: C }],
-  ["a failed release", SAME_RELEASE, { failed: LIVE }, { owed: [owed(NEXT, A)], failed: LIVE }],
+  ["a failed release", SAME_RELEASE, { failed: FAILED }, { owed: [owed(NEXT, A)], failed: FAILED }],
+  [
+    "a failure that an older server stored",
+    SAME_RELEASE,
+    { failed: LIVE },
+    { owed: [{ ...NEXT, old: A }], failed: LIVE },
+  ],
   [
     "an unfinished release",
     SAME_RELEASE,
     { owed: [owed(LIVE, C)] },
     { owed: [owed(LIVE, C), owed(NEXT, C)] },
   ],
-  ["a release after a failed commit", SAME_RELEASE, {}, { owed: [owed(NEXT, A)] }, "uncertain"],
+  ["a release after a failed commit", SAME_RELEASE, {}, { owed: [owed(NEXT, A, true)] }, "uncertain"],
   ["the next release", NEXT, { notified: C }, { owed: [owed(NEXT, C)] }],
   ["the image of the last hook", NEXT, { notified: B }, { owed: [owed(NEXT, A)] }],
 ])(
