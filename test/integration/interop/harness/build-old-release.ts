@@ -20,6 +20,7 @@ export const RELEASES = [
   "e0cc90e8948f960756960e71c7a5aceeab70100c",
   "5b655ecd24f470e8d9b367334c53522d832fee1f",
   "41827fe6aa2f53772d5eb48ef2638112f9e85e62",
+  "0b7c94e638756a0a1ca7dd91daa8ae5cd4008b78",
 ];
 const CHECKOUT = fileURLToPath(new URL("../../../../", import.meta.url));
 const run = promisify(execFile);
