@@ -433,7 +433,7 @@ test("the interim image gets neither the message, the expiry nor the canary plan
   });
   const [interim, next] = requests("upload").map(({ job }) => job);
   expect([interim.record, interim.canary, interim.nextImage]).toEqual([
-    { environment: record.environment, base: BASE },
+    { environment: record.environment, base: BASE, step: { live: { id: BASE }, coming: { id: IMAGE } } },
     undefined,
     undefined,
   ]);
