@@ -64,6 +64,7 @@ import {
   requestDeadlineOf,
 } from "./state.ts";
 import { beginQuorumRead, handleQuorumResponse, writtenVersionOf, skipQuorumRead } from "./quorum-read.ts";
+import { dialSpareServers, endDialRace } from "./dial-race.ts";
 import { storeMtimeBatch } from "./fetch-mtimes.ts";
 import {
   completeRpcRequest,
@@ -177,8 +178,10 @@ function handle(state: ReaderState, event: Event): void {
     case "conn_open":
       recordSourceActivity(state, event.conn);
       handleConnOpened(state.links, event, state.now.mono, state.effects);
+      endDialRace(state, event.conn);
       return event.conn === state.conn ? beginRead(state, event.conn) : undefined;
     case "conn_closed":
+      state.spareDials.delete(event.conn);
       if (state.blockSources !== null) return handleSourceClosed(state, event.conn);
       if (event.conn === state.conn && state.mtimeFetch === null) {
         if (event.why === "silent") abandonUnresponsiveServer(state);
@@ -242,6 +245,7 @@ function handleWake(state: ReaderState): void {
   if (state.fetching !== null) requeueAfterBackoff(state.fetching, state.now.mono);
   if (state.now.mono >= state.retryAt) state.untried.push(...state.retryQueue.splice(0));
   if (!awaitsOnlyServer(state)) abandonIfOverdue(state);
+  dialSpareServers(state);
 }
 
 /** Abandons the current server if one of its responses is overdue. Returns true if it did. */

@@ -270,6 +270,8 @@ export type ReaderState = {
   resolving: number;
   /** The connection to the current server. */
   conn: ConnId | null;
+  /** The dials that compete with `conn` until one opens. See `dial-race.ts`. */
+  readonly spareDials: Set<ConnId>;
   /**
    * Section checksums of `config.last` for a delta request. Null without such an index, or after a delta failed to
    * apply.
@@ -333,6 +335,7 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
     unresponsive: { servers: [], until: (now.mono + READ_RESPONSE_TIMEOUT_MS) as MonoMs, isRetrying: false },
     resolving: 0,
     conn: null,
+    spareDials: new Set(),
     sums: null,
     quorumRead: null,
     earlyListing: null,

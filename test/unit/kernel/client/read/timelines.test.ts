@@ -503,3 +503,18 @@ test("treats a malformed response as an error response", () => {
   expect(malformed).toBe(refused);
   expect(malformed).toMatch(/GetBaseDir1 .*ok$/);
 });
+
+test.each([
+  [{}, `@500 ${OPEN(2)} ok`],
+  [{ dial2: [null] }, `@500 dial2 @1000 ${OPEN(3)} ok`],
+  [{ dial2: ["refused"] }, `@500 dial2 @750 ${OPEN(3)} ok`],
+  [{ GetIndexAt2: [{ data: null }], dial3: ["refused"] }, `@500 dial2 GetIndexAt2 dial3 ${OPEN(1)} ok`],
+  [
+    { dial2: [null], 700: { kind: "conn_open", conn: 1, address: addressOf(1), side: "dialled" } },
+    "@500 dial2 @700 GetIndexAt1 check_index GetBaseDir1 ok",
+  ],
+])("dials further hosts while the first does not respond (%#)", (script, expected) => {
+  expect(read({ entryPoints: ["1", "2", "3"] }, { dial1: [null, {}], ...script }).after("dial1")).toBe(
+    expected,
+  );
+});
