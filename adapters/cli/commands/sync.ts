@@ -191,9 +191,13 @@ async function sync(command: SyncCommand, reporter: Reporter, keys: readonly Sig
   const { deploy } = await import("../../client/deployment/deploy.ts");
   const { withGitMetadata } = await import("../../client/deployment/deployment-record.ts");
   const record = await withGitMetadata(command, command.git, reporter);
+  const { withMergedClusters } = await import("../../client/update/cluster-tasks.ts");
+  // The first step of `retain` through one host would replace the image that the upload through another expects.
+  const mayCompete = command.retention && command.uploads.some(({ oldImage }) => oldImage !== null);
+  const { clusters } = mayCompete ? await withMergedClusters(command) : command;
   const result = record.ok
     ? await deploy(
-        { ...command, intent: "deploy", record: record.value, prompt: promptOf(command) },
+        { ...command, clusters, intent: "deploy", record: record.value, prompt: promptOf(command) },
         keys,
         reporter,
       )

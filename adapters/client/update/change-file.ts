@@ -47,6 +47,7 @@ import {
   reportRedo,
 } from "./conditional-replace.ts";
 import { describeChangeRefusal, type RefusalMessage } from "./change-refusals.ts";
+import { withMergedClusters } from "./cluster-tasks.ts";
 import { locally, runUpdateRoutine } from "./run-routine.ts";
 import { setExecutable } from "../../disk/portable/file-modes.ts";
 import { createPathStager, UnstageablePath } from "../local/staged-paths.ts";
@@ -119,7 +120,7 @@ export type FileChangeStrategy = {
 
 type FileChangeContext = StagingPaths &
   FileChangeStrategy & {
-    readonly command: FileCommand;
+    command: FileCommand;
     readonly keys: readonly SigningKey[];
     readonly reporter: Reporter;
     /** Set once an attempt is known to be part of the current version. */
@@ -160,6 +161,8 @@ export async function changeFile(
   const attempt = async (): Promise<FileChangeResult> => {
     try {
       if (strategy.needsContent !== true) ensureDirectory();
+      // Other changes can go to one cluster twice, because they accept an equal image as their own.
+      if (strategy.mustExist || command.oldImage) context.command = await withMergedClusters(command);
       const result = await applyAndUpload(context);
       isDone = result.kind === "unchanged" || (result.kind === "uploaded" && result.ended.succeeded);
       return result;

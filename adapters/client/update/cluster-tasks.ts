@@ -1,4 +1,5 @@
 /** Performs the tasks of the kernel's update routines against a real cluster. */
+import { mergeClusters } from "../../../kernel/client/update/merge-clusters.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
 import { createStatusClient } from "../connection/status-client.ts";
@@ -7,7 +8,7 @@ import { type TrustPolicy, NO_TRUST } from "../trust/trusted-keys.ts";
 import { runUpload, type UploadOverrides } from "../upload/run-upload.ts";
 import type { UploadSettings } from "../settings.ts";
 import { ClusterAccess } from "../connection/cluster-access.ts";
-import type { StepPerformers, TaskPerformer } from "./run-routine.ts";
+import { runUpdateRoutine, type StepPerformers, type TaskPerformer } from "./run-routine.ts";
 
 export type UploadTaskOptions = UploadOverrides & {
   readonly keys: readonly SigningKey[];
@@ -27,6 +28,15 @@ export function statusPerformers(access: ClusterAccess): StepPerformers {
     resolve: ({ name }) => resolve(name),
     page: ({ address, target }) => get(address, target),
   };
+}
+
+/** Returns a copy of the command in which the hosts of one cluster are grouped, as with `-m`. */
+export async function withMergedClusters<Command extends Pick<UploadSettings, "clusters" | "access">>(
+  command: Command,
+): Promise<Command> {
+  const { clusters, access } = command;
+  if (clusters.length < 2) return command;
+  return { ...command, clusters: await runUpdateRoutine(mergeClusters(clusters), statusPerformers(access)) };
 }
 
 /** Returns the performers of all tasks that change nothing. */
