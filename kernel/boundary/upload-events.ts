@@ -223,6 +223,8 @@ export type OutstandingServer = ServerName & {
   readonly problems: readonly ReportedProblem[];
   /** Set if we could not read the server's status page, so its problems are unknown. */
   readonly isUnread?: true;
+  /** Set if the server is running, but accepts none of the user's keys. */
+  readonly refusesKeys?: true;
   /** For an unresponsive server, how long it has been silent according to the other servers. */
   readonly silence: SilenceReport | null;
   /** The fraction of the new data that the server has, from 0 to 1. Absent if unknown. */

@@ -40,7 +40,8 @@ const OUTCOMES: Readonly<Record<Outcome, string>> = {
   unreachable: "No server could be reached.",
   source: "Some blocks are no longer in the source directory, and no server has them.",
   hook: "The servers activated the version, but the `after` hook failed on some of them.",
-  may_not_read: "Servers have the version, but `--confirm` needs a key with read access to the directory.",
+  may_not_read:
+    "Servers have the version, but at least one cannot confirm it, because it refuses your keys or denies them read access to the directory.",
   no_majority: "Too few servers were available for a vote before the deadline, so nothing was changed.",
   canary_left: "The rollout is waiting for a canary server that has left the cluster.",
   unfinished: "The command exited before the upload finished.",

@@ -155,7 +155,7 @@ export function withEntryPoints<Command extends Pick<UploadSettings, "clusters">
 }
 
 type SurveyOptions = Pick<ReadSettings, "access" | "entryPoints" | "deadlineMs"> &
-  Pick<SurveyConfig, "prefersDirect" | "holdings" | "down">;
+  Pick<SurveyConfig, "prefersDirect" | "holdings" | "down" | "skipsUnheard">;
 
 /** Surveys the cluster, and repeats the survey with a longer request timeout if the servers may just be slow. */
 export async function surveyWithRetry(
@@ -186,12 +186,29 @@ export async function surveyCluster(
   pages: Pick<PageOptions, "pageMs" | "onTimeout"> = {},
 ): Promise<readonly SurveyedServerAccess[]> {
   const { runSurveyMachine } = await import("../connection/client-driver.ts");
-  const { entryPoints, deadlineMs, access, prefersDirect = false, holdings = true, down = [] } = options;
+  const {
+    entryPoints,
+    deadlineMs,
+    access,
+    prefersDirect = false,
+    holdings = true,
+    down = [],
+    skipsUnheard = false,
+  } = options;
   const startedAt = performance.now();
   const forbiddenPages = new Set<string>();
   const onForbidden = (address: Address, page: string): void => void forbiddenPages.add(`${address} ${page}`);
   // Request the version history too, because that response also shows whether the user may read the path.
-  const config = { path, entryPoints, deadlineMs, history: true, prefersDirect, holdings, down };
+  const config = {
+    path,
+    entryPoints,
+    deadlineMs,
+    history: true,
+    prefersDirect,
+    holdings,
+    down,
+    skipsUnheard,
+  };
   const servers = surveyResults(await runSurveyMachine(config, access, { ...pages, onForbidden }));
   const didAllRespond = servers.length > 0 && servers.every(({ answered }) => answered);
   if (!didAllRespond && (await access.wasBlockedByPrompt(startedAt)))

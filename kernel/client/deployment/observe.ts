@@ -2,6 +2,7 @@
 import { parsePathRules } from "../../boundary/status/record-pages.ts";
 import { historyPagePath } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
+import { excusesDownServers } from "../../core/model/confirm-requirement.ts";
 import { keyOf, hostOf } from "../../core/model/ids.ts";
 import { ORDER_GAP_MS } from "../../reconciliation/version-role.ts";
 import { type ReportedPeerName, qualifyPeerName } from "../peer-names.ts";
@@ -41,7 +42,13 @@ export function* observePath(
   const limitMs = Math.min(timeoutMs, remainingMs);
   // An unresponsive server must not use up a short deadline.
   const deadlineMs = Math.min(limitMs, Math.max(SURVEY_MS_MIN, Math.ceil(remainingMs / 2)));
-  let servers = yield* runTask("survey", { entryPoints, deadlineMs, ...(run.down && { down: run.down }) });
+  const skipsUnheard = excusesDownServers(run.request.confirm);
+  let servers = yield* runTask("survey", {
+    entryPoints,
+    deadlineMs,
+    skipsUnheard,
+    ...(run.down && { down: run.down }),
+  });
   if (deadlineMs < limitMs && servers.every(({ isUntried }) => isUntried === true))
     servers = yield* runTask("survey", { entryPoints, deadlineMs: limitMs - deadlineMs });
   return { servers, ...splitServers(servers), observedAt: yield* currentTime(), isComplete: true };
@@ -117,9 +124,9 @@ export function knownServersOf(view: PathServers): Required<Pick<UploadJob, "pee
   return { peers: fallbacksOf(view), down: down.flatMap(({ addresses }) => addresses) };
 }
 
-/** Returns true if a silent server is neither slow nor seen by its peers. */
-export function isDown({ isUntried, silence }: SurveyedServer): boolean {
-  return !isUntried && (silence?.contact ?? "unreachable") === "unreachable";
+/** Returns true if a silent server is not slow, has not refused our keys, and is not seen by its peers. */
+export function isDown({ isUntried, silence, refusesKeys }: SurveyedServer): boolean {
+  return !isUntried && !refusesKeys && (silence?.contact ?? "unreachable") === "unreachable";
 }
 
 /**

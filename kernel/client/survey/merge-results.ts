@@ -171,6 +171,7 @@ function buildRow(
     isHeard: isSeenByMostPeers(state, server),
     ...(answered && page !== null && page.afterPending.length > 0 ? { afterPending: page.afterPending } : {}),
     ...routeOf(state, server),
+    ...(!answered && server.hasRefusedKeys && { refusesKeys: true }),
     ...(isUntried(server) ? { isUntried: true } : {}),
   };
 }

@@ -31,6 +31,7 @@ export type AcceptedPage = {
 };
 
 const RELAYS_MAX = 8;
+const UNAUTHORISED_STATUS = 401;
 const RELAY_BUSY_STATUS = 503;
 const BUSY_BACKOFF_MS = 250;
 const BUSY_RETRIES_MAX = 20;
@@ -172,6 +173,7 @@ function recordPage(
   const base = server.needed.get(path);
   if (base === undefined) return [];
   const { page, date, status } = response;
+  server.hasRefusedKeys ||= status === UNAUTHORISED_STATUS;
   const isDefinite = status !== undefined && status < 500;
   if (page !== null) {
     server.needed.delete(path);

@@ -53,22 +53,23 @@ export function advanceSurveyRequests(
     if (server.peerList.kind === "deferred") return;
     const hasListings = server.holdingsSource === "listings" && server.listings.size > 0;
     if (!hasListings || server.isBalancer || server.hasRecheckedDownloads)
-      return finish(state, server, "done");
+      return finishServer(state, server, "done");
     // A listing also names images that are still downloading. A download that started after `/downloading/` was served
     // would look complete, so that page is fetched again after the listings.
     server.hasRecheckedDownloads = true;
     server.needed.set("/downloading/", null);
   }
-  if (hasUsedHeadStart(state, server, now) && isAlias(state, server)) return finish(state, server, "silent");
+  if (hasUsedHeadStart(state, server, now) && isAlias(state, server))
+    return finishServer(state, server, "silent");
   const isStillDown = !server.hasResponded && state.config.down?.includes(server.address) === true;
   if (isStillDown && now.mono - server.firstRequestAt >= DOWN_SERVER_TIMEOUT_MS)
-    return finish(state, server, "silent");
+    return finishServer(state, server, "silent");
   advanceDirect(state, server, out);
   const isRelaying = advanceRelayed(state, server, now, out);
   if (isRelaying || !hasFailed(server.direct)) return;
   const isComplete = server.holdingsSource !== "history" && missingPages(server).every(isOptionalPage);
   if (isComplete && server.peerList.kind === "deferred") return;
-  finish(state, server, isComplete ? "done" : "silent");
+  finishServer(state, server, isComplete ? "done" : "silent");
 }
 
 /** The history page has no holdings if the server is older, or the path is a base directory or is not configured. */
@@ -137,7 +138,7 @@ function advanceRelayed(state: SurveyState, server: SurveyTarget, now: Now, out:
 function needsRelay(state: SurveyState, server: SurveyTarget, now: Now): boolean {
   const { direct } = server;
   if (server.isBalancer || isAlias(state, server)) return false;
-  if (hasUsedHeadStart(state, server, now)) return true;
+  if (hasUsedHeadStart(state, server, now) || state.unheardWait?.isRelaying === true) return true;
   if (state.config.prefersDirect === true) return direct.state === "failed";
   // A server that has sent some pages directly is reachable, so exhaust the direct retries before using a relay.
   if (server.responder !== null) return direct.state === "failed";
@@ -187,7 +188,7 @@ function sendPageRequest(
 }
 
 /** Ends the survey of one server as `done` or `silent` (unresponsive), and cancels its remaining requests. */
-function finish(state: SurveyState, server: SurveyTarget, phase: "done" | "silent"): void {
+export function finishServer(state: SurveyState, server: SurveyTarget, phase: "done" | "silent"): void {
   server.phase = phase;
   if (server.direct.inFlight.size + server.relayed.inFlight.size === 0) return;
   for (const [op, request] of state.waiting)

@@ -29,6 +29,8 @@ export type SurveyConfig = {
   readonly prefersDirect?: boolean;
   /** The servers that an earlier survey of the same command has found to be down. They get only a short time to respond. */
   readonly down?: readonly Address[];
+  /** Set by callers that proceed without the servers that are down. See `unheard-servers.ts`. */
+  readonly skipsUnheard?: boolean;
 };
 
 /**
@@ -106,6 +108,8 @@ export type SurveyedServer = {
   readonly isMisrouted?: true;
   /** Set if the survey ended before any request to this server had failed, so that `answered` proves nothing. */
   readonly isUntried?: true;
+  /** Set if the server is running, but accepts none of the user's keys. */
+  readonly refusesKeys?: true;
 };
 
 export type RelayRoute = { readonly relay: Address; readonly target: RelayTarget };
@@ -169,6 +173,8 @@ export type SurveyTarget = {
   readonly relayBackoff: { until: MonoMs; count: number };
   /** True once the server has sent at least one page. */
   hasResponded: boolean;
+  /** True if the server has refused the user's keys, directly or through a relay. */
+  hasRefusedKeys: boolean;
   /** The second request for the status page, which is sent if another process responds with the same machine ID. */
   recheck: "none" | "unanswered" | "answered";
   page: ServerStatus | null;
@@ -255,6 +261,12 @@ export type SurveyState = {
   /** The peer addresses that servers have reported, exactly as those servers wrote them. */
   readonly reportedAddresses: Set<string>;
   readonly sightings: Map<string, PeerSighting>;
+  /** For each peer address, the shortest time for which any server had received no gossip from it. */
+  readonly shortestSilenceMs: Map<string, number>;
+  /** The servers that the survey's owner knows to be up or down. It may add to this while the survey runs. */
+  readonly priorContact: Map<Address, "up" | "down">;
+  /** Set while the survey waits only for servers that no peer hears. */
+  unheardWait: { readonly graceMs: number; until: MonoMs; isRelaying: boolean } | null;
   /** The addresses that at least one server reports as silent. */
   readonly silent: Map<string, SilentPeerReport>;
   /** The addresses of servers that share their machine ID with another server. */

@@ -44,6 +44,7 @@ import {
 import { advanceSurveyRequests, createRoute, isPastFirstAttempts, refetchPage } from "./routing.ts";
 import { type HttpResponseEvent, receiveSurveyResponse } from "./record-responses.ts";
 import { isSmallCluster, PEERS_PAGE, planPeerLists, recordPeerList } from "./peer-lists.ts";
+import { planUnheardServers, recordGossipContact } from "./unheard-servers.ts";
 import type { DigestedPeer } from "../../boundary/status/peer-digest.ts";
 import {
   parseRefusedVersion,
@@ -116,6 +117,9 @@ export function createSurvey(config: SurveyConfig, now: Now): SurveyState {
     reportedAddresses: new Set(),
     sightings: new Map(),
     silent: new Map(),
+    shortestSilenceMs: new Map(),
+    priorContact: new Map(),
+    unheardWait: null,
     duplicateIdAddresses: new Set(),
     byMachine: new Map(),
     hasRecheckedPeers: false,
@@ -172,6 +176,7 @@ export function step(state: SurveyState, event: Event, now: Now): readonly Effec
       handleResolved(state, event.addresses, pending);
   }
   plan(state, now, out);
+  planUnheardServers(state, now, out);
   if (isIdle(state) && !state.hasRecheckedPeers) recheckPeerLists(state, out);
   if (event.kind === "stop" || now.mono >= state.deadline || isIdle(state)) {
     state.ended = true;
@@ -351,6 +356,7 @@ function recordSighting(
   addr: string,
   details: SightingDetails,
 ): void {
+  recordGossipContact(state, reporter, addr, details.lastHeard);
   const before = state.sightings.get(addr);
   const recentCutoff = rfc3339(state.wall + (reporter.aheadMs ?? 0) - RECENTLY_SEEN_MS);
   const witnessCount = (before?.witnessCount ?? 0) + Number((details.lastHeard ?? "") > recentCutoff);
@@ -446,6 +452,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     relayedErrors: new Map(),
     relayBackoff: { until: 0 as MonoMs, count: 0 },
     hasResponded: false,
+    hasRefusedKeys: false,
     recheck: "none",
     page: null,
     aheadMs: null,

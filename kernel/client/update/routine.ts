@@ -42,7 +42,7 @@ export type UpdateTasks = {
     readonly result: ReadResult;
   };
   readonly survey: {
-    readonly request: ClusterRequest & Pick<SurveyConfig, "holdings" | "down">;
+    readonly request: ClusterRequest & Pick<SurveyConfig, "holdings" | "down" | "skipsUnheard">;
     readonly result: readonly SurveyedServer[];
   };
   readonly resolve: { readonly request: { readonly name: string }; readonly result: readonly Address[] };

@@ -12,12 +12,16 @@ const SILENT_ROUNDS_MAX = 20;
 
 type GossipRates = Readonly<Record<"gossipIntervalMs" | "gossipFanout" | "quietFanout", number>>;
 
+/** Returns the silence after which a server with this many peers is out of contact with one of them. */
+export function contactTimeoutMs(peers: number, rates: GossipRates): number {
+  const roundsPerPacket = peers > rates.gossipFanout ? peers / rates.quietFanout : 1;
+  return MISSED_PACKETS * roundsPerPacket * rates.gossipIntervalMs;
+}
+
 /** @param silencesMs the time since the last packet from each other server */
 export function isIsolated(silencesMs: readonly number[], rates: GossipRates): boolean {
   const { length: peers } = silencesMs;
-  const countWithin = (rounds: number): number =>
-    silencesMs.filter((ms) => ms <= rounds * rates.gossipIntervalMs).length;
-  const roundsPerPacket = peers > rates.gossipFanout ? peers / rates.quietFanout : 1;
-  const hasMajority = 2 * (countWithin(MISSED_PACKETS * roundsPerPacket) + 1) > peers + 1;
-  return peers > 0 && (!hasMajority || countWithin(SILENT_ROUNDS_MAX) === 0);
+  const countWithin = (limitMs: number): number => silencesMs.filter((ms) => ms <= limitMs).length;
+  const hasMajority = 2 * (countWithin(contactTimeoutMs(peers, rates)) + 1) > peers + 1;
+  return peers > 0 && (!hasMajority || countWithin(SILENT_ROUNDS_MAX * rates.gossipIntervalMs) === 0);
 }

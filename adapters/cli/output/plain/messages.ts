@@ -32,6 +32,7 @@ import {
   formatUploadName,
   describeInterruptedInterim,
 } from "../../../client/report/notices/upload-messages.ts";
+import { describeKeyRefusal } from "../../../client/report/outcome/describe-cause.ts";
 import { pluralise } from "../../../plural.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";
 
@@ -225,7 +226,10 @@ export function formatUploadResult(upload: UploadStatus): string {
   const time = ` in ${formatElapsed(finished.elapsedMs)}`;
   if (!finished.ok) {
     const { why } = finished;
-    const explanation = why === "received" ? UPLOAD_OUTCOME_TEXTS.rejected : UPLOAD_OUTCOME_TEXTS[why];
+    const explanation =
+      why === "received"
+        ? UPLOAD_OUTCOME_TEXTS.rejected
+        : (describeKeyRefusal(upload) ?? UPLOAD_OUTCOME_TEXTS[why]);
     // Scripts written for 0.6.12 match "network error", so it is printed even for some failures unrelated to the
     // network.
     const where = ["source", "hook", "may_not_read", "canary_left", "no_majority"].includes(why)
@@ -246,14 +250,8 @@ export function formatUploadResult(upload: UploadStatus): string {
  * Explains a failed upload in one sentence. A failed hook takes precedence over the rejections that it caused on other
  * servers.
  */
-export function formatUploadFailure({
-  finished,
-  hooks,
-  holders,
-  missing,
-  rejected,
-  aborted,
-}: UploadStatus): string {
+export function formatUploadFailure(upload: UploadStatus): string {
+  const { finished, hooks, holders, missing, rejected, aborted } = upload;
   for (const [machine, report] of hooks) {
     const event = failedEvent(report);
     if (event === null) continue;
@@ -264,7 +262,8 @@ export function formatUploadFailure({
     return `\`${event}\` on ${where}: ${printable(report.how)}${outputTail}`;
   }
   const [reason] = [...rejected.values(), ...aborted.values()];
-  const explanation = reason === undefined ? null : (explainUploadReason(reason) ?? reason);
+  const explanation =
+    reason === undefined ? describeKeyRefusal(upload) : (explainUploadReason(reason) ?? reason);
   return explanation === null ? UPLOAD_OUTCOME_TEXTS[finished?.why ?? "rejected"] : printable(explanation);
 }
 

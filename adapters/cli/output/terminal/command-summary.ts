@@ -2,6 +2,7 @@
  * The last lines of a command: details first, then the outcome of each upload, with failures last. Errors are collected until the end,
  * because only then is it known whether an error ended the command, and which errors are merely consequences of another.
  */
+import { describeKeyRefusal } from "../../../client/report/outcome/describe-cause.ts";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import { EXIT } from "../../session/exit-status.ts";
@@ -138,8 +139,11 @@ function isAuthenticationFailure({ finished, accepted, denial }: UploadStatus): 
  * Merges identical authentication errors from several hosts into one message, and drops the errors that are only
  * consequences of them.
  */
-function mergeErrors({ errors, diagnostics }: CommandOutcome): readonly string[] {
-  const refusals = errors.filter(isAuthenticationError).map(splitHostError);
+function mergeErrors({ errors, diagnostics, uploads }: CommandOutcome): readonly string[] {
+  const isInSummary = uploads.some((upload) => describeKeyRefusal(upload) !== null);
+  const refusals = errors
+    .filter((error) => isAuthenticationError(error) && !(isInSummary && error.reason === "key_not_allowed"))
+    .map(splitHostError);
   const merged = [...groupBy(refusals, ({ explanation }) => explanation)].map(
     ([explanation, group]) =>
       `${joinNames([...new Set(group.map(({ host }) => host))].toSorted())}: ${explanation}`,

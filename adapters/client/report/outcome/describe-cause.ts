@@ -2,6 +2,7 @@
 import { blocksDownloads } from "../../../../kernel/boundary/status/server-status.ts";
 import { hookFailuresOf, unexplainedRejectionsOf } from "../../../../kernel/client/outcome/failures.ts";
 import { type Outcome, consequencesOf } from "../../../../kernel/client/outcome/derive-outcome.ts";
+import { isSameServer } from "../../../../kernel/client/outcome/server-identity.ts";
 import { formatServerName } from "../notices/server-descriptions.ts";
 import { formatFirstListHint } from "../notices/voter-messages.ts";
 import { UPLOAD_OUTCOME_TEXTS, uploadReasonMeaningOf } from "../reason-codes.ts";
@@ -36,9 +37,22 @@ export function describeCause(upload: UploadStatus, outcome: Outcome, isConcise 
       : (upload.denial ?? `no server is reachable${proxy}`),
     // The source of a rollback or a promotion is a version on the servers, which cannot change.
     source: "the source changed during the upload, or one of its files is damaged or unreadable",
+    may_not_read: describeKeyRefusal(upload) ?? UPLOAD_OUTCOME_TEXTS.may_not_read,
     no_majority: UPLOAD_OUTCOME_TEXTS.no_majority + formatFirstListHint(upload.finished),
   };
   return texts[why];
+}
+
+/** Explains an upload that has failed because some servers refuse the user's keys. Returns null for any other upload. */
+export function describeKeyRefusal(upload: UploadStatus): string | null {
+  if (upload.finished?.why !== "may_not_read") return null;
+  const refusing = outstandingServersOf(upload).filter(({ refusesKeys }) => refusesKeys);
+  if (refusing.length === 0) return null;
+  const others = upload.holders.filter((holder) => !refusing.some((each) => isSameServer(holder, each)));
+  const [state, them] =
+    refusing.length === 1 ? ["is running, but accepts", "it"] : ["are running, but accept", "them"];
+  const bypass = others.length === 0 ? "" : `, or use --confirm ${others.length} to succeed without ${them}`;
+  return `${serverNamesOf(upload).list(refusing)} ${state} none of your keys: add your public key there${bypass}`;
 }
 
 /** Returns one phrase for each failed hook, and for each reason code that is not merely a consequence of one. */

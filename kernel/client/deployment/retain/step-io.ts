@@ -1,7 +1,7 @@
 /** The state of a deployment with `retain` (`two-steps.ts`), and the reads and uploads that its steps consist of. */
 import { findLeaf } from "../../../core/index/accessors.ts";
 import { readManifest } from "../../../core/index/retain-manifest.ts";
-import { minimumConfirmations } from "../../../core/model/confirm-requirement.ts";
+import { excusesDownServers, minimumConfirmations } from "../../../core/model/confirm-requirement.ts";
 import { areAllConflicts, isConflict } from "../../upload/replace-outcome.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
 import type { ImageId, MonoMs } from "../../../core/model/ids.ts";
@@ -136,12 +136,18 @@ export function* observe(
 }
 
 export function surveyRequestOf(
-  { view }: Deployment,
+  { view, command }: Deployment,
   target: ReplaceSettings,
 ): UpdateTasks["survey"]["request"] {
   const { peers = [], down = [] } = view ? knownServersOf(view) : {};
   const entryPoints = [...new Set([...target.entryPoints, ...peers])];
-  return { entryPoints, down, deadlineMs: Math.min(ROLLOUT_SURVEY_TIMEOUT_MS, target.deadlineMs) };
+  const skipsUnheard = excusesDownServers(command.request.confirm);
+  return {
+    entryPoints,
+    down,
+    skipsUnheard,
+    deadlineMs: Math.min(ROLLOUT_SURVEY_TIMEOUT_MS, target.deadlineMs),
+  };
 }
 
 /** Returns the hosts and the time for the next step. It avoids the hosts that the user has named if one may be down. */

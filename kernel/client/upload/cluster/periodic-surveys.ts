@@ -42,6 +42,8 @@ import {
 } from "../state.ts";
 import { acceptedAddresses, addressesWhere, ensureServer, serverAt } from "../server-records.ts";
 import { isAdvancingNormally } from "../progress/poll-schedule.ts";
+import { isStillDown } from "../progress/remember.ts";
+import { excusesDownServers } from "../../../core/model/confirm-requirement.ts";
 import { portOf } from "./addresses.ts";
 
 const SURVEY_DEADLINE_MS = 10_000;
@@ -102,8 +104,14 @@ function startSurvey(state: UploaderState, cluster: UploadCluster): void {
   const entryPoints = [...job.entryPoints, ...fallback.slice(-FALLBACK_ENTRY_POINTS_MAX)];
   const deadlineMs = SURVEY_DEADLINE_MS + (state.config.tunnelMs ?? 0);
   const down = surveys.completedCount > 0 ? [] : state.config.uploads.flatMap((each) => each.down ?? []);
-  const config = { path: null, entryPoints, deadlineMs, holdings: false, down };
+  const { confirm, memory } = state.config;
+  const isConditional = transfersTo(state, cluster).every(({ condition }) => condition !== null);
+  const skipsUnheard =
+    surveys.completedCount === 0 && (confirm === null ? isConditional : excusesDownServers(confirm));
+  const config = { path: null, entryPoints, deadlineMs, holdings: false, down, skipsUnheard };
   surveys.survey = createSurvey(config, state.now);
+  for (const address of memory?.downAt.keys() ?? [])
+    if (isStillDown(state, address)) surveys.survey.priorContact.set(address, "down");
   stepSurvey(state, cluster, { kind: "wake" });
 }
 
@@ -185,6 +193,10 @@ export function handleSurveyResponse(
 function stepSurvey(state: UploaderState, cluster: UploadCluster, event: Event): void {
   const { survey } = cluster.surveys;
   if (survey === null) return;
+  // The pages of a server that is taking the upload may be queued behind its blocks.
+  if (survey.config.skipsUnheard === true)
+    for (const address of transfersTo(state, cluster).flatMap(acceptedAddresses))
+      survey.priorContact.set(address, "up");
   for (const effect of step(survey, event, state.now)) {
     if (effect.kind === "resolve" || effect.kind === "http_get")
       state.effects.push({

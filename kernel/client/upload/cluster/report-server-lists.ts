@@ -75,6 +75,15 @@ function problemsOf(
     : [problem, ...surveyed.filter(({ about }) => about !== problem.about)];
 }
 
+/** Returns the fields of a report that show whether the survey could read a server. */
+export function accessTo(
+  server: SurveyedServer | null | undefined,
+): Pick<OutstandingServer, "isUnread" | "refusesKeys"> {
+  return server?.answered === true
+    ? {}
+    : { isUnread: true, ...(server?.refusesKeys && { refusesKeys: true }) };
+}
+
 /** Returns the servers that are not known to have the image, with the reason for each. */
 export function serversMissingImage(transfer: UploadTransfer): readonly OutstandingServer[] {
   const { discovered, aborted } = transfer;
@@ -90,7 +99,6 @@ export function serversMissingImage(transfer: UploadTransfer): readonly Outstand
     const keys = [machine ?? [], name.address ?? [], addresses].flat();
     const isListed = keys.some((key) => listed.has(key));
     for (const key of keys) listed.add(key);
-    const unread = surveyedServer?.answered === true ? {} : ({ isUnread: true } as const);
     const entry = discovered.get(name.machine as MachineId);
     const membership: Pick<OutstandingServer, "peerName" | "isUnlisted"> =
       entry !== undefined
@@ -98,7 +106,8 @@ export function serversMissingImage(transfer: UploadTransfer): readonly Outstand
         : surveyedServer !== null && unlisted.has(surveyedServer)
           ? { isUnlisted: true }
           : {};
-    if (!isListed) missing.push({ ...name, ...membership, refusal, problems, silence, ...unread });
+    if (!isListed)
+      missing.push({ ...name, ...membership, refusal, problems, silence, ...accessTo(surveyedServer) });
   };
   for (const machine of discovered.keys()) {
     if (byMachine.get(machine)?.isCopy === true || hasImage(transfer, machine)) continue;

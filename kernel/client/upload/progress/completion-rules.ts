@@ -24,7 +24,13 @@ import {
 } from "./poll-confirmation.ts";
 import { excusesDownServers } from "../../../core/model/confirm-requirement.ts";
 import { finalOutcomeOf, guardedConditionOf } from "../conditional/state.ts";
-import { haveEnoughConfirmed, haveLiveServersDecided, isServerDown, majorityNoticeOf } from "./majority.ts";
+import {
+  haveEnoughConfirmed,
+  haveLiveServersDecided,
+  isMajorityDenied,
+  isServerDown,
+  majorityNoticeOf,
+} from "./majority.ts";
 import { isHeldForDepartedCanary } from "../cluster/apply-membership-changes.ts";
 import { awaitsSuccessRecord } from "./record-success.ts";
 import { rememberTransfer, isStillDown } from "./remember.ts";
@@ -322,7 +328,8 @@ function decideByReceipts(state: UploaderState, transfer: UploadTransfer): Uploa
       haveAllServersDecided(transfer) ||
       (excusesDownServers(confirm) && haveLiveServersDecided(state, transfer));
     if (hasPermanentRejection(transfer) && !hasOfferInFlight(transfer) && isDecided()) return "rejected";
-    if (isUnconfirmable(transfer, confirm)) return "may_not_read";
+    if (excusesDownServers(confirm) ? isMajorityDenied(state, transfer) : isUnconfirmable(transfer, confirm))
+      return "may_not_read";
   } else if (isReceived(state, transfer)) return "received";
   if (transfer.hasLostBlock) return "source";
   if (isHeldForDepartedCanary(transfer)) return "canary_left";

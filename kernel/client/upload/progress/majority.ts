@@ -28,11 +28,9 @@ import {
   serversToConfirm,
 } from "./poll-confirmation.ts";
 import { confirmerOf } from "./confirmer.ts";
-import { countConfirmedAddresses } from "../server-records.ts";
+import { addressesWhere, countConfirmedAddresses } from "../server-records.ts";
 
-const UNAUTHORISED = 401;
-
-/** The number of the path's servers in each state. A `failed` server has rejected or aborted the upload. */
+/** The number of the path's servers in each state. A `failed` server has rejected or aborted the upload, or denies us access. */
 type ServerTally = Record<"confirmed" | "down" | "failed" | "pending", number>;
 
 export function haveEnoughConfirmed(
@@ -99,11 +97,32 @@ export function unaddressedServersOf(
   }));
 }
 
-/** Returns null until a server has confirmed, and while the size of the cluster is unknown. */
+/**
+ * Returns true if a server denies us access, and no other is worth waiting for. Such a server is running and can never confirm,
+ * so the upload fails even if a peer has forwarded its receipt.
+ */
+export function isMajorityDenied(state: UploaderState, transfer: UploadTransfer): boolean {
+  if (transfer.cluster.surveys.completedCount === 0 || denyingAddressesOf(transfer).size === 0) return false;
+  const tally = tallyServers(state, transfer);
+  return tally === null || (tally.pending === 0 && tally.failed > 0);
+}
+
+/** Empty until a server has the image, because the upload itself needs no read access. */
+function denyingAddressesOf(transfer: UploadTransfer): ReadonlySet<Address> {
+  if (transfer.receipts.size === 0) return new Set();
+  return new Set([
+    ...addressesWhere(transfer, ({ isUnreadable }) => isUnreadable),
+    ...transfer.surveyed.machines.flatMap(({ refusesKeys, addresses }) => (refusesKeys ? addresses : [])),
+  ]);
+}
+
+/** Returns null until a server has confirmed or denied access, and while the size of the cluster is unknown. */
 function tallyServers(state: UploaderState, transfer: UploadTransfer): ServerTally | null {
   const { surveyed, hasTooManyServers, cluster } = transfer;
   const { unaddressed } = cluster.surveys;
-  if (unaddressed === null || hasTooManyServers || countConfirmedAddresses(transfer) === 0) return null;
+  const denying = denyingAddressesOf(transfer);
+  if (unaddressed === null || hasTooManyServers || countConfirmedAddresses(transfer) + denying.size === 0)
+    return null;
   const tally = { confirmed: 0, down: unaddressed.length, failed: 0, pending: 0 };
   const confirmers = new Set<string>();
   const count = (
@@ -113,7 +132,8 @@ function tallyServers(state: UploaderState, transfer: UploadTransfer): ServerTal
     isDown: boolean,
   ): void => {
     if (confirmer !== null) confirmers.add(confirmer);
-    else if (hasFailedAt(transfer, key, addresses)) tally.failed += 1;
+    else if (hasFailedAt(transfer, key, addresses) || addresses.some((each) => denying.has(each)))
+      tally.failed += 1;
     // A server that has a competing version may replace ours when it returns.
     else if (isDown && !addresses.some((address) => mayStillAdopt(transfer, address))) tally.down += 1;
     else tally.pending += 1;
@@ -139,10 +159,9 @@ function tallyServers(state: UploaderState, transfer: UploadTransfer): ServerTal
 }
 
 export function isServerDown({ receipts }: UploadTransfer, server: SurveyedServer): boolean {
-  const { answered, isUntried, silence, machine, relayedErrors } = server;
+  const { answered, isUntried, silence, machine, refusesKeys } = server;
   if (answered || isUntried === true) return false;
   // A server that has a closed TCP port or refuses our keys can never confirm, so wait only for its forwarded receipt.
-  if (silence?.contact === "udp_only" || relayedErrors?.get("/status/") === UNAUTHORISED)
-    return receipts.has(machine as MachineId);
+  if (silence?.contact === "udp_only" || refusesKeys === true) return receipts.has(machine as MachineId);
   return silence?.contact !== "slow";
 }

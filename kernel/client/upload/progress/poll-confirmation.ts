@@ -31,7 +31,6 @@ import type { Response } from "../../../core/wire/messages/message-types.ts";
 import { confirmerOf } from "./confirmer.ts";
 import { duplicateIdServersOf, surveyedServerAt, addressesOfMachine } from "../cluster/addresses.ts";
 import { discoverHosts, resolveCandidate, sharedNames } from "../cluster/discovery.ts";
-import type { ConfirmRequirement } from "../../../core/model/confirm-requirement.ts";
 import type { UploadTransfer, UploaderState, OperationOf } from "../state.ts";
 import { connectTo, emitTransferReport, sendTransferRequest } from "../effects.ts";
 import {
@@ -254,7 +253,7 @@ function haveAllListedConfirmed(transfer: UploadTransfer): boolean {
 }
 
 /** Returns true if so many servers deny this user read access to the path that confirmation cannot succeed. */
-export function isUnconfirmable(transfer: UploadTransfer, required: ConfirmRequirement): boolean {
+export function isUnconfirmable(transfer: UploadTransfer, required: "all" | number): boolean {
   const unreadable = new Set(addressesWhere(transfer, ({ isUnreadable }) => isUnreadable));
   if (unreadable.size === 0) return false;
   if (typeof required !== "number") return true;

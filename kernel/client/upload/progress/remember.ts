@@ -19,8 +19,9 @@ export function rememberTransfer(
 ): void {
   if (memory === undefined) return;
   for (const server of transfer.surveyed.machines)
-    for (const address of isServerDown(transfer, server) ? server.addresses : []) {
-      recordDown(memory, address, now.mono);
+    for (const address of isServerDown(transfer, server) && !server.refusesKeys ? server.addresses : []) {
+      // The survey may have relied on this entry, which must still expire.
+      if (!isKnownDown(memory, address, now.mono)) recordDown(memory, address, now.mono);
       if (!links.failures.has(address)) recordUnresponsive(memory, address, now.mono);
     }
   for (const machine of memory.downAt.size === 0 ? [] : transfer.receipts.keys())

@@ -21,7 +21,7 @@ import { countConfirmedServers } from "./poll-confirmation.ts";
 import { isLargeAndActive } from "../cluster/large-cluster.ts";
 import { POLL_FAILURES_MAX } from "./poll-schedule.ts";
 import { confirmerOf } from "./confirmer.ts";
-import { serversWithImage, serversMissingImage } from "../cluster/report-server-lists.ts";
+import { accessTo, serversWithImage, serversMissingImage } from "../cluster/report-server-lists.ts";
 import type { UploadTransfer, UploaderState } from "../state.ts";
 import { emitTransferReport } from "../effects.ts";
 import { type DownloadPoll, addressesWhere, serverAt } from "../server-records.ts";
@@ -239,7 +239,15 @@ export function unconfirmedServersOf(
     const addresses = [name.address ?? [], surveyedServer?.addresses ?? [], machineAddresses].flat();
     if (confirmerOf(transfer, machine, addresses) !== null) return [];
     const { problems = [], silence = null } = surveyedServer ?? {};
-    const unread = surveyedServer?.answered === true ? {} : ({ isUnread: true } as const);
-    return [{ ...name, refusal: null, problems, silence, cause: "unconfirmed" as const, ...unread }];
+    return [
+      {
+        ...name,
+        refusal: null,
+        problems,
+        silence,
+        cause: "unconfirmed" as const,
+        ...accessTo(surveyedServer),
+      },
+    ];
   });
 }

@@ -77,3 +77,37 @@ test("a relaying server never authenticates with its own cluster key on behalf o
   const delegated = printDelegatedRequest({ keys: [], page: "/list-dir/secret" });
   expect((await fetchSecurePage(rig.addressOf(2), rig.port, delegated)).status).toBe(404);
 });
+
+test("a server that refuses the key fails a majority with one error, whose advice works", {
+  tags: "extended",
+}, async () => {
+  const upload = `${writeFileTree(rig.path("refused"), { file: "new" })}:/site/refused`;
+  const sync = (confirm: string) =>
+    client(userKey, "sync", "--concise", "--confirm", confirm, "--replace", upload);
+  const { status, stderr } = await sync("majority");
+  expect([status, ...stderr.match(/^Error: .*/gm)]).toEqual([
+    3,
+    expect.stringContaining(
+      "is running, but accepts none of your keys: add your public key there, or use --confirm 2 to succeed without it",
+    ),
+  ]);
+  expect(await sync("2")).toMatchObject({ status: 0 });
+});
+
+test("conditional changes through a port forward and another host of its cluster do not supersede themselves", {
+  tags: "extended",
+}, async () => {
+  const run = async (command: string, ...more: readonly string[]) => {
+    const args = [command, "--json", "-i", rig.keyFile, "--cluster", TEST_CLUSTER_KEY.id, ...more];
+    const ended = await rig.client([...args, rig.addressOf(2), tunnel.address], {
+      CIRUELA_EDITOR: "sed -i s/1/2/",
+    });
+    expect(ended).toMatchObject({ status: 0 });
+    return parseJsonRows(ended).findLast((row) => row["image"] !== undefined)["image"];
+  };
+  const upload = (name: string) =>
+    `${writeFileTree(rig.path(name), { page: "1", [name]: name })}:/site/twice`;
+  await run("sync", "-m", "--confirm", "all", "--replace", upload("a.js"));
+  const edited = await run("edit", "-d", "/site/twice", "-f", "/page");
+  await run("sync", "--retain", "*.js", "--replace", `${upload("b.js")}:${String(edited)}`);
+});

@@ -34,6 +34,7 @@ function survey({
   seenMs = () => 0,
   silentAt = () => undefined,
   isReversed = false,
+  prior = null,
   ...config
 }) {
   const [now, requests] = [{ mono: 0, wall: WALL }, []];
@@ -41,6 +42,7 @@ function survey({
     { path: "/k/a", entryPoints: [addressOf(1)], deadlineMs: 9_000, holdings: false, ...config },
     now,
   );
+  if (prior !== null) state.priorContact.set(addressOf(2), prior);
   const count = (pattern) => requests.filter((each) => each.includes(pattern)).length;
   const respond = (n, path, fields) => {
     const peers = Array.from({ length: size }, (_, at) => ({
@@ -356,3 +358,28 @@ test.each([
     expect([rows[1].isHeard, count("/peers/")]).toEqual([isHeard, 3]);
   },
 );
+
+const FROZEN = { size: 3, direct: second(null), relay: () => null, seenMs: () => 6_000, skipsUnheard: true };
+
+test.each([
+  [500, "no peer hears it", {}],
+  [0, "it was down before", { prior: "down" }],
+  [250, "it responds through a relay", { relay: () => ({}) }, true],
+  [9_000, "a peer hears it again", { prior: "down", seenMs: () => 4_000 }],
+  [9_000, "it has accepted the upload", { prior: "up" }],
+  [9_000, "gossip is rare in a large cluster", { size: 8 }],
+  [9_000, "only a minority responds", { direct: (n) => (n === 1 ? {} : null) }],
+  [9_000, "the caller needs every server", { skipsUnheard: false }],
+])("waits %i ms for an unresponsive server if %s", (expected, _, options, answered = false) => {
+  const { ms, rows } = survey({ ...FROZEN, ...options });
+  expect([ms, rows.every((each) => each.answered)]).toEqual([expected, answered]);
+});
+
+test.each([
+  [true, { direct: second(failed(401)), relayed: () => TIMEOUT }],
+  [true, { ...BLOCKED, relayed: () => failed(401) }],
+  [undefined, { direct: second(failed(401)) }],
+  [undefined, DOWN],
+])("finds a server that refuses the keys on either route (%#)", (expected, options) => {
+  expect(survey(options).rows[1].refusesKeys).toBe(expected);
+});

@@ -102,6 +102,7 @@ function addServer({ links }, transfer, number: number, text: string): void {
     aheadMs: has("ahead") ? Number(words.get("ahead")) : null,
     isCopy: has("copy"),
     isUntried: has("untried"),
+    ...(has("refusing") && { refusesKeys: true }),
     isMisrouted: has("misrouted"),
     ...(has("relayed") && { relayedBy: addressOf(1) }),
     ...(has("relayed", "relayable") && {

@@ -72,6 +72,13 @@ test.each([
     [CONFIRMED, CONFIRMED, last],
     MAJORITY,
   ]),
+  ...["down refusing", "down refusing forwarded", "up unreadable"].flatMap((last) => [
+    ["may_not_read", [CONFIRMED, CONFIRMED, last], MAJORITY],
+    ["waiting", [CONFIRMED, "accepted up", last], MAJORITY],
+  ]),
+  ["may_not_read", [`${DONE} unreadable`, "down"], MAJORITY],
+  ["may_not_read", [`${DONE} unreadable`], { ...MAJORITY, surveys: { unaddressed: null } }],
+  ["waiting", ["accepted", "down refusing"], { ...MAJORITY, surveys: { unaddressed: null } }],
   ["received", [CONFIRMED], AUTO],
   ["received", [CONFIRMED, "down"], AUTO],
   ["received", [CONFIRMED], { ...AUTO, surveys: { unaddressed: ["n2"] } }],
