@@ -23,7 +23,8 @@ export const sequences = defineCommand({
   summary: "Check sequences of release commands against a model of the manual",
   examples: ["--length 3", "--servers 2", "--random 5000 --seed 7"],
   about: `Runs the production routines for every sequence of ${BASIC_OPERATIONS.length} basic operations, with all servers up and with one down,
-or for longer sequences that fast-check draws. A failure is reduced, and printed as a script for \`run\` and \`why\`.`,
+or for longer sequences that fast-check draws. Some sequences end with incidents, such as a job that overlaps a failing
+smoke test. A failure is reduced, and printed as a script for \`run\` and \`why\`.`,
   options: {
     "--length": optional(
       "N",

@@ -26,6 +26,28 @@ const FATES = [
 const OPTIONS = ["retain", "exclude", "canary", "expires"] as const;
 
 /**
+ * An incident is a story of several commands, which `incidents.ts` checks. Only other incidents can follow it.
+ *
+ * - `outage`: the `after` hook fails for every version, while a job with `--rollback-on-failure` runs twice.
+ * - `smoke`: the `after` hook of such a job is about to fail. Meanwhile, a second job deploys a healthy, `rejected` or `unhealthy`
+ *   build, or the files are `patched`. Or the job is `late` for its deadline or `killed`, and runs again, unless it is `abandoned`.
+ * - `recall`: `rollback --from` runs between the steps of a job with `retain`, or `early`, during the first. It names the commit
+ *   or `id`, in full or `short`, of the coming build, or of the `live`, a `replaced` or an `unknown` one. With `patched`, it names a
+ *   live build whose files were changed, and no job is running. `retain` applies to the earlier builds.
+ */
+const INCIDENTS = {
+  outage: { options: ["retain", "canary"], variants: [] },
+  smoke: {
+    options: ["retain"],
+    variants: ["rejected", "unhealthy", "patched", "late", "killed", "abandoned"],
+  },
+  recall: {
+    options: ["retain", "id", "short", "early"],
+    variants: ["live", "replaced", "unknown", "patched"],
+  },
+} as const;
+
+/**
  * Each command takes any of its `options`, and at most one of its `variants`. `again` deploys the first build, `colleague`
  * signs with the key that `revoke` removes, and `untested` promotes a build whose `after` hook is running on staging.
  * `wait` lets every period run out.
@@ -43,6 +65,7 @@ export const COMMANDS = {
   delete: { options: [], variants: [] },
   wait: { options: [], variants: [] },
   revoke: { options: [], variants: [] },
+  ...INCIDENTS,
 } as const;
 
 export type CommandName = keyof typeof COMMANDS;
@@ -72,6 +95,25 @@ export const BASIC_OPERATIONS = [
   "stop",
   "delete",
 ] as const;
+
+export const BASIC_INCIDENTS = [
+  "outage",
+  "outage+retain",
+  "smoke+retain",
+  "smoke+retain+rejected",
+  "smoke+unhealthy",
+  "smoke+patched",
+  "smoke+late",
+  "smoke+retain+killed",
+  "smoke+abandoned",
+  "recall+short",
+  "recall+id+live",
+  "recall+retain+id+patched",
+] as const;
+
+export function isIncident(command: CommandName): command is keyof typeof INCIDENTS {
+  return command in INCIDENTS;
+}
 
 /** Returns true if the user interrupts a canary rollout. */
 export function isInterruption(variant: CommandOperation["variant"]): boolean {

@@ -136,6 +136,10 @@ export class PathModel {
     return this.#live?.health === "healthy" && !this.#isRevoked(this.#live);
   }
 
+  isExpiring(): boolean {
+    return this.#live?.expires === true;
+  }
+
   /** Returns a retained script, which `patch` can write again. */
   retainedScript(): string | undefined {
     return [...(this.#live?.retained?.keys() ?? [])].findLast((name) => name.endsWith(".js"));

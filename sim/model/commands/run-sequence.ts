@@ -1,11 +1,12 @@
 /**
  * Runs a sequence of operations, and compares the cluster with the model after each one.
  *
- *   first build -> [a server stops] -> operations -> dry run of a rollback -> [it returns] -> expiry -> a server joins
+ *   first build -> [a server stops] -> operations -> dry run of a rollback -> [incidents] -> [it returns] -> expiry -> a server joins
  */
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
-import { type CommandOperation, printOperation } from "./operations.ts";
+import { IncidentRunner } from "./incidents.ts";
+import { type CommandOperation, isIncident, printOperation } from "./operations.ts";
 import {
   PathModel,
   buildOf,
@@ -58,14 +59,19 @@ export function* runSequence<Wait>(
     approver: "colleague",
     staging: null,
     recordsCommits: operations.some(
-      ({ variant }) => variant === "from" || variant === "further" || variant === "withdrawn",
+      ({ command, options, variant }) =>
+        (command === "recall" && !options.includes("id")) ||
+        variant === "from" ||
+        variant === "further" ||
+        variant === "withdrawn",
     ),
     lastCommit: 1,
   };
   yield* perform(run, { command: "sync", options: [], variant: undefined }, 1);
   if (driver.hasServerDown) yield* driver.changeServers("stop");
   let paused: Waiting<Wait, void> | undefined;
-  for (const [at, operation] of operations.entries()) {
+  const firstIncident = operations.findLastIndex(({ command }) => !isIncident(command)) + 1;
+  for (const [at, operation] of operations.slice(0, firstIncident).entries()) {
     run.step = `operation ${at + 1}, ${printOperation(operation)}`;
     if (operation.command === "wait" || operation.command === "revoke") yield* paused ?? [];
     const next = yield* perform(run, operation, at + 2);
@@ -81,6 +87,7 @@ export function* runSequence<Wait>(
   run.step = "the last build";
   if (!model.canCatchUp())
     yield* perform(run, { command: "sync", options: [], variant: undefined }, operations.length + 2);
+  if (firstIncident < operations.length) return yield* endWithIncidents(run, operations, firstIncident);
   run.step = "the return of a server";
   if (driver.hasServerDown) {
     yield* driver.changeServers("start");
@@ -94,6 +101,30 @@ export function* runSequence<Wait>(
   yield* expectFiles(run);
 }
 
+function* endWithIncidents<Wait>(
+  run: Sequence<Wait>,
+  operations: readonly CommandOperation[],
+  firstIncident: number,
+): Waiting<Wait, void> {
+  const { driver, model } = run;
+  const incidents = new IncidentRunner(
+    {
+      driver,
+      start: (invocation, held) => startApproved(run, invocation, held),
+      commitOf: (build) => commitOf(run, build),
+      fail: (message) => driver.fail(`${run.step}: ${message}`),
+    },
+    model.hasHealthyVersion() && !model.isExpiring(),
+  );
+  for (const [at, operation] of [...operations.entries()].slice(firstIncident)) {
+    run.step = `operation ${at + 1}, ${printOperation(operation)}`;
+    yield* incidents.perform(operation, at + 2);
+  }
+  run.step = driver.hasServerDown ? "the return of a server" : "a new server";
+  yield* driver.changeServers(driver.hasServerDown ? "start" : "join");
+  yield* incidents.expectUnchanged();
+}
+
 /** Returns the rest of the operation if its client is paused. `number` is that of its build. */
 function* perform<Wait>(
   run: Sequence<Wait>,
@@ -103,6 +134,7 @@ function* perform<Wait>(
   const { driver, model } = run;
   const operation = withPossibleModifiers(run, drawn);
   const { command, options, variant } = operation;
+  if (isIncident(command)) return driver.fail(`${run.step}: only another incident can follow an incident`);
   const common = { path: "site", signer: variant === "colleague" ? variant : "owner", options } as const;
   const files = variant === "empty" ? {} : buildOf(variant === "again" ? 1 : number);
   let paused: Waiting<Wait, void> | undefined;
@@ -113,10 +145,10 @@ function* perform<Wait>(
       const commit = commitOf(run, run.lastCommit);
       const staging =
         command === "promote" ? yield* stage(run, { files, commit }, variant === "untested") : null;
-      driver.failHook(
+      driver.failHooks(
         variant === "rejected" || variant === "unhealthy"
-          ? { event: variant === "rejected" ? "check" : "after", number }
-          : null,
+          ? [{ event: variant === "rejected" ? "check" : "after", number }]
+          : [],
       );
       const invocation = { ...common, command, files, commit };
       const isStuck = yield* startStuckRollout(run, operation, buildOf(STUCK_BUILDS + number));
@@ -172,7 +204,7 @@ function* perform<Wait>(
       unreachable(command);
   }
   yield* expectFiles(run);
-  driver.failHook(null);
+  driver.failHooks([]);
   return paused;
 }
 

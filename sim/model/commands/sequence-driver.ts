@@ -16,8 +16,12 @@ export type Invocation = {
   readonly path: "site" | "staging";
   readonly signer: Signer;
   readonly options: readonly CommandOption[];
-  /** The commit that `sync` records, or that `rollback` names in `--from`. */
+  /** The commit that `sync` records, or the commit or ID that `rollback` names in `--from`. */
   readonly commit?: string | undefined;
+  /** The ID that `rollback` names in `--to`. */
+  readonly to?: string;
+  /** True if the deadline passes while the command's hook is held. */
+  readonly missesDeadline?: boolean;
   readonly refusesAmbiguity?: boolean;
 } & (
   | { readonly command: "sync" | "patch"; readonly files: Files; readonly allowEmpty?: true }
@@ -45,7 +49,14 @@ export type CommandResult = {
   readonly output: string;
   /** Absent if the command has named no version. */
   readonly statement?: Statement | undefined;
+  /** The ID that a deployment without `retain` has printed. */
+  readonly image?: string | undefined;
+  /** The ID in the `rollback --to` that the command advises. */
+  readonly advisedTarget?: string | undefined;
 };
+
+/** A hook that fails for the build with this number, or for every build if that is null. */
+export type HookFailure = { readonly event: HookEvent; readonly number: number | null };
 
 export type RunningCommand<Wait> = {
   /** Waits until the command has exited, or returns null once its held hook has started. */
@@ -75,8 +86,8 @@ export type SequenceDriver<Wait> = ClusterConditions & {
   startBeside(invocation: Invocation): Waiting<Wait, RunningCommand<Wait>>;
   /** Starts a command that stalls before it signs anything, until it gets the signal `resume`. */
   startStalled(invocation: Invocation): Waiting<Wait, RunningCommand<Wait>>;
-  /** Makes a hook fail for the build with this number, until the next call. */
-  failHook(failure: { readonly event: HookEvent; readonly number: number } | null): void;
+  /** Makes these hooks fail until the next call. */
+  failHooks(failures: readonly HookFailure[]): void;
   /** Returns the `index.html` of the version that `rollback --dry-run` chooses, "" if it has none, or null if the command fails. */
   previewRollback(): Waiting<Wait, string | null>;
   /** Returns the site's files on each running server, without the manifest. The canary is the first. */

@@ -1,5 +1,6 @@
 /** The state of the cluster in one run, which the actions of a script change and the checks read. */
 import type { WatchComparison } from "../../invariants/protocol/watch-comparison.ts";
+import type { HookFailure } from "../../model/commands/sequence-driver.ts";
 import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
@@ -89,10 +90,15 @@ export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
   readonly signed: Map<string, Version>;
   /** The key of each client that runs a whole command. */
   readonly commandKeys: Map<string, SigningKey>;
-  /** Lets a `commands` line delay the hooks of one kind, or fail them for one content number. */
+  /** Lets a `commands` line delay the hooks of one kind, or fail them for some content numbers. */
   readonly hookControl: {
-    hold: { readonly event: HookEvent; readonly build: string | undefined; hasStarted: boolean } | null;
-    failure: { readonly event: HookEvent; readonly number: number } | null;
+    hold: {
+      readonly event: HookEvent;
+      readonly build: string | undefined;
+      readonly micros: number;
+      hasStarted: boolean;
+    } | null;
+    failures: readonly HookFailure[];
   };
   readonly readers: ReadingClients;
   readonly changes: ChangingClients;

@@ -169,7 +169,7 @@ export function createCluster(
     sources: new Map(),
     signed: new Map(),
     commandKeys: new Map(),
-    hookControl: { hold: null, failure: null },
+    hookControl: { hold: null, failures: [] },
     customChecker,
     coverage,
     triggers,

@@ -15,7 +15,6 @@ import { subtreeAt } from "../observation/inspect-server.ts";
 import { identifyTree } from "../observation/tree-watcher.ts";
 
 const SHORT_RUN_MICROS = 20 * MILLISECOND;
-const HELD_RUN_MICROS = 1_500 * MILLISECOND;
 /** One hook in this many runs for a random time of up to 125% of its timeout. */
 const LONG_RUN_ONE_IN = 3;
 
@@ -44,12 +43,13 @@ export function simulateHook(
       : randomBelow(prng, limit + (limit >> 2));
   const timesOut = limit !== null && micros >= limit;
   if (!healed) cluster.busyUntil = Math.max(cluster.busyUntil, world.timeline.now() + micros);
-  const { hold, failure } = cluster.hookControl;
+  const { hold, failures } = cluster.hookControl;
   const isHeld = hold?.event === run.event && (hold.build === undefined || Number(hold.build) === number);
   if (isHeld) hold.hasStarted = true;
-  const failing = failure === null ? rules : { ...rules, [failure.event]: [failure.number] };
+  const fails = failures.some((each) => each.event === run.event && (each.number ?? number) === number);
+  const failing = fails ? { ...rules, [run.event]: [number] } : rules;
   return {
-    micros: isHeld ? HELD_RUN_MICROS : timesOut ? limit : micros,
+    micros: isHeld ? hold.micros : timesOut ? limit : micros,
     end() {
       const end = timesOut ? timeoutResult(run) : hookResult(failing, run, number);
       monitor.record({ kind: "hook_ended", ...subject, result: end.kind });

@@ -1,5 +1,5 @@
 /** Runs one command of a sequence with the kernel's routines, and maps its result as the command line does. */
-import type { DeploymentNotice } from "../../../kernel/client/deployment/outcome.ts";
+import type { DeploymentNotice, UndoResult } from "../../../kernel/client/deployment/outcome.ts";
 import type { DeploymentContent } from "../../../kernel/client/deployment/request.ts";
 import { runDeployment } from "../../../kernel/client/deployment/run.ts";
 import { approveImages, deletePath } from "../../../kernel/client/records/commands.ts";
@@ -10,6 +10,7 @@ import { utf8Encode } from "../../../kernel/core/base/text.ts";
 import type { ConfirmRequirement } from "../../../kernel/core/model/confirm-requirement.ts";
 import type { VPath, ImageId } from "../../../kernel/core/model/ids.ts";
 import { annotationsOf } from "../../../kernel/core/model/record.ts";
+import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { needsApproval } from "../../../kernel/core/model/record-reasons.ts";
 import { deploymentExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
 import { recordIndex, recordSurvey } from "../../../kernel/client/deployment/build-ids.ts";
@@ -34,6 +35,7 @@ const [owner, colleague, approver] = SIGNING_KEYS;
 export const SEQUENCE_KEYS: Readonly<Record<Signer, SigningKey>> = { owner, colleague, approver };
 
 const DEADLINE_MS = 120_000;
+export const MISSED_DEADLINE_MS = 5_000;
 const APPROVAL_MS = 86_400_000;
 const WARNING_CODES: Partial<Record<DeploymentNotice["kind"], string>> = {
   retained_files_removed: "assets_deleted",
@@ -55,6 +57,8 @@ export type SimulatedResult = {
   output: string;
   target?: ImageId;
   statement?: Statement | undefined;
+  image?: string | undefined;
+  advisedTarget?: string | undefined;
 };
 
 /** The result is complete once the client's process has exited. */
@@ -122,7 +126,7 @@ export function startCommand(
           }
         : command === "promote"
           ? { intent: command, path, mode: "replace", from, version: null }
-          : { intent: command, path, to: null, faulty: invocation.commit ?? null };
+          : { intent: command, path, to: invocation.to ?? null, faulty: invocation.commit ?? null };
     const { periodMs, dryRun = false } = settings;
     const outcome = yield* runDeployment(
       {
@@ -130,7 +134,7 @@ export function startCommand(
         ...content,
         confirm,
         dryRun,
-        deadlineMs: DEADLINE_MS,
+        deadlineMs: invocation.missesDeadline ? MISSED_DEADLINE_MS : DEADLINE_MS,
         allowEmpty: "allowEmpty" in invocation,
         rollbackOnFailure: has("undo"),
         refusesAmbiguity: invocation.refusesAmbiguity === true,
@@ -149,12 +153,15 @@ export function startCommand(
           reports.notify(notice);
           result.warnings.push(WARNING_CODES[notice.kind] ?? notice.kind);
           if (notice.kind === "steps_ended") result.output += ` ${notice.ended.kind}`;
+          if (notice.kind === "undo_ended") recordUndo(result, notice.result);
         },
       },
     );
     if (outcome.kind === "release_planned") result.target = outcome.plan.target.image;
     if (outcome.kind === "refused")
       result.output = outcome.refusal.kind === "guard" ? outcome.refusal.finding.guard : outcome.refusal.kind;
+    if (outcome.kind === "refused" && outcome.refusal.kind === "faulty_changed" && outcome.refusal.target)
+      result.advisedTarget = releaseIdOf(outcome.refusal.target);
     return deploymentExitStatusOf(content.intent, outcome);
   }
 
@@ -191,12 +198,19 @@ export function startCommand(
           const status = yield* run(client, tools);
           const told = yield* reports.conclude(status === 0, settings.to);
           result.statement = told === null ? undefined : { ...told, invocation, succeeded: status === 0 };
+          result.image = told?.id;
           result.status = status;
           return result.status === 0 ? "made" : "unknown";
         },
       }),
   );
   return result;
+}
+
+function recordUndo(result: SimulatedResult, undo: UndoResult): void {
+  result.output += ` ${undo.kind}`;
+  if (undo.kind === "undone" ? undo.holders.length > 0 : undo.kind !== "not_live")
+    result.warnings.push("not_rolled_back");
 }
 
 function contentOf(files: Files, isExcluded: (name: string) => boolean = () => false): Content {

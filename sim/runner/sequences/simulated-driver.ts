@@ -20,9 +20,18 @@ import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 import { performAction } from "../faults/perform-action.ts";
 import { subtreeAt } from "../observation/inspect-server.ts";
-import { type SimulatedResult, startCommand, SEQUENCE_PATHS, SEQUENCE_KEYS } from "./simulated-command.ts";
+import {
+  MISSED_DEADLINE_MS,
+  type SimulatedResult,
+  startCommand,
+  SEQUENCE_PATHS,
+  SEQUENCE_KEYS,
+} from "./simulated-command.ts";
 
 const POLL_MICROS = 50 * MILLISECOND;
+/** The duration of a held hook. The seed decides whether one that outlasts a deadline ends soon after it, or much later. */
+const HELD_MICROS = 1_500 * MILLISECOND;
+const LONG_OVERRUN_MICROS = 40 * SECOND;
 /** A client has read its clock after this time, but has received no response. */
 const STARTUP_MICROS = 10;
 /** A second person starts at once, or up to 200 ms later, so that the seed decides which steps overlap. */
@@ -62,7 +71,9 @@ export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">)
     const client = `c${++commands}`;
     // The seed and the position decide which server the user names.
     const to = [servers[(script.seed + commands) % (servers.length - Number(hasServerDown))] ?? ""];
-    const hold = held && { event: held, build: heldBuildOf(invocation, held), hasStarted: false };
+    const overrun = script.seed % 2 === 0 ? LONG_OVERRUN_MICROS : HELD_MICROS;
+    const micros = invocation.missesDeadline ? MISSED_DEADLINE_MS * MILLISECOND + overrun : HELD_MICROS;
+    const hold = held && { event: held, micros, build: heldBuildOf(invocation, held), hasStarted: false };
     hookControl.hold = hold ?? null;
     world.trace.note([invocation.command, invocation.path, ...invocation.options].join(" "), client);
     const result = startCommand(cluster, invocation, {
@@ -108,7 +119,7 @@ export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">)
       yield STABLE_MICROS;
       return command;
     },
-    failHook: (failure) => void (hookControl.failure = failure),
+    failHooks: (failures) => void (hookControl.failures = failures),
     *previewRollback() {
       const command = start(
         { command: "rollback", path: "site", signer: "owner", options: [] },

@@ -1,7 +1,9 @@
 /** The command sequences that `sequences` and `npm run deployments` run: all short ones, and longer ones at random. */
 import fc from "fast-check";
 import {
+  BASIC_INCIDENTS,
   BASIC_OPERATIONS,
+  isIncident,
   parseOperation,
   type CommandName,
   COMMANDS,
@@ -19,11 +21,32 @@ export type CommandSequence = ClusterConditions & {
 export const SEQUENCE_SERVERS_MAX = 3;
 const DRAWN_SIZES = [1, 2, 2, 3, 3, 3];
 
-/** Returns every sequence of this many basic operations, with all servers up and, unless there is only one, with one down. */
-export function allSequences(length: number, servers: number): readonly CommandSequence[] {
-  const basic = BASIC_OPERATIONS.flatMap((word) => parseOperation(word) ?? []);
+/** Returns every sequence that takes one word from each list. */
+function combine(choices: readonly (readonly string[])[]): readonly (readonly CommandOperation[])[] {
   let all: readonly (readonly CommandOperation[])[] = [[]];
-  for (let at = 0; at < length; at++) all = all.flatMap((prefix) => basic.map((next) => [...prefix, next]));
+  for (const words of choices) {
+    const operations = words.flatMap((word) => parseOperation(word) ?? []);
+    all = all.flatMap((prefix) => operations.map((next) => [...prefix, next]));
+  }
+  return all;
+}
+
+/**
+ * Returns every sequence of this many basic operations, with all servers up and, unless there is only one, with one down.
+ * Those with incidents start with `sync`, so that an undo can go too far.
+ */
+export function allSequences(length: number, servers: number): readonly CommandSequence[] {
+  const repeat = (words: readonly string[], count: number): readonly (readonly string[])[] =>
+    Array.from({ length: count }, () => words);
+  let all = combine(repeat(BASIC_OPERATIONS, length));
+  for (let incidents = 1; incidents < length; incidents++)
+    all = all.concat(
+      combine([
+        ["sync"],
+        ...repeat(BASIC_OPERATIONS, length - 1 - incidents),
+        ...repeat(BASIC_INCIDENTS, incidents),
+      ]),
+    );
   return all.flatMap((operations, at) =>
     (servers > 1 ? [false, true] : [false]).map((hasServerDown) => ({
       seed: at + 1,
@@ -35,29 +58,50 @@ export function allSequences(length: number, servers: number): readonly CommandS
   );
 }
 
-const WEIGHTS: Partial<Record<CommandName, number>> = { sync: 8, promote: 2, rollback: 3, retry: 2 };
+const WEIGHTS: Partial<Record<CommandName, number>> = {
+  sync: 8,
+  promote: 2,
+  rollback: 3,
+  retry: 2,
+  smoke: 3,
+  recall: 2,
+};
 
-const operationArbitrary: fc.Arbitrary<CommandOperation> = fc
-  .oneof(
-    ...(Object.keys(COMMANDS) as CommandName[]).map((command) => ({
-      weight: WEIGHTS[command] ?? 1,
-      arbitrary: fc.record({
-        command: fc.constant(command),
-        options: fc.subarray<CommandOption>([...COMMANDS[command].options]),
-        variant: fc.constantFrom(undefined, undefined, undefined, ...COMMANDS[command].variants),
-      }),
-    })),
-  )
-  .filter((operation) => parseOperation(printOperation(operation)) !== null);
+const operationArbitrary = (ofIncidents: boolean): fc.Arbitrary<CommandOperation> =>
+  fc
+    .oneof(
+      ...(Object.keys(COMMANDS) as CommandName[])
+        .filter((command) => isIncident(command) === ofIncidents)
+        .map((command) => ({
+          weight: WEIGHTS[command] ?? 1,
+          arbitrary: fc.record({
+            command: fc.constant(command),
+            options: fc.subarray<CommandOption>([...COMMANDS[command].options]),
+            variant: fc.constantFrom(
+              undefined,
+              ...(isIncident(command) ? [] : [undefined, undefined]),
+              ...COMMANDS[command].variants,
+            ),
+          }),
+        })),
+    )
+    .filter((operation) => parseOperation(printOperation(operation)) !== null);
 
 const sequenceArbitrary: fc.Arbitrary<Omit<CommandSequence, "servers">> = fc.record({
   seed: fc.noShrink(fc.integer({ min: 1, max: 1_000_000 })),
-  operations: fc.array(operationArbitrary, { minLength: 1, maxLength: 6 }),
+  operations: fc.array(operationArbitrary(false), { minLength: 1, maxLength: 6 }),
   hasServerDown: fc.boolean(),
   needsApproval: fc.constantFrom(false, false, true),
 });
 
-/** Draws sequences of four to six operations. The size of the cluster is drawn separately, so `servers` changes no operation. */
+const incidentsArbitrary: fc.Arbitrary<CommandOperation[]> = fc.array(operationArbitrary(true), {
+  maxLength: 3,
+});
+
+/**
+ * Draws sequences of four to six operations, and adds up to three incidents to every second one. The size of the cluster is
+ * drawn separately, so `servers` changes no operation.
+ */
 export function drawSequences(
   seed: number,
   count: number,
@@ -66,9 +110,11 @@ export function drawSequences(
   const long = sequenceArbitrary.filter(({ operations }) => operations.length >= 4);
   const parameters = { seed, numRuns: count, unbiased: true };
   const sizes = fc.sample(fc.constantFrom(...DRAWN_SIZES), { ...parameters, seed: ~seed });
+  const incidents = fc.sample(incidentsArbitrary, { ...parameters, seed: seed + 1 });
   return fc.sample(long, parameters).map((sequence, at) => {
     const size = servers ?? sizes[at] ?? SEQUENCE_SERVERS_MAX;
-    return { ...sequence, servers: size, hasServerDown: sequence.hasServerDown && size > 1 };
+    const operations = sequence.operations.concat(at % 2 === 1 ? (incidents[at] ?? []) : []);
+    return { ...sequence, operations, servers: size, hasServerDown: sequence.hasServerDown && size > 1 };
   });
 }
 
@@ -77,16 +123,24 @@ export async function shrinkSequence(
   { servers, ...sequence }: CommandSequence,
   fails: (candidate: CommandSequence) => Promise<boolean>,
 ): Promise<CommandSequence> {
+  const join = (start: typeof sequence, incidents: readonly CommandOperation[]): CommandSequence => ({
+    ...start,
+    operations: [...start.operations, ...incidents],
+    servers,
+  });
+  const select = (ofIncidents: boolean): CommandOperation[] =>
+    sequence.operations.filter(({ command }) => isIncident(command) === ofIncidents);
   const property = fc.asyncProperty(
     sequenceArbitrary,
-    async (candidate) => !(await fails({ ...candidate, servers })),
+    incidentsArbitrary,
+    async (start, incidents) => !(await fails(join(start, incidents))),
   );
   const { counterexample } = await fc.check(property, {
     seed: sequence.seed,
     numRuns: 1,
-    examples: [[sequence]],
+    examples: [[{ ...sequence, operations: select(false) }, select(true)]],
   });
-  return { ...(counterexample?.[0] ?? sequence), servers };
+  return counterexample === null ? { ...sequence, servers } : join(...counterexample);
 }
 
 export function scriptOfSequence({

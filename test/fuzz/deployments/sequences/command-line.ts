@@ -34,17 +34,16 @@ type OutputRow = {
 export function prepareCommand(invocation: Invocation, settings: CommandSettings): readonly string[] {
   const { directory, host, periodMs, deadlineMs, confirm } = settings;
   const [path, period] = [PATHS[invocation.path], `${periodMs / 1_000}s`];
-  const flags: Record<CommandOption, readonly string[]> = {
+  const flags: Partial<Record<CommandOption, readonly string[]>> = {
     retain: ["--retain", "assets/**", "--retain-for", period],
     exclude: invocation.command === "promote" ? [] : ["--exclude", EXCLUDED],
     canary: ["--canary", "1,all"],
     expires: ["--expires", period],
     undo: ["--rollback-on-failure"],
-    twice: [],
   };
   const deadline = ["--deadline", `${deadlineMs / 1_000}s`];
   const options = [
-    ...invocation.options.flatMap((option) => flags[option]),
+    ...invocation.options.flatMap((option) => flags[option] ?? []),
     ...(confirm === null ? [] : ["--confirm", confirm]),
     ...deadline,
   ];
@@ -75,6 +74,7 @@ export function prepareCommand(invocation: Invocation, settings: CommandSettings
     case "approve":
       return ["approve", "-d", path, ...invocation.images.flatMap((image) => ["--version", image]), host];
     case "rollback": {
+      if (invocation.to) return ["rollback", "-d", path, "--to", invocation.to, ...options, host];
       if (invocation.commit) return ["rollback", "-d", path, "--from", invocation.commit, ...options, host];
       if (!invocation.refusesAmbiguity) return ["rollback", "-d", path, ...options, host];
       const production = { hosts: [host], destination: path, "on-ambiguity": "refuse" };
@@ -106,6 +106,8 @@ export function parseResult({ status, stdout }: ProcessResult): CommandResult {
     warnings: findRows(stdout, "warning").flatMap(({ reason }) => reason ?? []),
     unapproved: findRows(stdout, "rejected").findLast(({ images }) => images !== undefined)?.images ?? [],
     output: summariseOutput(stdout),
+    image: findRows(stdout, "result")[0]?.uploads?.[0]?.image,
+    advisedTarget: /ciruela rollback [^`]*--to ([0-9a-f]+)/.exec(stdout)?.[1],
   };
 }
 

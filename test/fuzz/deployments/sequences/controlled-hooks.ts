@@ -2,6 +2,7 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import type { HookEvent } from "../../../../kernel/core/model/hook-events.ts";
+import type { HookFailure } from "../../../../sim/model/commands/sequence-driver.ts";
 
 /**
  * Its argument is the server's number. The first line of an image's file identifies its build, because a newer version can
@@ -13,14 +14,13 @@ IFS=: read -r number page < "$CIRUELA_IMAGE"
 hold=hold.\${CIRUELA_PATH##*/}.$CIRUELA_EVENT
 [ -e "$hold/any" ] || [ -e "$hold/build.$number" ] && echo > "$hold/$1"
 while [ -e "$hold/$1" ]; do sleep 0.1; done
-[ ! -e "fail.$CIRUELA_EVENT.$number" ]`;
+[ ! -e "fail.$CIRUELA_EVENT.$number" ] && [ ! -e "fail.$CIRUELA_EVENT.any" ]`;
 
-export type HookFailure = { readonly event: HookEvent; readonly number: number };
 export type HookHold = { hasStartedOn(server: number): boolean; release(): void };
 
 export class ControlledHooks {
   readonly #directory: string;
-  #failureFile: string | null = null;
+  #failureFiles: readonly string[] = [];
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -49,10 +49,13 @@ export class ControlledHooks {
     };
   }
 
-  setFailure(failure: HookFailure | null): void {
-    if (this.#failureFile !== null) rmSync(this.#failureFile);
-    this.#failureFile = failure && join(this.#directory, `fail.${failure.event}.${failure.number}`);
-    if (this.#failureFile !== null) writeFileSync(this.#failureFile, "");
+  setFailures(failures: readonly HookFailure[]): void {
+    const files = failures.map(({ event, number }) =>
+      join(this.#directory, `fail.${event}.${number ?? "any"}`),
+    );
+    for (const file of this.#failureFiles) if (!files.includes(file)) rmSync(file);
+    for (const file of files) writeFileSync(file, "");
+    this.#failureFiles = files;
   }
 
   /** Returns the `index.html` of an image, "" if it has none, or undefined if no hook has run for it. */

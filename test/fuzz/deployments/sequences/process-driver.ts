@@ -15,6 +15,7 @@ import {
   confirmOf,
   heldBuildOf,
   type CommandResult,
+  type HookFailure,
   type Invocation,
   type RunningCommand,
   type SequenceDriver,
@@ -23,13 +24,15 @@ import {
 import type { CommandSequence } from "../../../../sim/scenarios/fast-check/command-sequences.ts";
 import { pause, type RunningProcess } from "../../../support/rig/child-processes.ts";
 import { findRows, parseResult, PATHS, prepareCommand, parseStatement } from "./command-line.ts";
-import type { HookFailure, HookHold } from "./controlled-hooks.ts";
+import type { HookHold } from "./controlled-hooks.ts";
 import type { SequenceCluster } from "./sequence-cluster.ts";
 
 const POLL_MS = 100;
 const DEADLINE_MS = 120_000;
 /** A client that may be paused has to outlast the next operation. */
 const PAUSED_DEADLINE_MS = 600_000;
+/** Long enough to reach the `after` hook on a loaded machine. */
+const MISSED_DEADLINE_MS = 15_000;
 const STALL_MS = DEADLINE_MS + 30_000;
 const SETTLE_TIMEOUT_MS = 60_000;
 /** Idle servers have settled once they have logged nothing for this long. */
@@ -92,7 +95,8 @@ export class ProcessDriver implements SequenceDriver<Wait> {
     const [cluster, path, interrupted] = [this.#cluster, PATHS[invocation.path], this.#held];
     const hold = held === undefined ? null : cluster.hooks.hold(path, held, heldBuildOf(invocation, held));
     const acceptedBefore = cluster.countAcceptedChanges();
-    const client = this.#spawn(invocation, held === "check" ? PAUSED_DEADLINE_MS : DEADLINE_MS);
+    const deadlineMs = held === "check" ? PAUSED_DEADLINE_MS : DEADLINE_MS;
+    const client = this.#spawn(invocation, invocation.missesDeadline ? MISSED_DEADLINE_MS : deadlineMs);
     const name = `command ${this.#commands}`;
     this.#held = null;
 
@@ -162,9 +166,10 @@ export class ProcessDriver implements SequenceDriver<Wait> {
     };
   }
 
-  failHook(failure: HookFailure | null): void {
-    if (failure !== null) this.#note(`the ${failure.event} hook fails for build ${failure.number}`);
-    this.#cluster.hooks.setFailure(failure);
+  failHooks(failures: readonly HookFailure[]): void {
+    for (const { event, number } of failures)
+      this.#note(`the ${event} hook fails for ${number === null ? "every build" : `build ${number}`}`);
+    this.#cluster.hooks.setFailures(failures);
   }
 
   *previewRollback(): Waiting<Wait, string | null> {

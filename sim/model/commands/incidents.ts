@@ -1,0 +1,266 @@
+/**
+ * Runs the incidents that end a sequence, and checks the rules of an undo against the files that the servers hold:
+ *
+ * - An automatic undo returns to the last build that succeeded, even if its hook fails now.
+ * - A build that is reported as not live or rolled back is gone. A later healthy build wins, and a later change to files stays.
+ * - A command acts only on the build that it names.
+ *
+ * The order of overlapping commands is open, so these checks predict no history, unlike `path-model.ts`. They recognise a build
+ * by its file `number`, which interim images and changes to files keep.
+ */
+import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
+import type { CommandOperation, CommandOption } from "./operations.ts";
+import { buildOf, type Files } from "./path-model.ts";
+import type {
+  CommandResult,
+  HookFailure,
+  Invocation,
+  RunningCommand,
+  SequenceDriver,
+  Waiting,
+} from "./sequence-driver.ts";
+
+/** An incident's other builds have these numbers, plus that of its own. */
+const [SECOND_BUILDS, BASELINE_BUILDS, UNRELATED_BUILDS] = [200, 300, 400];
+const SHORT_NAME_DIGITS = 8;
+const OUTAGE_ATTEMPTS = 2;
+const DATA_FILE = "rates.json";
+const OWNER = { path: "site", signer: "owner", options: [] } as const;
+
+export type IncidentContext<Wait> = {
+  readonly driver: SequenceDriver<Wait>;
+  /** Runs a command up to its held hook or its exit, with any approval that it needs. */
+  start(invocation: Invocation, held?: HookEvent): Waiting<Wait, RunningCommand<Wait>>;
+  commitOf(build: number): string | undefined;
+  fail(message: string): never;
+};
+
+/** Names the version that a server holds, whatever it retains. */
+function describeFiles(files: Files | null): string {
+  if (files?.["number"] === undefined) return "no build";
+  const { number, "index.html": page, [DATA_FILE]: data } = files;
+  const changes = [page === `page ${number}` ? [] : (page ?? "no page"), data ?? []].flat();
+  if (!(`assets/${number}.js` in files)) changes.push("no script");
+  return [`build ${number}`, ...changes].join(" with ");
+}
+
+export class IncidentRunner<Wait> {
+  readonly #context: IncidentContext<Wait>;
+  readonly #driver: SequenceDriver<Wait>;
+  /** A faulty build fails its hook whenever that runs again. */
+  readonly #failures: HookFailure[] = [];
+  /** The version that the servers last agreed on, and the last one that succeeded, or null if that is unknown. */
+  #live: string;
+  #good: string | null;
+
+  /** @param isHealthy true if the live version has succeeded, and an undo may restore it */
+  constructor(context: IncidentContext<Wait>, isHealthy: boolean) {
+    this.#context = context;
+    this.#driver = context.driver;
+    this.#live = this.#served()[0] ?? describeFiles(null);
+    this.#good = isHealthy && this.#live !== describeFiles(null) ? this.#live : null;
+  }
+
+  *perform(operation: CommandOperation, build: number): Waiting<Wait, void> {
+    const options = operation.options.filter((each) => each === "retain" || each === "canary");
+    const good = this.#good ?? (yield* this.#deployHealthy(BASELINE_BUILDS + build, []));
+    if (operation.command === "outage") yield* this.#runOutage(build, options, good);
+    else if (operation.command === "smoke") yield* this.#runSmokeTest({ ...operation, options }, build, good);
+    else if (operation.variant === "patched") yield* this.#recallChanged(operation, build, options);
+    else yield* this.#recallDuringJob(operation, build, options);
+  }
+
+  *expectUnchanged(): Waiting<Wait, void> {
+    yield* this.#expectServed("without a command", this.#live);
+  }
+
+  *#runOutage(build: number, options: readonly CommandOption[], good: string): Waiting<Wait, void> {
+    this.#driver.failHooks([...this.#failures, { event: "after", number: null }]);
+    for (let attempt = 1; attempt <= OUTAGE_ATTEMPTS; attempt++) {
+      const result = yield* this.#run(this.#syncOf(build, [...options, "undo"]));
+      this.#expectStatus("the job", result, 3);
+      // A job that fails on its canary or in the first step of `retain` has not replaced the live version.
+      yield* this.#expectServed(`after attempt ${attempt}`, good, options.length > 0 ? this.#live : good);
+      if (options.length === 0) this.#expectWarning("the job", result, "restored_unhealthy");
+    }
+    this.#driver.failHooks(this.#failures);
+  }
+
+  *#runSmokeTest({ options, variant }: CommandOperation, build: number, good: string): Waiting<Wait, void> {
+    const job = this.#syncOf(build, [...options, "undo"]);
+    const [faulty, second] = [describeFiles(buildOf(build)), SECOND_BUILDS + build];
+    this.#failHook("after", build);
+    const client = yield* this.#context.start({ ...job, missesDeadline: variant === "late" }, "after");
+    if (variant === "killed" || variant === "abandoned") {
+      client.signal("kill");
+      if (variant === "abandoned") {
+        yield* client.exit();
+        return yield* this.#expectServed("after the kill", faulty);
+      }
+    }
+    if (variant === "late") {
+      const result = yield* client.exit();
+      yield* this.#expectServed("after the deadline", good, faulty);
+      this.#expectTrueReport(result, build);
+    }
+    if (variant === "killed" || variant === "late") {
+      const result = yield* this.#run(job);
+      yield* this.#expectServed("after the job has run again", good);
+      return this.#expectTrueReport(result, build);
+    }
+    if (variant === "patched") {
+      const [change, result] = [yield* this.#writeData(build), yield* client.exit()];
+      yield* this.#expectServed("after the change");
+      // A change that needs an approval first may lose against the undo.
+      if (change.status === 0 || !this.#driver.needsApproval) this.#expectData(build);
+      this.#expectTrueReport(result, build);
+      return yield* this.#followAdvice(result, build);
+    }
+    if (variant !== undefined) this.#failHook(variant === "rejected" ? "check" : "after", second);
+    const later = yield* this.#run(this.#syncOf(second, job.options));
+    const result = yield* client.exit();
+    this.#expectStatus("the second job", later, variant === undefined ? 0 : 3);
+    this.#good = variant === undefined ? describeFiles(buildOf(second)) : good;
+    yield* this.#expectServed("after both jobs", this.#good);
+    this.#expectStatus("the first job", result, 3);
+  }
+
+  *#recallChanged(
+    operation: CommandOperation,
+    build: number,
+    options: readonly CommandOption[],
+  ): Waiting<Wait, void> {
+    const rollback = yield* this.#rollbackOf(operation, build);
+    yield* this.#deployHealthy(build, options);
+    // The second change is not based on the build itself.
+    for (const number of [SECOND_BUILDS + build, build])
+      this.#expectStatus("the change", yield* this.#writeData(number), 0);
+    const result = yield* this.#run(rollback);
+    yield* this.#expectServed("after the rollback");
+    this.#expectData(build);
+    this.#expectStatus(`with ${this.#live} still live, the rollback`, result, 3);
+    yield* this.#followAdvice(result, build);
+  }
+
+  *#recallDuringJob(
+    operation: CommandOperation,
+    build: number,
+    options: readonly CommandOption[],
+  ): Waiting<Wait, void> {
+    const { variant } = operation;
+    const [coming, unrelated] = [SECOND_BUILDS + build, UNRELATED_BUILDS + build];
+    const named = variant === undefined ? coming : variant === "live" ? build : unrelated;
+    const rollback = yield* this.#rollbackOf(operation, named);
+    const hasPrevious = variant === "live" || variant === "replaced";
+    const previous = hasPrevious ? yield* this.#deployHealthy(unrelated, options) : this.#live;
+    const live = yield* this.#deployHealthy(build, options);
+    const job = yield* this.#context.start(this.#syncOf(coming, ["retain"]), "check");
+    const isBetweenSteps = !operation.options.includes("early");
+    if (isBetweenSteps) {
+      job.signal("pause");
+      yield* this.#driver.settle(() =>
+        [...this.#driver.read().values()].every((files) => `assets/${coming}.js` in (files ?? {})),
+      );
+    }
+    const result = yield* this.#run(rollback);
+    if (isBetweenSteps) job.signal("resume");
+    const ended = yield* job.exit();
+    this.#good = named === coming ? live : named === build ? previous : describeFiles(buildOf(coming));
+    yield* this.#expectServed(`after a rollback from build ${named}`, this.#good);
+    if (variant !== "unknown") this.#expectStatus("the rollback", result, 0);
+    this.#expectStatus("the job", ended, named === unrelated ? 0 : 3);
+    if (variant === "live") this.#expectWarning("the rollback", result, "deployment_superseded");
+  }
+
+  /** If the build is still live, runs the command that the failed one has printed. */
+  *#followAdvice({ advisedTarget, output }: CommandResult, build: number): Waiting<Wait, void> {
+    this.#good = null;
+    if (!this.#isServed(build)) return;
+    if (advisedTarget === undefined)
+      this.#context.fail(`no command is printed that removes build ${build}: ${output}`);
+    const result = yield* this.#run({ ...OWNER, command: "rollback", to: advisedTarget });
+    this.#expectStatus("the printed command", result, 0);
+    yield* this.#expectServed("after the printed command");
+    if (this.#isServed(build)) this.#context.fail(`the printed command leaves ${this.#live} live`);
+  }
+
+  /** The user knows a build's ID from its deployment to staging. */
+  *#rollbackOf({ options }: CommandOperation, build: number): Waiting<Wait, Invocation> {
+    const name = options.includes("id")
+      ? (yield* this.#run({ ...this.#syncOf(build, []), path: "staging" })).image
+      : this.#context.commitOf(build);
+    if (name === undefined) this.#context.fail(`no command has printed the ID of build ${build}`);
+    const commit = options.includes("short") ? name.slice(0, SHORT_NAME_DIGITS) : name;
+    return { ...OWNER, command: "rollback", commit };
+  }
+
+  #syncOf(build: number, options: readonly CommandOption[]): Invocation {
+    return {
+      ...OWNER,
+      command: "sync",
+      options,
+      files: buildOf(build),
+      commit: this.#context.commitOf(build),
+    };
+  }
+
+  *#deployHealthy(build: number, options: readonly CommandOption[]): Waiting<Wait, string> {
+    this.#expectStatus(`the job of build ${build}`, yield* this.#run(this.#syncOf(build, options)), 0);
+    this.#good = describeFiles(buildOf(build));
+    yield* this.#expectServed("after a healthy job", this.#good);
+    return this.#good;
+  }
+
+  #writeData(number: number): Waiting<Wait, CommandResult> {
+    return this.#run({ ...OWNER, command: "patch", files: { [DATA_FILE]: `data ${number}` } });
+  }
+
+  *#run(invocation: Invocation): Waiting<Wait, CommandResult> {
+    return yield* (yield* this.#context.start(invocation)).exit();
+  }
+
+  #failHook(event: HookEvent, number: number): void {
+    this.#failures.push({ event, number });
+    this.#driver.failHooks(this.#failures);
+  }
+
+  #served(): readonly string[] {
+    return [...new Set([...this.#driver.read().values()].map(describeFiles))];
+  }
+
+  #isServed(build: number): boolean {
+    return [...this.#driver.read().values()].some((files) => files?.["number"] === `${build}`);
+  }
+
+  /** Waits until all servers hold the same version, which must be one of `allowed`, if any is given. */
+  *#expectServed(when: string, ...allowed: readonly string[]): Waiting<Wait, void> {
+    const isAllowed = ([first = "", ...others]: readonly string[]): boolean =>
+      others.length === 0 && (allowed.length === 0 || allowed.includes(first));
+    yield* this.#driver.settle(() => isAllowed(this.#served()));
+    const served = this.#served();
+    this.#live = served.join(" and ");
+    if (!isAllowed(served))
+      this.#context.fail(`${when}, the servers hold ${this.#live} instead of ${allowed[0] ?? "one version"}`);
+  }
+
+  #expectData(number: number): void {
+    if (!this.#live.endsWith(`data ${number}`))
+      this.#context.fail(`a change to files was discarded: the servers hold ${this.#live}`);
+  }
+
+  /** A failed job that does not warn has told its user that its build is gone. */
+  #expectTrueReport(result: CommandResult, build: number): void {
+    this.#expectStatus("the job", result, 3);
+    if (this.#isServed(build))
+      this.#expectWarning(`with ${this.#live} still live, the job`, result, "not_rolled_back");
+  }
+
+  #expectWarning(subject: string, { warnings, output }: CommandResult, code: string): void {
+    if (!warnings.includes(code)) this.#context.fail(`${subject} does not warn with ${code}: ${output}`);
+  }
+
+  #expectStatus(subject: string, { status, output }: CommandResult, expected: number): void {
+    if (status !== expected)
+      this.#context.fail(`${subject} exits with status ${status} instead of ${expected}: ${output}`);
+  }
+}
