@@ -421,11 +421,6 @@ export const EXEMPTIONS = {
     page: "versions.md",
     sentence: "a rollback is *ambiguous* if a rollback has restored the live version",
   },
-  unknown_commit_refused: {
-    page: "versions.md",
-    sentence:
-      "A full ID or commit only warns, because its job may have failed before the upload, unless the live version records no commit.",
-  },
   preview_made_permanent: {
     page: "versions.md",
     sentence:

@@ -20,6 +20,8 @@ type Release = {
   readonly files: Files;
   /** The number of its commit, or null after `patch`. */
   readonly commit: number | null;
+  /** After `patch`, the build that was changed. */
+  readonly root?: Release;
   /** Its position among the deployments. A rollback does not change it. */
   readonly order: number;
   /** The number of changes to the path before it last went live. */
@@ -53,8 +55,6 @@ export type Prediction = {
   readonly isAmbiguous?: boolean;
   /** True if the command makes a preview permanent, and must warn about that. */
   readonly cancelsExpiry?: boolean;
-  /** True if the command is refused once another one has had the same effect. */
-  readonly mayFailAgain?: boolean;
 };
 /** `resume` predicts the end of a command that is interrupted. */
 export type DeploymentPrediction = Prediction & { readonly resume?: () => Prediction };
@@ -103,9 +103,11 @@ export class PathModel {
   #isColleagueRevoked = false;
   /** The version whose expiry has last removed the path. */
   #expired: Release | null = null;
-  /** Every build that has reached the servers, and the number of deployments that have started. */
+  /** Every build that the servers know by name, and the number of deployments that have started. */
   readonly #deployed: Release[] = [];
   #deployments = 0;
+  /** The build whose assets were added last. */
+  #coming: Release | null = null;
 
   constructor(conditions: ClusterConditions, exemptions: ExemptionLog) {
     this.#exemptions = exemptions;
@@ -205,7 +207,10 @@ export class PathModel {
       };
       const isNew = live !== null && !isSameBuild(live.files, files);
       if (options.includes("undo") && isNew && this.#live === release && release.health === "unhealthy")
-        this.stop();
+        this.#cancelUnhealthy(
+          release,
+          this.#keptSinceRemoval().filter((each) => !this.#isRevoked(each)),
+        );
       return result;
     }
     if (!hasTwoSteps) finish();
@@ -245,7 +250,7 @@ export class PathModel {
   #withdraw(release: Release, isRollout: boolean, isRetaining: boolean): DeploymentPrediction {
     const hasTwoSteps =
       isRetaining && assetsOf(release.files).some((name) => !(name in (this.servedBy(true)?.files ?? {})));
-    if (!hasTwoSteps) this.#deployed.push(release);
+    this.#deployed.push(release);
     // No server keeps a tree that its `check` hook may be modifying, so only one that waits for the canary has it.
     const { servers, hasServerDown } = this.#conditions;
     if (!hasTwoSteps && isRollout && servers - Number(hasServerDown) > 1) this.#failed = release;
@@ -286,6 +291,8 @@ export class PathModel {
     ]);
     live.health = "healthy"; // A failed `after` hook runs again.
     live.hasRevokedApproval = false;
+    this.#coming = release;
+    this.#deployed.push(release);
     this.#record("assets");
     return true;
   }
@@ -352,7 +359,12 @@ export class PathModel {
     if (live.health === "unverified" || this.#isRevoked(live)) return { statuses: [65] };
     const retained = live.retained && new Map([...live.retained].filter(([name]) => !(name in written)));
     const files = { ...live.files, ...written };
-    const origin = { commit: null, order: ++this.#deployments, isByColleague: false };
+    const origin = {
+      commit: null,
+      root: live.root ?? live,
+      order: ++this.#deployments,
+      isByColleague: false,
+    };
     const release: Release = { ...origin, files, retained, expires: false, health: "healthy" };
     this.#deployed.push(release);
     this.#switchTo(release, "deployed");
@@ -374,21 +386,15 @@ export class PathModel {
     const [live, named] = [this.#live, this.#deployed.filter((each) => each.commit === commit)];
     const isFaulty = ({ files }: Release): boolean => named.some((each) => isSameBuild(each.files, files));
     const isHalfOfPair = this.#conditions.servers === 2 && this.#conditions.hasServerDown;
-    // An unknown commit may be that of the job which has only added its assets.
-    if (named.length === 0 && this.#latest === "assets")
-      return { ...this.stop(), ...((live?.commit === null || isHalfOfPair) && { mayFailAgain: true }) };
-    if (named.length === 0 && (live?.commit === null || isHalfOfPair)) return FAILED;
+    if (named.length === 0 && ((live?.root ?? live)?.commit === null || isHalfOfPair)) return FAILED;
     if (live === null) return OK;
     const recent = live.health === "unverified" ? this.#kept : [live, ...this.#kept];
     const isRolledBack = (release: Release): boolean =>
       recent.slice(0, recent.indexOf(release)).some(({ order }) => order < release.order);
-    // A change to files keeps the rest of the last build.
-    const isChange = (release: Release): boolean =>
-      release.commit === null &&
-      recent.slice(recent.indexOf(release)).find((each) => each.commit !== null && !isRolledBack(each))
-        ?.commit === commit;
+    const isChange = ({ root }: Release): boolean => root !== undefined && isFaulty(root);
     if (!isFaulty(live)) {
       if (isChange(live)) return FAILED;
+      if (this.#latest === "assets" && this.#coming !== null && isFaulty(this.#coming)) return this.stop();
       // The server that is down may have a version that the others have rejected.
       const isRejected = this.#isRejectionLast && this.#failed !== null && isFaulty(this.#failed);
       if (!isRejected || !this.#conditions.hasServerDown || live.health === "unverified") return OK;
@@ -469,17 +475,18 @@ export class PathModel {
 
   stop(): Prediction {
     const live = this.#live;
-    if (live?.health === "unhealthy") {
-      const kept = this.#keptSinceRemoval();
-      const target = kept.find(({ health }) => health === "healthy") ?? kept[0];
-      if (target === undefined || this.#isRevoked(target)) return FAILED;
-      this.#live = null;
-      this.#switchTo({ ...target, health: "healthy" }, "cancelled");
-      this.#failed = live;
-      return OK;
-    }
+    if (live?.health === "unhealthy") return this.#cancelUnhealthy(live, this.#keptSinceRemoval());
     if (this.#latest !== "assets" || this.#isRevoked(live)) return FAILED;
     this.#record("cancelled");
+    return OK;
+  }
+
+  #cancelUnhealthy(live: Release, candidates: readonly Release[]): Prediction {
+    const target = candidates.find(({ health }) => health === "healthy") ?? candidates[0];
+    if (target === undefined || this.#isRevoked(target)) return FAILED;
+    this.#live = null;
+    this.#switchTo({ ...target, health: "healthy" }, "cancelled");
+    this.#failed = live;
     return OK;
   }
 

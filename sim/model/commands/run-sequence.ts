@@ -243,9 +243,10 @@ function* runToExit<Wait>(
   const log = run.driver.exemptions;
   for (const [at, { statement, ...result }] of results.entries()) {
     const isRefused = at > 0 && result.status === 3 && !statuses.includes(3);
-    const isExcused =
-      log.excuse("second_rollback_ambiguous", isRefused && invocation.refusesAmbiguity === true) ||
-      log.excuse("unknown_commit_refused", isRefused && predicted.mayFailAgain === true);
+    const isExcused = log.excuse(
+      "second_rollback_ambiguous",
+      isRefused && invocation.refusesAmbiguity === true,
+    );
     // The report of a failure describes the servers while the other command may be running, but is checked afterwards.
     const lasting =
       statement?.succeeded === false ? { ...statement, live: new Map(), mayGoLive: false } : statement;
