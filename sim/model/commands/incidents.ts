@@ -88,36 +88,47 @@ export class IncidentRunner<Wait> {
 
   *#runSmokeTest({ options, variant }: CommandOperation, build: number, good: string): Waiting<Wait, void> {
     const job = this.#syncOf(build, [...options, "undo"]);
-    const [faulty, second] = [describeFiles(buildOf(build)), SECOND_BUILDS + build];
+    const faulty = describeFiles(buildOf(build));
     this.#failHook("after", build);
     const client = yield* this.#context.start({ ...job, missesDeadline: variant === "late" }, "after");
-    if (variant === "killed" || variant === "abandoned") {
+    if (variant === "abandoned") {
       client.signal("kill");
-      if (variant === "abandoned") {
-        yield* client.exit();
-        return yield* this.#expectServed("after the kill", faulty);
-      }
-    }
-    if (variant === "late") {
+      yield* client.exit();
+      yield* this.#expectServed("after the kill", faulty);
+    } else if (variant === "killed") {
+      client.signal("kill");
+      yield* this.#runAgain(job, good);
+    } else if (variant === "late") {
       const result = yield* client.exit();
       yield* this.#expectServed("after the deadline", good, faulty);
       this.#expectTrueReport(result, build);
-    }
-    if (variant === "killed" || variant === "late") {
-      const result = yield* this.#run(job);
-      yield* this.#expectServed("after the job has run again", good);
-      return this.#expectTrueReport(result, build);
-    }
-    if (variant === "patched") {
-      const [change, result] = [yield* this.#writeData(build), yield* client.exit()];
-      yield* this.#expectServed("after the change");
-      // A change that needs an approval first may lose against the undo.
-      if (change.status === 0 || !this.#driver.needsApproval) this.#expectData(build);
-      this.#expectTrueReport(result, build);
-      return yield* this.#followAdvice(result, build);
-    }
+      yield* this.#runAgain(job, good);
+    } else if (variant === "patched") yield* this.#overlapWithChange(client, build);
+    else yield* this.#overlapWithJob(client, { variant, options: job.options }, SECOND_BUILDS + build, good);
+  }
+
+  *#runAgain(job: Invocation, good: string): Waiting<Wait, void> {
+    this.#expectStatus("the second run", yield* this.#run(job), 3);
+    yield* this.#expectServed("after the job has run again", good);
+  }
+
+  *#overlapWithChange(client: RunningCommand<Wait>, build: number): Waiting<Wait, void> {
+    const [change, result] = [yield* this.#writeData(build), yield* client.exit()];
+    yield* this.#expectServed("after the change");
+    // A change that needs an approval first may lose against the undo.
+    if (change.status === 0 || !this.#driver.needsApproval) this.#expectData(build);
+    this.#expectTrueReport(result, build);
+    yield* this.#followAdvice(result, build);
+  }
+
+  *#overlapWithJob(
+    client: RunningCommand<Wait>,
+    { variant, options }: Omit<CommandOperation, "command">,
+    second: number,
+    good: string,
+  ): Waiting<Wait, void> {
     if (variant !== undefined) this.#failHook(variant === "rejected" ? "check" : "after", second);
-    const later = yield* this.#run(this.#syncOf(second, job.options));
+    const later = yield* this.#run(this.#syncOf(second, options));
     const result = yield* client.exit();
     this.#expectStatus("the second job", later, variant === undefined ? 0 : 3);
     this.#good = variant === undefined ? describeFiles(buildOf(second)) : good;

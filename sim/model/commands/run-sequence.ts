@@ -87,7 +87,10 @@ export function* runSequence<Wait>(
   run.step = "the last build";
   if (!model.canCatchUp())
     yield* perform(run, { command: "sync", options: [], variant: undefined }, operations.length + 2);
-  if (firstIncident < operations.length) return yield* endWithIncidents(run, operations, firstIncident);
+  if (firstIncident < operations.length) {
+    yield* endWithIncidents(run, operations, firstIncident);
+    return;
+  }
   run.step = "the return of a server";
   if (driver.hasServerDown) {
     yield* driver.changeServers("start");
