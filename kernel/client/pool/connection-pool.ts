@@ -35,7 +35,7 @@ import {
   recordOlderServer,
   releaseIfIdle,
 } from "./connections.ts";
-import { recordTransfer, relieveCongestion } from "./congestion.ts";
+import { completeProbe, probeForNewUser, recordTraffic, relieveCongestion } from "./congestion.ts";
 import { expireLookups, resolveName } from "./name-cache.ts";
 import {
   canSendPages,
@@ -110,6 +110,7 @@ export function submit(pool: ConnectionPool, lease: Lease, effect: Effect): bool
       effect.kind === "dial"
         ? openStream(pool, lease, effect.conn, effect.address, effect.isFresh === true)
         : requestPage(pool, lease, effect);
+    if (connection !== null) probeForNewUser(pool, connection, lease);
     if (connection === null || effect.peersMax === undefined) return true;
     connection.peersWanted = { caller: lease.caller, max: effect.peersMax };
     dialPeers(pool, connection);
@@ -117,7 +118,7 @@ export function submit(pool: ConnectionPool, lease: Lease, effect: Effect): bool
     const stream = lease.streams.get(effect.conn);
     if (stream === undefined) return true;
     if (effect.kind === "send_frame") {
-      if (effect.bytes.length >= BULK_FRAME_BYTES) recordTransfer(pool, stream.connection, lease);
+      recordTraffic(pool, stream, effect.bytes.length);
       sendStreamFrame(pool, stream, effect.bytes);
     } else {
       // An uploader also closes a stream between batches, and a watcher one that it no longer needs.
@@ -189,7 +190,8 @@ export function handleSocketEvent(pool: ConnectionPool, event: SocketEvent): voi
         : handleLoss(pool, connection, event.why);
     case "arriving":
       connection.activeAt = pool.now;
-      recordIncomingBulk(pool, connection);
+      connection.bulkAt = pool.now;
+      recordTraffic(pool, receivingStream(connection), BULK_FRAME_BYTES);
       // The responses of all streams are queued behind the large frame.
       for (const { lease, conn } of connection.streams) deliver(pool, lease, { kind: "arriving", conn });
       return;
@@ -277,19 +279,18 @@ function handleLoss(
 function handleFrame(pool: ConnectionPool, connection: Connection, bytes: Uint8Array): void {
   connection.activeAt = pool.now;
   connection.isStalled = false;
-  if (bytes.length >= BULK_FRAME_BYTES) recordIncomingBulk(pool, connection);
+  if (bytes.length >= BULK_FRAME_BYTES) connection.bulkAt = pool.now;
   recordResponsive(pool.memory, connection.address);
   if (isMultiplexed(connection) && isControlFrame(bytes)) handleControlFrame(pool, connection, bytes);
-  else receiveStreamFrame(pool, connection, bytes);
+  else {
+    recordTraffic(pool, receivingStream(connection), bytes.length);
+    receiveStreamFrame(pool, connection, bytes);
+  }
+  if (connection.resets === 0) completeProbe(connection);
   // A frame that was sent before the request may have waited in the socket while this process was not running.
   if (!connection.isUnconfirmed || connection.resets > 0) return;
   connection.isUnconfirmed = false;
   for (const stream of connection.streams) advanceStream(pool, stream);
-}
-
-function recordIncomingBulk(pool: ConnectionPool, connection: Connection): void {
-  connection.bulkAt = pool.now;
-  recordTransfer(pool, connection, receivingStream(connection)?.lease);
 }
 
 function handleControlFrame(pool: ConnectionPool, connection: Connection, bytes: Uint8Array): void {

@@ -54,6 +54,7 @@ export function dial(pool: ConnectionPool, address: Address, caller: Caller): Co
     bulkAt: -Infinity,
     bulkCaller: null,
     isCongested: false,
+    probe: null,
   };
   pool.connections.set(conn, connection);
   pool.actions.push({ kind: "dial", conn, address, caller });
@@ -126,9 +127,13 @@ export function hasPages({ queuedPages, sentPages }: Connection): boolean {
   return queuedPages.size > 0;
 }
 
-/** Starts the round trip that confirms a quiet connection. Until a frame arrives, no offer is sent on it. */
 export function confirmIfQuiet(pool: ConnectionPool, connection: Connection): void {
-  if (connection.opened === null || connection.isUnconfirmed || !isQuiet(pool, connection)) return;
+  if (connection.opened !== null && isQuiet(pool, connection)) confirm(pool, connection);
+}
+
+/** Starts the round trip that confirms a connection. Until it ends, no stream sends its first offer. */
+export function confirm(pool: ConnectionPool, connection: Connection): void {
+  if (connection.isUnconfirmed) return;
   connection.isUnconfirmed = true;
   sendReset(pool, connection);
 }

@@ -42,7 +42,7 @@ const TICK_MS = 250;
 const LATE_MS = 100;
 /** The limit for a page on a busy connection, and the time for which a large frame may delay others. */
 const BUSY_TIMEOUT_MS = 20_000;
-export const BULK_DELAY_MS = 10_000;
+const BULK_DELAY_MS = 10_000;
 
 /** The headers of an upgrade request may have 8 KiB, and include the proof of the user's keys. */
 const EARLY_TARGETS_LENGTH_MAX = 1_000;

@@ -35,13 +35,18 @@ export type Stream = {
   announced: { readonly offer: string | undefined } | null;
   /** The frames that wait for the connection to open, or to prove that it is alive. */
   readonly unsent: Uint8Array[];
-  /** The requests to repeat if the connection turns out to be dead. Null if the machine must handle that. */
+  /** The sent requests that await their response. Null once the server has state for the stream, which then cannot move. */
   replay: Uint8Array[] | null;
+  /** True if the requests are repeated when the connection turns out to be dead. Otherwise the machine handles that. */
+  mayRepeat: boolean;
   /** True if the machine has sent an offer or a notification. */
   hasUploaded: boolean;
   /** When to open the stream again, after the server has refused it. */
   retryAt: number;
   requests: number;
+  /** The size of its frames in both directions, and whether the latest that it sent followed a transfer's. See `congestion.ts`. */
+  bytes: number;
+  isBehindTransfer: boolean;
   /** When the stream last received a frame, or began to wait for one. */
   activeAt: number;
 };
@@ -80,7 +85,7 @@ export type Connection = StreamSelection & {
   earlyFrame: Uint8Array | null;
   /** The number of `Reset` requests that await their response. */
   resets: number;
-  /** True if the server may have closed the connection without our noticing. */
+  /** True if the server may have closed the connection without our noticing, or a transfer may have congested it. */
   isUnconfirmed: boolean;
   /** True from the timeout of a page until the next frame. The connection then gets no new users. */
   isStalled: boolean;
@@ -92,9 +97,11 @@ export type Connection = StreamSelection & {
   /** When the connection last received a frame, and when it last carried a large one in either direction. */
   activeAt: number;
   bulkAt: number;
-  /** The caller of the latest large frame, and whether its transfer has delayed others. See `congestion.ts`. */
+  /** The caller of the latest transfer, and whether a transfer has delayed others. See `congestion.ts`. */
   bulkCaller: Caller | null;
   isCongested: boolean;
+  /** How long the current probe has been waiting, without our own pauses. */
+  probe: { waitedMs: number; checkedAt: number } | null;
 };
 
 export type CachedName = {

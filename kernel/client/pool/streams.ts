@@ -11,7 +11,7 @@
 import type { CloseReason } from "../../boundary/event.ts";
 import type { Address, ConnId, MonoMs } from "../../core/model/ids.ts";
 import { encodeControlFrame } from "../../core/wire/messages/control-frames.ts";
-import { isRequest, isResponse } from "../../core/wire/messages/frame-codec.ts";
+import { isRequest, isResponse, peekRequestId } from "../../core/wire/messages/frame-codec.ts";
 import {
   canReset,
   confirmIfQuiet,
@@ -59,10 +59,13 @@ export function openStream(
     number: 0,
     announced: null,
     unsent: [],
-    replay: connection.opened === null ? null : [],
+    replay: [],
+    mayRepeat: connection.opened !== null,
     hasUploaded: false,
     retryAt: 0,
     requests: 0,
+    bytes: 0,
+    isBehindTransfer: false,
     activeAt: pool.now,
   };
   lease.streams.set(conn, stream);
@@ -91,11 +94,12 @@ export function advanceStream(pool: ConnectionPool, stream: Stream): void {
   if (pool.now < stream.retryAt) return scheduleWake(pool, stream.retryAt);
   for (let [frame] = unsent; frame !== undefined; [frame] = unsent) {
     // Every offer follows a `PublishImage` notification.
-    if (!isRequest(frame)) {
+    if (!isRequest(frame) && !stream.hasUploaded) {
       if (connection.isUnconfirmed) return;
       [stream.hasUploaded, stream.replay] = [true, null];
     }
     stream.replay?.push(frame);
+    stream.isBehindTransfer = connection.bulkCaller !== null;
     unsent.shift();
     if (isMultiplexed(connection) && stream.number === 0) stream.number = ++connection.lastStream;
     sendOnStream(pool, connection, stream.number, frame);
@@ -122,9 +126,16 @@ export function receiveStreamFrame(pool: ConnectionPool, connection: Connection,
     if (connection.receiving === 0 && connection.resets > 0 && isResponse(bytes)) connection.resets -= 1;
     return;
   }
-  stream.replay = null;
+  stream.mayRepeat = false;
   stream.activeAt = pool.now;
-  if (isResponse(bytes)) stream.requests -= 1;
+  if (stream.lease.awaitsPushes) stream.replay = null;
+  if (isResponse(bytes)) {
+    stream.requests -= 1;
+    const id = peekRequestId(bytes);
+    const at = stream.replay?.findIndex((request) => peekRequestId(request) === id) ?? -1;
+    if (at >= 0) stream.replay?.splice(at, 1);
+    else stream.replay = null;
+  }
   deliver(pool, stream.lease, { kind: "frame", conn: stream.conn, bytes });
 }
 
@@ -150,27 +161,28 @@ export function closeStream(pool: ConnectionPool, stream: Stream, why: CloseReas
  * server has dropped its frames, so requests are repeated until the machine's own timeout.
  */
 export function retryRefusedStream(pool: ConnectionPool, stream: Stream): void {
-  if (stream.replay === null) return closeStream(pool, stream, "closed");
+  if (stream.replay === null || !stream.mayRepeat) return closeStream(pool, stream, "closed");
   stream.unsent.unshift(...stream.replay.splice(0));
   stream.retryAt = pool.now + REFUSAL_BACKOFF_MS;
   attachStream(pool, stream, stream.connection);
 }
 
-/** Repeats the requests of a stream that has received nothing yet on another connection. */
+/** Moves a stream to another connection, and repeats the requests that await their response. */
 export function moveStream(pool: ConnectionPool, stream: Stream, to: Connection): void {
   const { connection, number, replay } = stream;
   if (number > 0) sendFrame(pool, connection, encodeControlFrame({ kind: "Close", stream: number }));
   stream.unsent.unshift(...(replay?.splice(0) ?? []));
   stream.activeAt = pool.now;
+  confirmIfQuiet(pool, to);
   attachStream(pool, stream, to);
 }
 
 /** Moves the stream of a lost connection to a new one if the machine need not notice, and otherwise ends it. */
 export function recoverStream(pool: ConnectionPool, stream: Stream, why: CloseReason): void {
   const { replay, address, lease } = stream;
-  if (replay === null || why === "silent") return failStream(pool, stream, why);
-  stream.unsent.unshift(...replay);
-  stream.replay = null;
+  if (replay === null || !stream.mayRepeat || why === "silent") return failStream(pool, stream, why);
+  stream.unsent.unshift(...replay.splice(0));
+  stream.mayRepeat = false;
   attachStream(pool, stream, findShared(pool, address) ?? dial(pool, address, lease.caller));
 }
 

@@ -52,6 +52,17 @@ export function isRequest(bytes: Uint8Array): boolean {
   return bytes[1] === REQUEST;
 }
 
+/**
+ * Returns the ID of a request or response that `encodeFrame` has produced, without decoding its body. For any other bytes, the
+ * number has no meaning.
+ */
+export function peekRequestId(bytes: Uint8Array): number {
+  const at = 3 + ((bytes[2] ?? 0) & 0x1f); // Every type name is short enough for a one-byte header.
+  const head = bytes[at] ?? 0;
+  if (head < 24) return head;
+  return bytes.subarray(at + 1, at + 1 + 2 ** (head & 3)).reduce((id, byte) => id * 256 + byte, 0);
+}
+
 export function decodeFrame(bytes: Uint8Array): DecodedFrame {
   const streamed = readStreamedListing(bytes);
   const decoded = decodeMessage(streamed?.head ?? bytes);

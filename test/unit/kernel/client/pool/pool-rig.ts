@@ -20,8 +20,8 @@ export const OTHER_ADDRESS = "10.0.0.2:24783";
 export const [CURRENT, WITH_RESET, WITHOUT_RESET] = ["reset, multiplex", "reset", "votes"];
 
 const PATH_PREFIX = "/a/";
-export const request = (label) =>
-  encodeFrame({ kind: "request", id: 1, request: { type: "GetIndexAt", path: PATH_PREFIX + label } });
+export const request = (label, id = 1) =>
+  encodeFrame({ kind: "request", id, request: { type: "GetIndexAt", path: PATH_PREFIX + label } });
 export const response = (text, id = 1) =>
   encodeFrame({ kind: "response", id, response: { type: "Error", text } });
 /** The notification that precedes every offer. */
