@@ -27,6 +27,8 @@ import {
   type StreamSelection,
 } from "../core/wire/messages/control-frames.ts";
 
+export { MULTIPLEXED_PAGE_BYTES_MAX, PAGE_TOO_LARGE };
+
 /** Accepted connections have even IDs, and those of sockets never reach this one. */
 const FIRST_STREAM_ID = 2 ** 48;
 

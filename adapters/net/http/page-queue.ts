@@ -5,7 +5,7 @@
  *   requested -> queued -> rendered once for all clients that wait for it -> sent, or timed out
  *
  * After each page we pause in proportion to its rendering time, and no page is rendered while too many bytes are still
- * unsent.
+ * unsent. The copies that multiplexed connections need count as unsent bytes too.
  */
 import { jsonLine } from "../../process/io/terminal-escaping.ts";
 
@@ -16,6 +16,8 @@ import { jsonLine } from "../../process/io/terminal-escaping.ts";
 const PAUSE_FACTOR = 2;
 /** Maximum total size of pages that are still being sent. Beyond it, the next page waits. */
 const UNSENT_BYTES_MAX = 16 * 1024 * 1024;
+/** The part of it that copies may use. A client that is refused a copy falls back to HTTP, which must still have capacity. */
+const COPIED_BYTES_MAX = UNSENT_BYTES_MAX / 2;
 /** Base timeout for a client to read a page. It is extended in proportion to the page's size. */
 const READ_TIMEOUT_MS = 30_000;
 /** The slowest supported link, in bytes per millisecond (256 kbit/s). */
@@ -33,6 +35,8 @@ export type PageQueue = {
    * Calls `respond` when the page is rendered, which may be at once. It is not called if the client disconnects first.
    */
   request(path: string, response: PageSink, respond: PageCallback): void;
+  /** Charges a copy of a page to the budget until `response` closes or times out. Returns false if it does not fit. */
+  reserveCopy(bytes: number, response: PageSink): boolean;
 };
 type PageCallback = (page: RenderedPage | null | "failed") => void;
 export type RenderedPage = { readonly type: string; readonly bytes: Buffer };
@@ -60,6 +64,7 @@ export type PageQueueOptions = {
 export function createPageQueue({ page, pageFailed }: PageQueueOptions): PageQueue {
   const waiting = new Map<string, QueuedPageRequest[]>();
   let unsentBytes = 0;
+  let copiedBytes = 0;
   let isPaused = false;
 
   function render(path: string): RenderedPage | null | "failed" {
@@ -98,7 +103,7 @@ export function createPageQueue({ page, pageFailed }: PageQueueOptions): PageQue
    * Counts a page's size against `UNSENT_BYTES_MAX` until every client that requested it has finished reading or timed
    * out.
    */
-  function trackUnsent(bytes: number, requests: readonly QueuedPageRequest[]): void {
+  function trackUnsent(bytes: number, requests: readonly { readonly response: PageSink }[]): void {
     let readers = requests.length;
     unsentBytes += bytes;
     for (const { response } of requests) {
@@ -119,6 +124,15 @@ export function createPageQueue({ page, pageFailed }: PageQueueOptions): PageQue
       if (all === undefined) waiting.set(path, [{ response, respond }]);
       else all.push({ response, respond });
       processQueue();
+    },
+    reserveCopy(bytes, response) {
+      const fits = copiedBytes + bytes <= COPIED_BYTES_MAX && unsentBytes + bytes <= UNSENT_BYTES_MAX;
+      const charged = fits ? bytes : 0;
+      copiedBytes += charged;
+      response.once("close", () => (copiedBytes -= charged));
+      // A refusal must be read in time too, because a relay keeps its page until then.
+      trackUnsent(charged, [{ response }]);
+      return charged === bytes;
     },
   };
 }

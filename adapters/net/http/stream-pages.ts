@@ -1,14 +1,16 @@
 /**
  * Serves status pages to multiplexed connections, with the access rules and the rendering queues of HTTP.
  *
- * HTTP responses share one rendered page, whereas each frame is a copy. A connection therefore has one page in the queue at a
- * time, and none while much of its earlier ones is unsent.
+ * HTTP responses share one rendered page, whereas each frame is a copy. Every copy, also of a relayed page, is therefore charged to
+ * the queue's budget before it is made. If it does not fit, the client is referred to HTTP. A connection has one page in the queue at
+ * a time, and starts none while much of its earlier ones is unsent.
  */
 import { EventEmitter } from "node:events";
 import type { Duplex } from "node:stream";
 import type { AuthProof } from "../../../kernel/boundary/security-mode.ts";
 import { isRelayRequest } from "../../../kernel/boundary/status/relay.ts";
 import type { UnixMs } from "../../../kernel/core/model/ids.ts";
+import { MULTIPLEXED_PAGE_BYTES_MAX, PAGE_TOO_LARGE } from "../../../kernel/rpc/stream-acceptor.ts";
 import type { PageResponder } from "../../runtime/stream-server.ts";
 import type { createAccessControl } from "./access-control.ts";
 import type { PageQueue } from "./page-queue.ts";
@@ -63,12 +65,16 @@ export function createStreamPageServer(options: StreamPageOptions): StreamPageSe
     if (known !== undefined) return known;
     const session: Session = { waiting: [], open: new Set(), isRendering: false, unsentBytes: 0 };
     sessions.set(socket, session);
-    socket.once("close", () => session.open.forEach((each) => each.emit("close")));
+    socket.once("close", () => {
+      session.waiting.length = 0;
+      for (const response of session.open) response.emit("close");
+    });
     return session;
   }
 
   function advance(session: Session): void {
-    if (!session.isRendering && session.unsentBytes < UNSENT_BYTES_MAX) session.waiting.shift()?.();
+    while (session.waiting.length > 0 && !session.isRendering && session.unsentBytes < UNSENT_BYTES_MAX)
+      session.waiting.shift()?.();
   }
 
   return (socket, proof, requested, respond) =>
@@ -78,12 +84,21 @@ export function createStreamPageServer(options: StreamPageOptions): StreamPageSe
       const [{ target, userKeys = null }, session] = [decision, sessionOf(socket)];
       const response = new PendingResponse(socket);
       session.open.add(response);
-      const send = (status: number, body: Uint8Array | null): void => {
+      const queue = queueOf(socket);
+      const send = (status: number, page: Uint8Array | string | null): void => {
+        if (socket.destroyed) return;
+        const size = page === null ? 0 : Buffer.byteLength(page);
+        const fits = queue.reserveCopy(size > MULTIPLEXED_PAGE_BYTES_MAX ? Infinity : size, response);
+        const bytes = fits ? size : 0;
+        const content = fits
+          ? { status, body: typeof page === "string" ? Buffer.from(page) : page }
+          : { status: PAGE_TOO_LARGE, body: null };
         // Clients allow for the resolution of the `Date` header, which is one second.
         const date = (Math.floor(wall() / 1_000) * 1_000) as UnixMs;
-        session.unsentBytes += body?.length ?? 0;
-        respond({ status, body, date, ...(relay && { machine: relay.machine }) }, () => {
-          session.unsentBytes -= body?.length ?? 0;
+        session.unsentBytes += bytes;
+        // The callback must not refer to the page, or it would keep the original in memory beside the copy.
+        respond({ ...content, date, ...(relay && { machine: relay.machine }) }, () => {
+          session.unsentBytes -= bytes;
           session.open.delete(response);
           response.emit("close");
           advance(session);
@@ -91,16 +106,19 @@ export function createStreamPageServer(options: StreamPageOptions): StreamPageSe
       };
       const probe = health?.(target) ?? null;
       if (probe !== null) return send(probe.ok ? 200 : 503, null);
-      if (relay !== undefined && isRelayRequest(target)) {
-        const release = relay.forward(userKeys, target, ({ status, body }) =>
-          send(status, status === 200 ? Buffer.from(body) : null),
-        );
-        return void response.once("close", release);
-      }
       session.waiting.push(() => {
+        if (relay !== undefined && isRelayRequest(target)) {
+          const release = relay.forward(userKeys, target, ({ status, body }) =>
+            send(status, status === 200 ? body : null),
+          );
+          response.once("close", release);
+          return;
+        }
+        const original = new PendingResponse(socket);
         session.isRendering = true;
-        queueOf(socket).request(target, response, (page) => {
+        queue.request(target, original, (page) => {
           session.isRendering = false;
+          original.emit("close");
           if (page === null || page === "failed") send(page === null ? 404 : 500, null);
           else send(200, page.bytes);
           advance(session);

@@ -21,6 +21,7 @@ export const PAGES_IN_FLIGHT_MAX = 64;
 export const TARGET_LENGTH_MAX = 8 * 1024;
 /** A larger page would delay the streams. Its response has the status `PAGE_TOO_LARGE`, and the client uses HTTP. */
 export const MULTIPLEXED_PAGE_BYTES_MAX = 1024 * 1024;
+/** Also the status of a page that the server has no memory to copy. */
 export const PAGE_TOO_LARGE = 413;
 /** A server with more peers names none, because a client does not connect to all servers of a large cluster. */
 export const NAMED_PEERS_MAX = 7;
