@@ -120,6 +120,40 @@ export function nonTextProblem(file: string, bytes: Uint8Array): ConfigProblem |
   return fileProblem(file, "a binary file (it contains NUL bytes)", "replace it with a text file");
 }
 
+/** Control characters that a binary file has besides NUL, whereas a text file that a crash has damaged does not. */
+// eslint-disable-next-line no-control-regex
+const BINARY_CONTROLS = /[\x01-\x08\x0e-\x19]/;
+
+/**
+ * Blanks out the lines that contain a NUL byte, for files whose invalid lines are skipped. Returns a problem instead if the whole
+ * file is UTF-16 or binary.
+ */
+export function skipDamagedLines(
+  file: string,
+  bytes: Uint8Array,
+): { readonly bytes: Buffer; readonly skipped: readonly ConfigProblem[] } | ConfigProblem {
+  const problem = nonTextProblem(file, bytes);
+  if (problem === null) return { bytes: Buffer.from(bytes), skipped: [] };
+  const text = Buffer.from(bytes).toString("latin1");
+  if (utf16Problem(file, bytes) !== null || BINARY_CONTROLS.test(text)) return problem;
+  const skipped: ConfigProblem[] = [];
+  const lines = linesOf(text).map((line, at) => {
+    const col = line.indexOf("\0") + 1;
+    if (col === 0) return line;
+    skipped.push({
+      file,
+      line: at + 1,
+      col,
+      what: "the line contains a NUL byte",
+      remedy: "write the line again",
+    });
+    return "";
+  });
+  return lines.every((line) => line === "")
+    ? problem
+    : { bytes: Buffer.from(lines.join("\n"), "latin1"), skipped };
+}
+
 /** Returns a problem if the file was saved as UTF-16. */
 export function utf16Problem(file: string, bytes: Uint8Array): ConfigProblem | null {
   const [first = 1, second = 1] = bytes;

@@ -19,7 +19,7 @@ import {
 } from "../../config/config-problem.ts";
 import {
   markdownFenceProblem,
-  nonTextProblem,
+  skipDamagedLines,
   readTextFile,
   unusualWhitespaceProblem,
 } from "../../config/text-file.ts";
@@ -68,27 +68,29 @@ export function readTrustedKeys(
   const read = file === null || isAbsent(file) ? null : readTextFile(file);
   if (file === null || read === null || read.kind === "missing") return NO_SIGNERS;
   if (read.kind === "wrong") return { ...NO_SIGNERS, problems: [fileProblem(file, read.what, read.remedy)] };
-  const encodingProblem = nonTextProblem(file, read.bytes);
-  if (encodingProblem !== null) return { ...NO_SIGNERS, problems: [encodingProblem] };
+  const intact = skipDamagedLines(file, read.bytes);
+  if ("what" in intact) return { ...NO_SIGNERS, problems: [intact] };
   const isOurs = clusterHostMatcher(scope, known());
-  const problems: ConfigProblem[] = [];
+  const problems: ConfigProblem[] = [...intact.skipped];
   // Blank out everything except the keys, so that parse errors keep their original line and column.
-  const lines = linesOf(read.bytes.toString("latin1").replace(/^\u00ef\u00bb\u00bf/, "")).map((line, at) => {
-    if (/^[ \t]*(#|$)/.test(line)) return "";
-    const head = parseLinePrefix(line);
-    if (typeof head !== "string") {
-      const key = line.slice(head.length).padStart(line.length);
-      if (isWithin(scope.path, head.directory) && head.hosts.some(isOurs)) return key;
-      problems.push(...joinedKeyWarnings(file, at + 1, key)); // Two joined lines: the second may be meant for this cluster.
+  const lines = linesOf(intact.bytes.toString("latin1").replace(/^\u00ef\u00bb\u00bf/, "")).map(
+    (line, at) => {
+      if (/^[ \t]*(#|$)/.test(line)) return "";
+      const head = parseLinePrefix(line);
+      if (typeof head !== "string") {
+        const key = line.slice(head.length).padStart(line.length);
+        if (isWithin(scope.path, head.directory) && head.hosts.some(isOurs)) return key;
+        problems.push(...joinedKeyWarnings(file, at + 1, key)); // Two joined lines: the second may be meant for this cluster.
+        return "";
+      }
+      const whitespaceProblem = unusualWhitespaceProblem(file, at + 1, 0, decodeLatin1AsUtf8(line));
+      problems.push(
+        markdownFenceProblem(file, at + 1, line) ??
+          whitespaceProblem ?? { file, line: at + 1, col: 1, what: head, remedy: FORMAT_REMEDY },
+      );
       return "";
-    }
-    const whitespaceProblem = unusualWhitespaceProblem(file, at + 1, 0, decodeLatin1AsUtf8(line));
-    problems.push(
-      markdownFenceProblem(file, at + 1, line) ??
-        whitespaceProblem ?? { file, line: at + 1, col: 1, what: head, remedy: FORMAT_REMEDY },
-    );
-    return "";
-  });
+    },
+  );
   const found = parsePublicKeys(file, Buffer.from(lines.join("\n"), "latin1"));
   return { ...found, problems: [...problems, ...found.problems, ...found.warnings] };
 }
@@ -182,8 +184,8 @@ export function addTrustedKey(
   const read = readTextFile(file);
   if (read.kind === "wrong") return formatConfigProblem(fileProblem(file, read.what, read.remedy));
   const bytes = read.kind === "read" ? read.bytes : Buffer.alloc(0);
-  const encodingProblem = nonTextProblem(file, bytes);
-  if (encodingProblem !== null) return formatConfigProblem(encodingProblem);
+  const intact = skipDamagedLines(file, bytes);
+  if ("what" in intact) return formatConfigProblem(intact);
   const gap = bytes.length === 0 || bytes.at(-1) === 0x0a ? "" : "\n";
   const plain = comment.slice(0, COMMENT_MAX).replace(/[\p{C}\p{Z}]+/gu, " ");
   try {

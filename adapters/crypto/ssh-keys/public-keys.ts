@@ -10,7 +10,7 @@ import { type PublicKey, parsePublicKey } from "../../../kernel/signatures/publi
 import { linesOf } from "../../../kernel/core/base/text.ts";
 import { BoundedMap } from "../../process/bounded-map.ts";
 import { type ConfigProblem, quoteForMessage, fileProblem } from "../../config/config-problem.ts";
-import { markdownFenceProblem, nonTextProblem, unusualWhitespaceProblem } from "../../config/text-file.ts";
+import { markdownFenceProblem, skipDamagedLines, unusualWhitespaceProblem } from "../../config/text-file.ts";
 import { pluralise } from "../../plural.ts";
 import { encodeSshString } from "./ssh-encoding.ts";
 
@@ -47,10 +47,11 @@ export const MISSING_NEWLINE_WARNING = "this key is ignored because there is no 
 /** Parses a public key file. It takes bytes because comments may be in any encoding. */
 export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
   const none = { keys: [], ending: [], comments: new Map(), warnings: [] };
-  const foreign = nonTextProblem(file, bytes);
-  if (foreign !== null) return { ...none, problems: [foreign] };
-  const text = Buffer.from(bytes).toString("latin1");
-  if (/^-----BEGIN /m.test(text)) {
+  const intact = skipDamagedLines(file, bytes);
+  if ("what" in intact) return { ...none, problems: [intact] };
+  const text = intact.bytes.toString("latin1");
+  // Either marker may be on a damaged line, and the lines between them must never be quoted.
+  if (/^-----(?:BEGIN|END) /m.test(Buffer.from(bytes).toString("latin1"))) {
     const remedy = "put the .pub file here, and treat the private key as compromised";
     return {
       ...none,
@@ -60,7 +61,7 @@ export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
   const keys = new Set<PublicKey>();
   const expiring = new Map<PublicKey, number>();
   const comments = new Map<PublicKey, string>();
-  const problems: ConfigProblem[] = [];
+  const problems: ConfigProblem[] = [...intact.skipped];
   const warnings: ConfigProblem[] = [];
   for (const [index, rawLine] of linesOf(text.replace(/^\u00ef\u00bb\u00bf/, "")).entries()) {
     const start = rawLine.search(/[^ \t]/);

@@ -25,7 +25,7 @@ import {
   type SecurityOptions,
   type ParsedServerFile,
 } from "./server-file.ts";
-import { nonTextProblem, listSortedNames, readTextFile } from "../../config/text-file.ts";
+import { listSortedNames, readTextFile, skipDamagedLines } from "../../config/text-file.ts";
 import { misnamedFileWarnings, misnamedKeyWarnings } from "./warnings/misnamed-files.ts";
 
 export type LoadedConfig = {
@@ -250,12 +250,13 @@ function readPeersFile(
     collector.problems.push(fileProblem(file, read.what, read.remedy));
     return empty;
   }
-  const encodingProblem = nonTextProblem(file, read.bytes);
-  if (encodingProblem !== null) {
-    unusableFileProblems.push(encodingProblem);
+  const intact = skipDamagedLines(file, read.bytes);
+  if ("what" in intact) {
+    unusableFileProblems.push(intact);
     return empty;
   }
-  const { peers, warnings } = parsePeers(file, linesOf(read.bytes.toString("utf8")).join("\n"));
+  const { peers, warnings: invalid } = parsePeers(file, linesOf(intact.bytes.toString("utf8")).join("\n"));
+  const warnings = [...intact.skipped, ...invalid];
   collector.warnings.push(...warnings);
   const [first] = warnings;
   if (peers.length === 0 && first !== undefined)

@@ -123,3 +123,9 @@ test.each(["node1", "node2"])(
     ]);
   },
 );
+
+test("skips a line with a NUL byte, and adds a key after it", () => {
+  withFile("# Team\n\0\0\0");
+  expect(addTrustedKey(FILE, scopeOf("node1"), KEY, "")).toBeNull();
+  expect(read("node1")).toMatchObject({ keys: [KEY], problems: [{ line: 2 }] });
+});

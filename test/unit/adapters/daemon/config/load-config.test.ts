@@ -197,6 +197,17 @@ test("loading the configuration reports the errors of all its files, not only th
   });
 });
 
+test("skips only the lines of peers.txt and of a key file that contain a NUL byte", () => {
+  write({ "peers.txt": "web1\nweb\0\0\nweb3\n", "master.key": `\0\0\n${KEY_1}` });
+  const what = "the line contains a NUL byte";
+  expect(readPeers(directory)).toMatchObject({
+    peers: [{ text: "web1" }, { text: "web3" }],
+    skipped: [{ line: 2, col: 4, what }],
+    problems: [],
+  });
+  expect(readKeys(directory)).toMatchObject({ keys: { master: [HEX_1] }, problems: [{ line: 1, what }] });
+});
+
 test("peers.txt may have CR line endings, and the error for a UTF-16 peers.txt names the encoding", () => {
   write({ "configs/a.yaml": VALID_CONFIG, "peers.txt": "# two\r10.0.0.1\r10.0.0.2\r" });
   expect(readPeers(directory).peers.map(({ text }) => text)).toEqual(["10.0.0.1", "10.0.0.2"]);
