@@ -96,7 +96,7 @@ async function executeWithTarget(parsed: CommandInvocation, args: readonly strin
   if (project?.nearerTargets === undefined) return executeCommand(parsed, null);
   const { decideTarget } = await import("./project/ambiguous-target.ts");
   const { choicePromptOf } = await import("./session/editor-and-prompts.ts");
-  const decision = await decideTarget(parsed, args, choicePromptOf({ json }));
+  const decision = await decideTarget(parsed, args, choicePromptOf(parsed));
   if (decision === null) return executeCommand(parsed, null);
   // The background process of a mount parses the command line again, and inherits the decision.
   process.env["CIRUELA_TARGET"] = decision.kind === "chosen" ? decision.name : project.name;

@@ -55,7 +55,7 @@ export default defineCommand({
     "If no majority of the directory's voters is available, the rollback is sent as an unconditional upload, with a warning. It goes live on the reachable servers, but succeeds only by the same rules as `sync`.",
     "Without --to, the client skips versions that were rejected or cancelled, did not pass their canary rollout or `after` hook, or were deployed by a revoked key. It names each skipped version and the cause.",
     "With --from, the command is safe to repeat, and safe after any failure. It rolls back if the named version is live, cancels it if it is still arriving, and otherwise changes nothing. A commit stands for every version that was built from it.",
-    "Without --from or --to, a rollback is ambiguous if it would undo a rollback, or if the last deployment never went live or is still uploading. In a terminal, the client then asks what you mean. Elsewhere, it refuses if the target has `on-ambiguity: refuse`, and otherwise warns and goes back from the newest version, so that a second rollback undoes the first.",
+    "Without --from or --to, a rollback is ambiguous if it would undo a rollback, or if the last deployment never went live or is still uploading. In a terminal, the client then asks what you mean, unless you pass --plain or --json, or CI is set. If it does not ask, it refuses if the target has `on-ambiguity: refuse`, and otherwise warns and goes back from the newest version, so that a second rollback undoes the first.",
   ],
   statuses: {
     ...LEGACY_STATUSES,

@@ -7,7 +7,7 @@ import { isatty } from "node:tty";
 import { escapeForTerminal } from "../../process/io/terminal-escaping.ts";
 import { type SpawnResult, startProgram } from "../../process/spawn.ts";
 import { formatBytes, printable, quoted } from "../../client/report/text-formatting.ts";
-import { IS_WINDOWS } from "../../process/platform.ts";
+import { IS_WINDOWS, isCiJob } from "../../process/platform.ts";
 import type { ChoicePrompt, Prompt } from "../../client/settings.ts";
 
 const EDITOR_VARIABLES = ["CIRUELA_EDITOR", "VISUAL", "EDITOR"];
@@ -160,9 +160,16 @@ export function promptOf({ json }: { readonly json: boolean }): Prompt | undefin
   return !json && isInteractive() ? promptYesNo : undefined;
 }
 
-/** Like `promptOf`, for a choice between several actions. */
-export function choicePromptOf({ json }: { readonly json: boolean }): ChoicePrompt | undefined {
-  return !json && isInteractive() ? promptChoice : undefined;
+/**
+ * Like `promptOf`, for a choice between several actions. A script may run in a pseudo-terminal, so `--plain` and `CI` rule it out too.
+ * They do not affect `promptOf`, because a missing confirmation can count as consent.
+ */
+export function choicePromptOf(format: {
+  readonly json?: boolean;
+  readonly plain?: boolean | null;
+}): ChoicePrompt | undefined {
+  const isScript = format.json === true || format.plain === true || isCiJob(process.env);
+  return !isScript && isInteractive() ? promptChoice : undefined;
 }
 
 /** No choice is the default, so an empty line, `q` and the end of input all choose none. */

@@ -8,6 +8,7 @@
 import { isatty } from "node:tty";
 import { promptForSecret } from "../../crypto/ssh-keys/passphrase-prompt.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
+import { isCiJob } from "../../process/platform.ts";
 import { fail, failIfAny, forAll, SetupFailure } from "./failure.ts";
 import { type HostArgument, isPlainAddress } from "./host-argument.ts";
 import { parseFields, parseHostState, withoutDefaultPort } from "./host-state.ts";
@@ -53,6 +54,7 @@ export async function discoverMachines(
         promptForSecret(
           `${isRetry ? "Wrong password. " : ""}Password for sudo on ${destination}: `,
           process.env,
+          !isCiJob(process.env),
         ),
       );
     if (options.locks && !(await shell.lock(LOCK_WAIT_SECONDS)))

@@ -8,6 +8,7 @@
  */
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
+import { isCiJob } from "../../process/platform.ts";
 import type { VersionSigner } from "../../../kernel/client/deployment/history.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { ListedVersion } from "../../../kernel/client/survey/survey.ts";
@@ -151,7 +152,7 @@ function describeUntrustedSigner(base: BaseSignerCheck): string {
 function formatTrustAdvice({ scope, signer: { key, trust, isRevoked } }: BaseSignerCheck): string {
   if (isRevoked) return "If the key was stolen, these files may be forged";
   // A fresh runner would lose the line in its home directory.
-  if (/^(?:true|1)$/i.test(process.env["CI"] ?? "") && trust !== "expired")
+  if (isCiJob(process.env) && trust !== "expired")
     return "In CI, commit the team's public keys, and add --trusted-keys FILE";
   const found = trustedKeysFile(process.env);
   if (found === null) return "Use --trusted-keys to list the keys that deploy to this path";

@@ -44,15 +44,20 @@ export function promptForPassphrase(
   return promptForSecret(prompt, environment);
 }
 
-export function promptForSecret(prompt: string, environment: Environment): string | null {
+/** @param mayUseTerminal false to behave as if the process had no terminal */
+export function promptForSecret(
+  prompt: string,
+  environment: Environment,
+  mayUseTerminal = true,
+): string | null {
   const askpass = environment["SSH_ASKPASS"] ?? "";
   const rule = environment["SSH_ASKPASS_REQUIRE"]?.toLowerCase() ?? "";
   const hasDisplay = ["DISPLAY", "WAYLAND_DISPLAY"].some((name) => (environment[name] ?? "") !== "");
   const preferred = rule === "force" || (rule === "prefer" && hasDisplay);
   if (preferred && askpass !== "") return runAskpass(askpass, prompt);
   if (rule === "force") return null;
-  if (IS_WINDOWS && hasConsoleUser()) return promptAtConsole(prompt);
-  const terminal = IS_WINDOWS ? null : tryOr(null, () => openSync(TERMINAL, "r+")); // A process may have none.
+  if (mayUseTerminal && IS_WINDOWS && hasConsoleUser()) return promptAtConsole(prompt);
+  const terminal = IS_WINDOWS || !mayUseTerminal ? null : tryOr(null, () => openSync(TERMINAL, "r+")); // A process may have none.
   if (terminal === null) return askpass === "" || rule === "never" ? null : runAskpass(askpass, prompt);
   try {
     const shell = spawnSync("/bin/sh", ["-c", PROMPT_SCRIPT, "sh", prompt], {

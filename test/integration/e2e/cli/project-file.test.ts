@@ -218,6 +218,11 @@ test("a change in the directory of another target refuses, asks in a terminal, o
 
   const refused = await run(["sync", "--json"], {}, docs);
   expect(parseJsonResult(refused)).toMatchObject({ status: 2, reason: "ambiguous_target" });
+  const script = spawn("script", ["-qec", rig.commandLine(["sync", "--plain"]), "/dev/null"], {
+    cwd: docs,
+    env: rig.environment(),
+  });
+  expect(await collectOutput(script)).toMatchObject({ status: 2 });
   expect(deployed()).toEqual([]);
 
   const terminal = spawn("script", ["-qec", rig.commandLine(["sync"]), "/dev/null"], {

@@ -1,8 +1,35 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
-import { mergeIntoFile } from "../../../../../adapters/cli/session/editor-and-prompts.ts";
+import tty from "node:tty";
+import { expect, onTestFinished, test, vi } from "vitest";
+import {
+  choicePromptOf,
+  mergeIntoFile,
+  promptOf,
+} from "../../../../../adapters/cli/session/editor-and-prompts.ts";
+
+test.each([
+  [{ plain: null }, "", true],
+  [{ plain: false }, "false", true],
+  [{}, "0", true],
+  [{ plain: true }, "", false],
+  [{ json: true }, "", false],
+  [{ plain: false }, "true", false],
+  [{}, "woodpecker", false],
+])("in a terminal with %j and CI=%s, offers a choice: %s", (format, ci, asks) => {
+  vi.stubEnv("CI", ci);
+  const isatty = vi.spyOn(tty, "isatty").mockReturnValue(true);
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    vi.unstubAllEnvs();
+    isatty.mockRestore();
+    syncBuiltinESMExports();
+  });
+  expect(choicePromptOf(format) !== undefined).toBe(asks);
+  expect(promptOf({ ...format, json: false })).toBeDefined();
+});
 
 test.each([
   ["the same change", "a\n", "b\n", "b\n", "clean", "b\n"],
