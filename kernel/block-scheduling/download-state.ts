@@ -390,6 +390,8 @@ export type DownloadContext = {
   supportsNonUtf8Names(): boolean;
   /** Returns true if the indexes of all running downloads fit the memory budget. */
   hasIndexMemory(): boolean;
+  /** Returns true while the first version of a directory waits for the creation of its voter list. */
+  waitsForVoters(download: Download): boolean;
   /** Returns true if the complete tree must wait for a check hook or a canary step before it is committed. */
   waitsForCheck(download: Download): boolean;
   /** Returns true if the version that the download replaces has a manifest of retained files. */

@@ -208,7 +208,7 @@ export function planDownload(download: Download, view: DownloadContext): void {
   if (!allStored(download.slots)) {
     planDuplicateCopies(download, view);
     scheduleRequests(download, view);
-  } else if (download.early === null) {
+  } else if (download.early === null && !view.waitsForVoters(download)) {
     endDeltaBatches(download, view);
     finishStage(download, view);
   }

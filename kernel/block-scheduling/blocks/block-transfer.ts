@@ -363,7 +363,8 @@ export function recordStoredBlocks(
   if (download.sourceLostSince !== null) download.sourceLostSince = view.now;
   // Followers learn of blocks from announcements, so the next gossip round is soon enough for a slice.
   // A single block is committed at once, and the commit is announced.
-  const isAboutToCommit = slots.count === 1 && !view.waitsForCheck(download);
+  const isAboutToCommit =
+    slots.count === 1 && !view.waitsForCheck(download) && !view.waitsForVoters(download);
   if (isSliceDone && !isAboutToCommit && (!isAnnouncing(download) || allStored(slots)))
     view.out.push({ kind: "progress", download });
   return blocks;

@@ -412,6 +412,7 @@ function createFetchView(
     linkSpeedOf: () => null,
     supportsNonUtf8Names: () => true,
     hasIndexMemory: () => true,
+    waitsForVoters: () => false,
     waitsForCheck: () => false,
     replacesRelease: () => false,
     hookStateOf: () => null,

@@ -164,7 +164,8 @@ export function createRig(options: RigOptions = {}) {
     features: FEATURES,
     settings: options.server ?? DEFAULT_SETTINGS,
     security: options.security ?? OPEN_SECURITY,
-    limits: { ...DEFAULT_LIMITS, ...options.limits },
+    // The peers respond only if a test plays them, so a first version would always wait for its voters.
+    limits: { ...DEFAULT_LIMITS, firstVotersMs: 0, ...options.limits },
   };
   let mono = 0;
   let clockOffsetMs = 0;

@@ -1,4 +1,6 @@
 /** Messages about the voters of a conditional change: a missing majority, and a change without the guarantee. */
+import { quoteShellArgument } from "../../../../kernel/core/base/shell-quote.ts";
+import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { asHostname } from "../../../../kernel/boundary/status/server-status.ts";
 import {
   majorityOf,
@@ -26,7 +28,7 @@ const UNGUARDED_TEXTS: Readonly<
   older_server: ["a server does not support voting", "upgrade all servers"],
   two_voters: [
     "two servers cannot vote when one is down",
-    "add a third server, or choose the voters with `ciruela voters init`",
+    "add a third server, or choose the voters with `ciruela voters init -d DIRECTORY`",
   ],
   voters_disagree: ["servers of an older release disagree on the voters", "upgrade all servers"],
   duplicate_machine_id: ["two servers have the same machine ID", "give each server its own"],
@@ -48,7 +50,7 @@ export function formatVoterWarning(report: VoterReport): string {
       notice.epoch === 0
         ? "every listed server, because there are no voters yet"
         : "a majority of the voters";
-    return `${path}: waiting for ${awaited} (${formatMissingVoters(notice)}): ${remediesFor(notice).join("; ")}`;
+    return `${path}: waiting for ${awaited} (${formatMissingVoters(notice)}): ${remediesFor(notice, report.path).join("; ")}`;
   }
   const { reason, noMajority, isUnconditional } = report;
   const risk =
@@ -115,14 +117,22 @@ const SLOW_VOTER_REMEDY =
   "check the disks and the load of the slow servers, and allow more time with --deadline";
 
 /** Offers no remedy that can lose a change if the slow voters would complete a majority. */
-function remediesFor({ epoch, size, missing }: MissingMajority): readonly string[] {
+function remediesFor({ epoch, size, missing }: MissingMajority, path: string): readonly string[] {
   const absent = missing.filter(({ isSlow }) => isSlow !== true);
-  if (absent.length === missing.length) return remediesForAbsence(epoch, absent);
+  if (absent.length === missing.length) return remediesForAbsence(epoch, absent, path);
   const isEnough = size - absent.length >= (epoch === 0 ? size : majorityOf(size));
-  return [SLOW_VOTER_REMEDY, ...(isEnough ? [] : remediesForAbsence(epoch, absent))];
+  return [SLOW_VOTER_REMEDY, ...(isEnough ? [] : remediesForAbsence(epoch, absent, path))];
 }
 
-function remediesForAbsence(epoch: number, missing: readonly MissingVoter[]): readonly string[] {
+function formatVotersCommand(action: "init" | "reset", path: string): string {
+  return `\`ciruela voters ${action} -d ${printable(quoteShellArgument(`/${keyOf(path as VPath)}`))}\``;
+}
+
+function remediesForAbsence(
+  epoch: number,
+  missing: readonly MissingVoter[],
+  path: string,
+): readonly string[] {
   const unlisted = epoch === 0 ? [] : missing.filter(isUnlisted);
   const isDown = missing.some((voter) => voter.cause !== "abstains" && !unlisted.includes(voter));
   const remedies: string[] = [];
@@ -130,7 +140,7 @@ function remediesForAbsence(epoch: number, missing: readonly MissingVoter[]): re
     remedies.push(
       formatPeerLineRemedy(missing) ??
         "run `ciruela doctor` to see whether the servers list each other and belong to one cluster",
-      "to choose the voters yourself, run `ciruela voters init` with the running servers",
+      `to choose the voters yourself, run ${formatVotersCommand("init", path)} with the running servers`,
     );
   else {
     if (isDown) remedies.push("start the missing servers");
@@ -143,7 +153,7 @@ function remediesForAbsence(epoch: number, missing: readonly MissingVoter[]): re
         "run `ciruela doctor` to see whether the voters accept your key, and check the voters' configuration and logs",
       );
     remedies.push(
-      "if most voters are permanently lost, or this is a restored copy, run `ciruela voters reset`",
+      `if most voters are permanently lost, or this is a restored copy, run ${formatVotersCommand("reset", path)}`,
     );
   }
   return [...remedies, "--without-majority proceeds at the risk of losing a change"];

@@ -19,6 +19,7 @@ import { activePeersOf } from "../../../gossip/peer-activity.ts";
 import type { Address, ConnId, ImageId, VPath } from "../../../core/model/ids.ts";
 import { sample, sampleMatching } from "../../../core/base/prng.ts";
 import { isUploader, assignedShareOf, clientsServing } from "../../state/replication/receipts.ts";
+import { awaitsFirstVoters } from "../../state/replication/votes.ts";
 import { linkSpeedOf, receivedRatioOf } from "../../../rpc/compression.ts";
 import { isConnOpen, mayDial, connSupports } from "../../../rpc/connections.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
@@ -47,6 +48,7 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
         ? linkSpeedOf(node.connections, connOf(node, holder), kind)
         : null,
     hasIndexMemory: () => fitsIndexBudget(node.downloads.running.values(), node.config.limits),
+    waitsForVoters: ({ directory }) => awaitsFirstVoters(node.votes, directory.key),
     waitsForCheck: (download) => mustHoldBeforeCommit(node, download),
     replacesRelease: ({ path }) => getEntry(node.catalog, path).committed?.release !== undefined,
     hookStateOf: (download) => hookStateForCommit(node, download),

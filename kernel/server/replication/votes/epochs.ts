@@ -31,7 +31,7 @@ import {
 import { answerInquiries, isOlderRelease } from "./commands.ts";
 import { isDissolutionPossible } from "./dissolution.ts";
 import { type EpochChange, mayTakeSeat, obstacleIn, planEpochStep } from "./epoch-plan.ts";
-import { FOUNDERS_MIN } from "./founding.ts";
+import { FOUNDERS_MIN, yieldsToRival } from "./founding.ts";
 import { clusterOf, isAmong } from "./lineage.ts";
 import type { LoadedVotes } from "./persistence.ts";
 import {
@@ -143,6 +143,7 @@ function advancePoll(
   }
   const isFounding =
     directory.isFounding &&
+    !yieldsToRival(node, directory) &&
     poll.peers.filter(isAvailable).length >= FOUNDERS_MIN &&
     !poll.peers.some(isOlderRelease);
   const hasDemand = (isFounding || directory.consultations.length > 0) && !node.votes.isResolving;

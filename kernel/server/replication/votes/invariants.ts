@@ -26,6 +26,10 @@ export function assertInvariants({ votes, admission }: NodeState, work: Outstand
         "a reservation belongs to an upload in admission",
       );
     }
+    assert(
+      directory.firstSwitchAt === null || (votes.wakeAt ?? Infinity) <= directory.firstSwitchAt,
+      "a switch that waits for the first voters has a timer",
+    );
     assertEpoch(directory);
     assertRecords(directory);
   }

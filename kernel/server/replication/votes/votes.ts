@@ -25,7 +25,7 @@ import {
 import { evaluateQueuedUploads } from "../admission/admission.ts";
 import { advanceInquiries, failInquiries } from "./commands.ts";
 import { advanceEpoch } from "./epochs.ts";
-import { foundWhenDue, reviewFoundings } from "./founding.ts";
+import { foundBeforeFirstSwitch, releaseFirstSwitch, reviewFoundings } from "./founding.ts";
 import { isAmong } from "./lineage.ts";
 import { reportMajority } from "./majority-health.ts";
 import { reviewEpoch, pingFellowVoters } from "./review.ts";
@@ -50,12 +50,15 @@ const TRIGGERED_POLL_DELAY_MS = 1_000;
 /** Runs the planner if it has new input, or if one of its timers is due. */
 export function advanceVotes(node: NodeState): void {
   const { votes } = node;
-  for (const key of votes.deployed) if (votes.deployed.delete(key)) foundWhenDue(node, key);
+  for (const key of votes.deployed) if (votes.deployed.delete(key)) foundBeforeFirstSwitch(node, key);
   if (votes.wakeAt !== null && node.now.mono >= votes.wakeAt) votes.isDirty = true;
   while (votes.isDirty) {
     votes.isDirty = false;
     votes.wakeAt = null;
-    for (const directory of votes.directories.values()) advanceDirectory(node, directory);
+    for (const directory of votes.directories.values()) {
+      advanceDirectory(node, directory);
+      releaseFirstSwitch(node, directory);
+    }
   }
 }
 

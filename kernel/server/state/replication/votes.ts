@@ -173,6 +173,8 @@ export type DirectoryVotes = {
   isInvited: boolean;
   /** True if the next poll of all peers may create the first epoch, although no client is waiting. */
   isFounding: boolean;
+  /** When the directory's first version stops waiting for the first epoch, or null if it is not waiting. */
+  firstSwitchAt: number | null;
   /** Since when the missing voters have left no majority to spare. */
   endangeredSince: MonoMs | null;
   task: EpochTask | null;
@@ -264,6 +266,7 @@ export function openDirectoryVotes(votes: VotesState, key: string): DirectoryVot
     isAttached: false,
     isInvited: false,
     isFounding: false,
+    firstSwitchAt: null,
     endangeredSince: null,
     task: null,
     pollAt: null,
@@ -276,6 +279,10 @@ export function openDirectoryVotes(votes: VotesState, key: string): DirectoryVot
   };
   votes.directories.set(key, directory);
   return directory;
+}
+
+export function awaitsFirstVoters({ directories }: VotesState, key: string): boolean {
+  return (directories.get(key)?.firstSwitchAt ?? null) !== null;
 }
 
 /** Maximum time for which an entry server waits for the voters before it responds to a client. */

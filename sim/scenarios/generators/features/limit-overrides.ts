@@ -28,6 +28,7 @@ export const OVERRIDE_VALUES: Readonly<Record<keyof Limits, readonly number[]>> 
   containedMs: [5_000],
   longListingEntries: [1, 2],
   listingIntervalMs: [30_000],
+  firstVotersMs: [0, 20],
   silenceMs: [3_000],
   downloadsInflightMax: [4, 200],
   downloadsPerBaseMax: [2, 20],

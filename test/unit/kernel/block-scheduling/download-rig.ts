@@ -78,6 +78,7 @@ export function createDownload(options: RigOptions = {}) {
     linkSpeedOf: () => null,
     supportsNonUtf8Names: () => true,
     hasIndexMemory: () => true,
+    waitsForVoters: () => false,
     waitsForCheck: () => false,
     replacesRelease: () => false,
     hookStateOf: () => null,
