@@ -97,6 +97,10 @@ const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields
   ],
   stalled_without_source: ["download /site/a", {}],
   stalled_by_peers: ["download /site/a", {}],
+  release_lost: [
+    "release of /site/a",
+    { image: IMAGE, change: "c".repeat(64), command: `ciruela rollback -d /site/a --to ${IMAGE}` },
+  ],
   approval_revoked: ["approval of /site/a", { image: IMAGE, command: APPROVE }],
   removal_failed: ["removal of /site/a", DENIED],
   removal_refused: ["deletion of /site/a", { time: TIME, reason: "signature_mismatch" }],

@@ -128,6 +128,10 @@ export const PROBLEMS = {
     "The live version was approved with a key that has since been revoked. This server keeps it and can return to it, but a server that has missed it would refuse it.",
     "Approve the version with a current key, or deploy a new one. If the key was not stolen, you can instead put it in `retired-keys/`.",
   ],
+  "release of PATH": [
+    "A change to files was based on an older version, and has replaced a release that this server served.",
+    "Run the command in the message or deploy again, and then repeat the changes to files.",
+  ],
   "removal of PATH": [
     "A disk error prevents the server from deleting an old path.",
     "Look up the disk code in the message. The server retries automatically.",

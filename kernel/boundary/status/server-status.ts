@@ -152,6 +152,7 @@ const RELEVANCE: Readonly<Partial<Record<ProblemKind, number>>> = {
   "policy of KEY": 1, // a policy that blocks a version causes a problem of its path
   "refused connections": 0.5, // peers have reserved connections, so any other cause is more likely
   "keep list of KEY": 0,
+  "release of PATH": 0.5, // it blocks nothing, but `status` must show it
   "removal of PATH": 0,
   "cleanup of PATH": 0,
   "voter majority of KEY": 0,
@@ -206,6 +207,7 @@ export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): bo
   return (
     problem.about === `hooks of ${path}` ||
     problem.about === `approval of ${path}` ||
+    problem.about === `release of ${path}` ||
     problem.about === `mount in ${path}` ||
     problem.about === `policy of ${keyOf(path)}` ||
     problem.about === "refused connections" || // some clients cannot read the version

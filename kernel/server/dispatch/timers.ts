@@ -5,6 +5,7 @@
 import { detectDepartures } from "../cluster/membership/departures.ts";
 import { collectIndexes } from "../maintenance/gc/index-gc.ts";
 import { beginRound, expireDeleted } from "../../gossip/state.ts";
+import { reportLostReleases } from "../releases/history/lost-releases.ts";
 import { reportRevokedApprovals } from "../records/revoked-approvals.ts";
 import { gossipCanaries } from "../releases/canary/canary.ts";
 import { loadHookStates } from "../releases/hooks/queue.ts";
@@ -209,6 +210,7 @@ function releaseResources(node: NodeState): void {
 function removeVersions(node: NodeState): void {
   runRetention(node);
   reportRevokedApprovals(node);
+  reportLostReleases(node);
   removeDeletedPaths(node);
   reportRefusedRemovals(node);
   clearProblemsOfRemovedPaths(node);

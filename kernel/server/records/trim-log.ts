@@ -1,14 +1,21 @@
 /**
  * Limits each log to its newest `keep-log` entries. An older entry stays while the server still acts on it: if it supports a
- * stored version, removes a path that has not been deployed again, or is an approval that is still valid.
+ * stored version, shows that a release was lost, removes a path that has not been deployed again, or is an approval that is still valid.
  */
 import { DEFAULT_KEEP_LOG, settingsOf } from "../../boundary/config.ts";
 import type { MonoMs, VPath } from "../../core/model/ids.ts";
 import { RECORD_KINDS } from "../../core/model/record.ts";
 import { getEntry } from "../../reconciliation/catalog.ts";
-import { dropEntries, entriesAt, type LogEntry, type RecordLog } from "../../reconciliation/record-log.ts";
+import {
+  dropEntries,
+  entriesAt,
+  entryAt,
+  type LogEntry,
+  type RecordLog,
+} from "../../reconciliation/record-log.ts";
 import { cancelledTimestampOf } from "../../reconciliation/version-role.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
+import { findLostRelease } from "../releases/history/lost-releases.ts";
 import type { NodeState } from "../state/node-state.ts";
 import { retainedAt } from "../state/releases/history.ts";
 import { markReconciled, updateDigest } from "./log-store.ts";
@@ -74,6 +81,11 @@ function neededEntriesAt(node: NodeState, log: RecordLog, path: VPath): Readonly
   if (image !== undefined && time > (committed?.timestamp ?? 0) && !node.catalog.sparse.get(path)?.floor)
     versions.push({ image, timestamp: time });
   const needed = new Set(versions.flatMap((version) => supportingEntriesOf(node, path, version)));
+  const lost = findLostRelease(node, path);
+  for (const time of lost?.kind === "bypassed" ? lost.evidence : []) {
+    const entry = entryAt(log, path, time);
+    if (entry !== null) needed.add(entry);
+  }
   if (!log.removals.has(path)) return needed;
   const deletions = deletionTimesOf(node, path);
   const expiring = expiringVersionsAfter(node, path, committed);

@@ -152,6 +152,12 @@ export const STORAGE_CODES = {
       describeApproval(command),
     ),
   ),
+  release_lost: define("release of PATH", ["image", "change", "command"], ({ image, change, command }) =>
+    withRemedy(
+      `release ${image.slice(0, 8)} was replaced by ${change.slice(0, 8)}, a change to the files of an older version`,
+      `deploy again or run \`${command}\`, and then repeat the changes to files`,
+    ),
+  ),
   removal_failed: define("removal of PATH", ["error", "detail"], (fields) => diskMessage(fields)),
   removal_refused: define("deletion of PATH", ["time", "reason"], ({ time, reason }) =>
     reason === "signature_mismatch"

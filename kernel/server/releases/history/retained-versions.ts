@@ -12,7 +12,7 @@
  * The images of one release (`core/model/release.ts`) count as one version.
  *
  * The version that an unfinished canary release would roll back to is exempt from all of these limits, even with
- * `keep-versions: 0`, because no other server may have it or be reachable.
+ * `keep-versions: 0`, because no other server may have it or be reachable. So is a lost release (`lost-releases.ts`).
  */
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { roleAt } from "../../../reconciliation/logged-version.ts";
@@ -47,6 +47,7 @@ import {
 } from "../../state/releases/history.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
+import { findLostRelease } from "./lost-releases.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 import { hookRecordOf, liveHookRecordOf, runningHookRecordOf } from "../../state/releases/hook-record.ts";
 import type { HookFailureRecord } from "../../../core/wire/files/hook-file.ts";
@@ -78,7 +79,7 @@ export function retainReplaced(node: NodeState, download: Download): void {
       ? null
       : liveHookRecordOf(node, path, committed.image);
     const { stage } = pending;
-    retain(node, path, { version: committed, directory, stage, isTakenBack, ...failure, ...record });
+    retain(node, path, { version: committed, directory, stage, isTakenBack, ...failure, ...record }, pending);
   }
   enforcePathLimit(node, path, pending);
 }
@@ -143,7 +144,12 @@ export function retainDeleted(
   return isRetainedStage(node.history, path, stage);
 }
 
-function retain(node: NodeState, path: VPath, replaced: RetainedVersion): void {
+function retain(
+  node: NodeState,
+  path: VPath,
+  replaced: RetainedVersion,
+  successor: VersionRank | null = null,
+): void {
   const canary = isUnverified(node, path, replaced.version) ? canaryOf(node, path, replaced.version) : null;
   // A server outside the plan serves a version only after every canary has passed, but keeps the plan during its own hook.
   const hasPassed =
@@ -152,7 +158,10 @@ function retain(node: NodeState, path: VPath, replaced: RetainedVersion): void {
   const isKnown = retainedAt(node.history, path).some(
     ({ version }) => version.image === retained.version.image,
   );
-  const isWanted = versionsMax(node, path, null) > 0 || isRollbackTarget(node, path, retained.version.image);
+  const isWanted =
+    versionsMax(node, path, null) > 0 ||
+    isRollbackTarget(node, path, retained.version.image) ||
+    findLostRelease(node, path, successor, [retained]) !== null;
   if (isKnown || !isWanted) return;
   storeRetained(node, path, retained);
 }
@@ -325,7 +334,12 @@ function listRetained(
   const isServed = ({ path }: RetainedVersionAtPath): number =>
     Number(headOf(getEntry(node.catalog, path)) !== null);
   return [...node.history.retained]
-    .flatMap(([path, versions]) => versions.map((each): RetainedVersionAtPath => ({ path, ...each })))
+    .flatMap(([path, versions]) => {
+      const lost = findLostRelease(node, path)?.retained;
+      return versions
+        .filter((each) => each !== lost)
+        .map((each): RetainedVersionAtPath => ({ path, ...each }));
+    })
     .filter((each) => matches(each) && !isRollbackTarget(node, each.path, each.version.image))
     .toSorted((a, b) => isServed(a) - isServed(b) || compareRetained(b, a) || compareVPath(a.path, b.path));
 }
@@ -377,10 +391,12 @@ function enforcePathLimit(node: NodeState, path: VPath, live: Version | null): v
     max > 0 && live !== null && !wasPermanent(node, path, live)
       ? all.find((each) => outlivesRemoval(node, { path, cause: "path_expired" }, each))
       : undefined;
+  const lost = findLostRelease(node, path, live)?.retained;
   // Keep the latest rolled-back version until a newer upload arrives, so that it can be released again.
   const shouldRetain = (each: RetainedVersion): boolean =>
     withinLimit.includes(each) ||
     each === lastPermanent ||
+    each === lost ||
     isRollbackTarget(node, path, each.version.image) ||
     (each === lastRolledBack && each.version.timestamp > deployedAt);
   dropRetainedVersions(node, path, (each) => !shouldRetain(each));

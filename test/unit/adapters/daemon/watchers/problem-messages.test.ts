@@ -28,6 +28,7 @@ import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import { getEntry } from "../../../../../kernel/reconciliation/catalog.ts";
+import { setRetainedVersions } from "../../../../../kernel/server/state/releases/history.ts";
 import { addRecord } from "../../../../../kernel/reconciliation/record-log.ts";
 import { noteRefusedRecord } from "../../../../../kernel/server/records/refused-removals.ts";
 import { EMPTY_HOOK_STATE } from "../../../../../kernel/core/wire/files/hook-file.ts";
@@ -373,6 +374,32 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
       return advance(rig, 2);
     },
     /approved with a key that has been revoked.* would refuse it: .*ciruela approve -d .* --version [0-9a-f]{64}/,
+  ],
+  "release of PATH": [
+    () => {
+      const rig = startNode({}, [STORED_IMAGE]);
+      const { catalog, records, history, config } = rig.node;
+      const live = getEntry(catalog, IMAGE_PATH).committed;
+      const version = { ...live, image: "e".repeat(64), timestamp: live.timestamp - 2 };
+      const origin = { parent: { image: "f".repeat(64), timestamp: live.timestamp - 4 } };
+      [
+        ["version", version],
+        ["version", live],
+        ["deploy", live],
+      ].forEach(([kind, { image, timestamp: time }], at) =>
+        addRecord(records.directories.get("site").log, {
+          key: "e".repeat(64),
+          payload: new Uint8Array(),
+          signature: new Uint8Array(64).fill(at + 1),
+          statement: { kind, path: IMAGE_PATH, image, time, origin },
+        }),
+      );
+      setRetainedVersions(history, IMAGE_PATH, [
+        { version, directory: config.directories[0], stage: "kept", isTakenBack: false },
+      ]);
+      return advance(rig, 2);
+    },
+    /release e{8} was replaced by [0-9a-f]{8}, .*`ciruela rollback -d \S+ --to e{64}`/,
   ],
   "deletion of PATH": [
     () => {

@@ -33,3 +33,9 @@ test.each([
     about === "network",
   ]);
 });
+
+test("a lost release is shown for its own path, even on a server that is up to date", () => {
+  const problem = { about: "release of /k/a" };
+  expect(["/k/a", "/k/b"].map((path) => problemsRelevantTo([problem], path))).toEqual([[problem], []]);
+  expect(affectsCurrentVersion(problem, "/k/a")).toBe(true);
+});
