@@ -194,7 +194,7 @@ export const DEFAULT_LIMITS = {
   listingIntervalMs: 600_000, // interval of the fallback poll of peers' listings
   silentAfterMs: 60_000, // a listed server that is silent for this long is probed over TCP
   silentAsksMax: 32, // maximum TCP probes of silent servers in flight
-  firstVotersMs: 2_000, // a directory's first switch waits for its voter list until the download is this old
+  firstVotersMs: 2_000, // a directory's first switch waits this long for a silent server, in order to choose voters
   silenceMs: 10_000, // poll peers directly after this long without any gossip packet
   downloadsInflightMax: 20, // maximum concurrent anti-entropy downloads, as in ciruela 0.6.12
   downloadsPerBaseMax: 3, // maximum concurrent anti-entropy downloads per base directory

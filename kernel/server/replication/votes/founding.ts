@@ -28,6 +28,8 @@ import { hasMorePeersThanSeats } from "./voter-list.ts";
 
 /** Fewer servers may be the start of a cluster that is set up one server at a time, which must end with one list. */
 export const FOUNDERS_MIN = 3;
+/** Added to `firstVotersMs` once every server has responded, because an election takes three flushes on each. */
+const ELECTION_WAIT_MS = 3_000;
 const TURN_MS = 2_000;
 /** An attempt opens a connection to every server, so a turn is longer among many. */
 const TURN_MS_PER_PEER = 50;
@@ -76,15 +78,27 @@ export function foundBeforeFirstSwitch(node: NodeState, key: string): void {
 
 /** Resumes the downloads once a poll has given the other servers the list, or the attempt has failed or timed out. */
 export function releaseFirstSwitch(node: NodeState, directory: DirectoryVotes): void {
-  const { key, firstSwitchAt, stored, lastPoll, isFounding, task, diskError } = directory;
-  if (firstSwitchAt === null) return;
-  const isInProgress = hasList(node, key)
-    ? lastPoll === null
-    : isFounding || task !== null || Boolean(stored?.promised);
-  if (isInProgress && diskError === null && !isDue(node, firstSwitchAt)) return;
+  const { key, firstSwitchAt } = directory;
+  if (firstSwitchAt === null || isWorthWaiting(node, directory, firstSwitchAt)) return;
   directory.firstSwitchAt = null;
   for (const download of node.downloads.running.values())
     if (download.directory.key === key) runScheduler(node, (view) => planDownload(download, view));
+}
+
+function isWorthWaiting(node: NodeState, directory: DirectoryVotes, firstSwitchAt: number): boolean {
+  const { key, stored, lastPoll, isFounding, task, diskError } = directory;
+  const others = otherFoundersOf(node, key);
+  if (others === null || diskError !== null || isDue(node, firstSwitchAt + ELECTION_WAIT_MS)) return false;
+  if (hasList(node, key)) return lastPoll === null;
+  const isElecting = Boolean(stored?.promised);
+  // Our poll has dialled every server, and an election fails if one of them has gone since.
+  if (!isFounding)
+    return (
+      (isElecting || task !== null) && others.every(({ address }) => node.connections.dialled.has(address))
+    );
+  const since = firstSwitchAt - node.config.limits.firstVotersMs;
+  const haveAllGossiped = others.every(({ currentPeer }) => (currentPeer?.lastSeenAt ?? 0) > since);
+  return isElecting || haveAllGossiped || !isDue(node, firstSwitchAt);
 }
 
 /** Returns true if our attempt is out of turn, and would interrupt the election of another server. */

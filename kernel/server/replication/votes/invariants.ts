@@ -27,7 +27,7 @@ export function assertInvariants({ votes, admission }: NodeState, work: Outstand
       );
     }
     assert(
-      directory.firstSwitchAt === null || (votes.wakeAt ?? Infinity) <= directory.firstSwitchAt,
+      directory.firstSwitchAt === null || votes.wakeAt !== null,
       "a switch that waits for the first voters has a timer",
     );
     assertEpoch(directory);

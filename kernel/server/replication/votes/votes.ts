@@ -211,7 +211,8 @@ export function handleVoteVerified(
 
 /** Makes the planner look at its rounds again, because a connection has opened or closed. */
 export function noteConnectionChange({ votes }: NodeState): void {
-  for (const { rounds } of votes.directories.values()) votes.isDirty ||= rounds.size > 0;
+  for (const { rounds, firstSwitchAt } of votes.directories.values())
+    votes.isDirty ||= rounds.size > 0 || firstSwitchAt !== null;
 }
 
 /** Polls a voter that seems to have restarted. If it has lost its database, it does not know that it was one. */

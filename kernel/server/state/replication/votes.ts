@@ -173,7 +173,7 @@ export type DirectoryVotes = {
   isInvited: boolean;
   /** True if the next poll of all peers may create the first epoch, although no client is waiting. */
   isFounding: boolean;
-  /** When the directory's first version stops waiting for the first epoch, or null if it is not waiting. */
+  /** When the directory's first version stops waiting for a silent server, or null if it is not waiting. */
   firstSwitchAt: number | null;
   /** Since when the missing voters have left no majority to spare. */
   endangeredSince: MonoMs | null;
