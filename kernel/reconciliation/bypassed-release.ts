@@ -84,10 +84,10 @@ function linkOf(log: RecordLog, path: VPath, version: VersionRank): Link | null 
     : { image: record?.statement.base ?? version.image, timestamp: 0 };
   if (stated === undefined || stated.timestamp >= version.timestamp) return null;
   // The client may have missed a later signature of the same image.
-  for (const { time: timestamp } of entriesUntil(log, path, version.timestamp - 1)) {
+  for (const { time: timestamp } of entriesUntil(log, path, version.timestamp)) {
     if (timestamp <= stated.timestamp) break;
     const parent = { image: stated.image, timestamp };
-    if (isLogged(log, path, parent)) return { version, parent, isChange };
+    if (timestamp < version.timestamp && isLogged(log, path, parent)) return { version, parent, isChange };
   }
   return stated.timestamp === 0 ? null : { version, parent: stated, isChange };
 }

@@ -5,7 +5,7 @@
 import { detectDepartures } from "../cluster/membership/departures.ts";
 import { collectIndexes } from "../maintenance/gc/index-gc.ts";
 import { beginRound, expireDeleted } from "../../gossip/state.ts";
-import { reportLostReleases } from "../releases/history/lost-releases.ts";
+import { reportLostReleases } from "../records/lost-releases.ts";
 import { reportRevokedApprovals } from "../records/revoked-approvals.ts";
 import { gossipCanaries } from "../releases/canary/canary.ts";
 import { loadHookStates } from "../releases/hooks/queue.ts";

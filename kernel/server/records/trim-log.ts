@@ -15,7 +15,7 @@ import {
 } from "../../reconciliation/record-log.ts";
 import { cancelledTimestampOf } from "../../reconciliation/version-role.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
-import { findLostRelease } from "../releases/history/lost-releases.ts";
+import { findLostRelease } from "./lost-releases.ts";
 import type { NodeState } from "../state/node-state.ts";
 import { retainedAt } from "../state/releases/history.ts";
 import { markReconciled, updateDigest } from "./log-store.ts";

@@ -12,7 +12,7 @@
  * The images of one release (`core/model/release.ts`) count as one version.
  *
  * The version that an unfinished canary release would roll back to is exempt from all of these limits, even with
- * `keep-versions: 0`, because no other server may have it or be reachable. So is a lost release (`lost-releases.ts`).
+ * `keep-versions: 0`, because no other server may have it or be reachable. So is a lost release (`records/lost-releases.ts`).
  */
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { roleAt } from "../../../reconciliation/logged-version.ts";
@@ -47,7 +47,7 @@ import {
 } from "../../state/releases/history.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
-import { findLostRelease } from "./lost-releases.ts";
+import { findLostRelease } from "../../records/lost-releases.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 import { hookRecordOf, liveHookRecordOf, runningHookRecordOf } from "../../state/releases/hook-record.ts";
 import type { HookFailureRecord } from "../../../core/wire/files/hook-file.ts";

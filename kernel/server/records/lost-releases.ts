@@ -4,19 +4,19 @@
  * The log cannot show that a version went live, but its retained tree does. That tree is exempt from all limits, even with
  * `keep-versions: 0`, so the problem survives a restart and further changes, and its command can restore the release.
  */
-import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
-import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
-import { quoteShellArgument } from "../../../core/base/shell-quote.ts";
-import { compareVPath, keyOf, type VPath } from "../../../core/model/ids.ts";
-import { releaseIdOf } from "../../../core/model/release.ts";
-import { type Bypass, findBypass } from "../../../reconciliation/bypassed-release.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
-import type { VersionRank } from "../../../reconciliation/version.ts";
-import { policyOf } from "../../records/policy-history.ts";
-import { replaceProblems } from "../../state/monitoring/problems.ts";
-import type { NodeState } from "../../state/node-state.ts";
-import { retainedAt, type RetainedVersion } from "../../state/releases/history.ts";
-import { logAt } from "../../state/replication/records.ts";
+import type { ProblemSubject } from "../../boundary/status/problem-catalog.ts";
+import { type Problem, problemOf } from "../../boundary/status/problem-codes/catalog.ts";
+import { quoteShellArgument } from "../../core/base/shell-quote.ts";
+import { compareVPath, keyOf, type VPath } from "../../core/model/ids.ts";
+import { releaseIdOf } from "../../core/model/release.ts";
+import { type Bypass, findBypass } from "../../reconciliation/bypassed-release.ts";
+import { getEntry } from "../../reconciliation/catalog.ts";
+import type { VersionRank } from "../../reconciliation/version.ts";
+import { policyOf } from "./policy-history.ts";
+import { replaceProblems } from "../state/monitoring/problems.ts";
+import type { NodeState } from "../state/node-state.ts";
+import { retainedAt, type RetainedVersion } from "../state/releases/history.ts";
+import { logAt } from "../state/replication/records.ts";
 
 type LostRelease = Exclude<Bypass, { kind: "none" }> & { readonly retained: RetainedVersion };
 
