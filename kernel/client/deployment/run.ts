@@ -138,7 +138,10 @@ function* deployDirectories(
       if (isScanned && only && prefetch && planned.views.get(only)?.silent.length === 0)
         yield* awaitTask(prefetch);
       const outcome = isScanned ? yield* deployBuilds(run, targets, planned, builds) : result;
-      const isUndone = run.request.rollbackOnFailure === true && (yield* undoFailures(run, planned, outcome));
+      const isUndone =
+        run.request.rollbackOnFailure === true &&
+        !outcome.succeeded &&
+        (yield* undoFailures(run, planned, outcome));
       if (!isUndone) yield* reportReplacements(run, outcome, planned.views);
       return { ...outcome, kind: "uploaded", ...(isUndone && { isUndone }) };
     }

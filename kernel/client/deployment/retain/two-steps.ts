@@ -21,6 +21,7 @@ import {
   servedImageOf,
   mergeReleaseHistories,
   type ClusterVersion,
+  newestReleaseIn,
 } from "../../survey/release-history.ts";
 import type { SurveyedServer } from "../../survey/survey.ts";
 import { isConflict } from "../../upload/replace-outcome.ts";
@@ -51,15 +52,19 @@ import {
   type RetainSettings,
   targetOf,
   upload,
+  surveyRequestOf,
 } from "./step-io.ts";
 import { findRunningRollout } from "../../survey/running-rollout.ts";
 import { replaceRollout, watchUntilServed } from "./replace-rollout.ts";
 import { type MissingBase, readMissingBase } from "./missing-base.ts";
 import { imageIdOf, type RetainPlan } from "./retain-plan.ts";
-import { currentTime, sleep, type UpdateRoutine, remainingTime } from "../../update/routine.ts";
+import { currentTime, sleep, type UpdateRoutine, remainingTime, runTask } from "../../update/routine.ts";
 import { buildRefOf } from "../../../core/model/origin.ts";
-import { buildIdOfTree } from "../build-ids.ts";
+import { buildIdOfTree, buildIdOf } from "../build-ids.ts";
 import { rollbackTimestampOf } from "../../../reconciliation/version-role.ts";
+import { lineageOf } from "../lineage.ts";
+import { TAKEN_BACK } from "../../outcome/failures.ts";
+import { splitServers } from "../../records/commands.ts";
 
 /** How many times a deployment starts again because other changes came first. */
 const REDOS_MAX = 100;
@@ -142,7 +147,11 @@ function* advance(run: Deployment): UpdateRoutine<Progress> {
   if (oldImage !== null && current !== oldImage && !approved.has(current))
     return { kind: "mismatch", current };
   run.precededBy ??= base.ok ? newestTimestampOf(base.origin) : null;
-  if (isLaterCommand(run, latestCancellationOf(servers), false) && !isLive(build, base))
+  if (
+    isLaterCommand(run, latestCancellationOf(servers), false) &&
+    !isLive(build, base) &&
+    !isBaseUndone(run, servers)
+  )
     return { kind: "overtaken", current };
   const rollout = findRunningRollout(servers);
   if (rollout !== null) {
@@ -218,20 +227,23 @@ function isOvertaken(
   if (run.approved.has(index.image) && timestamp <= run.signedAt) return false;
   // The other job may have the same build. If not, it still builds on ours, because our next timestamp is a tie with its own.
   if (role === "assets" && plan.interim === null) return false;
-  if (role === "cancel" && isUndoOfBase(run, base)) return false;
+  if (isBaseUndone(run, servers)) return false;
   const mayBeTie = readManifest(index) !== null && role !== "cancel" && role !== "restore";
   return isLaterCommand(run, timestamp, mayBeTie);
 }
 
 /**
- * Returns true if a cancellation of our interim image was aimed at the build in it, as that of `--rollback-on-failure` is. One
- * that a later command has issued still supersedes us, through `latestCancellationOf`.
+ * Returns true if `--rollback-on-failure` has cancelled our interim image because of the build in it, so that we start again.
+ * Its cancellation restores another build, and belongs to a command that started before ours.
  */
-function isUndoOfBase({ signedAt, original }: Deployment, base: BaseVersion): boolean {
+function isBaseUndone({ signedAt, original }: Deployment, servers: readonly SurveyedServer[]): boolean {
+  const { releases, builds } = lineageOf(servers);
+  const newest = newestReleaseIn(releases);
   return (
-    base.origin.timestamp === rollbackTimestampOf({ timestamp: signedAt }) &&
+    newest?.timestamp === rollbackTimestampOf({ timestamp: signedAt }) &&
+    latestCancellationOf(servers) <= newest.timestamp &&
     original !== null &&
-    !isLive(ownTreeOf(original), base)
+    buildIdOf(builds, newest.image) !== buildIdOfTree(original)
   );
 }
 
@@ -296,6 +308,11 @@ function* publishAssets(
   if (!isLive && hasNoSource(result) && !run.settings.isDerived) {
     run.damaged = base.index.image;
     return { kind: "again", servers: [] };
+  }
+  const mayBeCancelled = result.refusals.some((reason) => reason === TAKEN_BACK || isConflict(reason));
+  if (!isLive && mayBeCancelled && run.redosLeft > 0) {
+    const { responding } = splitServers(yield* runTask("survey", surveyRequestOf(run, yield* targetOf(run))));
+    if (isBaseUndone(run, responding)) return redo(run, base);
   }
   if (!isLive || image === null) return { kind: "uploaded", step: "interim", result };
   run.interim = { result, endedAt: yield* currentTime() };

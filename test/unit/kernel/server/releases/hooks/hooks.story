@@ -96,7 +96,7 @@ done ready_stage; fail run_hook; done list_changes run_hook // The late rejectio
 hooked after=reload; watch commit=mark run_hook=stage receipts
 arrive A@0; done commit list_changes run_hook
 ----
-  disk commit /site/a A mark={owed=[A@0{old=null}] refused=null failed=null}
+  disk commit /site/a A mark={owed=[A@0{old=null passed=false}] refused=null failed=null}
   run after /site/a A stage=null
 done put_mark
 ----
@@ -171,7 +171,7 @@ arrive B@1; done ready_stage
   nothing
 done read_marks owed=[A@0{old=null}]
 ----
-  disk commit /site/a B mark={owed=[A@0{old=null} B@1{old=null}] refused=null failed=null}
+  disk commit /site/a B mark={owed=[A@0{old=null} B@1{old=null passed=false}] refused=null failed=null}
 
 # keeps a rejection on record when an older version is committed afterwards
 restarted check=lint; done read_marks refused=B@1; arrive A@0; check; watch commit=mark
