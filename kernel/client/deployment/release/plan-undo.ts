@@ -10,6 +10,7 @@ import type { HistoryVersion, VersionHistory } from "../history.ts";
 import { containsBuild, type Lineage } from "../lineage.ts";
 import type { UndoResult } from "../outcome.ts";
 import { describeChangedBuild, findFailedDeployment } from "./plan-rollback.ts";
+import { findHookVerdict } from "../hook-verdict.ts";
 
 export type FailedDeployment = VersionRank & {
   readonly build: ImageId;
@@ -25,8 +26,8 @@ export type UndoPlan = {
   readonly step:
     | { readonly kind: "cancel"; readonly from: VersionRank; readonly target: HistoryVersion }
     | UndoResult;
-  /** Set if the path is about to change, so that the step applies only after waiting briefly, or until the deadline. */
-  readonly wait?: "brief" | "deadline";
+  /** Set if the path is about to change, so that the step applies only after waiting briefly, for the hook or for another deployment. */
+  readonly wait?: "brief" | "hook" | "deployment";
 };
 
 export function planUndo(history: VersionHistory, lineage: Lineage, failed: FailedDeployment): UndoPlan {
@@ -50,14 +51,9 @@ export function planUndo(history: VersionHistory, lineage: Lineage, failed: Fail
   );
   if (from === null || (!live && !isOurs(from))) return { step: { kind: "not_live" } };
 
-  const reports = responding
-    .flatMap((server) => server.versions ?? [])
-    .filter(({ timestamp }) => timestamp >= failed.timestamp);
-  if (!failed.wasRejected && !reports.some((each) => isOurs(each) && each.afterFailed)) {
-    if (reports.some(({ isAfterPending }) => isAfterPending))
-      return { step: { kind: "hook_running" }, wait: "brief" };
-    return { step: { kind: live || isHidden ? "not_rejected" : "not_live" } };
-  }
+  const verdict = failed.wasRejected ? "failed" : findHookVerdict(responding, failed.build, failed.timestamp);
+  if (verdict === "pending") return { step: { kind: "hook_running" }, wait: "hook" };
+  if (verdict === "none") return { step: { kind: live || isHidden ? "not_rejected" : "not_live" } };
   const isReplacedSince = (time: number): boolean =>
     versions.some(
       (each) => !isOurs(each) && each.timestamp > time && !each.isTakenBack && !each.isUnverified,
@@ -72,7 +68,7 @@ export function planUndo(history: VersionHistory, lineage: Lineage, failed: Fail
   if (live && !isOurs(live))
     return { step: { kind: "changed", ...describeChangedBuild(history, { lineage, builds }, live) } };
   // Servers refuse a cancellation that is older than a version that they are downloading.
-  if (!isOurs(from)) return { step: { kind: "contested" }, wait: "deadline" };
+  if (!isOurs(from)) return { step: { kind: "contested" }, wait: "deployment" };
   // Another job may have signed the same files since. They are still ours, unless other files were live in between.
   if (isReplacedSince(failed.timestamp)) return { step: { kind: "redeployed" } };
 

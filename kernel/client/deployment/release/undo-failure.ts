@@ -66,6 +66,7 @@ export function* undoFailedDeployment(
     hasReceipt: transfer.receipts.size > 0,
     wasRejected: wasRejected(transfer),
   };
+  const hookDeadline = Math.max(command.deadline, (yield* currentTime()) + SETTLE_MS);
   const cancellations: Cancellation[] = [];
   for (let since = yield* currentTime(), pollMs = POLL_MS; ; ) {
     const { view, history } = yield* observeHistory(run, place);
@@ -86,10 +87,15 @@ export function* undoFailedDeployment(
       };
     }
     const { step, wait } = plan;
-    const until = wait === "deadline" ? run.deadline - SETTLE_MS : since + SETTLE_MS;
-    if (wait !== undefined && (yield* currentTime()) < until) {
-      yield* sleep(pollMs);
-      if (wait === "deadline") pollMs = Math.min(1.5 * pollMs, POLL_MS_MAX);
+    const now = yield* currentTime();
+    if (
+      wait !== undefined &&
+      now < { brief: since + SETTLE_MS, hook: hookDeadline, deployment: run.deadline - SETTLE_MS }[wait]
+    ) {
+      // The undo's own time starts when the hook has failed.
+      if (wait === "hook") [since, run.deadline] = [now, now + deadlineMs];
+      yield* sleep(wait === "brief" ? POLL_MS : pollMs);
+      pollMs = Math.min(1.5 * pollMs, POLL_MS_MAX);
       continue;
     }
     if (step.kind !== "cancel") return step;

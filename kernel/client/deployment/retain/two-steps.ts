@@ -65,6 +65,7 @@ import { rollbackTimestampOf } from "../../../reconciliation/version-role.ts";
 import { lineageOf } from "../lineage.ts";
 import { TAKEN_BACK } from "../../outcome/failures.ts";
 import { splitServers } from "../../records/commands.ts";
+import { awaitReplacedBuild } from "./replaced-build.ts";
 
 /** How many times a deployment starts again because other changes came first. */
 const REDOS_MAX = 100;
@@ -110,9 +111,9 @@ export function* deployWithRetention(
     const result = { ...run.replaced, outcome: { ...run.replaced.outcome, kind: "superseded" } } as const;
     return { kind: "uploaded", step: "next", result };
   }
-  const isFinal =
-    "current" in ended ||
-    (ended.kind === "uploaded" && (ended.step === "next" || "by" in ended.result.outcome));
+  if (ended.kind === "uploaded" && ended.step === "next")
+    return { ...ended, result: yield* awaitReplacedBuild(run, ended.result) };
+  const isFinal = "current" in ended || (ended.kind === "uploaded" && "by" in ended.result.outcome);
   if (!settings.isDerived || isFinal) return ended;
   return { kind: "resign_instead", newest: Math.max(run.precededBy ?? 0, run.signedAt) };
 }

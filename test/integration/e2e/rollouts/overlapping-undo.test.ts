@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
-import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 import { until } from "../../../support/rig/child-processes.ts";
@@ -21,6 +21,12 @@ function sync(page: string, ...more: string[]) {
   const source = writeFileTree(rig.path(`source-${page}`), { page, [`assets/${page}.js`]: page });
   const options = ["--concise", "--retain", "assets/**", "--rollback-on-failure", ...more];
   return rig.client(rig.signed("sync", ...options, "--replace", `${source}:/site/${site}`, rig.addressOf(1)));
+}
+
+async function restartWith(file: string, settings: string) {
+  await rig.stop(1);
+  writeFileSync(file, settings);
+  await rig.start(1);
 }
 
 describe("an undo", { tags: ["extended"] }, () => {
@@ -64,10 +70,15 @@ describe("an undo", { tags: ["extended"] }, () => {
   });
 
   test("keeps a later change to files, and prints the command that removes both", async () => {
+    // Without `check`, the change does not wait for the running hook.
+    const file = join(rig.configOf(1), "server.yaml");
+    const settings = readFileSync(file, "utf8");
+    await restartWith(file, settings.replace(/^check:.*\n/m, ""));
+    onTestFinished(() => restartWith(file, settings));
     const job = sync("faulty");
     await until("the faulty build is live", () => served() === "faulty");
     const change = run("put-file", "-s", rig.path("source-good/page"), "-f", "/rates");
-    await until("the change has arrived", async () => (await status()).includes("check hook"));
+    await until("the change is live", () => existsSync(fileOf("rates")));
     raise("tested");
     const [{ stderr }] = await Promise.all([job, change]);
     const [, id] = /Error: (\w{8}) is still live at \S+ as part of /.exec(stderr);
