@@ -39,7 +39,7 @@ smoke test. A failure is reduced, and printed as a script for \`run\` and \`why\
       `the number of servers (default: ${SEQUENCE_SERVERS_MAX}, but each random sequence draws its own)`,
     ),
     "--keep-going": flag("continue after a failure"),
-    "--fast": flag("do not reduce failures"),
+    "--fast": flag("print each failure at once, without reducing it"),
     "--mutant": PROTOCOL_OPTIONS["--mutant"],
     ...JOBS_OPTION,
   },
@@ -59,17 +59,25 @@ smoke test. A failure is reduced, and printed as a script for \`run\` and \`why\
         shrinkRunsMax: 0,
         hashed: false,
       });
-      const reports = await runTasks(args, all.map(taskOf), { count: all.length, all: args["keep-going"] });
+      const printFailure = (report: RunReport, sequence: CommandSequence): void =>
+        printLine(`// ${summarizeFailure(toSeedResult("failed", report))}\n${scriptOfSequence(sequence)}`);
+      const reports = await runTasks(args, all.map(taskOf), {
+        count: all.length,
+        all: args["keep-going"],
+        failed(report, at) {
+          if (args.fast) printFailure(report, all[at] as CommandSequence);
+        },
+      });
       const failed = all.filter((_, at) => reports[at]?.defect);
-      await forEachInParallel(failed, args.jobs, async (sequence) => {
+      await forEachInParallel(args.fast ? [] : failed, args.jobs, async (sequence) => {
         let report = reports[all.indexOf(sequence)] as RunReport;
         async function fails(candidate: CommandSequence): Promise<boolean> {
           const result = await runTask(args, taskOf(candidate));
           if (result.defect !== null) report = result;
           return result.defect !== null;
         }
-        const reduced = args.fast ? sequence : await shrinkSequence(sequence, fails);
-        printLine(`// ${summarizeFailure(toSeedResult("failed", report))}\n${scriptOfSequence(reduced)}`);
+        const reduced = await shrinkSequence(sequence, fails);
+        printFailure(report, reduced);
       });
       printLine(`${reports.length} of ${all.length} sequences run, ${failed.length} failed`);
       return failed.length === 0 ? EXIT.ok : EXIT.violation;
