@@ -176,11 +176,15 @@ export class IncidentRunner<Wait> {
     const result = yield* this.#run(rollback);
     if (isBetweenSteps) job.signal("resume");
     const ended = yield* job.exit();
-    this.#good = named === coming ? live : named === build ? previous : describeFiles(buildOf(coming));
+    // A job that keeps running may replace the named build first, which leaves the rollback nothing to do.
+    const hasJobWon = named === unrelated || (named === build && !isBetweenSteps && ended.status === 0);
+    this.#good = hasJobWon ? describeFiles(buildOf(coming)) : named === coming ? live : previous;
     yield* this.#expectServed(`after a rollback from build ${named}`, this.#good);
     if (variant !== "unknown") this.#expectStatus("the rollback", result, 0);
-    this.#expectStatus("the job", ended, named === unrelated ? 0 : 3);
-    if (variant === "live") this.#expectWarning("the rollback", result, "deployment_superseded");
+    this.#expectStatus("the job", ended, hasJobWon ? 0 : 3);
+    if (hasJobWon && result.warnings.includes("deployment_superseded"))
+      this.#context.fail(`the rollback reports that it has superseded ${this.#live}, which is live`);
+    if (named === build && !hasJobWon) this.#expectWarning("the rollback", result, "deployment_superseded");
   }
 
   /** If the build is still live, runs the command that the failed one has printed. */
