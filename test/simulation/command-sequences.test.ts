@@ -7,7 +7,7 @@ const { sim } = setUpSimulator();
 test("every pair of operations has the result that the manual describes", async () => {
   // One worker compiles the simulator once, and the other test files use the remaining CPUs.
   const { code, out } = await sim("sequences", "--length", "2", "--jobs", "1");
-  expect({ code, out }).toEqual({ code: 0, out: "536 of 536 sequences run, 0 failed\n" });
+  expect({ code, out }).toEqual({ code: 0, out: "512 of 512 sequences run, 0 failed\n" });
 }, 1_200_000);
 
 test.each([

@@ -19,6 +19,8 @@ export type CommandSequence = ClusterConditions & {
 };
 
 export const SEQUENCE_SERVERS_MAX = 3;
+/** An incident runs several commands, so CI has fixed scripts for them instead of pairs. */
+const INCIDENTS_LENGTH_MIN = 3;
 const DRAWN_SIZES = [1, 2, 2, 3, 3, 3];
 
 /** Returns every sequence that takes one word from each list. */
@@ -39,7 +41,7 @@ export function allSequences(length: number, servers: number): readonly CommandS
   const repeat = (words: readonly string[], count: number): readonly (readonly string[])[] =>
     Array.from({ length: count }, () => words);
   let all = combine(repeat(BASIC_OPERATIONS, length));
-  for (let incidents = 1; incidents < length; incidents++)
+  for (let incidents = 1; length >= INCIDENTS_LENGTH_MIN && incidents < length; incidents++)
     all = all.concat(
       combine([
         ["sync"],
