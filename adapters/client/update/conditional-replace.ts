@@ -73,11 +73,16 @@ export function createReplaceSession(
     onIndex: indexObserverOf(reporter),
   });
 
-  function reportFinished({ outcome, finished }: ReplaceResult): void {
+  function reportFinished({ outcome, finished, transfers = [] }: ReplaceResult): void {
     if (!withholdsFinished) return;
-    if (outcome.kind !== "made") return finished === null ? undefined : reporter.report(finished);
     const report = finished ?? synthesiseFinalReport(latest.state, performance.now() - latest.startedAt);
-    if (report !== null) reporter.report(asSuccessReport(report));
+    if (report === null) return;
+    if (outcome.kind === "made") return reporter.report(asSuccessReport(report));
+    if (finished !== null) return reporter.report(finished);
+    // The upload was stopped when a later version replaced it, and its hook has failed since.
+    const { finished: failure, signed: offer } = transfers[0] ?? {};
+    if (outcome.kind === "failed" && failure?.ok === false && offer)
+      reporter.report({ ...report, ...failure, offer });
   }
 
   return {

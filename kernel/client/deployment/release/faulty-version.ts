@@ -63,7 +63,7 @@ function needsLog(lineage: Lineage, name: string): boolean {
 function findNamedBuilds({ builds, known }: Lineage, name: string): ReadonlySet<ImageId> | null {
   const matches = known.flatMap(({ id, commit }) => {
     const build = buildIdOf(builds, id);
-    if (id.startsWith(name) || build.startsWith(name)) return { build, meaning: build as string };
+    if (id.startsWith(name) || build.startsWith(name)) return { build, meaning: build };
     return commit?.startsWith(name) === true ? { build, meaning: commit } : [];
   });
   return new Set(matches.map(({ meaning }) => meaning)).size > 1

@@ -188,7 +188,7 @@ export function* switchServers(
   const result = yield* upload(run, "next", next, replaced, fallback);
   // A version that was rolled back has not lost a race, and must not be deployed again.
   const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
-  if ("isIn" in result.outcome && result.outcome.isIn === true) run.replaced = result;
+  if ("isIn" in result.outcome && result.outcome.isIn) run.replaced = result;
   // The rival had the same build. The next round signs it again, which gets the confirmations that `--confirm` needs.
   const isTied = result.isUnconfirmed === true && run.redosLeft > 0 && areAllConflicts(result.refusals);
   if (result.outcome.kind === "made") notifyOnce(run, retainedNoticeOf(run.original ?? base.index, next));
