@@ -7,7 +7,7 @@
  */
 import { setNewest } from "../../core/base/bounded-map.ts";
 import { keyOf, type MonoMs } from "../../core/model/ids.ts";
-import type { SignedRecord } from "../../core/model/record.ts";
+import { type SignedRecord, RECORD_KINDS } from "../../core/model/record.ts";
 import { decodeRecord } from "../../core/wire/record-codec.ts";
 import {
   addRecord,
@@ -15,6 +15,10 @@ import {
   combineDigests,
   createRecordLog,
   EMPTY_LOG_DIGEST,
+  entryAt,
+  isRemoval,
+  type RecordLog,
+  recordsOf,
 } from "../../reconciliation/record-log.ts";
 import { encodeBucket, type StoredLog } from "../../storage/database/record-files.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
@@ -76,9 +80,20 @@ export function storeRecord({ records: state }: NodeState, record: SignedRecord)
   if (!addRecord(log, record)) return false;
   markReconciled(state, before); // A peer that still has one of these digests is behind.
   updateDigest(state);
-  directory.unsaved.add(bucketOf(time));
+  if (!awaitsVersion(log, record)) directory.unsaved.add(bucketOf(time));
   checkRemovalSoon(state, path);
   return true;
+}
+
+/**
+ * A peer's record arrives just before its version. If it only describes that version, it has no effect until then, and shares
+ * the version's write.
+ */
+function awaitsVersion(log: RecordLog, { statement }: SignedRecord): boolean {
+  const { kind, path, time, image, issued, fallback } = statement;
+  const isDescription =
+    kind === RECORD_KINDS.deploy && !isRemoval(statement) && issued === undefined && fallback === undefined;
+  return isDescription && recordsOf(entryAt(log, path, time), RECORD_KINDS.version, image).length === 0;
 }
 
 export function markReconciled({ reconciled }: RecordsState, digests: readonly string[]): void {
