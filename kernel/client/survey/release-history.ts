@@ -147,6 +147,7 @@ export type VersionSummary = Pick<
   | "wasRejected"
   | "isUnverified"
   | "afterFailed"
+  | "afterPassed"
   | "isRevoked"
   | "role"
   | "deployedAt"
@@ -205,6 +206,7 @@ function mergeVersions(servers: readonly SurveyedServer[]): readonly MergedVersi
         ...(step && { step }),
         isPresent: each.isPresent || known?.isPresent === true,
         afterFailed: each.afterFailed && known?.afterFailed !== false,
+        ...((each.afterPassed === true || known?.afterPassed === true) && { afterPassed: true }),
         first: first.toSorted((a, b) => a.timestamp - b.timestamp)[0] ?? null,
         holders: [...new Set([...(known?.holders ?? []), address])],
       });

@@ -80,7 +80,7 @@ export function chooseReturnTarget<Version extends VersionSummary>(
       );
       return hasCurrentFailed
         ? (findWhere(isPlausible) ?? previous)
-        : findWhere(({ afterFailed }) => !afterFailed);
+        : findWhere(({ afterFailed, afterPassed }) => !afterFailed || afterPassed === true);
     }
     default:
       return unreachable(cause);

@@ -117,7 +117,8 @@ export function planRollbackFrom(
     if (isComposed && isVersionInFlight(history) && request.dryRun !== true) return { kind: "overtaken" };
     const { plan, warnings } = planReturnTo(history, target, now);
     const skipped = named === null ? findSkippedVersionsAvoiding(history, avoided, target) : [];
-    const superseded = failed === null ? findSupersededBuild(faulty, target) : undefined;
+    const isRunning = failed === null || failed.image === newest?.image;
+    const superseded = isRunning ? findSupersededBuild(faulty, target) : undefined;
     return {
       plan,
       warnings: [

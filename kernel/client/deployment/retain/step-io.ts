@@ -39,6 +39,7 @@ import {
 import { type BuildRef, buildRefOf } from "../../../core/model/origin.ts";
 import { buildIdOfTree } from "../build-ids.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
+import { acceptedAddresses } from "../../upload/server-records.ts";
 
 /** A rollback is an emergency tool, so it waits only this long for an index, or for a server that is behind. */
 export const ROLLBACK_WAIT_MS = 5_000;
@@ -81,7 +82,7 @@ export type Deployment = {
   baseExpiry: number | undefined;
   /** Our latest upload of an interim image. */
   interim: { readonly result: ReplaceResult; readonly endedAt: MonoMs } | null;
-  /** Our upload of the build, if it went live and was replaced before it had succeeded. */
+  /** Our upload of the build, if a server accepted it, and it was replaced before it had succeeded. */
   replaced: ReplaceResult | null;
   /** A version that is known to have been replaced, so that the next read must not settle for it. */
   superseded: BaseVersion | null;
@@ -188,7 +189,8 @@ export function* switchServers(
   const result = yield* upload(run, "next", next, replaced, fallback);
   // A version that was rolled back has not lost a race, and must not be deployed again.
   const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
-  if ("isIn" in result.outcome && result.outcome.isIn) run.replaced = result;
+  if (hasLostRace && result.transfers?.some((each) => acceptedAddresses(each).length > 0))
+    run.replaced = result;
   // The rival had the same build. The next round signs it again, which gets the confirmations that `--confirm` needs.
   const isTied = result.isUnconfirmed === true && run.redosLeft > 0 && areAllConflicts(result.refusals);
   if (result.outcome.kind === "made") notifyOnce(run, retainedNoticeOf(run.original ?? base.index, next));
