@@ -399,7 +399,8 @@ test.each([
 
 test("a problem has the same finding without its code, as an older server reports it", () => {
   for (const { about, what, code, fields } of SAMPLE_PROBLEMS.filter(
-    (each) => each.about !== "refused connections",
+    // Every server that detects a lost release also reports its code.
+    (each) => each.about !== "refused connections" && each.code !== "release_lost",
   ))
     for (const directory of [{}, { is_full: true }])
       expect(diagnosisOf({ about, what }, directory), code).toEqual(
