@@ -29,7 +29,7 @@ export type Lineage = {
   readonly builds: BuildIds;
   /** The origin of each build's files, by the build's ID. */
   readonly origins: ReadonlyMap<ImageId, Origin>;
-  /** Every image and build of which there is a trace, once or more for each commit that has deployed it. */
+  /** Every image and build of which there is a trace, once or more for each of its commits. Those of the log come first, in its order. */
   readonly known: readonly BuildRef[];
   /** The newest version, if it is the first step of `retain`. An older client does not name the `coming` build. */
   readonly interim: (VersionRank & { readonly coming: BuildRef | undefined }) | null;
@@ -112,8 +112,20 @@ export function containsBuild(lineage: Lineage, image: ImageId, wanted: Readonly
   const base = earlier.find(
     (each) => commitOf(each.annotations) !== undefined || origins.has(releaseIdOf(each)),
   );
-  const before = { ...lineage, releases: { ...releases, versions: earlier } };
-  return base === undefined || containsBuild(before, base.image, wanted) === "no" ? "no" : "unknown";
+  if (base !== undefined) {
+    const before = { ...lineage, releases: { ...releases, versions: earlier } };
+    return containsBuild(before, base.image, wanted) === "no" ? "no" : "unknown";
+  }
+  // Changes may have pushed their build out of the history.
+  const known = lineage.known.map((each) => ({ ...each, id: buildIdOf(builds, each.id) }));
+  const isEvicted = (build: BuildRef): boolean =>
+    (build.commit !== undefined || origins.has(build.id)) &&
+    releases.versions.every((each) => releaseIdOf(each) !== build.id);
+  const preceding = known.slice(
+    0,
+    known.findIndex((each) => each.id === id),
+  );
+  return preceding.some((each) => wanted.has(each.id) && isEvicted(each)) ? "unknown" : "no";
 }
 
 /** Returns true if the log could not add anything to the answer that a version does not contain these builds. */

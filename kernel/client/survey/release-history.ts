@@ -148,6 +148,7 @@ export type VersionSummary = Pick<
   | "isUnverified"
   | "afterFailed"
   | "afterPassed"
+  | "origin"
   | "isRevoked"
   | "role"
   | "deployedAt"

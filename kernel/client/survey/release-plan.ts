@@ -18,7 +18,7 @@ import { type VersionRank } from "../../reconciliation/version.ts";
 import type { UploadJob } from "../upload/uploader.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import { inheritedExpiryOf } from "./expiry-plan.ts";
-import { roleOf } from "./history-page.ts";
+import { roleOf, listedRootOf, type ListedVersion } from "./history-page.ts";
 import {
   findPredecessor,
   latestCancellationOf,
@@ -70,7 +70,8 @@ export function chooseReturnTarget<Version extends VersionSummary>(
     case "rollout":
       return previous; // The other servers are serving it.
     case "undo":
-      return findWhere(isProven) ?? previous;
+      // A change to the files of a proven build must not be lost because it was made during an outage.
+      return findWhere((each) => isProven(each) || hasProvenRoot(releases, each)) ?? previous;
     case "stop":
       return findWhere(isPlausible) ?? previous;
     case "rollback": {
@@ -80,11 +81,27 @@ export function chooseReturnTarget<Version extends VersionSummary>(
       );
       return hasCurrentFailed
         ? (findWhere(isPlausible) ?? previous)
-        : findWhere(({ afterFailed, afterPassed }) => !afterFailed || afterPassed === true);
+        : findWhere(
+            ({ afterFailed, afterPassed, role }) => !afterFailed || (afterPassed ?? role === "cancel"),
+          );
     }
     default:
       return unreachable(cause);
   }
+}
+
+function hasProvenRoot({ responding }: ReleaseView<VersionSummary>, { origin }: VersionSummary): boolean {
+  if (origin?.parent === undefined) return false;
+  const isRelated = (each: ListedVersion): boolean =>
+    each.image === origin.parent?.image ||
+    (origin.root !== undefined && listedRootOf(each)?.id === origin.root.id);
+  const related = new Set(
+    responding
+      .flatMap(({ versions }) => versions ?? [])
+      .filter(isRelated)
+      .map(({ image }) => image),
+  );
+  return [...related].some((image) => hasSucceeded(responding, image));
 }
 
 /**

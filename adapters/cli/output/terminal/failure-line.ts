@@ -27,11 +27,13 @@ function describeRemedy(upload: UploadStatus, outcome: Outcome, mayBeStopped: bo
   }
   if (upload.assetsOf !== undefined && failure.event === "check")
     return "Fix the cause and run the command again; if the hook objects to the files that are live, add --drop-retained.";
-  if (
-    upload.finished?.isSignedAgain === true &&
-    outcome.state === "partial" &&
-    hasSucceeded(upload.survey, upload.image)
-  )
+  const hasPassedBefore =
+    upload.finished?.isSignedAgain === true
+      ? hasSucceeded(upload.survey, upload.image)
+      : upload.survey.some(({ versions }) =>
+          versions?.some(({ image, afterPassed }) => image === upload.image && afterPassed),
+        );
+  if (outcome.state === "partial" && hasPassedBefore)
     return "Fix the cause, which may lie outside this version, and then run `ciruela release retry`.";
   const hasPredecessor = upload.survey.some(({ versions }) =>
     versions?.some((each) => !each.isTakenBack && releaseIdOf(each) !== outcome.image),

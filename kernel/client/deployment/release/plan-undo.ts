@@ -72,11 +72,14 @@ export function planUndo(history: VersionHistory, lineage: Lineage, failed: Fail
   // Another job may have signed the same files since. They are still ours, unless other files were live in between.
   if (isReplacedSince(failed.timestamp)) return { step: { kind: "redeployed" } };
 
+  const isFaulty = ({ image }: VersionRank): boolean =>
+    containsBuild(lineage, image, builds) === "yes" &&
+    ![image, failed.build].some((each) => hasSucceeded(failed.before, each));
   const target = chooseReturnTarget(
     history,
     "undo",
     from,
-    versions.filter((each) => !isOurs(each) && !each.isRevoked),
+    versions.filter((each) => !isOurs(each) && !isFaulty(each) && !each.isRevoked),
   );
   const step =
     target === null ? ({ kind: "no_target" } as const) : ({ kind: "cancel", from, target } as const);

@@ -135,14 +135,18 @@ function* traceLaterVersions(
   return isClear ? lineage : yield* readLineage(path, history.responding);
 }
 
-/** Returns true if a concurrent job has kept the build live with a later signature, so that the new plan applies. */
+/** Returns true if a concurrent job has made the cancellation void with a later signature, so that the new plan applies. */
 function isOutranked(
-  { from }: Cancellation,
+  { from, target }: Cancellation,
   { step }: UndoPlan,
   history: VersionHistory,
   attempts: number,
 ): boolean {
-  if (step.kind === "not_live" || (step.kind === "cancel" && attempts === ATTEMPTS_MAX)) return false;
+  const isRestored = history.versions.some(
+    (each) => each.isPresent && releaseIdOf(each) === releaseIdOf(target),
+  );
+  if ((step.kind === "not_live" && isRestored) || (step.kind === "cancel" && attempts === ATTEMPTS_MAX))
+    return false;
   return (newestReleaseIn(history)?.timestamp ?? 0) > rollbackTimestampOf(from);
 }
 

@@ -6,6 +6,8 @@ import { findAmbiguity } from "../../../../../kernel/client/deployment/release/a
 import { identifyFaultyVersion } from "../../../../../kernel/client/deployment/release/faulty-version.ts";
 import { mergeReleaseHistories } from "../../../../../kernel/client/survey/release-history.ts";
 import { serverOf, versionOf } from "../update/scripted-routine.ts";
+import { containsBuild, lineageOf } from "../../../../../kernel/client/deployment/lineage.ts";
+import { planUndo } from "../../../../../kernel/client/deployment/release/plan-undo.ts";
 
 const live = (image, timestamp, facts) => versionOf(image, { timestamp, isRevoked: false, ...facts });
 const kept = (image, timestamp, facts) => live(image, timestamp, { isPresent: false, ...facts });
@@ -154,4 +156,29 @@ test.each([
     [result.image, faulty ? `from ${faulty}` : to ? `to ${to}` : intent].join(" "),
   );
   expect(ambiguity && `${ambiguity.cause}: ${choices.join(", ")}`).toBe(expected);
+});
+
+const FAILED = { afterFailed: true, afterPassed: false };
+const FAILING = live("e", 50, { ...BUILD, ...FAILED });
+const ON_FAILING = { ...FAILED, origin: { parent: { image: "e" }, root: { id: "e" } } };
+
+test.each([
+  ["a release that once passed", "b", [A, kept("b", 20, { ...FAILED, afterPassed: true })]],
+  ["a release that an older server has restored", "b", [A, kept("b", 31, { afterFailed: true, first: B })]],
+  ["a failed deployment", "a", [A, kept("b", 20, FAILED)]],
+  ["a build whose hook was skipped", "a", [A, kept("b", 20, { afterPassed: false })]],
+  ["a change during an outage", "c", [kept("b", 20, BUILD), kept("c", 30, { ...FAILED, ...changeOf("b") })]],
+  ["a change to the same faulty build", "no_target", [kept("c", 30, ON_FAILING)]],
+])("an undo after %s ends with %s", (_, expected, earlier) => {
+  const servers = [has([...earlier, FAILING])];
+  const failed = { image: "e", build: "e", timestamp: 50, before: [has(earlier)], wasRejected: true };
+  const { step } = planUndo(historyOf(servers), lineageOf(servers), failed);
+  expect(step.target?.image ?? step.kind).toBe(expected);
+});
+
+test("a build may be live after an older client's changes have pushed it out of the history", () => {
+  const lineage = lineageOf([has([C, live("d", 40)])]);
+  const known = [{ id: "b", commit: "22" }, { id: "c" }, { id: "d" }, { id: "e", commit: "55" }];
+  const answers = ["b", "e"].map((build) => containsBuild({ ...lineage, known }, "d", new Set([build])));
+  expect(answers).toEqual(["unknown", "no"]);
 });
