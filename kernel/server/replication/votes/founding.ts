@@ -30,6 +30,8 @@ import { hasMorePeersThanSeats } from "./voter-list.ts";
 export const FOUNDERS_MIN = 3;
 /** Added to `firstVotersMs` once every server has responded, because an election takes three flushes on each. */
 const ELECTION_WAIT_MS = 3_000;
+/** The first switch does not wait for a peer that has missed several gossip rounds. */
+const FROZEN_MS = 5_000;
 const TURN_MS = 2_000;
 /** An attempt opens a connection to every server, so a turn is longer among many. */
 const TURN_MS_PER_PEER = 50;
@@ -70,7 +72,9 @@ export function foundBeforeFirstSwitch(node: NodeState, key: string): void {
   const { firstVotersMs } = node.config.limits;
   if (firstVotersMs === 0 || hasList(node, key) || awaitsFirstVoters(node.votes, key)) return;
   const mayRespond = (entry: PeerListEntry): boolean =>
-    entry.currentPeer === null ? entry.lastMachine === null && !entry.probes?.reported : isReady(node, entry);
+    entry.currentPeer === null
+      ? entry.lastMachine === null && !entry.probes?.reported
+      : isReady(node, entry, FROZEN_MS);
   const others = hasMorePeersThanSeats(node) ? null : otherFoundersOf(node, key);
   if (others?.every(mayRespond) && others.length <= VOTERS_MAX && !hasCommittedVersion(node, key))
     attemptFounding(node, key).firstSwitchAt = node.now.mono + firstVotersMs;
@@ -139,9 +143,11 @@ function otherFoundersOf(node: NodeState, key: string): readonly PeerListEntry[]
   return others.length + 1 < FOUNDERS_MIN ? null : others;
 }
 
-function isReady({ config, gossip, now }: NodeState, { currentPeer: peer, probes }: PeerListEntry): boolean {
+function isReady(
+  { config, gossip, now }: NodeState,
+  { currentPeer: peer, probes }: PeerListEntry,
+  silenceMs = config.limits.silenceMs,
+): boolean {
   if (peer === null || !supportsFeature(peer, "votes") || !supportsFeature(peer, "membership")) return false;
-  return exceedsGossipFanout(gossip.view)
-    ? !probes?.reported
-    : now.mono - peer.lastSeenAt < config.limits.silenceMs;
+  return exceedsGossipFanout(gossip.view) ? !probes?.reported : now.mono - peer.lastSeenAt < silenceMs;
 }
