@@ -17,7 +17,7 @@ import type { DiskRequest } from "../../kernel/storage/disk-requests.ts";
 import { utf8Decode, utf8Encode } from "../../kernel/core/base/text.ts";
 import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import { contentOf, plantEntry } from "../world/disk/content/generated-trees.ts";
-import { actionOfVerb, type Line, type Script } from "../scenarios/script/script.ts";
+import { actionOfVerb, type Line, type Script, serverNames } from "../scenarios/script/script.ts";
 import type { ProtocolUnderTest, ClientSpec, NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import { readWhole } from "../world/disk/calls/whole-file.ts";
 
@@ -57,6 +57,7 @@ export const cast: ProtocolUnderTest = toyCast("none");
  */
 export function suited(script: Script): Script {
   const images = new Set<string>();
+  const servers = new Set(serverNames(script.cluster.nodes));
   const isSuited = ({ verb }: Line): boolean => {
     const action = actionOfVerb(verb);
     if (action.kind === "upload") {
@@ -67,6 +68,9 @@ export function suited(script: Script): Script {
       const hasSmallSkew = !action.frozen && Math.abs(action.skew) < MINUTE;
       return action.key === "known" && hasSmallSkew && (action.mode === "append") === script.cluster.append;
     }
+    // A server never reloads its peers, so one that lists no existing server stays alone.
+    if (action.kind === "join" && action.peers.every((peer) => !servers.has(peer))) return false;
+    if (action.kind === "join" && action.machine === null) servers.add(action.host);
     if (action.kind === "join" || action.kind === "start") return action.machine === null;
     if (action.kind === "crash") return ["weak", "ordered", "kept"].includes(action.disk);
     return !UNSUPPORTED_VERBS.includes(action.kind);
