@@ -20,7 +20,7 @@ function runOf(fault: string): {
   readonly reported: readonly string[];
   readonly doneAt: number;
 } {
-  const parsed = parseScript(`seed 1\ncluster 3 stillMs=5000\nat 4s ${fault}\n${UPLOAD}\nat 50s heal`);
+  const parsed = parseScript(`seed 1\ncluster 3 stillMs=8000\nat 4s ${fault}\n${UPLOAD}\nat 50s heal`);
   if (!parsed.ok) throw new Error(parsed.what);
   const reported = new Set<string>();
   let doneAt = 0;
@@ -40,7 +40,7 @@ function runOf(fault: string): {
 
 /**
  * The problems expected when connections are blocked. Each server reports two, because the test shortens the
- * five-minute stall timeout to five seconds, after which the second problem replaces the first.
+ * five-minute stall timeout to eight seconds, after which the second problem replaces the first.
  */
 const BLOCKED_CONNECTION_PROBLEMS = ["n1", "n2", "n3"].flatMap((host) => [
   `${host} connections of`,
