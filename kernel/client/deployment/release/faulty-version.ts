@@ -53,7 +53,9 @@ function needsLog(lineage: Lineage, name: string): boolean {
   const isNamed = (image: ImageId): boolean => builds.has(buildIdOf(lineage.builds, image));
   if (builds.size === 0 || (releases.arriving !== null && !isNamed(releases.arriving.image))) return true;
   const current = releases.versions.find(({ isPresent }) => isPresent);
-  if (current === undefined || isNamed(current.image)) return false;
+  if (current === undefined) return false;
+  // Another image of the live build may be the first step of a job, which only the log names while it is arriving.
+  if (isNamed(current.image)) return releases.arriving !== null && releases.arriving.image !== current.image;
   return (
     !isProvenWithout(lineage, current.image, builds) || (interim !== null && interim.coming === undefined)
   );

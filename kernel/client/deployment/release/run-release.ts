@@ -25,6 +25,7 @@ import {
   type RestoreObstacle,
   type PathView,
   type Place,
+  type DeploymentNotice,
 } from "../outcome.ts";
 import { planRelease } from "../plan.ts";
 import { awaitPrefetched, prefetchPreviousIndex } from "../prefetch.ts";
@@ -50,7 +51,17 @@ export function runRelease(
   request: ReleaseRequest,
   place: Place,
 ): UpdateRoutine<DeploymentOutcome> {
-  const attempt = (): UpdateRoutine<DeploymentOutcome> => attemptRelease(run, request, place);
+  function* attempt(): UpdateRoutine<DeploymentOutcome> {
+    const deferred: DeploymentNotice[] = [];
+    const outcome = yield* attemptRelease(run, request, place, deferred);
+    const hasWon =
+      outcome.kind === "uploaded" &&
+      (outcome.succeeded ||
+        (outcome.isUnswitched !== true && outcome.transfers.some(({ receipts }) => receipts.size > 0)));
+    if (hasWon || outcome.kind === "release_planned")
+      for (const notice of deferred) run.host.notify(place, notice);
+    return outcome;
+  }
   if (!request.faulty) return attempt();
   return runContestedRollback(run, {
     attempt,
@@ -63,10 +74,12 @@ export function runRelease(
   });
 }
 
+/** @param deferred receives the notices that hold only if the attempt wins against a running job */
 function* attemptRelease(
   run: DeploymentRun,
   request: ReleaseRequest,
   place: Place,
+  deferred: DeploymentNotice[],
 ): UpdateRoutine<DeploymentOutcome> {
   const { host } = run;
   const timeoutMs = Math.min(CHECK_TIMEOUT_MS, (yield* remainingTime(run.deadline)) / 2);
@@ -112,7 +125,9 @@ function* attemptRelease(
     isEmpty ? [{ guard: "empty", source: target.image, current: null }] : [],
   );
   if (loss !== null) return refuse(place, loss);
-  for (const warning of warnings) host.notify(place, warning);
+  for (const warning of warnings)
+    if (warning.kind === "deployment_superseded") deferred.push(warning);
+    else host.notify(place, warning);
   if (request.dryRun !== true) host.notify(place, { kind: "releasing", plan });
   const { mode = "replace" } = plan.job;
   const rollout = yield* checkRollout(run, place, view, { mode, oldImage: request.to });
