@@ -41,7 +41,8 @@ export function allSequences(length: number, servers: number): readonly CommandS
   const repeat = (words: readonly string[], count: number): readonly (readonly string[])[] =>
     Array.from({ length: count }, () => words);
   let all = combine(repeat(BASIC_OPERATIONS, length));
-  for (let incidents = 1; length >= INCIDENTS_LENGTH_MIN && incidents < length; incidents++)
+  const incidentsMax = length >= INCIDENTS_LENGTH_MIN ? length - 1 : 0;
+  for (let incidents = 1; incidents <= incidentsMax; incidents++)
     all = all.concat(
       combine([
         ["sync"],
