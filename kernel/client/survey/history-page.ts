@@ -41,7 +41,7 @@ export type ListedVersion = ListedSigning & {
   readonly annotations?: Annotations;
   /** The role of the latest signature. Absent for an ordinary deployment, and on older servers. */
   readonly role?: VersionRole;
-  /** What the version was made from, and for. Both are absent if the client or the server is older. */
+  /** The origin, and the builds of a step of `retain`. Both are absent if the client or the server is older. */
   readonly origin?: Origin;
   readonly step?: StepBuilds;
   /** For the live image of a release, a lower limit on how long it has been live on this server. */

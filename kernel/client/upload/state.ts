@@ -105,7 +105,7 @@ export type UploadJob = {
   readonly trusted?: TrustedSigners;
   /** The fields of the deployment's record. An upload without any, and without an origin, has no record. */
   readonly record?: DeploymentFields;
-  /** What the image was made from, which the record states too. */
+  /** The origin of the image, which the record states too. */
   readonly origin?: Origin | undefined;
   /** An image that the same deployment uploads next, and that therefore needs the same approvals. */
   readonly nextImage?: ImageId;

@@ -76,7 +76,7 @@ export type HistoryRow = {
   readonly record?: AnnotationsJson;
   /** The role of `signatures`. Absent for an ordinary deployment. */
   readonly role?: VersionRole;
-  /** What the version's files were made from. Absent if its client did not state that. */
+  /** The origin of the version's files. Absent if its client stated none. */
   readonly origin?: OriginJson;
   /** Set for a step of `retain`. */
   readonly step?: StepBuilds;
