@@ -114,9 +114,9 @@ export function listMissingAsLive(servers: readonly SurveyedServer[]): readonly 
 export function hasSucceeded(servers: readonly SurveyedServer[], image: ImageId): boolean {
   const reports = servers.flatMap(({ versions }) => versions ?? []);
   const build = releaseIdOf(reports.find((each) => each.image === image && each.release) ?? { image });
-  // An older server keeps only the last result. If the image was signed again, that is not the result of its deployment.
-  const hasPassed = ({ afterPassed, afterFailed, isAfterPending, first }: ListedVersion): boolean =>
-    afterPassed ?? (first !== null || (!afterFailed && isAfterPending !== true));
+  // An older server keeps only the last result. For a restored version, that is not the result of its deployment.
+  const hasPassed = ({ afterPassed, afterFailed, isAfterPending, role }: ListedVersion): boolean =>
+    afterPassed ?? (role === "cancel" || role === "restore" || (!afterFailed && isAfterPending !== true));
   return reports.some((each) => releaseIdOf(each) === build && !each.isTakenBack && hasPassed(each));
 }
 

@@ -162,9 +162,17 @@ const FAILED = { afterFailed: true, afterPassed: false };
 const FAILING = live("e", 50, { ...BUILD, ...FAILED });
 const ON_FAILING = { ...FAILED, origin: { parent: { image: "e" }, root: { id: "e" } } };
 
+const FAILED_AGAIN = { afterFailed: true, first: B };
+
 test.each([
   ["a release that once passed", "b", [A, kept("b", 20, { ...FAILED, afterPassed: true })]],
-  ["a release that an older server has restored", "b", [A, kept("b", 31, { afterFailed: true, first: B })]],
+  [
+    "a release that an older server has restored",
+    "b",
+    [A, kept("b", 31, { ...FAILED_AGAIN, role: "cancel" })],
+  ],
+  ["two failed deployments to an older server", "a", [A, kept("b", 30, FAILED_AGAIN)]],
+  ["a failed retry on an older server", "a", [A, kept("b", 31, { ...FAILED_AGAIN, role: "retry" })]],
   ["a failed deployment", "a", [A, kept("b", 20, FAILED)]],
   ["a build whose hook was skipped", "a", [A, kept("b", 20, { afterPassed: false })]],
   ["a change during an outage", "c", [kept("b", 20, BUILD), kept("c", 30, { ...FAILED, ...changeOf("b") })]],
