@@ -8,13 +8,13 @@ import type { ReplaceResult } from "../../update/replace.ts";
 import { currentTime, runTask, sleep, type UpdateRoutine } from "../../update/routine.ts";
 import { findHookVerdict } from "../hook-verdict.ts";
 import { containsBuild, lineageOf } from "../lineage.ts";
-import { type Deployment, surveyRequestOf, targetOf } from "./step-io.ts";
+import { type Deployment, surveyRequestOf, targetOf, withFailure } from "./step-io.ts";
 
 const POLL_MS = 100;
 const POLL_MS_MAX = 2_000;
 
 export function* awaitReplacedBuild(run: Deployment, result: ReplaceResult): UpdateRoutine<ReplaceResult> {
-  const [{ outcome, winner, finished, transfers = [] }, { id }] = [result, run.buildRef];
+  const [{ outcome, winner }, { id }] = [result, run.buildRef];
   if (outcome.kind !== "made" || winner === null) return result;
   const request = surveyRequestOf(run, yield* targetOf(run, "next"));
   for (let pollMs = POLL_MS; ; pollMs = Math.min(2 * pollMs, POLL_MS_MAX)) {
@@ -24,15 +24,8 @@ export function* awaitReplacedBuild(run: Deployment, result: ReplaceResult): Upd
       ({ image, shownBy }) => shownBy > 0 && containsBuild(lineage, image, new Set([id])) !== "no",
     );
     if (verdict === "none" || (verdict === "pending" && !isLive)) return result;
-    if (verdict === "failed" || (yield* currentTime()) >= run.command.deadline) {
-      const failure = { ok: false, why: verdict === "failed" ? "hook" : "deadline" } as const;
-      return {
-        ...result,
-        outcome: { kind: "failed" },
-        finished: finished && { ...finished, ...failure },
-        transfers: transfers.map((each) => ({ ...each, finished: failure })),
-      };
-    }
+    if (verdict === "failed") return withFailure(result, "hook");
+    if ((yield* currentTime()) >= run.command.deadline) return withFailure(result, "deadline");
     yield* sleep(pollMs);
   }
 }

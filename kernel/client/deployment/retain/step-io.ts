@@ -187,6 +187,9 @@ export function* switchServers(
   fallback?: Fallback,
 ): UpdateRoutine<Progress> {
   const result = yield* upload(run, "next", next, replaced, fallback);
+  // A later job's interim image may contain our build. Signing that again would only repeat the failure, and obstruct that job.
+  if (result.outcome.kind === "redo" && result.transfers?.some(({ hasHookFailed }) => hasHookFailed))
+    return { kind: "uploaded", step: "next", result: withFailure(result, "hook") };
   // A version that was rolled back has not lost a race, and must not be deployed again.
   const hasLostRace = result.outcome.kind === "redo" && result.refusals.every(isConflict);
   if (hasLostRace && result.transfers?.some((each) => acceptedAddresses(each).length > 0))
@@ -195,6 +198,17 @@ export function* switchServers(
   const isTied = result.isUnconfirmed === true && run.redosLeft > 0 && areAllConflicts(result.refusals);
   if (result.outcome.kind === "made") notifyOnce(run, retainedNoticeOf(run.original ?? base.index, next));
   return hasLostRace || isTied ? redo(run, base) : { kind: "uploaded", step: "next", result };
+}
+
+/** Turns the result of an upload that another version has replaced into a failure of its own. */
+export function withFailure(result: ReplaceResult, why: "hook" | "deadline"): ReplaceResult {
+  const [{ finished, transfers = [] }, failure] = [result, { ok: false, why } as const];
+  return {
+    ...result,
+    outcome: { kind: "failed" },
+    finished: finished && { ...finished, ...failure },
+    transfers: transfers.map((each) => ({ ...each, finished: failure })),
+  };
 }
 
 export function retainedNoticeOf(original: IndexBody, next: IndexBody): RetainNotice {

@@ -237,11 +237,17 @@ function isOvertaken(
  * Returns true if `--rollback-on-failure` has cancelled our interim image because of the build in it, so that we start again.
  * Its cancellation restores another build, and belongs to a command that started before ours.
  */
-function isBaseUndone({ signedAt, original }: Deployment, servers: readonly SurveyedServer[]): boolean {
+function isBaseUndone(run: Deployment, servers: readonly SurveyedServer[]): boolean {
+  const { signedAt, original, approved, precededBy } = run;
   const { releases, builds } = lineageOf(servers);
   const newest = newestReleaseIn(releases);
+  // The interim image does not have our latest signature if we have since offered the next image, or the other job has signed it too.
+  const ours = releases.versions.filter(
+    (each) => approved.has(each.image) && each.timestamp > (precededBy ?? Infinity),
+  );
   return (
-    newest?.timestamp === rollbackTimestampOf({ timestamp: signedAt }) &&
+    newest !== null &&
+    [{ timestamp: signedAt }, ...ours].some((each) => newest.timestamp === rollbackTimestampOf(each)) &&
     latestCancellationOf(servers) <= newest.timestamp &&
     original !== null &&
     buildIdOf(builds, newest.image) !== buildIdOfTree(original)
