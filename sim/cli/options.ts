@@ -65,7 +65,7 @@ export const asTime: OptionParser<number> = (option, text) =>
   parseTime(text) ?? rejectOption(option, text, "not a time like 2s or 1500ms");
 
 /** Parses a shard such as `2/3`, which means the second of three. */
-const asShard: OptionParser<Shard> = (option, text) => {
+export const asShard: OptionParser<Shard> = (option, text) => {
   const [at = "", of = "", extra] = text.split("/");
   const count = parseInteger(of, 1, SHARDS_MAX);
   const nth = count === null ? null : parseInteger(at, 1, count);

@@ -10,7 +10,7 @@ import {
   shrinkSequence,
 } from "../../scenarios/fast-check/command-sequences.ts";
 import { defineCommand, optional, flag, SimUsageError, printLine, EXIT } from "../command-spec.ts";
-import { asSeed, PROTOCOL_OPTIONS, JOBS_OPTION, asInteger } from "../options.ts";
+import { asSeed, PROTOCOL_OPTIONS, JOBS_OPTION, asInteger, asShard, SINGLE_SHARD } from "../options.ts";
 import { summarizeFailure } from "../output/failure-groups.ts";
 import { toSeedResult } from "../output/seed-result.ts";
 import { forEachInParallel } from "../workers/parallel.ts";
@@ -38,6 +38,7 @@ smoke test. A failure is reduced, and printed as a script for \`run\` and \`why\
       asInteger(1, SEQUENCE_SERVERS_MAX),
       `the number of servers (default: ${SEQUENCE_SERVERS_MAX}, but each random sequence draws its own)`,
     ),
+    "--shard": optional("I/N", asShard, "run one part of the sequences: 2/3 is the second of three"),
     "--keep-going": flag("continue after a failure"),
     "--fast": flag("print each failure at once, without reducing it"),
     "--mutant": PROTOCOL_OPTIONS["--mutant"],
@@ -50,10 +51,12 @@ smoke test. A failure is reduced, and printed as a script for \`run\` and \`why\
   },
   run: (args) =>
     withWarmWorkers([], async () => {
-      const all =
+      const shard = args.shard ?? SINGLE_SHARD;
+      const generated =
         args.random === null
           ? allSequences(args.length ?? 2, args.servers ?? SEQUENCE_SERVERS_MAX)
           : drawSequences(args.seed ?? 1, args.random, args.servers);
+      const all = generated.filter((_, at) => at % shard.of === shard.at);
       const taskOf = (sequence: CommandSequence): SimTask => ({
         of: { script: scriptOfSequence(sequence) },
         shrinkRunsMax: 0,
@@ -63,6 +66,7 @@ smoke test. A failure is reduced, and printed as a script for \`run\` and \`why\
         printLine(`// ${summarizeFailure(toSeedResult("failed", report))}\n${scriptOfSequence(sequence)}`);
       const reports = await runTasks(args, all.map(taskOf), {
         count: all.length,
+        unit: "sequences",
         all: args["keep-going"],
         failed(report, at) {
           if (args.fast) printFailure(report, all[at] as CommandSequence);

@@ -29,6 +29,8 @@ export type WorkerOptions = {
 export type RunTasksOptions = {
   /** Total number of tasks. If it is set, progress is displayed. */
   readonly count?: number;
+  /** The name of the tasks in that display. The default is "seeds". */
+  readonly unit?: string;
   /** Hides the progress of shrinking. */
   readonly quiet?: boolean;
   /** Continues with the remaining tasks after the first failure. */
@@ -83,7 +85,8 @@ export async function runTasks(
   options: RunTasksOptions = {},
 ): Promise<readonly RunReport[]> {
   const { pool, versions, finish, end } = await acquirePool(workerOptions, options);
-  const progress = options.count === undefined ? null : startProgress(options.count, process.stderr);
+  const progress =
+    options.count === undefined ? null : startProgress(options.count, process.stderr, options.unit);
   const exitInterrupted = (): never => process.exit(EXIT.interrupted); // the exit handler deletes the bundle
   process.once("SIGINT", exitInterrupted);
   const reports: RunReport[] = [];
