@@ -1,17 +1,19 @@
 import { expect, test } from "vitest";
 import { undoFailedDeployment } from "../../../../../kernel/client/deployment/release/undo-failure.ts";
+import { constant, runScripted, serverOf, versionOf } from "../update/scripted-routine.ts";
+
+const PLACE = { path: "/site/a", cluster: { entryPoints: ["web1", "web2"] } };
+const FAILED_TRANSFER = {
+  source: { index: { image: "b" } },
+  signed: { timestamp: 20 },
+  job: { record: { step: { live: { id: "b" } } } },
+  announced: true,
+  receipts: new Map(),
+  hasHookFailed: true,
+};
 
 test("the rollback of a failed deployment does not wait again for a server that was down before it", () => {
   const run = { request: { deadlineMs: 60_000 }, start: 0, deadline: 60_000 };
-  const place = { path: "/site/a", cluster: { entryPoints: ["web1", "web2"] } };
-  const transfer = {
-    source: { index: { image: "b" } },
-    signed: { timestamp: 20 },
-    job: { record: { step: { live: { id: "b" } } } },
-    announced: true,
-    receipts: new Map(),
-    hasHookFailed: true,
-  };
   const before = {
     responding: [{ address: "10.0.0.1:24783" }],
     silent: [
@@ -19,8 +21,30 @@ test("the rollback of a failed deployment does not wait again for a server that 
       { addresses: ["10.0.0.3:24783"], silence: { contact: "slow" } },
     ],
   };
-  const routine = undoFailedDeployment(run, place, transfer, before);
+  const routine = undoFailedDeployment(run, PLACE, FAILED_TRANSFER, before);
   let step = routine.next().value;
   while (step.kind === "now") step = routine.next(0).value;
   expect(step.task).toMatchObject({ kind: "survey", request: { down: ["10.0.0.2:24783"] } });
+});
+
+test.each([
+  ["that has restored its target", "undone", "a", 21],
+  ["that has lost against a later build", "not_live", "c", 30],
+])("a cancellation %s ends as %s", (_, expected, winner, timestamp) => {
+  const build = (image, at, facts) => versionOf(image, { timestamp: at, origin: {}, ...facts });
+  const holding = (live, ...others) => {
+    const kept = others.filter(({ image }) => image !== live.image);
+    return [
+      serverOf(1, live.image, { versions: [live, ...kept.map((each) => ({ ...each, isPresent: false }))] }),
+    ];
+  };
+  const [good, faulty] = [build("a", 10), build("b", 20, { afterFailed: true })];
+  const host = { notify() {}, identify: (_, all) => constant(all.map(() => ({ trust: "trusted" }))) };
+  const run = { host, request: { deadlineMs: 60_000, startedAt: 15 }, start: 0, deadline: 60_000 };
+  const { result, requests } = runScripted(undoFailedDeployment(run, PLACE, FAILED_TRANSFER), {
+    survey: [holding(faulty, good), holding(build(winner, timestamp), faulty, good)],
+    upload: [{}],
+  });
+  expect(requests("upload")).toMatchObject([{ job: { role: "cancel", known: "a", signedAt: 21 } }]);
+  expect(result.kind).toBe(expected);
 });
