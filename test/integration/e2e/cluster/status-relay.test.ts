@@ -94,9 +94,12 @@ test("--confirm all and status reach every server through a load balancer", {
   const ended = await sync(balancer, environment, "--confirm", "all", "-t", "40s");
   expect(ended).toMatchObject({ status: 0 });
   expect(ended.stdout + ended.stderr).toMatch(/confirmed by 3 hosts.*relayed/);
+  // The command opens one connection, and the server that gets it relays the others.
+  const statesThrough = (entry: number) =>
+    [1, 2, 3].map((each) => `n${each} complete ${each === entry ? "direct" : balancer?.address}`);
   expect(await statesOf("status", balancer, environment)).toEqual({
     status: 0,
-    states: [1, 2, 3].map((each) => `n${each} complete ${balancer?.address}`),
+    states: expect.toBeOneOf([1, 2, 3].map(statesThrough)),
   });
 });
 
