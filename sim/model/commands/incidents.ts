@@ -89,7 +89,7 @@ export class IncidentRunner<Wait> {
   *#runSmokeTest({ options, variant }: CommandOperation, build: number, good: string): Waiting<Wait, void> {
     const job = this.#syncOf(build, [...options, "undo"]);
     const faulty = describeFiles(buildOf(build));
-    this.#failHook("after", build);
+    if (variant !== "displaced") this.#failHook("after", build);
     const client = yield* this.#context.start({ ...job, missesDeadline: variant === "late" }, "after");
     if (variant === "abandoned") {
       client.signal("kill");
@@ -104,6 +104,7 @@ export class IncidentRunner<Wait> {
       this.#expectTrueReport(result, build);
       yield* this.#runAgain(job, good);
     } else if (variant === "patched") yield* this.#overlapWithChange(client, build);
+    else if (variant === "displaced") yield* this.#displace(client, job.options, build, good);
     else yield* this.#overlapWithJob(client, { variant, options: job.options }, SECOND_BUILDS + build, good);
   }
 
@@ -134,6 +135,21 @@ export class IncidentRunner<Wait> {
     this.#good = variant === undefined ? describeFiles(buildOf(second)) : good;
     yield* this.#expectServed("after both jobs", this.#good);
     this.#expectStatus("the first job", result, 3);
+  }
+
+  *#displace(
+    client: RunningCommand<Wait>,
+    options: readonly CommandOption[],
+    build: number,
+    good: string,
+  ): Waiting<Wait, void> {
+    this.#failHook("after", SECOND_BUILDS + build);
+    this.#expectStatus("the second job", yield* this.#run(this.#syncOf(SECOND_BUILDS + build, options)), 3);
+    const { status } = yield* client.exit();
+    // A `check` hook, and the first step of `retain`, make the second job wait until the first build has passed.
+    const hasPassed = status === 0 || this.#driver.hasCheckHook || options.includes("retain");
+    this.#good = hasPassed ? describeFiles(buildOf(build)) : good;
+    yield* this.#expectServed("after both jobs", this.#good);
   }
 
   *#recallChanged(

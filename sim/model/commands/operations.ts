@@ -31,6 +31,7 @@ const OPTIONS = ["retain", "exclude", "canary", "expires"] as const;
  * - `outage`: the `after` hook fails for every version, while a job with `--rollback-on-failure` runs twice.
  * - `smoke`: the `after` hook of such a job is about to fail. Meanwhile, a second job deploys a healthy, `rejected` or `unhealthy`
  *   build, or the files are `patched`. Or the job is `late` for its deadline or `killed`, and runs again, unless it is `abandoned`.
+ *   If the build is `displaced`, its hook passes, but may have tested the unhealthy build of a second job instead.
  * - `recall`: `rollback --from` runs between the steps of a job with `retain`, or `early`, during the first. It names the commit
  *   or `id`, in full or `short`, of the coming build, or of the `live`, a `replaced` or an `unknown` one. With `patched`, it names a
  *   live build whose files were changed, and no job is running. `retain` applies to the earlier builds.
@@ -39,7 +40,7 @@ const INCIDENTS = {
   outage: { options: ["retain", "canary"], variants: [] },
   smoke: {
     options: ["retain"],
-    variants: ["rejected", "unhealthy", "patched", "late", "killed", "abandoned"],
+    variants: ["rejected", "unhealthy", "patched", "late", "killed", "abandoned", "displaced"],
   },
   recall: {
     options: ["retain", "id", "short", "early"],
@@ -95,6 +96,13 @@ export const BASIC_OPERATIONS = [
   "stop",
   "delete",
 ] as const;
+
+/** Returns true if an operation fails or interrupts a `check` hook. */
+export function needsCheckHook({ command, variant }: CommandOperation): boolean {
+  if (command === "recall") return variant !== "patched";
+  if (command === "smoke") return variant === "rejected";
+  return ["rejected", "killed", "paused", "withdrawn", "doubted"].includes(variant ?? "");
+}
 
 export const BASIC_INCIDENTS = [
   "outage",

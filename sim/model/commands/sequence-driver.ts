@@ -77,6 +77,8 @@ export function heldBuildOf(invocation: Invocation, held: HookEvent): string | u
 
 export type SequenceDriver<Wait> = ClusterConditions & {
   readonly exemptions: ExemptionLog;
+  /** A path runs one hook at a time, so a version can be replaced during its `after` hook only if there is no `check` hook. */
+  readonly hasCheckHook: boolean;
   /**
    * Starts a command, with the `--confirm` of `confirmOf`. A held hook ends after the next command has
    * exited or a server has accepted it. A `check` hook also ends after the next signal.

@@ -104,6 +104,7 @@ export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">)
 
   const driver: SequenceDriver<number> = {
     exemptions: model.exemptions,
+    hasCheckHook: Boolean(script.cluster.hooks?.check),
     servers: servers.length,
     hasServerDown,
     needsApproval: (script.cluster.requiredSignatures ?? 1) > 1,

@@ -4,6 +4,7 @@ import {
   BASIC_INCIDENTS,
   BASIC_OPERATIONS,
   isIncident,
+  needsCheckHook,
   parseOperation,
   type CommandName,
   COMMANDS,
@@ -153,8 +154,13 @@ export function scriptOfSequence({
   hasServerDown,
   needsApproval,
 }: CommandSequence): string {
+  // A `check` hook makes the next version wait for a running smoke test, which hides the overlaps without one.
+  const omitsCheck =
+    seed % 2 === 1 &&
+    operations.some(({ command }) => command === "smoke") &&
+    !operations.some(needsCheckHook);
   return `seed ${seed}
-cluster ${servers} versions=20 check=yes after=yes${needsApproval ? " signatures=2 delete=yes" : ""}
+cluster ${servers} versions=20${omitsCheck ? "" : " check=yes"} after=yes${needsApproval ? " signatures=2 delete=yes" : ""}
 at 2s commands ${operations.map(printOperation).join(",")}${hasServerDown ? " down=yes" : ""}
 `;
 }

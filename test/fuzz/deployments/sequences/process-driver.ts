@@ -59,6 +59,7 @@ export class PeriodOverrun extends Error {}
 
 export class ProcessDriver implements SequenceDriver<Wait> {
   readonly exemptions = new ExemptionLog();
+  readonly hasCheckHook = true;
   readonly servers: number;
   readonly hasServerDown: boolean;
   readonly needsApproval: boolean;
