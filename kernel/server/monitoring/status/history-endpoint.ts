@@ -56,7 +56,7 @@ export type HistoryRow = {
   readonly after_failed: boolean;
   /** Set while the `after` hook of the live version has not finished. */
   readonly after_pending?: boolean;
-  /** If that hook has failed, is pending or was skipped, whether it has succeeded for the same build before. */
+  /** If that hook has failed, is pending, was skipped or may have tested a later build, whether it has succeeded for the same build before. */
   readonly after_passed?: boolean;
   /** True if this server's `check` hook rejected the version. `taken_back` is then true as well. */
   readonly rejected: boolean;

@@ -15,10 +15,10 @@
  * `keep-versions: 0`, because no other server may have it or be reachable. So is a lost release (`records/lost-releases.ts`).
  */
 import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
-import { roleAt } from "../../../reconciliation/logged-version.ts";
+import { roleAt, originAt } from "../../../reconciliation/logged-version.ts";
 import { isRollbackOf, type VersionRole } from "../../../reconciliation/version-role.ts";
 import { wasPermanent } from "../../records/removal-rules.ts";
-import { hasAfterHookFailed } from "../../state/releases/hooks.ts";
+import { hasAfterHookFailed, type HookJob } from "../../state/releases/hooks.ts";
 import { logAt } from "../../state/replication/records.ts";
 import { canaryOf, isRollbackTarget, isUnverified } from "../canary/commit-gate.ts";
 import {
@@ -50,7 +50,6 @@ import { releaseIdOf } from "../../../core/model/release.ts";
 import { findLostRelease } from "../../records/lost-releases.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 import { hookRecordOf, liveHookRecordOf, runningHookRecordOf } from "../../state/releases/hook-record.ts";
-import type { HookFailureRecord } from "../../../core/wire/files/hook-file.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
 export function retainReplaced(node: NodeState, download: Download): void {
@@ -74,7 +73,7 @@ export function retainReplaced(node: NodeState, download: Download): void {
     const hasCanaryFailed = (canaryOf(node, path, committed)?.failed ?? null) !== null;
     const isTakenBack = hasCanaryFailed || (isRestore && isRollbackOf(pending, committed));
     const failure = hasAfterHookFailed(node, path, committed) ? ({ hasFailed: true } as const) : {};
-    // A running hook reports to `recordLateFailure`, so that its success needs no second write.
+    // A running hook reports to `recordLateResult`, so that its success usually needs no second write.
     const record = runningHookRecordOf(node, path, committed.image)
       ? null
       : liveHookRecordOf(node, path, committed.image);
@@ -166,11 +165,27 @@ function retain(
   storeRetained(node, path, retained);
 }
 
-/** Records the failure of an `after` hook that has ended after its version was replaced. */
-export function recordLateFailure(node: NodeState, path: VPath, failure: HookFailureRecord): void {
-  const retained = retainedAt(node.history, path).find(({ version }) => version.image === failure.image);
-  if (retained?.isTakenBack === false)
-    storeRetained(node, path, { ...retained, hasFailed: true, ...hookRecordOf(failure) });
+/**
+ * Records the result of an `after` hook that has ended after its version was replaced. If another build is live, the hook may have
+ * tested that one, so its success proves nothing.
+ */
+export function recordLateResult(node: NodeState, job: HookJob<"after">, succeeded: boolean): void {
+  const { path, image } = job;
+  const retained = retainedAt(node.history, path).find(({ version }) => version.image === image);
+  if (retained?.isTakenBack !== false || (succeeded && isBuildLive(node, path, retained.version))) return;
+  storeRetained(node, path, { ...retained, ...(!succeeded && { hasFailed: true }), ...hookRecordOf(job) });
+}
+
+/** Returns true if the live version has the build of `version`, perhaps with added assets or changes to files. */
+function isBuildLive({ catalog, records }: NodeState, path: VPath, version: Version): boolean {
+  const { committed } = getEntry(catalog, path);
+  if (committed === null) return false;
+  const [live, own] = [committed, version].map((each) => originAt(logAt(records, path), path, each));
+  return (
+    releaseIdOf(committed) === releaseIdOf(version) ||
+    live?.parent?.image === version.image ||
+    live?.root?.id === (own?.root?.id ?? releaseIdOf(version))
+  );
 }
 
 function storeRetained(node: NodeState, path: VPath, retained: RetainedVersion): void {

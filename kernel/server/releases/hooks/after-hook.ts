@@ -16,7 +16,7 @@ import { announceHookResults } from "./report-results.ts";
 import { updateHookProblem, describeHookOutcome } from "./report-failures.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 import { hookRecordOf } from "../../state/releases/hook-record.ts";
-import { recordLateFailure } from "../history/retained-versions.ts";
+import { recordLateResult } from "../history/retained-versions.ts";
 
 export const AFTER_HOOK_HANDLER: HookHandler<"after"> = {
   // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.
@@ -33,7 +33,7 @@ function finishAfterHook(node: NodeState, job: HookJob<"after">, outcome: HookOu
   const failed = succeeded
     ? null
     : { timestamp, image, why: describeHookOutcome(outcome), ...hookRecordOf(job) };
-  if (failed !== null) recordLateFailure(node, path, failed);
+  recordLateResult(node, job, succeeded);
   if (outcome !== null) {
     const before = hookReportOf(node, path, image) ?? EMPTY_HOOK_REPORT;
     const { how, output } = succeeded ? { how: "", output: "" } : outcome;
