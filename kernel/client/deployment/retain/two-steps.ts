@@ -65,7 +65,7 @@ import { rollbackTimestampOf } from "../../../reconciliation/version-role.ts";
 import { lineageOf } from "../lineage.ts";
 import { TAKEN_BACK } from "../../outcome/failures.ts";
 import { splitServers } from "../../records/commands.ts";
-import { awaitReplacedBuild } from "./replaced-build.ts";
+import { awaitReplacedBuild, findContinuedUpload } from "./replaced-build.ts";
 
 /** How many times a deployment starts again because other changes came first. */
 const REDOS_MAX = 100;
@@ -140,6 +140,8 @@ function* runSteps(run: Deployment): UpdateRoutine<RetainResult> {
 function* advance(run: Deployment): UpdateRoutine<Progress> {
   const { settings, build, approved } = run;
   const { base, servers } = yield* observe(run);
+  const continued = findContinuedUpload(run, servers);
+  if (continued !== null) return { kind: "uploaded", step: "next", result: continued };
   // Only a survey can show that no other server has the files that one is restoring.
   if (!base.ok && (!isAbsent(base) || (isBeingRestored(base) && servers.length === 0)))
     return { kind: "unreadable", error: base };
