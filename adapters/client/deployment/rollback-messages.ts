@@ -153,6 +153,7 @@ function describeObstacle(
 ): string {
   return {
     not_rejected: `no server has rejected it, and no hook has failed; to undo it anyway, run ${command}`,
+    built_upon: "no hook has failed for it, and the live version may be a later change to its files",
     was_live: "the same files were live before this command",
     redeployed: `a later command has made the same files live again; to undo that, run ${command}`,
     hook_running: `its \`after\` hook is still running; it is still live, so check \`ciruela status\`, and if the hook fails, run ${command}`,

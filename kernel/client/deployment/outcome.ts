@@ -86,6 +86,8 @@ export type UndoResult =
   | ({ readonly kind: "changed" } & ChangedBuild)
   /** The deployment has only missed servers, or another command has deployed the same files, before it or since. */
   | { readonly kind: "not_rejected" | "was_live" | "redeployed" }
+  /** The build has not failed, but a later change to its files has replaced it before the servers confirmed it. */
+  | { readonly kind: "built_upon" }
   /** The wait for the build's `after` hook, or for the result of a later deployment, has timed out. */
   | { readonly kind: "hook_running" | "contested" }
   | { readonly kind: "no_target" | "unreachable" };

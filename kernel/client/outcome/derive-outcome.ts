@@ -174,8 +174,9 @@ export function isSettling(upload: UploadRecord): boolean {
   );
 }
 
-/** Returns the reason codes with which servers merely report a cancellation, whatever its cause. */
-export function consequencesOf({ state }: Outcome): readonly string[] {
+/** Returns the reason codes with which servers merely report a cancellation, or a later version that contains the build. */
+export function consequencesOf({ state, containedIn }: Outcome): readonly string[] {
+  if (containedIn !== null) return SUPERSEDED;
   return state === "cancelled" ? [CANARY_FAILED, TAKEN_BACK, ...SUPERSEDED] : [];
 }
 

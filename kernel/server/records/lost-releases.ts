@@ -47,10 +47,15 @@ export function reportLostReleases(node: NodeState): void {
     const lost = findLostRelease(node, path);
     if (lost?.kind !== "bypassed") continue;
     const image = releaseIdOf(lost.retained.version);
+    const stored = [
+      getEntry(node.catalog, path).committed,
+      ...retainedAt(node.history, path).map(({ version }) => version),
+    ];
+    const change = releaseIdOf(stored.find((each) => each?.image === lost.change) ?? { image: lost.change });
     const environment = policyOf(node, keyOf(path))?.environment ?? null;
     const option = environment === null ? "" : ` --environment ${environment}`;
     const command = `ciruela rollback -d ${quoteShellArgument(path)}${option} --to ${image}`;
-    problems.set(`${SUBJECT}${path}`, problemOf("release_lost", { image, change: lost.change, command }));
+    problems.set(`${SUBJECT}${path}`, problemOf("release_lost", { image, change, command }));
   }
   replaceProblems(node, SUBJECT, problems);
 }

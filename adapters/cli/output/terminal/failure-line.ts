@@ -22,7 +22,8 @@ function describeRemedy(upload: UploadStatus, outcome: Outcome, mayBeStopped: bo
   if (failure === undefined) {
     if (mayBeStopped || outcome.state === "superseded")
       return "Check `ciruela history` before you run the command again.";
-    const isUnknown = upload.isOutcomeUnknown && outcome.mayGoLive;
+    const hasMajority = upload.survey.length > 0 && 2 * outcome.serving.length > upload.survey.length;
+    const isUnknown = upload.isOutcomeUnknown && outcome.mayGoLive && !hasMajority;
     return isUnknown ? "The outcome is unknown, so check the files before you run the command again." : null;
   }
   if (upload.assetsOf !== undefined && failure.event === "check")

@@ -3,7 +3,7 @@ import { findSelfApprovals, type UserKey } from "../../../client/diagnosis/acces
 import { checkConfiguration } from "./config-drift.ts";
 import { checkDisks } from "../../../client/diagnosis/directory-checks.ts";
 import type { ClusterFacts } from "../../../client/diagnosis/cluster-facts.ts";
-import { type CheckName, type CheckResult, skipped } from "../../../client/diagnosis/findings.ts";
+import { type CheckName, type CheckResult, namesOf, skipped } from "../../../client/diagnosis/findings.ts";
 import { checkNames, checkTcp, checkTls, checkUdp, type TrustError } from "./network-checks.ts";
 import { predictDeployment } from "../../../client/diagnosis/predict-deployment.ts";
 import { findReportedProblems } from "./reported-problems.ts";
@@ -65,6 +65,13 @@ export function runChecks(
         : skipped("your keys may not read the servers' problems"),
     ),
   };
+  const unread = cluster.up.filter(({ survey }) => !survey.answered);
+  for (const check of unread.length > 0 ? (["config", "data", "problems"] as const) : [])
+    if (!results[check].isSkipped)
+      results[check] = {
+        ...results[check],
+        summary: `${results[check].summary} (${namesOf(unread)} could not be read)`,
+      };
   const hasFailed = (check: CheckName): boolean =>
     results[check].findings.some(({ status }) => status === "failed");
   for (const [check, finding] of findReportedProblems(cluster, hasFailed))
