@@ -36,7 +36,7 @@ describe("an undo", { tags: ["extended"] }, () => {
     rig.configure(1, [1]);
     const waitFor = (flag: string) => `until [ -e ${rig.path(flag)} ]; do sleep 0.1; done`;
     const after = rig.script(
-      `if grep -q faulty page; then ${waitFor("tested")}; exit 1; fi; [ ! -e ${rig.path("outage")} ]`,
+      `if grep -q faulty page; then ${waitFor("tested")}; exit 1; fi; if grep -q slow page; then ${waitFor("tested")}; fi; [ ! -e ${rig.path("outage")} ]`,
     );
     const check = rig.script(
       `if [ -e assets/held.js ]; then touch ${rig.path("checking")}; ${waitFor("checked")}; fi; ! grep -q invalid page`,
@@ -69,18 +69,27 @@ describe("an undo", { tags: ["extended"] }, () => {
     expect((await run("rollback", "--to", "1111111")).stderr).toContain("which may lie outside this version");
   });
 
-  test("keeps a later change to files, and prints the command that removes both", async () => {
+  async function changeDuringHook(page: string) {
     // Without `check`, the change does not wait for the running hook.
     const file = join(rig.configOf(1), "server.yaml");
     const settings = readFileSync(file, "utf8");
     await restartWith(file, settings.replace(/^check:.*\n/m, ""));
     onTestFinished(() => restartWith(file, settings));
-    const job = sync("faulty");
-    await until("the faulty build is live", () => served() === "faulty");
+    const job = sync(page, "--confirm", "majority");
+    await until("the build is live", () => served() === page);
     const change = run("put-file", "-s", rig.path("source-good/page"), "-f", "/rates");
     await until("the change is live", () => existsSync(fileOf("rates")));
     raise("tested");
-    const [{ stderr }] = await Promise.all([job, change]);
+    return (await Promise.all([job, change]))[0];
+  }
+
+  test("is not needed for a healthy build whose files are changed during its hook", async () => {
+    expect(await changeDuringHook("slow")).toMatchObject({ status: 0 });
+  });
+
+  test("keeps a later change to files, and prints the command that removes both", async () => {
+    const { stderr } = await changeDuringHook("faulty");
+    expect(stderr).not.toContain("Rejected by");
     const [, id] = /Error: (\w{8}) is still live at \S+ as part of /.exec(stderr);
     expect(await run("rollback", "--from", id)).toMatchObject({ status: 3 });
     expect(await run("rollback", "--to", /--to (\w{8})/.exec(stderr)[1])).toMatchObject({ status: 0 });

@@ -67,12 +67,12 @@ function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[]
   });
 }
 
-function findingsOf(
+function resultsOf(
   up: readonly ExaminedServer[],
   more: Partial<ClusterFacts> = {},
   trustErrors: readonly { reason: string; message: string }[] = [],
   target?: TargetSettings,
-): readonly string[] {
+) {
   const facts = {
     path: null,
     entryPoints: [],
@@ -93,7 +93,11 @@ function findingsOf(
     target,
     trustErrors,
   };
-  return Object.entries(runChecks(facts, client)).flatMap(([check, { findings }]) =>
+  return runChecks(facts, client);
+}
+
+function findingsOf(...args: Parameters<typeof resultsOf>): readonly string[] {
+  return Object.entries(resultsOf(...args)).flatMap(([check, { findings }]) =>
     findings.map(({ status, message, remedy }) => `${status} ${check} ${message} => ${remedy}`),
   );
 }
@@ -452,4 +456,10 @@ test.each([
   );
   const message = `the keys ${holder} meet required-signatures: 2 for /site on web1 and web2, so one person can deploy without an approval`;
   expect(findings).toMatchObject(holder === undefined ? [] : [{ status: "warning", message }]);
+});
+
+test("names a server that the comparisons could not read", () => {
+  const [first, ...others] = createServers();
+  const { config, data } = resultsOf([{ ...first, survey: { ...first.survey, answered: false } }, ...others]);
+  for (const { summary } of [config, data]) expect(summary).toContain("(web1 could not be read)");
 });

@@ -190,3 +190,8 @@ test("a build may be live after an older client's changes have pushed it out of 
   const answers = ["b", "e"].map((build) => containsBuild({ ...lineage, known }, "d", new Set([build])));
   expect(answers).toEqual(["unknown", "no"]);
 });
+
+test("an undo leaves a healthy build that a change to its files has replaced", () => {
+  const failed = { image: "b", build: "b", timestamp: 20, before: [], wasRejected: false };
+  expect(planUndo(historyOf([CHANGED]), lineageOf([CHANGED]), failed).step).toEqual({ kind: "built_upon" });
+});

@@ -161,6 +161,22 @@ test("the progress display says what the upload is waiting for, and is replaced 
   `);
 });
 
+test.each([
+  [1, true],
+  [2, false],
+])("calls the outcome of a change on %i of 3 servers unknown: %s", async (count, isUnknown) => {
+  const survey = [1, 2, 3].map((n) =>
+    n <= count ? surveyedServer(n, [holding(IMAGE, 0)]) : surveyedServer(n, [], { answered: false }),
+  );
+  const report = finishedReport({
+    holders: [1, 2].slice(0, count).map(server),
+    why: "deadline",
+    outcome: { kind: "unknown" },
+  });
+  const screen = await screenAfter(3, (reporter) => reporter.report(report), { survey });
+  expect(screen.includes("The outcome is unknown")).toBe(isUnknown);
+});
+
 test("keeps the progress display within a narrow terminal", async () => {
   const screen = (): ReturnType<TerminalReporterOptions["screen"]> => ({
     columns: 30,
