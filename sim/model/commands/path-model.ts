@@ -444,7 +444,8 @@ export class PathModel {
         ? { warning: "not_retained" }
         : {};
     const added = assetsOf(target.files).filter((name) => !(name in served));
-    if (target.retained === null && due.length + added.length + (live.retained?.size ?? 0) === 0) return {};
+    const unexpired = [...(live.retained?.values() ?? [])].filter((state) => state !== "expired");
+    if (target.retained === null && due.length + added.length + unexpired.length === 0) return {};
     const returning = this.#exemptions.excuse("rollback_as_kept", !isUsable)
       ? own
       : [...(live.retained ?? [])];
