@@ -88,9 +88,15 @@ export function deriveOutcome(upload: UploadRecord): Outcome {
       ? ending === null && holderCount(upload) > 0
       : live.some((each) => each.image === image));
 
+  // A server still lists a download while it stores the verdict of its `check` hook.
+  const refusing = responding.filter(
+    ({ refused }) =>
+      !isRepeated && refused?.image === image && refused.timestamp === finished?.offer?.timestamp,
+  );
   // A server retries after a disk error. It also fetches any version that a peer serves, unless it refuses that version.
   const isWilling = (server: NamedServer): boolean =>
     !live.some((each) => each.image === image && isSameServer(each.server, server)) &&
+    !refusing.some((each) => isSameServer(each, server)) &&
     rejections.every((each) => !isSameServer(each.server, server) || isRepeated || isTemporary(each.reason));
   // A server supplies no blocks of a version that it has rejected, so a download that has no other source will abort.
   const hasNoSupplier = isRejectedByCheck(upload) && responding.length === members.length;
