@@ -107,7 +107,18 @@ export const noLeftovers: InvariantFactory = (run) => {
       const isExpiring = statementsOf(model, path, "deploy").some(
         ({ image, expires }) => image === images[0] && expires !== null,
       );
-      const extra = Number(hasCancelled === true) + Number(isExpiring);
+      // So is a release that a change to an older version has replaced, while the server reports it.
+      const isBypassed = ({ version }: (typeof versions)[number]): boolean =>
+        (model.signatures.get(path) ?? []).some(
+          ({ timestamp, condition }) =>
+            timestamp > version.timestamp &&
+            condition !== null &&
+            model
+              .signaturesOf(path, condition)
+              .some((each) => each.image !== version.image && each.timestamp < version.timestamp),
+        );
+      const hasLost = state.problems.list.has(`release of ${path}`) && versions.some(isBypassed);
+      const extra = Number(hasCancelled === true) + Number(isExpiring) + Number(hasLost);
       if (
         model
           .configsSince(name, 0)
