@@ -62,7 +62,7 @@ export function* awaitReplacedBuild(run: Deployment, result: ReplaceResult): Upd
     const isDisproved =
       verdict === "none" && live.some(({ afterFailed }) => afterFailed) && !hasSucceeded(responding, id);
     if (verdict === "failed" || isDisproved) return withFailure(result, "hook");
-    if (verdict === "none" || live.length === 0) return result;
+    if (responding.length > 0 && (verdict === "none" || live.length === 0)) return result;
     if ((yield* currentTime()) >= run.command.deadline) return withFailure(result, "deadline");
     yield* sleep(pollMs);
   }
