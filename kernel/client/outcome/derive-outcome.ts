@@ -186,6 +186,15 @@ export function consequencesOf({ state, containedIn }: Outcome): readonly string
   return state === "cancelled" ? [CANARY_FAILED, TAKEN_BACK, ...SUPERSEDED] : [];
 }
 
+/** Returns true if a conditional change has no verdict from the voters, and may go live, but no majority serves it yet. */
+export function isChangeUndecided(
+  { isOutcomeUnknown, survey }: UploadRecord,
+  { mayGoLive, serving }: Outcome,
+): boolean {
+  const hasMajority = survey.length > 0 && 2 * serving.length > survey.length;
+  return isOutcomeUnknown && mayGoLive && !hasMajority;
+}
+
 export function hasEnded({ state }: Outcome): boolean {
   return state === "cancelled" || state === "superseded";
 }

@@ -1,5 +1,5 @@
 /** The one error of a failed upload in the concise format: its cause, what is live, and what to do next. */
-import type { Outcome } from "../../../../kernel/client/outcome/derive-outcome.ts";
+import { type Outcome, isChangeUndecided } from "../../../../kernel/client/outcome/derive-outcome.ts";
 import { hookFailuresOf } from "../../../../kernel/client/outcome/failures.ts";
 import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
 import { describeCause, UNEXPLAINED_CANCELLATION } from "../../../client/report/outcome/describe-cause.ts";
@@ -22,9 +22,9 @@ function describeRemedy(upload: UploadStatus, outcome: Outcome, mayBeStopped: bo
   if (failure === undefined) {
     if (mayBeStopped || outcome.state === "superseded")
       return "Check `ciruela history` before you run the command again.";
-    const hasMajority = upload.survey.length > 0 && 2 * outcome.serving.length > upload.survey.length;
-    const isUnknown = upload.isOutcomeUnknown && outcome.mayGoLive && !hasMajority;
-    return isUnknown ? "The outcome is unknown, so check the files before you run the command again." : null;
+    return isChangeUndecided(upload, outcome)
+      ? "The outcome is unknown, so check the files before you run the command again."
+      : null;
   }
   if (upload.assetsOf !== undefined && failure.event === "check")
     return "Fix the cause and run the command again; if the hook objects to the files that are live, add --drop-retained.";
