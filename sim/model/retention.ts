@@ -8,7 +8,7 @@ import type { AutoCleanRules } from "../scenarios/script/retention-rules.ts";
 import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
 import type { Version } from "./facts.ts";
 import type { HostState, Model } from "./model.ts";
-import { baseOf, layoutOf } from "./configuration.ts";
+import { baseOf, layoutOf, serves } from "./configuration.ts";
 
 /** A host's monotonic clock may run fast, so its timers may fire after this share of their duration. */
 export const FAST_CLOCK_SHARE = 0.9;
@@ -60,7 +60,7 @@ export function mustKeep(
   return own.earliest >= wall - rules.recent / MILLISECOND && siblings.filter(isNewer).length < rules.max;
 }
 
-export function mustRemove(
+function mustRemove(
   rules: AutoCleanRules,
   own: AgedPath,
   siblings: readonly AgedPath[],
@@ -68,6 +68,18 @@ export function mustRemove(
 ): boolean {
   const newer = siblings.filter(({ earliest }) => earliest > own.latest).length;
   return newer >= rules.min && (newer >= rules.max || own.latest < wall - rules.recent / MILLISECOND);
+}
+
+/** Returns true if the limits require a server to remove its version of a path, unless a keep list or a pause prevents that. */
+export function isSelectedForCleanup(model: Model, host: string, path: string): boolean {
+  const config = model.config(host);
+  const { version, download } = model.replica(host, path);
+  if (config.clean === null || version === null || download !== null || !serves(config, path)) return false;
+  const siblings = heldSiblingsOf(model, host, path).filter((each) => {
+    const sibling = model.replica(host, each.path);
+    return sibling.version !== null && !sibling.isDamageKnown;
+  });
+  return mustRemove(config.clean, ageOf(model, host, path, version), siblings, model.env.wall(host));
 }
 
 function names(text: string | null, path: string): boolean {

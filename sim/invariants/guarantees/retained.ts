@@ -5,7 +5,6 @@
 import { type Fact, isSame, type SignedStatement } from "../../model/facts.ts";
 import * as records from "../../model/records.ts";
 import * as retention from "../../model/retention.ts";
-import { serves } from "../../model/configuration.ts";
 import type { AutoCleanRules } from "../../scenarios/script/retention-rules.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
@@ -95,26 +94,10 @@ export function retained({ model }: CheckedRun): Invariant {
     return witnesses.includes(host) && (witnesses.length > 1 || model.excuse("only_clock", isAlone));
   }
 
-  function isOverdue(host: string, path: string): boolean {
-    const config = model.config(host);
-    const { version } = model.replica(host, path);
-    if (config.clean === null || version === null || !serves(config, path)) return false;
-    if (model.replica(host, path).download !== null) return false;
-    const siblings = retention.heldSiblingsOf(model, host, path).filter((each) => {
-      const sibling = model.replica(host, each.path);
-      return sibling.version !== null && !sibling.isDamageKnown;
-    });
-    return (
-      retention.mustRemove(
-        config.clean,
-        retention.ageOf(model, host, path, version),
-        siblings,
-        model.env.wall(host),
-      ) &&
-      !retention.mayKeepListProtect(model, host, path) &&
-      !retention.isClockPaused(model, host)
-    );
-  }
+  const isOverdue = (host: string, path: string): boolean =>
+    retention.isSelectedForCleanup(model, host, path) &&
+    !retention.mayKeepListProtect(model, host, path) &&
+    !retention.isClockPaused(model, host);
 
   return {
     onFact(fact) {

@@ -10,7 +10,8 @@
  */
 import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, OpId } from "../../../kernel/core/model/ids.ts";
-import { type Fact, imageOf, isOlder, type Version } from "../../model/facts.ts";
+import { type Fact, imageOf, isOlder, isSame, type Version } from "../../model/facts.ts";
+import { isClockPaused, isSelectedForCleanup } from "../../model/retention.ts";
 import { hasRolloutFailed } from "../../model/rollouts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { DecodedStep } from "../dispatch.ts";
@@ -93,7 +94,20 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
         version !== null && model.signaturesOf(path, version).some((each) => hasRolloutFailed(model, each))
       );
     };
-    const ahead = witnesses.filter((each) => isAhead(each) && (!hasFailed(each) || servers.every(isAhead)));
+    // Nor is one that has removed a version which the witness keeps only until its auto-clean resumes.
+    const awaitsCleanup = ({ name }: Host): boolean => {
+      const { version } = model.replica(name, path);
+      return (
+        servers.some(
+          (each) => !isAhead(each) && isSame(model.env.records(each.name, path).removed, version),
+        ) &&
+        isSelectedForCleanup(model, name, path) &&
+        isClockPaused(model, name)
+      );
+    };
+    const ahead = witnesses.filter(
+      (each) => isAhead(each) && (!hasFailed(each) || servers.every(isAhead)) && !awaitsCleanup(each),
+    );
     const witness = ahead[0] ?? witnesses[0];
     const hasMajority = 2 * healthy.length > model.servers.size && hasFullMesh(model);
     if (witness !== undefined && hasMajority && watcher.condition === "outage")
