@@ -8,8 +8,9 @@
 import { ATTEMPTS_BY_DISK_ERROR } from "../../boundary/disk-reports.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import type { ImageId } from "../../core/model/ids.ts";
+import { releaseIdOf } from "../../core/model/release.ts";
 import { rollbackTimestampOf } from "../../reconciliation/version-role.ts";
-import { servedImageOf } from "../survey/release-history.ts";
+import { hasSucceeded, servedImageOf } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/state.ts";
 import { isConflict } from "../upload/replace-outcome.ts";
 import { CANARY_FAILED, hookFailuresOf, rejectionsOf, REMOVED, SUPERSEDED, TAKEN_BACK } from "./failures.ts";
@@ -193,6 +194,23 @@ export function isChangeUndecided(
 ): boolean {
   const hasMajority = survey.length > 0 && 2 * serving.length > survey.length;
   return isOutcomeUnknown && mayGoLive && !hasMajority;
+}
+
+/**
+ * Chooses the command that recovers from a failed hook. A live version that has passed the hook before needs a `retry`, because
+ * the cause may lie outside it. Any other live version needs a `rollback`, if a server keeps an earlier build.
+ */
+export function chooseHookRecovery(upload: UploadRecord, outcome: Outcome): "retry" | "rollback" | "repeat" {
+  if (outcome.state !== "partial") return "repeat";
+  const versions = upload.survey.flatMap((server) => server.versions ?? []);
+  const hasPassedBefore =
+    upload.finished?.isSignedAgain === true
+      ? hasSucceeded(upload.survey, upload.image)
+      : versions.some(({ image, afterPassed }) => image === upload.image && afterPassed);
+  if (hasPassedBefore) return "retry";
+  return versions.some((each) => !each.isTakenBack && releaseIdOf(each) !== outcome.image)
+    ? "rollback"
+    : "repeat";
 }
 
 export function hasEnded({ state }: Outcome): boolean {

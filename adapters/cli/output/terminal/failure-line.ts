@@ -1,12 +1,14 @@
 /** The one error of a failed upload in the concise format: its cause, what is live, and what to do next. */
-import { type Outcome, isChangeUndecided } from "../../../../kernel/client/outcome/derive-outcome.ts";
+import {
+  chooseHookRecovery,
+  type Outcome,
+  isChangeUndecided,
+} from "../../../../kernel/client/outcome/derive-outcome.ts";
 import { hookFailuresOf } from "../../../../kernel/client/outcome/failures.ts";
-import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
 import { describeCause, UNEXPLAINED_CANCELLATION } from "../../../client/report/outcome/describe-cause.ts";
 import { describeOutcome } from "../../../client/report/outcome/describe-outcome.ts";
 import { shortId } from "../../../client/report/text-formatting.ts";
 import type { UploadStatus } from "../../../client/report/upload-state.ts";
-import { hasSucceeded } from "../../../../kernel/client/survey/release-history.ts";
 
 export function describeFailure(upload: UploadStatus, label: string, outcome: Outcome): string {
   const found = describeCause(upload, outcome, true);
@@ -28,18 +30,9 @@ function describeRemedy(upload: UploadStatus, outcome: Outcome, mayBeStopped: bo
   }
   if (upload.assetsOf !== undefined && failure.event === "check")
     return "Fix the cause and run the command again; if the hook objects to the files that are live, add --drop-retained.";
-  const hasPassedBefore =
-    upload.finished?.isSignedAgain === true
-      ? hasSucceeded(upload.survey, upload.image)
-      : upload.survey.some(({ versions }) =>
-          versions?.some(({ image, afterPassed }) => image === upload.image && afterPassed),
-        );
-  if (outcome.state === "partial" && hasPassedBefore)
-    return "Fix the cause, which may lie outside this version, and then run `ciruela release retry`.";
-  const hasPredecessor = upload.survey.some(({ versions }) =>
-    versions?.some((each) => !each.isTakenBack && releaseIdOf(each) !== outcome.image),
-  );
-  return outcome.state === "partial" && hasPredecessor
-    ? `Fix the cause, or run \`ciruela rollback --from ${shortId(outcome.image)}\` with the same hosts or target.`
-    : "Fix the cause and run the command again.";
+  return {
+    retry: "Fix the cause, which may lie outside this version, and then run `ciruela release retry`.",
+    rollback: `Fix the cause, or run \`ciruela rollback --from ${shortId(outcome.image)}\` with the same hosts or target.`,
+    repeat: "Fix the cause and run the command again.",
+  }[chooseHookRecovery(upload, outcome)];
 }
