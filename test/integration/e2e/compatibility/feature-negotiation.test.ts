@@ -39,10 +39,9 @@ test("`status` prints one line that lists the protocol features that each server
 }, async () => {
   const ended = await rig.client(["status", rig.addressOf(1)]);
   const lines = ended.stderr.split("\n").filter((line) => line.includes("servers differ in features"));
+  const missing = FEATURES.toSorted().map((name) => String.raw`n2 \(\S+\) without ${name}`);
   expect(lines).toEqual([
-    expect.stringMatching(
-      /: n2 \(\S+\) without block-deltas; n2 \(\S+\) without canary; n2 \(\S+\) without compression; n2 \(\S+\) without delta-recipes; n2 \(\S+\) without disk-reports; n2 \(\S+\) without follow; n2 \(\S+\) without hooks; n2 \(\S+\) without index-differences; n2 \(\S+\) without long-answers; n2 \(\S+\) without many-blocks; n2 \(\S+\) without membership; n2 \(\S+\) without moved-blocks; n2 \(\S+\) without multiplex; n2 \(\S+\) without records; n2 \(\S+\) without reset; n2 \(\S+\) without short-listings; n2 \(\S+\) without small-changes; n2 \(\S+\) without times; n2 \(\S+\) without votes; n2 \(\S+\) without watch: run the same release on every server/,
-    ),
+    expect.stringMatching(new RegExp(`: ${missing.join("; ")}: run the same release on every server`)),
   ]);
   expect(parseJsonRows(await rig.client(["status", "--json", rig.addressOf(1)]))).toContainEqual(
     expect.objectContaining({
