@@ -160,6 +160,7 @@ function* perform<Wait>(
       else {
         const predicted = model.deploy(operation, files, run.lastCommit, hasManifest);
         paused = yield* deploy(run, invocation, variant, predicted);
+        if (yield* hasFollowedUndo(run, operation)) model.deploy(operation, files, run.lastCommit);
       }
       if (staging !== null) expectResult(run, yield* staging.exit(), { statuses: [0] });
       break;
@@ -255,6 +256,16 @@ function* runToExit<Wait>(
       statement?.succeeded === false ? { ...statement, live: new Map(), mayGoLive: false } : statement;
     expectResult(run, { ...result, statement: lasting }, isExcused ? { statuses: [3] } : { statuses });
   }
+}
+
+/**
+ * Returns true if two jobs have not had the effect of one, so that they must have had that of two in sequence. If the live version
+ * is revoked, the first job retains nothing, but the second may add its assets to the version that the first one's undo restores.
+ */
+function* hasFollowedUndo<Wait>(run: Sequence<Wait>, { options }: CommandOperation): Waiting<Wait, boolean> {
+  if (!(["twice", "undo", "retain"] as const).every((each) => options.includes(each))) return false;
+  yield* run.driver.settle(() => true);
+  return findDifferences(run).length > 0;
 }
 
 /** Leaves a rollout in its canary's `after` hook, without a client. Returns false if the operation needs none. */
@@ -386,17 +397,17 @@ function expectResult<Wait>(
     driver.fail(`${step}: ${isAmbiguous ? "no" : "a needless"} warning ambiguous_rollback: ${output}`);
 }
 
-function* expectFiles<Wait>(
-  { driver, model, step, statements }: Sequence<Wait>,
-  mayBeReplaced = false,
-): Waiting<Wait, void> {
-  const findDifferences = (): readonly string[] =>
-    [...driver.read()].flatMap(([server, files], at) =>
-      describeDifferences(files, model.servedBy(at === 0)).map((each) => `${server} ${each}`),
-    );
-  yield* driver.settle(() => findDifferences().length === 0);
-  const difference = findDifferences()[0] ?? statements.check(driver.read(), mayBeReplaced);
+function* expectFiles<Wait>(run: Sequence<Wait>, mayBeReplaced = false): Waiting<Wait, void> {
+  const { driver, step, statements } = run;
+  yield* driver.settle(() => findDifferences(run).length === 0);
+  const difference = findDifferences(run)[0] ?? statements.check(driver.read(), mayBeReplaced);
   if (difference !== null) driver.fail(`${step}: ${difference}`);
+}
+
+function findDifferences<Wait>({ driver, model }: Sequence<Wait>): readonly string[] {
+  return [...driver.read()].flatMap(([server, files], at) =>
+    describeDifferences(files, model.servedBy(at === 0)).map((each) => `${server} ${each}`),
+  );
 }
 
 function describeDifferences(found: Files | null, expected: ServedFiles | null): readonly string[] {
