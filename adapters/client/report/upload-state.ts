@@ -23,6 +23,8 @@ export type UploadStatus = UploadRecord<
 > & {
   /** Why authentication with the cluster failed, if it did. */
   denial: string | null;
+  /** Set for the first step of `retain`, whose reports omit the servers that have accepted or received it. */
+  readonly isInterim?: true;
   readonly diagnostics: ConnectionDiagnostics;
 };
 
@@ -115,6 +117,7 @@ function getOrCreateUpload(state: OutputState, subject: UploadSubject): UploadSt
   if (existing?.image === subject.image) return existing; // A different image means that `--redo` started a new upload.
   const upload: UploadStatus = {
     ...createUploadRecord(subject, state.sizes.get(subject.image)),
+    ...(state.interimPaths.has(subject.path) && { isInterim: true }),
     denial: null,
     diagnostics: state.diagnostics,
   };

@@ -128,7 +128,8 @@ function drawHosts(upload: UploadStatus, screen: Screen, name: ServerNamer): str
   ];
   const filled = groups.filter(({ names }) => names.length > 0);
   if (filled.length === 0) {
-    const status = upload.accepted.length > 0 ? `accepted by ${upload.accepted.join(", ")}` : "connecting";
+    const phase = upload.isInterim ? "first step of retain" : "connecting";
+    const status = upload.accepted.length > 0 ? `accepted by ${upload.accepted.join(", ")}` : phase;
     return truncateToWidth(`  ${status}`, screen.columns);
   }
   let freeColumns = screen.columns - 3;

@@ -55,6 +55,14 @@ test("draws an empty bar for an accepted upload that has sent nothing yet", () =
   );
 });
 
+test("names the first step of retain while it waits for no server's transfer", () => {
+  const report = progress({ waitingFor: [] });
+  expect(drawUploads(uploadsOf(report), PLAIN_SCREEN)[1]).toBe("  connecting");
+  const state = createOutputState();
+  state.interimPaths.add(report.path);
+  expect(drawUploads([applyReport(state, report)], PLAIN_SCREEN)[1]).toBe("  first step of retain");
+});
+
 test("the progress view lists a server that aborted the download, and omits an upload that has finished", () => {
   const reports = [progress({ waitingFor: ["n1"] }), ABORTED];
   expect(drawUploads(uploadsOf(...reports), PLAIN_SCREEN)[1]).toBe("  waiting for: n1; aborted: n2");
