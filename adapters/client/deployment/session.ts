@@ -179,7 +179,7 @@ export class DeploymentSession {
     };
   }
 
-  #performersAt({ settings, steps, replace }: PlaceSession): StepPerformers {
+  #performersAt({ settings, steps, replace, reporter, where }: PlaceSession): StepPerformers {
     const { path, access } = settings;
     const uploadSilently = uploadPerformer(settings, { keys: this.#keys, progressMs: settings.deadlineMs });
     return {
@@ -201,6 +201,8 @@ export class DeploymentSession {
       submit: submitPerformer(settings),
       upload(request, stop) {
         const { role } = request.job;
+        if (request.isSilent === true && role === "cancel" && reporter.terminal !== undefined)
+          reporter.note(`The deployment has failed. Rolling back ${reporter.terminal.labelOf(where)}.`);
         if (request.isSilent === true)
           return uploadSilently(request, stop).catch((error: unknown) =>
             error instanceof AgentRefused

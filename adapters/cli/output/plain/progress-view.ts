@@ -23,6 +23,7 @@ export type Screen = { readonly columns: number; readonly rows: number; readonly
 
 const BAR_COLUMNS_MAX = 30;
 const BAR_COLUMNS_MIN = 8;
+const INTERIM_LABEL = "first step of retain";
 export const GREEN = 32;
 export const YELLOW = 33;
 export const RED = 31;
@@ -119,21 +120,23 @@ function drawLine(name: string, bytes: number, total: number, numbers: string, s
 type ServerGroup = { readonly label: string; readonly names: readonly string[]; readonly color: number };
 
 function drawHosts(upload: UploadStatus, screen: Screen, name: ServerNamer): string {
-  const { holders, received } = upload;
+  const { holders, received, unconfirmed, isInterim } = upload;
+  const live = holders.filter(({ machine }) => unconfirmed.every((each) => each.machine !== machine));
   const groups: readonly ServerGroup[] = [
-    { label: "live", names: holders.length === 0 ? received : holders.map(name), color: GREEN },
+    { label: "live", names: holders.length === 0 ? received : live.map(name), color: GREEN },
     ...waitingGroups(upload, name),
     { label: "aborted", names: [...upload.aborted.keys()], color: RED },
     { label: "rejected", names: [...upload.rejected.keys()].map(serverAt).map(name), color: RED },
   ];
   const filled = groups.filter(({ names }) => names.length > 0);
   if (filled.length === 0) {
-    const phase = upload.isInterim ? "first step of retain" : "connecting";
+    const phase = isInterim ? INTERIM_LABEL : "connecting";
     const status = upload.accepted.length > 0 ? `accepted by ${upload.accepted.join(", ")}` : phase;
     return truncateToWidth(`  ${status}`, screen.columns);
   }
-  let freeColumns = screen.columns - 3;
-  const parts: string[] = [];
+  // The bar starts again for the second step, so the first is named unless the servers need the space.
+  const parts = isInterim && screen.columns >= 3 * INTERIM_LABEL.length ? [INTERIM_LABEL] : [];
+  let freeColumns = screen.columns - 3 - parts.length * (INTERIM_LABEL.length + 2);
   for (const [at, { label, names, color }] of filled.entries()) {
     // Reserve columns for the server counts of the remaining groups on this line. Showing that a server is unreachable
     // matters more than fitting in one more name.

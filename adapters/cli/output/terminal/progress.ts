@@ -11,6 +11,7 @@ import type { ReportOf } from "../../../client/report/report-types.ts";
 import { wrapText } from "../../args/wrap-text.ts";
 
 const WAIT_REASONS_MAX = 4;
+const HOOK_FAILURES: readonly string[] = ["after_failed", "check_rejected"];
 
 export function drawProgress(
   scans: readonly ReportOf<"scan">[],
@@ -42,7 +43,7 @@ function describeWait(upload: UploadStatus, nowMs: number): readonly string[] {
   const names = serverNamesOf(upload);
   const isStuck = ({ refusal, cause, problems }: OutstandingServer): boolean =>
     refusal === null && (cause === "unreachable" || cause === "no_source" || problems.length > 0);
-  const stuck = groupBy(upload.missing.filter(isStuck), (server) =>
+  const stuck = groupBy(upload.missing.map(withoutHookFailures).filter(isStuck), (server) =>
     describeMissingServer(server, names, nowMs, upload.diagnostics),
   );
   const isQueued = upload.accepted.length === 0 && [...upload.rejected.values()].includes(UPLOAD_IN_PROGRESS);
@@ -53,4 +54,9 @@ function describeWait(upload: UploadStatus, nowMs: number): readonly string[] {
       .toSorted(compareNames),
     ...adviseFewerServers(upload),
   ];
+}
+
+/** A hook's earlier failure delays nothing, and the upload may be its remedy. The summary reports a new one. */
+function withoutHookFailures(server: OutstandingServer): OutstandingServer {
+  return { ...server, problems: server.problems.filter(({ code }) => !HOOK_FAILURES.includes(code)) };
 }

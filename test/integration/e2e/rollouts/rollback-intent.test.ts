@@ -129,6 +129,7 @@ test("history --all names a build by one ID, also for images that no server keep
   for (const page of ["unhealthy-1", "unhealthy-2"]) {
     const { stderr } = await sync(2, page, "--rollback-on-failure", "--expires", "1h", "--concise");
     expect(stderr).toMatch(new RegExp(`was rolled back: .* is serving ${id} again`));
+    expect(stderr).toContain("The deployment has failed. Rolling back /site/");
     expect(stderr).not.toContain("although");
   }
   const rows = (await run("history", "--all", "--concise")).stdout

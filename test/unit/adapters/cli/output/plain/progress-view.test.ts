@@ -7,6 +7,7 @@ import {
   type UploadStatus,
 } from "../../../../../../adapters/client/report/upload-state.ts";
 import { drawScan, drawUploads } from "../../../../../../adapters/cli/output/plain/progress-view.ts";
+import { drawProgress } from "../../../../../../adapters/cli/output/terminal/progress.ts";
 import { displayWidthOf } from "../../../../../../adapters/client/report/text-formatting.ts";
 import {
   ABORTED,
@@ -55,12 +56,33 @@ test("draws an empty bar for an accepted upload that has sent nothing yet", () =
   );
 });
 
-test("names the first step of retain while it waits for no server's transfer", () => {
+test("names the first step of retain", () => {
   const report = progress({ waitingFor: [] });
   expect(drawUploads(uploadsOf(report), PLAIN_SCREEN)[1]).toBe("  connecting");
   const state = createOutputState();
   state.interimPaths.add(report.path);
   expect(drawUploads([applyReport(state, report)], PLAIN_SCREEN)[1]).toBe("  first step of retain");
+  expect(drawUploads([applyReport(state, progress())], PLAIN_SCREEN)[1]).toBe(
+    "  first step of retain; waiting for: n1, n2",
+  );
+});
+
+test("does not list a server as live while its confirmation is outstanding", () => {
+  const holders = [1, 2].map((n) => ({ machine: String(n).repeat(32), address: null, hostname: `n${n}` }));
+  const unconfirmed = [{ ...holders[1], cause: "unconfirmed" }];
+  const uploads = uploadsOf(progress({ waitingFor: [], holders, unconfirmed }));
+  expect(drawUploads(uploads, PLAIN_SCREEN)[1]).toBe("  live: n1; not confirmed: n2");
+});
+
+test.each([
+  ["after_failed", false],
+  ["check_rejected", false],
+  ["hook_results_unreadable", true],
+])("gives the problem %s as the reason for a wait: %s", (code, isReason) => {
+  const problems = [{ about: "hooks of /site/current", what: "the cause", code, fields: {} }];
+  const server = { machine: null, address: null, hostname: "n1", refusal: null, silence: null, problems };
+  const lines = drawProgress([], uploadsOf(progress({ missing: [server] })), PLAIN_SCREEN, 0);
+  expect(lines.join(" ").includes("hooks of")).toBe(isReason);
 });
 
 test("the progress view lists a server that aborted the download, and omits an upload that has finished", () => {
