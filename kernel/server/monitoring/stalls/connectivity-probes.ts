@@ -91,7 +91,7 @@ export function recordPeerResponse(
 export function recordOpenPort({ stalls }: NodeState, address: Address): void {
   const probe = stalls.probes.get(address);
   if (probe?.fault === "closed") probe.fault = null;
-  if (probe?.suspected === "closed") probe.suspected = null;
+  if (probe?.suspected === "closed") probe.suspected = probe.fault;
 }
 
 /** Evaluates finished connectivity probes and starts those that are due. Called once per gossip round. */
