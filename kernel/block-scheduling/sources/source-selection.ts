@@ -49,7 +49,7 @@ export type DownloadSource = SourceCandidate & {
   wrongBlocks: number;
   /** True if the source has ever responded with blocks, which may not be verified yet. */
   hasResponded: boolean;
-  /** True if the source has ever delivered a valid block. */
+  /** True if the source has delivered a valid block, and has not lost the image since. */
   hasDelivered: boolean;
   /** Number of backoffs since the source last delivered a valid block. */
   backoffs: number;

@@ -73,6 +73,9 @@ export function noteRefusal(
       noteDeclined(node, download, holder, wanted);
     return;
   }
+  // A peer that has lost the image is not slow, so its earlier blocks must not prolong the wait for it.
+  if (source.mask === MASK_WHOLE && response.type === "Error" && response.text === NO_SUCH_BLOCK)
+    source.hasDelivered = false;
   // Requesting a block by number searches the peer's retained versions, and requesting it by hash searches its other
   // versions. A peer that is not downloading the image gets both requests, in that order.
   const conn = node.connections.dialled.get(holder as Address);
