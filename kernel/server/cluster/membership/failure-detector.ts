@@ -24,6 +24,7 @@ import { type ConnectivityError } from "../../../boundary/status/connectivity-er
 import type { Event } from "../../../boundary/event.ts";
 import { sendChallenge, sendPing, recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import {
+  belongsToOtherMachine,
   lastSeenAtAddress,
   exceedsGossipFanout,
   type PeerListEntry,
@@ -31,13 +32,14 @@ import {
   describeAddress,
 } from "../../../gossip/peer-table.ts";
 import type { Address, MonoMs } from "../../../core/model/ids.ts";
-import { parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
+import { machineIdFieldOf, parseJsonPage } from "../../../boundary/status/status-page-parser.ts";
 import { sample } from "../../../core/base/prng.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { requestPage } from "../../state/network-effects.ts";
 import { addressesOfServers, serverAt, isOwnPeerEntry } from "./roster.ts";
+import { requestIdentity } from "./verify-machine-id.ts";
 
 const PROBES_REQUIRED = 3;
 const PROBE_INTERVAL_MS = 5_000;
@@ -280,7 +282,11 @@ export function handleSilenceProbe(node: NodeState, address: Address, body: Uint
   const silence = entry?.probes ?? null;
   if (entry === undefined || silence === null) return;
   silence.isInFlight = false;
-  const hasResponded = silence.of === "tcp" ? body !== null : parseJsonPage(body) !== null;
+  const page = silence.of === "tcp" ? null : parseJsonPage(body);
+  const hasResponded = silence.of === "tcp" ? body !== null : page !== null;
+  // A reinstalled server drops the sealed datagrams for its old ID. If it sends from an alias, only TCP reveals the new one.
+  const machine = page === null ? null : machineIdFieldOf(page);
+  if (machine !== null && belongsToOtherMachine(entry, machine)) requestIdentity(node, entry);
   if (hasResponded && silence.of === "tcp") return clearSilence(node, entry);
   // A response from any peer since the first failure has already shown that our own port is open.
   if (silence.of === "tcp" && silence.since > node.membership.lastPageAt) probeWitnesses(node);
