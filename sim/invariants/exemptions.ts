@@ -124,7 +124,7 @@ export const EXEMPTIONS = {
   canary_unavailable: {
     page: "guarantees.md",
     sentence:
-      "A rollout waits for as long as a canary is down, is in no other server's `peers.txt`, or cannot take the version.",
+      "A rollout waits for as long as a canary is down, is listed by neither the waiting server nor the rest of its cluster, or cannot take the version.",
   },
   unlisted_misses_failure: {
     page: "guarantees.md",

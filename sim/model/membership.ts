@@ -113,8 +113,13 @@ function mayReset(model: Model, host: string, seats: readonly Member[]): boolean
 
 /** Counts the servers that a client can find from its entry servers. Nothing leads it to a server that none lists. */
 export function countDiscoverable(model: Model, entries: readonly string[]): number {
+  return discoverableFrom(model, entries).size;
+}
+
+/** Returns these servers, the peers that they list, the peers of those, and so on. */
+export function discoverableFrom(model: Model, entries: readonly string[]): ReadonlySet<string> {
   const found = new Set(entries.filter((name) => model.servers.has(name)));
   for (const host of found)
     for (const { name } of model.config(host).peers) if (model.servers.has(name)) found.add(name);
-  return found.size;
+  return found;
 }

@@ -14,7 +14,7 @@ import {
   type SignedStatement,
   type Version,
 } from "../../model/facts.ts";
-import { countDiscoverable, hasListed, listEachOther } from "../../model/membership.ts";
+import { countDiscoverable, discoverableFrom, hasListed, listEachOther } from "../../model/membership.ts";
 import * as records from "../../model/records.ts";
 import { ageOf, CLOCK_TOLERANCE_MS, isListed, mustKeep, siblingsOf } from "../../model/retention.ts";
 import * as rollouts from "../../model/rollouts.ts";
@@ -208,6 +208,7 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     const isBlocking = (id: string): boolean => {
       const canary = [...healthyNames].find((name) => model.config(name).machine === id);
       if (canary === undefined || isUnlisted(canary) || !serves(model.config(canary), path)) return true;
+      if (!discoverableFrom(model, [host]).has(canary)) return true;
       // A canary that lists no other server sends no gossip, so its peers report it as down.
       if (model.config(canary).peers.every(({ name }) => name === canary)) return true;
       // `findLag` checks that a canary without the version cannot take it.
