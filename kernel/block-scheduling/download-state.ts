@@ -196,7 +196,7 @@ type StagingState = {
    * statistics once the commit succeeds.
    */
   pendingCopies: DataAmount | null;
-  /** True if a commit failed at or after its atomic switch, so the image may already be visible. */
+  /** True from a commit's failure at or after its switch until `recover_path` has reported which tree is live. */
   mayBePublished: boolean;
   /** Number of commit attempts that failed because the stage was incomplete. */
   incomplete: number;
@@ -436,12 +436,12 @@ export function isDownloadIdle({ phase, slots, progress }: Download, since: numb
 }
 
 /**
- * Returns the state of the download's commit. If it is running or has failed, the image may already be visible at its
- * path.
+ * Returns the state of the download's commit. Unless it is null, the image may already be visible at its path, so the
+ * download must not be aborted or superseded.
  */
-export function commitStatusOf(download: Download | undefined): "running" | "failed" | null {
-  if (download?.phase.kind === "committing") return "running";
-  return download?.phase.kind === "resting" && download.phase.again === "commit" ? "failed" : null;
+export function commitStatusOf(download: Download | undefined): "running" | "unknown" | null {
+  if (download?.staging.mayBePublished === true) return "unknown";
+  return download?.phase.kind === "committing" ? "running" : null;
 }
 
 /** Returns true if the download has neighbours, and all servers among its sources exchange block announcements. */

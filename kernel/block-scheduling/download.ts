@@ -58,6 +58,7 @@ import { SOURCES_FRESH_MS, invalidateSources, refreshSources } from "./sources/s
 import {
   handlePreparedStage,
   requestCommit,
+  requestRecovery,
   requestStagePreparation,
   finishStage,
   handleCommitResult,
@@ -311,9 +312,12 @@ function backOff(
   if (code !== "stage_incomplete" || download.failures === 0) download.failures += 1;
   view.out.push(logLine("download_resting", { path: download.path, code, detail }));
   freeMemory(download);
-  // A commit that failed near its end may already have made the image visible, so retry the commit instead of the
-  // download. If the error shows that the stage has lost data, restart from loading the index to find the missing blocks.
-  const again = kind === "commit" && !RELOAD_CODES.includes(code) ? "commit" : "load";
+  // A commit that failed near its end may already have made the image visible, so its path is recovered before the
+  // retry. If the error shows that the stage has lost data, restart from loading the index to find the missing blocks.
+  const again =
+    download.staging.mayBePublished || (kind === "commit" && !RELOAD_CODES.includes(code))
+      ? "commit"
+      : "load";
   if (again === "load") {
     download.stored = new Uint8Array(0);
     download.announcements.unannounced = [];
@@ -391,7 +395,8 @@ export function handleBlockAnnouncement(
 /** Handles the passage of time: retries after an expired backoff, and plans again. */
 export function tickDownload(download: Download, view: DownloadContext): void {
   if (download.phase.kind === "resting" && view.now >= download.phase.until) {
-    if (download.phase.again === "commit") requestCommit(download, view);
+    if (download.staging.mayBePublished) requestRecovery(download, view);
+    else if (download.phase.again === "commit") requestCommit(download, view);
     else startLoadingIndex(download, view);
   }
   planDownload(download, view);

@@ -210,11 +210,25 @@ export function requestCommit(download: Download, view: DownloadContext, isReady
   view.out.push({ kind: "disk", download, purpose: { kind: "commit" }, request });
 }
 
-/** Handles the result of a commit. Returns false if it failed. */
+/** Requests the outcome of a commit that has failed at or after its switch. */
+export function requestRecovery(download: Download, view: DownloadContext): void {
+  const { image, stage } = download.pending;
+  download.phase = { kind: "committing" };
+  const recovery: DiskRequest = { kind: "recover_path", place: downloadLocationOf(download), image, stage };
+  view.out.push({ kind: "disk", download, purpose: { kind: "commit" }, request: recovery });
+}
+
+/** Handles the result of a commit or of its recovery. Returns false if it failed. */
 export function handleCommitResult(download: Download, result: DiskResult, view: DownloadContext): boolean {
   const { pendingCopies } = download.staging;
   recordStageFailure(download, result);
   if (!result.ok) return false;
+  download.staging.mayBePublished = false;
+  if (result.value.kind === "unswitched") {
+    // The retry waits for the next tick, so that an upload that has waited for this result can supersede the download.
+    download.phase = { kind: "resting", until: view.now, again: "commit" };
+    return true;
+  }
   if (pendingCopies !== null) view.out.push({ kind: "moved", amount: { reused: pendingCopies } });
   const hasPreservedTree = result.value.kind === "done" && result.value.foreign !== undefined;
   view.out.push({ kind: "done", download, ...(hasPreservedTree && { hasPreservedTree }) });

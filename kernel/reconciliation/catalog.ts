@@ -49,7 +49,7 @@ export type CatalogEntry = {
 };
 /**
  * The operation in progress at a path; there is at most one. `unsure` means that a commit failed, so either the old or
- * the new image may be on disk.
+ * the new image may be on disk until the path has been recovered.
  */
 export type PathActivity = "none" | "fetching" | "committing" | "unsure" | "removing";
 
@@ -111,6 +111,11 @@ export function createCatalog(): Catalog {
 /** Returns the pending upload if there is one, and otherwise the committed version. */
 export function headOf(entry: Pick<CatalogEntry, "committed" | "pending">): Version | null {
   return entry.pending ?? entry.committed;
+}
+
+/** Returns true until storage has reported the outcome of a commit or removal. Nothing else may change the path meanwhile. */
+export function isChangingTree({ work }: CatalogEntry): boolean {
+  return work === "committing" || work === "unsure" || work === "removing";
 }
 
 export function isMissingAt(catalog: Catalog, path: VPath): boolean {

@@ -309,6 +309,8 @@ type DiskRequestFields = {
     /** The image's release, which the upload record could not name, because it was written before the index arrived. */
     release?: Release;
   };
+  /** Finds out whether a failed commit has switched the trees, and completes it if so. */
+  recover_path: { place: ImageLocation; image: ImageId; stage: string };
   /**
    * Finds the files that a hook has modified in a tree since a file system timestamp. `stage` is null for the visible
    * image.
@@ -345,7 +347,7 @@ type DiskRequestFields = {
   };
   /**
    * Deletes the tree that a commit replaced, and its retained-version record if it has one. `needsSync` first makes the
-   * exchange of a failed commit durable, because a power cut could otherwise put the half-deleted tree back at the path.
+   * exchange of an interrupted commit durable, because a power cut could otherwise put the half-deleted tree back at the path.
    */
   delete_old: { place: ImageLocation; stage: string; needsSync?: true };
   /**

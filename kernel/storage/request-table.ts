@@ -13,7 +13,7 @@ import { readBlock, writeBlock, writeBlocks } from "./staging/block-io.ts";
 import { FsFailure, type RootName, type StorageRoutine } from "./io/syscall-types.ts";
 import { listChanges } from "./commit/changed-files.ts";
 import { writeCleanShutdownMarker } from "./database/clean-shutdown.ts";
-import { commitStage, finishInterruptedCommit, finaliseWithoutCommit } from "./commit/commit.ts";
+import { commitStage, finaliseWithoutCommit } from "./commit/commit.ts";
 import { copyBlock, dropCopy, finishCopy } from "./source/write-download.ts";
 import { writeHookState, readHookStates } from "./database/hook-state.ts";
 import { encodeIndexDelta, reconstructIndex, loadIndexOrChecksums } from "./database/index-delta.ts";
@@ -45,6 +45,7 @@ import {
 } from "./database/state-files.ts";
 import { countReclaimable } from "./commit/reclaimable-space.ts";
 import { recoverDirectory, recoverDatabase } from "./recovery/startup-recovery.ts";
+import { recoverPath } from "./recovery/recover-path.ts";
 import { FailureBeforeSwitch, StorageRefusal } from "./io/storage-error.ts";
 import { removeImage } from "./commit/remove-image.ts";
 import { revertRecords } from "./database/revert-failed-writes.ts";
@@ -196,7 +197,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   adopt: row(null, WRITES, recoverDirectory, tagged("adopted")),
   check_start: row(START_CHECK, WRITES, runStartCheck, done),
   // Upload records, state files and hook state of a path.
-  put_promise: row(PATH, WRITES_RECORD, finishEarlierAndWriteRecord, done),
+  put_promise: row(PATH, WRITES_RECORD, writeUploadRecord, done),
   draft_record: row(PATH, WRITES_RECORD, putDraftRecord, done),
   put_state: row(PATH, WRITES_RECORD, putState, done),
   revert_records: row(PATH, WRITES_RECORD, revertRecords, done),
@@ -241,6 +242,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   ready_stage: row(PATH, WRITES, finaliseWithoutCommit, tagged("ready"), ownImageOnly),
   find_written: row(SHARED_PATH, READS, findModifiedPaths, tagged("written"), ownImageOnly),
   commit: row(PATH, WRITES, commitStage, identity, ownImageOnly),
+  recover_path: row(PATH, WRITES, recoverPath, identity, ownImageOnly),
   abort: row(PATH, WRITES, abortUpload, done),
   // Retaining and deleting replaced or expired versions.
   keep_version: row(PATH, WRITES, retainVersion, done),
@@ -318,12 +320,4 @@ function row<Request, Result>(
   indexes?: RequestSpec<NoInfer<Request>>["indexes"],
 ): RequestSpec<Request> {
   return { lock, work, routine, toValue, indexes } as RequestSpec<Request>;
-}
-
-function* finishEarlierAndWriteRecord(
-  db: RootName,
-  request: DiskRequest<"put_promise">,
-): StorageRoutine<void> {
-  yield* finishInterruptedCommit(db, request);
-  yield* writeUploadRecord(db, request);
 }

@@ -30,12 +30,7 @@ import {
 } from "../maintenance/gc/tree-recycling.ts";
 import { usesVerifiedCache } from "../maintenance/scrub/cache-trust.ts";
 import { noteFailedDownload } from "../maintenance/scrub/repairs.ts";
-import {
-  countStoredIndex,
-  countRemovedImage,
-  pauseIndexGc,
-  recordUncertainCommit,
-} from "../state/maintenance/gc.ts";
+import { countStoredIndex, countRemovedImage, pauseIndexGc } from "../state/maintenance/gc.ts";
 import type { DirectoryConfig } from "../../boundary/config.ts";
 import { hasPendingHook } from "../state/releases/hooks.ts";
 import { startRetryBackoff, clearRetryBackoffs } from "../state/replication/retry-backoff.ts";
@@ -407,16 +402,10 @@ function updateGc(node: NodeState, event: EventExcept<"resigned">): void {
   const { path, directory, pending, index } = event.download;
   const { stage } = pending;
   if (index !== null) countStoredIndex(node.gc, index);
-  const mayBeOnDisk =
-    event.kind !== "committed" &&
-    commitStatusOf(event.download) === "failed" &&
-    event.download.staging.mayBePublished;
-  recordUncertainCommit(node.gc, path, mayBeOnDisk ? pending.image : null, event.kind === "committed");
   refreshMounts(node, path);
   const isRetained = isRetainedStage(node.history, path, stage);
   if (event.kind === "committed") advanceLineage(node, event.download);
-  else if (endRecycling(node, event.download, event.kind === "superseded" && !isRetained && !mayBeOnDisk))
-    return;
+  else if (endRecycling(node, event.download, event.kind === "superseded" && !isRetained)) return;
   const location = downloadLocationOf(event.download);
   const retainedFlag = isRetained ? ({ isKept: true } as const) : {};
   if (event.kind === "given_up")

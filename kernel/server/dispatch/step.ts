@@ -101,6 +101,7 @@ import { keyedPrng, nextUint32 } from "../../core/base/prng.ts";
 import {
   evaluateNextUpload,
   evaluateQueuedUploads,
+  rejectQueuedUploads,
   handleAttachedVerified,
   handleStoreResult,
   handleVerifyResult,
@@ -395,6 +396,7 @@ function handleDiskResult(node: NodeState, waiting: PendingOperation, result: Di
     case "fetch": {
       const download = findDownloadByStage(node.downloads, waiting.path, waiting.stage);
       if (download === undefined) return;
+      const isRecovery = download.staging.mayBePublished;
       dispatchDownloadDiskResult(
         node,
         download,
@@ -402,6 +404,7 @@ function handleDiskResult(node: NodeState, waiting: PendingOperation, result: Di
         attributeToPendingRevert(node, waiting.path, result),
       );
       if (waiting.purpose.kind !== "commit") return;
+      if (isRecovery && !result.ok) rejectQueuedUploads(node, waiting.path, result.code);
       evaluateNextUpload(node, waiting.path);
       return runRepairs(node);
     }

@@ -67,7 +67,7 @@ import {
 } from "../io/on-disk-names.ts";
 import { finaliseStage } from "./finalise-stage.ts";
 import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
-import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
+import type { DiskRequest } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
 import { firstDifference } from "../recovery/verify-tree.ts";
 import type { DiskValue, DiskValueFields } from "../disk-results.ts";
@@ -76,7 +76,6 @@ import { usingDatabase } from "../io/database-directory.ts";
 
 export type CommitRequest = DiskRequest<"commit">;
 type FinaliseRequest = DiskRequest<"ready_stage">;
-type UploadRecordRequest = DiskRequest<"put_promise">;
 
 export function* commitStage(
   db: RootName,
@@ -119,39 +118,6 @@ type CommitProgress = {
   hasReachedSwitch: boolean;
   foreign: FileName | null;
 };
-
-/**
- * Completes an interrupted first commit before a newer upload record overwrites its own. The earlier image may be at
- * its path without a state file, and would then be mistaken for a foreign tree and preserved for an owner that does not
- * exist.
- */
-export function* finishInterruptedCommit(
-  db: RootName,
-  { place, mode }: UploadRecordRequest,
-): StorageRoutine<void> {
-  if (mode === "append") return; // An append never replaces the first image, so a missing state file does no harm.
-  try {
-    yield* usingDatabase(db, statePathOf(place.path), (states) => finishFirstCommit(db, states, place));
-  } catch (failure) {
-    // Finishing the earlier upload's commit is best-effort: the newer upload is accepted even if that fails.
-    if (!(failure instanceof FsFailure || failure instanceof StorageRefusal)) throw failure;
-  }
-}
-
-function* finishFirstCommit(db: RootName, states: Handle, place: ImageLocation): StorageRoutine<void> {
-  const name = nameOf(place.path);
-  if ((yield* statIfPresent(states, uploadRecordFile(name))) === null) return;
-  if ((yield* statIfPresent(states, stateFile(name))) !== null) return;
-  const earlier = yield* readUploadRecord(states, name);
-  if (earlier === null) return;
-  yield* usingBaseAndParents(place, function* (base, parents) {
-    if ((yield* statIfPresent(base, imageName(name))) === null) return;
-    yield* usingIndex(db, earlier.state.image, function* (index, directories) {
-      if (yield* isDurableImage(base, imageName(name), index, [...directories, ...parents]))
-        yield* recordCommit(base, states, name, earlier.state);
-    });
-  });
-}
 
 /** Finalises, syncs and verifies a stage without making it visible. */
 export function finaliseWithoutCommit(
@@ -415,7 +381,7 @@ function* switchAndPreserve(
  * A replaced copy of the image itself, such as one that an earlier attempt could not sync, holds nothing to preserve. The
  * comparison must not skip mount points, because they may hide an operator's files.
  */
-function* preserveUnlessImage(
+export function* preserveUnlessImage(
   base: Handle,
   name: string,
   stage: string,

@@ -1,5 +1,5 @@
 /** Reads the state files, upload records and floors of one base directory at startup, and groups them by path. */
-import { type VPath, compareVPath } from "../../core/model/ids.ts";
+import { type VPath, compareVPath, nameOf } from "../../core/model/ids.ts";
 import { type VersionRef, type Tombstone, decodeFloor } from "../../core/wire/files/floor-file.ts";
 import type { CanaryPlan } from "../../core/model/canary-plan.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
@@ -7,7 +7,14 @@ import { decodeStateFile } from "../../core/wire/files/state-file.ts";
 import { readBoundedFile, moveToBackup } from "../io/atomic-file.ts";
 import type { FileName, Handle, StorageRoutine } from "../io/syscall-types.ts";
 import { checkpoint, list } from "../io/syscalls.ts";
-import { type StoredUploadRecord, STATE_BYTES_MAX, uploadRecordOf } from "../database/state-files.ts";
+import {
+  type StoredUploadRecord,
+  STATE_BYTES_MAX,
+  readState,
+  readUploadRecord,
+  uploadRecordOf,
+} from "../database/state-files.ts";
+import { readFloor } from "../database/replay-protection.ts";
 import { stateDirectory } from "../io/on-disk-names.ts";
 import {
   type StateFileRole,
@@ -100,6 +107,14 @@ export function* readRecords(
   }
   const sorted = [...records.values()].toSorted((a, b) => compareVPath(a.path, b.path));
   return { records: sorted, unreadable, otherDepthNames };
+}
+
+/** Reads the records of one path while the server runs. Unlike at startup, a read error fails the whole request. */
+export function* readPathRecords(states: Handle, path: VPath): StorageRoutine<PathRecords> {
+  const name = nameOf(path);
+  const { removed: floor, ...marks } = yield* readFloor(states, name);
+  const [committed, pending] = [yield* readState(states, name), yield* readUploadRecord(states, name)];
+  return { ...emptyRecordsOf(path), ...marks, floor, committed, pending };
 }
 
 function emptyRecordsOf(path: VPath): PathRecords {

@@ -9,7 +9,7 @@ import type { Tombstone } from "../../core/wire/files/floor-file.ts";
 import { unlessRefused } from "../io/storage-error.ts";
 import type { FileName, FileStat, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { checkpoint, imagesRoot, statName, sync, unless, usingPath, list, orElse } from "../io/syscalls.ts";
-import { recordCommit, preserveForeignTree } from "../commit/commit.ts";
+import { recordCommit, preserveUnlessImage } from "../commit/commit.ts";
 import { hasRecordedTime } from "../database/replay-protection.ts";
 import { usingIndex } from "../database/index-file.ts";
 import type { StoredUploadRecord } from "../database/state-files.ts";
@@ -99,7 +99,7 @@ function liveStage(recovery: RecoveryContext, { path, pending }: PathRecords): F
 }
 
 /** Rolls forward a commit or removal that a crash interrupted, and adds the path to the inventory. */
-function* recoverImage(
+export function* recoverImage(
   recovery: RecoveryContext,
   base: Handle,
   states: Handle,
@@ -115,7 +115,10 @@ function* recoverImage(
     // If the state file is unreadable, we cannot tell whether the replaced tree is our old image or a foreign tree, so
     // change nothing.
     if (pending !== null && !record.stateUnread && (yield* isCommitted(recovery, base, record, pending))) {
-      if (record.committed === null) yield* preserveForeignTree(base, name, pending.stage ?? recovery.tag);
+      if (record.committed === null)
+        yield* usingIndex(recovery.db, pending.state.image, (index) =>
+          preserveUnlessImage(base, name, pending.stage ?? recovery.tag, index),
+        );
       record.published = (yield* recordCommit(base, states, name, pending.state)) ?? record.published;
       record.committed = pending.state;
       record.canary = pending.canary ?? null;

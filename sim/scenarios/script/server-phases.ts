@@ -55,7 +55,7 @@ export const REQUESTS_BY_PHASE: { readonly [Each in Phase]?: readonly DiskReques
   indexing: ["store_index", "load_index"],
   preparing: ["prepare_stage"],
   fetching: ["write_block", "write_blocks", "repeat_blocks", "build_basis", "match_pieces", "rebuild_blocks"],
-  committing: ["commit"],
+  committing: ["commit", "recover_path"],
   cleaning: ["abort", "delete_old", "trim_spare"],
   removing: ["remove"],
   collecting: ["list_index_folders", "list_indexes", "drop_index"],

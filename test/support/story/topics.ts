@@ -44,6 +44,7 @@ const WATCHABLE_FIELDS = {
   read_blocks: ["offsets"],
   ready_stage: ["inherited"],
   commit: ["isReady", "mark", "inherited", "comeback", "copyBytesMax"],
+  recover_path: [],
   find_written: ["stage", "since"],
   list_changes: [],
   trim_spare: [],

@@ -29,7 +29,7 @@ export const FAILED_CLEANUPS_MAX = 10_000;
 export function requestCleanup(node: NodeState, what: string, request: CleanupRequest, tries = 0): void {
   const { path } = request.place;
   // An incomplete scan may have failed to sync an exchange that the previous process made.
-  const needsSync = node.gc.uncertainCommits.has(path) || node.directories.partlyRead.has(keyOf(path));
+  const needsSync = node.directories.partlyRead.has(keyOf(path));
   const guarded = needsSync ? { ...request, needsSync } : request;
   requestDisk(node, { kind: "cleanup", what, path, request, tries }, guarded);
 }

@@ -99,7 +99,6 @@ function isNeeded(node: NodeState, image: ImageId): boolean {
     node.history.uses.has(image) ||
     node.catalog.refCounts.has(image) ||
     node.serving.indexWaiters.has(image) ||
-    [...node.gc.uncertainCommits.values()].includes(image) ||
     isInFlight(node, image) ||
     isNeededByHook(node, image)
   );

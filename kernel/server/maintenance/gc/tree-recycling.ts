@@ -82,7 +82,7 @@ function isLarge({ config }: NodeState, { directory, index }: Download): boolean
  */
 function isRecyclingUnsafe(node: NodeState, { path, pending, failures }: Download): boolean {
   const { image, health } = copyStatusAt(node, path);
-  const isLiveTreeKnown = !node.gc.uncertainCommits.has(path) && (image === null || health === "intact");
+  const isLiveTreeKnown = image === null || health === "intact";
   const isLineageStale = image !== (node.gc.lineages.get(path)?.image ?? null);
   return failures > 0 || !isLiveTreeKnown || image === pending.image || isLineageStale;
 }

@@ -115,8 +115,8 @@ function abortWithoutRollback(node: NodeState, canary: CanaryRelease, machine: M
   recordFailedRelease(node, path, version, machine);
   const download = node.downloads.running.get(path);
   if (download?.pending.image !== version.image || download.pending.timestamp !== version.timestamp) return;
-  // A running commit cannot be cancelled. Wait for its result, or the image would be live without a catalog entry.
-  if (commitStatusOf(download) === "running") return;
+  // A commit cannot be cancelled. Wait for its outcome, or the image would be live without a catalog entry.
+  if (commitStatusOf(download) !== null) return;
   emitDomainEvent(node, { kind: "given_up", download, reason: CANARY_FAILED });
 }
 

@@ -64,9 +64,8 @@ export function retainReplaced(node: NodeState, download: Download): void {
   const committed = heldVersionAt(node, path);
   if (pending.release === undefined) node.history.switchedAt.delete(path);
   else if (committed?.image !== pending.image) node.history.switchedAt.set(path, node.now.mono);
-  // The replaced tree may not hold the image that the catalog names, if an earlier commit failed after its atomic
-  // switch or the tree was restored from a backup.
-  const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
+  // The replaced tree may not hold the image that the catalog names, if it was restored from a backup.
+  const isTreeKnown = !node.scrub.unidentified.has(path);
   if (committed !== null && isTreeKnown && committed.image !== pending.image) {
     // A failed canary version counts as rolled back even if a newer upload, and not the pre-signed rollback, replaces
     // it.
@@ -137,7 +136,7 @@ export function retainDeleted(
   const { path, directory, version } = removal;
   if (!outlivesRemoval(node, removal, { version, isTakenBack: false })) return false;
   const isForeign = result.ok && result.value.kind === "done" && result.value.foreign !== undefined;
-  const isTreeKnown = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
+  const isTreeKnown = !node.scrub.unidentified.has(path);
   if (isForeign || !isTreeKnown || heldVersionAt(node, path) === null) return false;
   retain(node, path, { version, directory, stage, isTakenBack: false });
   return isRetainedStage(node.history, path, stage);

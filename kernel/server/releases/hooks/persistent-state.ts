@@ -43,15 +43,14 @@ export function hookStateForCommit(node: NodeState, download: Download): Persist
   const { committed } = getEntry(node.catalog, path);
   const { timestamp, image } = pending;
   const stillPending = before.owed.filter((each) => isSameOrResigned(committed, each));
-  // A repair of the same image does not rerun the hook, unless a failed commit may have shown another image meanwhile.
+  // A repair of the same image does not rerun the hook.
   const isSameImage = committed?.image === image;
-  const replaced = isSameImage ? (node.gc.uncertainCommits.get(path) ?? image) : (committed?.image ?? null);
+  const replaced = committed?.image ?? null;
   const isNew = replaced !== image;
   const hasHook = hookSettingsAt(node, path).after !== null;
   // The hook runs once for each release. If it has not succeeded yet, a later image of the release takes it over.
   const isSameRelease = committed !== null && !isSameImage && releaseIdOf(committed) === releaseIdOf(pending);
-  const isSettled =
-    stillPending.length === 0 && before.failed === null && !node.gc.uncertainCommits.has(path);
+  const isSettled = stillPending.length === 0 && before.failed === null;
   const needsHook = isNew && hasHook && !(isSameRelease && isSettled);
   const lastRun = before.notified === undefined || before.notified === image ? replaced : before.notified;
   // If the previous version's `after` hook has not started, it is skipped. The new version's hook must then also be

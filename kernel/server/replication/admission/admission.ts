@@ -210,6 +210,16 @@ export function retryBlockedUploads(node: NodeState): void {
   evaluateQueuedUploads(node);
 }
 
+/** Rejects the uploads that have waited for a path's recovery in vain, because the disk may not recover soon. */
+export function rejectQueuedUploads(node: NodeState, path: VPath, code: string): void {
+  const { queues, uploads, storing } = node.admission;
+  for (const ticket of Array.from(queues.get(path) ?? [])) {
+    const upload = uploads.get(ticket);
+    if (storing.has(ticket)) return;
+    if (upload !== undefined) finish(node, upload, temporaryRejection(code));
+  }
+}
+
 export function evaluateQueuedUploads(node: NodeState): void {
   for (const path of Array.from(node.admission.queues.keys())) evaluateNextUpload(node, path);
 }

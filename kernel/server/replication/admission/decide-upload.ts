@@ -4,11 +4,10 @@
  */
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { keyOf } from "../../../core/model/ids.ts";
-import { type CatalogEntry, getEntry } from "../../../reconciliation/catalog.ts";
+import { type CatalogEntry, getEntry, isChangingTree } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import { type AdmissionRules, type AdmissionVerdict, decideAdmission } from "./admission-rules.ts";
-import { mayBeDisplaced } from "../../state/maintenance/gc.ts";
 import { isInKeepList } from "../../state/maintenance/retention.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { Upload } from "../../state/replication/admission.ts";
@@ -27,7 +26,7 @@ export function decideUpload(
 ): AdmissionVerdict | "later" {
   const { path } = upload;
   const entry = getEntry(node.catalog, path);
-  if (entry.work === "committing" || entry.work === "removing") return "later";
+  if (isChangingTree(entry)) return "later";
   const sparse = sparseMetadataAt(node.catalog.sparse, path);
   const rules: AdmissionRules = {
     appendOnly,
@@ -39,9 +38,13 @@ export function decideUpload(
   const verdict = decideAgainstOrphan(node, upload, (candidate) =>
     decideAdmission(candidate, upload, rules, node.now.wall),
   );
-  // Download the committed image again if it is missing from the disk, or a failed commit may have displaced it.
-  const mayBeMissing = mayBeDisplaced(node.gc, node.catalog, path) || sparse.isMissing;
-  if (mayBeMissing && verdict !== "later" && verdict.kind === "already_here" && verdict.supersedes !== null)
+  // Download the committed image again if it is missing from the disk.
+  if (
+    sparse.isMissing &&
+    verdict !== "later" &&
+    verdict.kind === "already_here" &&
+    verdict.supersedes !== null
+  )
     return { kind: "start", mode: "replace", supersedes: verdict.supersedes };
   return verdict;
 }

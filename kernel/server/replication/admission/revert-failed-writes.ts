@@ -11,7 +11,7 @@
  * not reflect yet, or it would undo that write. Later writes queue behind it on the path's lock.
  */
 import { canaryFieldOf } from "../../releases/canary/commit-gate.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
+import { getEntry, isChangingTree } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { stateOf, newestOf } from "../../../reconciliation/version.ts";
 import { nextRetryAt } from "../../maintenance/gc/delete-queue.ts";
@@ -92,11 +92,8 @@ function startRevert(node: NodeState, path: VPath, revert: PendingRevert): void 
 }
 
 function isWriteInFlight({ catalog, admission }: NodeState, path: VPath): boolean {
-  const { work } = getEntry(catalog, path);
   const [ticket] = admission.queues.get(path) ?? [];
-  return (
-    work === "committing" || work === "removing" || (ticket !== undefined && admission.storing.has(ticket))
-  );
+  return isChangingTree(getEntry(catalog, path)) || (ticket !== undefined && admission.storing.has(ticket));
 }
 
 function buildRequest(node: NodeState, location: ImageLocation, revert: PendingRevert): DiskRequest {
@@ -143,5 +140,5 @@ export function attributeToPendingRevert(node: NodeState, path: VPath, result: D
     result.ok || result.code !== "stage_incomplete" ? undefined : node.admission.reverts.get(path);
   if (revert === undefined) return result;
   revert.retryAt = node.now.mono;
-  return revert.failure ?? result;
+  return revert.failure === null ? result : { ...revert.failure, isBeforeSwitch: true };
 }

@@ -72,6 +72,9 @@ import { recordRecyclingResult, withSpareTree } from "../../maintenance/gc/tree-
 import { trackRemovedFiles } from "../receipts/removed-files.ts";
 import { trackCommitDelay, withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
+import { markDamaged } from "../../maintenance/scrub/scrub-scheduler.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
+import { markUnidentified } from "../../state/maintenance/scrub.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { probePeerVersions, nonUtf8NameProblem } from "../../cluster/membership/version-detection.ts";
@@ -285,17 +288,25 @@ export function dispatchDownloadDiskResult(
     applyDownloadActions(node, [countReusedData(download, stage)]);
   if (decision === "now" && hasDeferred)
     return runScheduler(node, (view) => repeatStagePreparation(download, view));
-  if (decision === "now") {
+  if (result.ok && result.value.kind === "unswitched") {
+    if (result.value.isOther) distrustTree(node, download.path);
+  } else if (decision === "now") {
     reportDiskResult(node, download, purpose, result);
     if (isRunning(node, download) && trackDiskResult(node, download, purpose, result))
       return applyDownloadActions(node, [{ kind: "aborted", download, reason: NO_SPACE_RESULT.code }]);
   }
   const view = schedulerView(node);
   handleDownloadDiskResult(download, purpose, decision === "later" ? NO_SPACE_RESULT : result, view);
-  // After a failed commit, either the old or the new image may be at the path.
-  const activity = commitStatusOf(download) === "failed" ? "unsure" : "fetching";
+  const activity = commitStatusOf(download) === "unknown" ? "unsure" : "fetching";
   if (isRunning(node, download)) setPathActivity(node.catalog, download.path, activity);
   applyDownloadActions(node, view.out);
+}
+
+/** Handles a tree that is neither the committed nor the pending image, as if another program has changed it meanwhile. */
+function distrustTree(node: NodeState, path: VPath): void {
+  if (heldVersionAt(node, path) === null) return;
+  markUnidentified(node.scrub, path);
+  markDamaged(node, path, { wrong: "its directory changed during a failed switch" });
 }
 
 function reportDiskResult(
@@ -446,7 +457,7 @@ function sendDiskRequest(
   const limited = withSpaceLimit(node, download, withMtimeStep(node, download, cached));
   cacheWrittenBlocks(node.downloads.recent, download, limited);
   requestDisk(node, { kind: "fetch", path, stage: pending.stage, purpose }, limited);
-  if (purpose.kind === "commit") setPathActivity(node.catalog, path, "committing");
+  if (request.kind === "commit") setPathActivity(node.catalog, path, "committing");
 }
 
 /** Broadcasts a download's progress mask, unless peers already have it. */

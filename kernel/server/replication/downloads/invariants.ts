@@ -10,7 +10,7 @@ import type { VPath } from "../../../core/model/ids.ts";
 import { CACHE_BYTES_MAX, ENTRY_BYTES } from "../../../rpc/compressed-cache.ts";
 import { findDownloadByStage, RECIPE_TABLES_MAX } from "../../state/replication/downloads.ts";
 
-const COMMIT_ACTIVITY = { running: "committing", failed: "unsure" } as const;
+const COMMIT_ACTIVITY = { running: "committing", unknown: "unsure" } as const;
 
 export function assertInvariants(node: NodeState, work: OutstandingWork): void {
   const { downloads, admission, connections } = node;

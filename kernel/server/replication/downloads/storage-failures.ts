@@ -53,7 +53,12 @@ export function trackDiskResult(
   failedAttempts.set(path, { stage: pending.stage, count });
   const mayBePublished =
     download.staging.mayBePublished || (kind === "commit" && result.isBeforeSwitch !== true);
-  const mustAbort = result.code === "no_space" && count >= attemptsMax && !mayBePublished;
+  // While a revert is pending, the error may be that of another upload's write.
+  const mustAbort =
+    result.code === "no_space" &&
+    count >= attemptsMax &&
+    !mayBePublished &&
+    !(kind === "commit" && node.admission.reverts.has(path));
   if (result.code === "no_space") handleFailedWrite(node, download, mustAbort);
   if (count < attemptsMax || isStored(node, path, pending)) return mustAbort;
   if (!mustAbort) notifyAborted(node, path, pending.image, result.code, "disk-reports");

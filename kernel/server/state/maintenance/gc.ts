@@ -1,5 +1,4 @@
 /** State of garbage collection: trees and indexes awaiting deletion, and transfer counters. */
-import { type Catalog, getEntry } from "../../../reconciliation/catalog.ts";
 import type { DirectoryConfig, Limits } from "../../../boundary/config.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
@@ -24,10 +23,6 @@ export type GcState = {
    * index.
    */
   indexGc: IndexGcState | null;
-  /**
-   * Images whose commit failed and was not retried. Each may be on disk at its path until another version is committed.
-   */
-  readonly uncertainCommits: Map<VPath, ImageId>;
   /**
    * Directories removed from the configuration while they held images. Their indexes are unknown, so index collection
    * pauses until they return.
@@ -156,7 +151,6 @@ export function createGcState(now: Now, { indexCollectMs, indexCollectBytes }: L
       // almost that many bytes of unused indexes.
       storedBytes: indexCollectBytes - (indexCollectBytes >> 3),
     },
-    uncertainCommits: new Map(),
     unservedKeys: new Set(),
     transfer: ZERO_TRANSFER,
     transferAtStart: ZERO_TRANSFER,
@@ -212,24 +206,4 @@ function layoutKeyOf({ key, numLevels }: DirectoryConfig): string {
 /** Disables index collection. Called when a state file is unreadable, because its image may use any index. */
 export function disableIndexGc(gc: GcState): void {
   gc.indexGc = null;
-}
-
-/**
- * Records the `image` that a failed commit may have left at the path (null for none). A successful commit clears the
- * record.
- */
-export function recordUncertainCommit(
-  { uncertainCommits: images }: GcState,
-  path: VPath,
-  image: ImageId | null,
-  isReplaced: boolean,
-): void {
-  if (isReplaced) images.delete(path);
-  else if (image !== null) images.set(path, image);
-}
-
-/** Returns true while a download is pending at a path where a failed commit may have displaced the committed image. */
-export function mayBeDisplaced(gc: GcState, catalog: Catalog, path: VPath): boolean {
-  const { work, pending } = getEntry(catalog, path);
-  return work === "unsure" || (pending !== null && gc.uncertainCommits.has(path));
 }

@@ -59,6 +59,7 @@ export const PRESENCE_INTERVAL_MS = 30_000;
 const GUARDED_REQUESTS: readonly DiskRequest["kind"][] = [
   "put_promise",
   "prepare_stage",
+  "recover_path",
   "remove",
   "scrub_shape",
 ];

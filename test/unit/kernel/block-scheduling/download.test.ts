@@ -33,7 +33,7 @@ function withCompleteStage(options: RigOptions = {}): DownloadRig {
 
 describe("commit", () => {
   test.each([
-    ["io", {}, "commit", true],
+    ["io", {}, "recover_path", true],
     ["io", { isBeforeSwitch: true }, "commit", false],
     ["stage_incomplete", {}, "load_index", false],
     ["stage_unsynced", {}, "load_index", false],
@@ -44,7 +44,7 @@ describe("commit", () => {
     expect([commitStatusOf(rig.download), progressMask(rig.download)]).toEqual(["running", MASK_WHOLE]);
     expect(rig.fail("commit", code, fields)).toEqual(["download_resting"]);
     expect([commitStatusOf(rig.download), progressMask(rig.download)]).toEqual([
-      next === "commit" ? "failed" : null,
+      mayBePublished ? "unknown" : null,
       0,
     ]);
     expect(rig.download.staging.mayBePublished).toBe(mayBePublished);
@@ -59,12 +59,12 @@ describe("commit", () => {
     const rig = withCompleteStage();
     for (const ms of [1_000, 2_000, 4_000, 8_000, 10_000]) {
       expect(rig.open("commit")[0].request.again).toBe(ms > 1_000);
-      rig.fail("commit", "io");
+      rig.fail("commit", "io", { isBeforeSwitch: true });
       expect([rig.wait(ms - 1), rig.wait(1)]).toEqual([[], ["commit"]]);
     }
     rig.fail("commit", "io");
     retryNow(rig.download, rig.view.now);
-    expect([rig.wait(0), rig.done("commit")]).toEqual([["commit"], ["done"]]);
+    expect([rig.wait(0), rig.done("recover_path")]).toEqual([["recover_path"], ["done"]]);
   });
 
   describe.each([
@@ -114,11 +114,9 @@ describe("commit", () => {
     const rig = createDownload();
     rig.load();
     rig.prepare({ ...COMPLETE, pendingCopies: { bytes: 5, blocks: 1 } });
-    expect([rig.fail("commit", "io"), rig.wait(1_000), rig.done("commit")]).toEqual([
-      ["download_resting"],
-      ["commit"],
-      ["moved", "done"],
-    ]);
+    expect([rig.fail("commit", "io", { isBeforeSwitch: true }), rig.wait(1_000), rig.done("commit")]).toEqual(
+      [["download_resting"], ["commit"], ["moved", "done"]],
+    );
   });
 });
 

@@ -15,7 +15,6 @@ const CONDITIONS = {
   hidden: (node) => catalog.setHidden(node.catalog, PATH, true),
   missing: (node) => catalog.setMissing(node.catalog, PATH, true),
   damaged: (node) => markDamaged(node, PATH, { wrong: "differs" }),
-  uncertain: (node) => node.gc.uncertainCommits.set(PATH, C),
   unidentified: (node) => node.scrub.unidentified.add(PATH),
   unmounted: (node) => node.presence.volumes.set("/srv/site", { inner: new Set(), unmounted: [""] }),
 };

@@ -113,21 +113,6 @@ test.each([
   expect([runForCode(world, record), runForCode(world, { ...record, stage: "s3" })]).toEqual(["fine", code]);
 });
 
-test.each([
-  ["replace", "new", true],
-  ["replace", "bad", false],
-  ["append", "new", false],
-] as const)(
-  "a newer %s records an interrupted first commit with %s content: %s",
-  (mode, content, isRecorded) => {
-    const world = createSimWorld("weak");
-    const { place } = stageTree(world, NEW);
-    putPath(world, `${LIVE}/file`, content);
-    runDiskRequest(world, { kind: "put_promise", place, mode, stage: "s3", state: signedStateOf(OTHER, 9) });
-    expect(listPath(world, STATES).includes("app.state")).toBe(isRecorded);
-  },
-);
-
 test.each<[TreeSpec, boolean]>([
   [{ a: "1", "d/b": "2", cache: "x" }, false],
   [{ a: "x", "d/b": "2" }, false],

@@ -62,9 +62,8 @@ server; two; begins C@20; done prepare_stage missing=all; next D@30
   disk prepare_stage /site/a D heritage={present={image=B ages=[200 200]} spare={stage=stage-C behind=0 stamps=[1]}}
 
 # forgets file generations after a failed commit, and does not recycle the replaced tree
-server; two; begins C@20; done prepare_stage; watch commit=inherited; fail commit; wait 1s; done commit; skip 2s; deleted
+server; two; begins C@20; done prepare_stage; watch commit=inherited; fail commit; wait 1s; done recover_path; skip 2s; deleted
 ----
-  after 1s: disk commit /site/a C inherited={ages=[] settled=[] stamps=[]}
   open: delete_old /site/a stage=stage-A, delete_old /site/a stage=stage-B, delete_old /site/a stage=stage-C
 
 # deletes both the spare tree and the replaced tree when an image is repaired

@@ -31,7 +31,6 @@ test.each([
 
 test.each([
   ["a waiting reader", (node) => node.serving.indexWaiters.set(C, [])],
-  ["a failed commit", (node) => node.gc.uncertainCommits.set(PATH, C)],
   ["an upload", (node) => node.admission.uploads.set(1, { version: { image: C } })],
   ["a download", (node) => node.downloads.running.set(PATH, { pending: { image: C } })],
   ["a queued hook", (node) => node.hooks.queue.push({ kind: "after", old: C })],
@@ -63,7 +62,8 @@ test.each([
 });
 
 test("names three undeleted trees, and retries each failed request once when its backoff ends", () => {
-  const { node, at, problem, takeDiskRequests } = serverWith("start", "uncertain");
+  const { node, at, problem, takeDiskRequests } = serverWith("start");
+  node.directories.partlyRead.set("site", { unread: [] });
   const finish = (kind, stage, result) => {
     const request = { kind, stage, place: { path: PATH, root: "/srv/site" } };
     cleanups.handleCleanupResult(node, { what: kind, path: PATH, request, tries: 0 }, result);

@@ -54,7 +54,6 @@ test.each<[string, (server: Server) => unknown, boolean]>([
   ["a block write", (s) => s.extend("write_block"), true],
   ["a request for another stage", (s) => s.extend("commit", s.staged("other")), true],
   ["a failure", (s) => (s.download.failures = 1), false],
-  ["an uncertain commit", (s) => s.node.gc.uncertainCommits.set(A, imageOf(3)), false],
   ["a second preparation", (s) => s.prepare(), false],
   ["an earlier finalisation", (s) => s.extend("ready_stage"), false],
   ["the loss of the file generations", (s) => recycling.discardLineage(s.node, A), false],
@@ -153,18 +152,12 @@ test("tracks the 1,000 most recently committed paths", () => {
   expect(sparesAfter(0)).toEqual([]);
 });
 
-test.each([false, true])(
-  "does not recycle a superseded stage that a failed commit may have exchanged: %s",
-  (mayBePublished) => {
-    const { node, download, prepare, sparesAfter } = setUp();
-    const { stage } = download.pending;
-    prepare();
-    // A real commit request also consumes the inherited files, which would hide this second safeguard.
-    download.phase = { kind: "resting", again: "commit" };
-    download.staging.mayBePublished = mayBePublished;
-    emitDomainEvent(node, { kind: "superseded", download, by: { ...download.pending, image: imageOf(3) } });
-    expect([sparesAfter(0), node.effects.flatMap(({ request }) => request ?? [])]).toMatchObject(
-      mayBePublished ? [[], [{ kind: "delete_old", stage, needsSync: true }]] : [[stage], []],
-    );
-  },
-);
+test("recycles a superseded stage", () => {
+  const { node, download, prepare, sparesAfter } = setUp();
+  prepare();
+  emitDomainEvent(node, { kind: "superseded", download, by: { ...download.pending, image: imageOf(3) } });
+  expect([sparesAfter(0), node.effects.flatMap(({ request }) => request ?? [])]).toEqual([
+    [download.pending.stage],
+    [],
+  ]);
+});

@@ -106,7 +106,6 @@ test.each([
   ["idle", "path_expired", undefined, true],
   ["idle", undefined, undefined, false],
   ["idle", "path_deleted", ".tmp.foreign.a", false],
-  ["uncertain", "path_deleted", undefined, false],
   ["unidentified", "path_deleted", undefined, false],
   ["missing", "path_deleted", undefined, false],
 ])(

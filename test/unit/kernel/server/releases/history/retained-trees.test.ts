@@ -50,7 +50,6 @@ test.each([
   ["idle", B, 2, [false], [PATH]],
   ["idle", C, 1, [false], []],
   ["idle", A, 2, [], []],
-  ["uncertain", C, 2, [], []],
 ])(
   "retains a known replaced tree, marks it only after a rollback, and scrubs a restored one (%#)",
   (condition, image, ms, ...expected) => {

@@ -125,14 +125,14 @@ put a A@0; done list_changes; put a B@1; put a A@2; done run_hook list_changes
   run after /site/a A old=null
   run after /site/a A old=B
 
-# runs the after hook again when it restores a version that a failed commit may have displaced
-has a A@0; hooked after=reload; arrive B@1; fail commit; arrive A@2; watch run_hook=old receipts
-done commit list_changes
+# runs the after hook and sends the receipt when a recovery completes a failed commit
+has a A@0; hooked after=reload; arrive B@1; fail commit; wait 1s; watch run_hook=old receipts
+done recover_path list_changes
 ----
-  run after /site/a A old=B
+  run after /site/a B old=A
 done run_hook put_mark
 ----
-  to c1: ReceivedImage /site/a A
+  to c1: ReceivedImage /site/a B
 
 # finishes every pending after hook of a version that was restored twice before a restart
 has a A@2; restarted after=reload; watch put_mark=mark

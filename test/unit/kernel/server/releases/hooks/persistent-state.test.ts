@@ -22,7 +22,6 @@ test.each([
   ["a repair", LIVE, {}, null],
   ["a repair after a failed hook", LIVE, { failed: LIVE }, { failed: LIVE }],
   ["a repair with a stale hook", LIVE, { owed: [owed(NEXT, A)] }, {}],
-  ["a repair after a failed commit", LIVE, { failed: FAILED }, { owed: [owed(LIVE, C)] }, "uncertain"],
   ["a successor of a failure", NEXT, { failed: LIVE }, { owed: [owed(NEXT, A)], failed: LIVE }],
   ["a later successor of a failure", NEXT, { failed: versionOf(C, -2) }, { owed: [owed(NEXT, A)] }],
   ["a rejected version", NEXT, { refused: NEXT }, { owed: [owed(NEXT, A)] }],
@@ -49,7 +48,6 @@ test.each([
     { owed: [owed(LIVE, C)] },
     { owed: [owed(LIVE, C), owed(NEXT, C)] },
   ],
-  ["a release after a failed commit", SAME_RELEASE, {}, { owed: [owed(NEXT, A, true)] }, "uncertain"],
   ["the next release", NEXT, { notified: C }, { owed: [owed(NEXT, C)] }],
   ["the image of the last hook", NEXT, { notified: B }, { owed: [owed(NEXT, A)] }],
 ])(
@@ -96,7 +94,7 @@ test.each([
   ["committing", SAME_RELEASE, { notified: A }],
 ])("a write of the hook state preserves the state of a running commit (%#)", (kind, pending, expected) => {
   const { node, directory, takeDiskRequests } = serverWith(HOOKED);
-  node.downloads.running.set(PATH, { path: PATH, pending, phase: { kind } });
+  node.downloads.running.set(PATH, { path: PATH, pending, phase: { kind }, staging: {} });
   state.persistHookState(node, { path: PATH }, EMPTY_HOOK_STATE, directory);
   expect(takeDiskRequests().map(({ mark }) => mark)).toEqual([stateWith(expected)]);
 });

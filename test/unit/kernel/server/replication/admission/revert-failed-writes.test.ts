@@ -50,7 +50,7 @@ test("logs a failing revert once, and ends its backoff when a commit or another 
   handleRevertResult(node, PATH, full);
   expect(attributeToPendingRevert(node, PATH, IO)).toBe(IO);
   expect(retry()).toEqual(["disk", "disk_failed"]);
-  expect(attributeToPendingRevert(node, PATH, incomplete)).toBe(full);
+  expect(attributeToPendingRevert(node, PATH, incomplete)).toEqual({ ...full, isBeforeSwitch: true });
   expect(retry()).toEqual(["disk"]);
   handleRevertResult(node, PATH, full);
   expect(retry()).toEqual([]);

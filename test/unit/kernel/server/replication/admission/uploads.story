@@ -92,22 +92,26 @@ done commit
 ----
   disk put_promise /site/a A@2
 
-# does not assume that the previous image is still in place after a failed commit
-has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; fail commit
-upload a A@2; open
+# decides an upload after a failed commit only when the recovery has reported which image is live
+define failed: has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; fail commit
+define waiting: failed; watch put_promise put_state answer; upload a A@2; wait 1s
+waiting
 ----
-  open: put_promise /site/a A@2{first=@0 author=@0}
-
-# restores the previous image after a failed commit, even if another download has superseded that commit
-has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; fail commit
-upload a C@2; done put_promise; watch put_promise put_state; upload a A@3
+  nothing
+done recover_path
 ----
-  disk put_promise /site/a A@3{first=@0 author=@0}
+  disk put_promise /site/a A@2
+waiting; done recover_path kind=unswitched
+----
+  disk put_state /site/a A@2{first=@0 author=@0}
+waiting; fail recover_path
+----
+  to c1: refused /site/a A io
 
-# does not confirm the previous image after a failed commit until it has been restored
+# does not confirm the previous image after a failed commit until the recovery has found it in place
 define confirm: send c1 GetIndexAt; done read_index bytes=1
 has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; fail commit; watch GetIndexAt=isOwing
-confirm; upload a A@2; done put_promise load_index prepare_stage; confirm; done commit; confirm
+confirm; wait 1s; confirm; done recover_path kind=unswitched; confirm
 ----
   to c1: answer GetIndexAt isOwing=true (2 times)
   to c1: answer GetIndexAt (no isOwing)
