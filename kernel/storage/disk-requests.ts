@@ -361,6 +361,12 @@ type DiskRequestFields = {
    */
   remove: { place: ImageLocation; floor: VersionRef; stage: string };
   /**
+   * Looks for a tree at a path that has no version. With a `deletion` or expiry, it sets the tree aside as a foreign tree. Unless the
+   * deletion has just arrived, it spares a tree that was put there after its `time`. `wasLive` is false if the log may
+   * name the path only because of an upload that failed.
+   */
+  examine_path: { place: ImageLocation; wasLive: boolean; deletion: { time: number; isNew: boolean } | null };
+  /**
    * Aborts an upload by deleting its upload record and then its stage. If `isKept` is set, the stage stays on disk as a
    * retained version.
    */

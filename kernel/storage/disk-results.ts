@@ -104,6 +104,8 @@ export type DiskValue =
   | { readonly kind: "committed"; readonly descent: FileGenerations }
   /** A failed commit has not put its image at the path. `isOther` has the same meaning as in `FoundImage`. */
   | { readonly kind: "unswitched"; readonly isOther: boolean }
+  /** The examined path has a tree without a state file. */
+  | { readonly kind: "unrecorded" }
   | { readonly kind: "reclaimable"; readonly bytes: number; readonly inodes: number }
   | { readonly kind: "trimmed"; readonly stamps: Float64Array }
   | ({ readonly kind: "written" } & ModifiedPaths)

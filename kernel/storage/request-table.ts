@@ -45,6 +45,7 @@ import {
 } from "./database/state-files.ts";
 import { countReclaimable } from "./commit/reclaimable-space.ts";
 import { recoverDirectory, recoverDatabase } from "./recovery/startup-recovery.ts";
+import { examinePath } from "./recovery/examine-path.ts";
 import { recoverPath } from "./recovery/recover-path.ts";
 import { FailureBeforeSwitch, StorageRefusal } from "./io/storage-error.ts";
 import { removeImage } from "./commit/remove-image.ts";
@@ -262,6 +263,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
     ({ present }) => [present.image],
   ),
   remove: row(PATH, WRITES, removeImage, identity),
+  examine_path: row(PATH, WRITES, examinePath, identity),
   // Reading and scrubbing local images.
   read_block: row(SHARED_PATH, SERVES_BLOCKS, (_, read) => readBlock(read.place, read.stage, read), bytes),
   read_blocks: row(SHARED_PATH, SERVES_BLOCKS, (_, request) => readBlocks(request), bytes),

@@ -102,6 +102,8 @@ const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields
     { image: IMAGE, change: "c".repeat(64), command: `ciruela rollback -d /site/a --to ${IMAGE}` },
   ],
   approval_revoked: ["approval of /site/a", { image: IMAGE, command: APPROVE }],
+  tree_unrecorded: ["state of /site/a", { place: "/srv/site/a", command: "ciruela delete -d /site/a" }],
+  state_unknown: ["state of /site/a", { place: "/srv/site/a", ...DENIED }],
   removal_failed: ["removal of /site/a", DENIED],
   removal_refused: ["deletion of /site/a", { time: TIME, reason: "signature_mismatch" }],
   expiry_unconfirmed: ["deletion of /site/a", { time: TIME }],

@@ -53,7 +53,10 @@ export async function deleteFromCluster(
   const { path, deadlineMs, confirm: isConfirmed } = command;
   const where = printable(path);
   const ask = async (image: ImageId, { responding, silent }: PathServers): Promise<boolean> => {
-    const holders = pluralise(responding.filter(({ holdings }) => holdings.length > 0).length, "server");
+    const holders = pluralise(
+      responding.filter(({ holdings, rules }) => holdings.length > 0 || rules?.mayHaveFiles).length,
+      "server",
+    );
     const later =
       silent.length === 0 ? "" : `, and later from the unreachable ${listServers(silent)} if supported there`;
     return isConfirmed?.(`${where} (version ${shortId(image)}) from ${holders}${later}`, image) ?? true;
@@ -72,6 +75,11 @@ export async function deleteFromCluster(
     return errorResult(
       "clock_behind",
       `${where}: its version was signed ${Math.round(result.behindMs / 1_000)} s ahead of this machine's clock, so nothing was deleted: synchronise the clocks`,
+    );
+  if (result.kind === "unidentified")
+    return errorResult(
+      "nothing_there",
+      `${where} has no version, but ${listServers(result.servers)} may still have files there: run \`ciruela doctor\`, and remove them by hand`,
     );
   if (result.kind === "nothing_there") {
     const { deletedAt, silent } = result;

@@ -115,6 +115,8 @@ const pathRules = object({
   cancelledAt: orElse(time, undefined),
   /** Set if the server knows of a rollout, and would obey a `stop` record. */
   mayHalt: (value: unknown) => (value === true ? value : undefined),
+  /** Set if the disk may have files at the path that belong to none of the listed versions. */
+  mayHaveFiles: (value: unknown) => (value === true ? value : undefined),
 });
 /** The removal times, signature threshold and older peers that a `/history/PATH/` page reports. */
 export type PathRules = Decoded<typeof pathRules>;

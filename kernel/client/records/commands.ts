@@ -13,6 +13,7 @@ import {
   type Statement,
 } from "../../core/model/record.ts";
 import { nextUploadTimestamp } from "../../reconciliation/version-role.ts";
+import { newestOf } from "../../reconciliation/version.ts";
 import { recordPayload } from "../../signatures/payload.ts";
 import {
   mergeReleaseHistories,
@@ -166,6 +167,8 @@ export type DeleteResult =
     }
   /** The live version was signed so far ahead of our clock that no server would accept a deletion with a later time from us. */
   | { readonly kind: "slow_clock"; readonly behindMs: number }
+  /** These servers may have files at the path, but no log names a version to delete. */
+  | { readonly kind: "unidentified"; readonly servers: readonly SurveyedServer[] }
   | { readonly kind: "declined" };
 
 /** Deletes the versions that the path has now, and waits until no responding server serves one. */
@@ -174,6 +177,8 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
   const servers = yield* surveyPath(entryPoints);
   if ("kind" in servers) return servers;
   const releases = mergeReleaseHistories(servers.responding);
+  // Files without a state file are named after the last version in the log.
+  const unsettled = servers.responding.filter(({ rules }) => rules?.mayHaveFiles);
   // A server that has refused an earlier deletion still serves a version, which is not the current one.
   // A path whose only deployment was rejected has a kept version and a problem.
   const newest =
@@ -181,8 +186,12 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
     releases.versions.find(({ shownBy }) => shownBy > 0) ??
     (releases.refused !== null && releases.refused.timestamp > latestDeletionOf(servers.responding)
       ? releases.refused
+      : null) ??
+    (unsettled.length > 0
+      ? newestOf(servers.responding.map(({ lastAccepted }) => lastAccepted ?? null))
       : null);
   const image = newest?.image ?? servers.responding.map(servedImageOf).find((each) => each !== null) ?? null;
+  if (image === null && unsettled.length > 0) return { kind: "unidentified", servers: unsettled };
   if (image === null) {
     const times = servers.responding.flatMap(({ rules }) => rules?.deletedAt ?? rules?.expiredAt ?? []);
     return {
@@ -208,6 +217,7 @@ export function* deletePath(settings: DeleteSettings): UpdateRoutine<DeleteResul
     // A download whose commit has begun is visible before it is in the history.
     const hasApplied = (server: SurveyedServer): boolean =>
       (server.rules?.deletedAt ?? 0) >= time &&
+      server.rules?.mayHaveFiles !== true &&
       (liveOn(server)?.timestamp ?? Infinity) > time &&
       server.holdings.every(({ since }) => (parseRfc3339(since) ?? Infinity) > time);
     const hasRefused = ({ machine }: SurveyedServer): boolean =>

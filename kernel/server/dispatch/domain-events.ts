@@ -78,6 +78,7 @@ import { countCommitted, receiptCountOf } from "../replication/votes/register.ts
 import { refreshMounts } from "../monitoring/problems/mount-points.ts";
 import { type NodeState, logEvent } from "../state/node-state.ts";
 import { resolveMissing } from "../maintenance/scrub/missing-paths.ts";
+import { forgetUnsettledPaths } from "../maintenance/scrub/unrecorded-trees.ts";
 import { closeLog } from "../records/log-store.ts";
 import { respondToWaitingClients } from "../replication/serving/serve-records.ts";
 import { confirmedImageAt } from "../replication/serving/confirmation.ts";
@@ -321,7 +322,7 @@ function updateCopyHealth(node: NodeState, event: EventExcept<"superseded" | "re
   if (event.kind === "directory_gone") {
     for (const path of node.presence.restores.keys())
       if (keyOf(path) === event.directory.key) resolveMissing(node, path);
-    return;
+    return forgetUnsettledPaths(node, event.directory.key);
   }
   const { path } = event.kind === "removed" ? event.removal : event.download;
   if (event.kind === "given_up") return noteFailedDownload(node, path, event.download.pending.image, true);

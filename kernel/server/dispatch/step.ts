@@ -144,6 +144,7 @@ import {
   noteConnectionChange,
 } from "../replication/votes/votes.ts";
 import { createVotesState } from "../state/replication/votes.ts";
+import { handleExamination } from "../maintenance/scrub/unrecorded-trees.ts";
 import { removeDeletedPaths } from "../maintenance/retention/deletion.ts";
 import { handleLogSaved, saveLogs } from "../records/log-store.ts";
 import { advanceReconciliation } from "../records/reconcile-logs.ts";
@@ -451,6 +452,8 @@ function handleDiskResult(node: NodeState, waiting: PendingOperation, result: Di
     case "find_deleted":
       handlePresenceResult(node, waiting, result);
       return runRepairs(node);
+    case "examine_path":
+      return handleExamination(node, waiting, result);
     case "recheck":
       return handleRecheckResult(node, waiting, result, announceHookResults);
     case "list_index_folders":

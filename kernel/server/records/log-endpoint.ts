@@ -10,6 +10,7 @@ import { peersOf, servesPath } from "../../gossip/peer-table.ts";
 import { entriesUntil } from "../../reconciliation/record-log.ts";
 import { sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
 import type { NodeState } from "../state/node-state.ts";
+import { pathStateAt } from "../state/path-state.ts";
 import { logAt } from "../state/replication/records.ts";
 import { cancellationTimeOf } from "./cancellations.ts";
 import { policyOf } from "./policy-history.ts";
@@ -62,6 +63,7 @@ export type PathRulesJson = {
   readonly keep_recent_ms: number | null;
   readonly cancelled_at?: string;
   readonly may_halt?: true;
+  readonly may_have_files?: true;
 };
 
 /** Returns the field `records` of a history page. It is absent if nothing restricts or removes the path. */
@@ -79,7 +81,17 @@ export function pathRulesFieldOf(
   const isRemovable = floor !== null || directory.autoClean || logAt(node.records, path).removals.has(path);
   const cancelledAt = cancellationTimeOf(node, path);
   const mayHalt = [...node.canary.running.values()].some((each) => each.path === path);
-  if (!isRemovable && !mayHalt && cancelledAt === null && required === 1 && older.length === 0) return {};
+  const state = pathStateAt(node, path);
+  const mayHaveFiles = state === "unrecorded" || (state === "unknown" && deletedAt !== null);
+  if (
+    !isRemovable &&
+    !mayHaveFiles &&
+    !mayHalt &&
+    cancelledAt === null &&
+    required === 1 &&
+    older.length === 0
+  )
+    return {};
   return {
     records: {
       deleted_at: deletedAt === null ? null : rfc3339(deletedAt),
@@ -97,6 +109,7 @@ export function pathRulesFieldOf(
       keep_recent_ms: directory.autoClean ? directory.keepRecentMs : null,
       ...(cancelledAt !== null && { cancelled_at: rfc3339(cancelledAt) }),
       ...(mayHalt && { may_halt: true }),
+      ...(mayHaveFiles && { may_have_files: true }),
     },
   };
 }

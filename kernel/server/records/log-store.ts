@@ -30,6 +30,7 @@ import {
   type RecordsOperation,
   type RecordsState,
 } from "../state/replication/records.ts";
+import { noteLoggedPath } from "../state/path-state.ts";
 import { updatePolicy } from "./policy-history.ts";
 
 const SAVE_RETRY_MS = 5_000;
@@ -62,6 +63,17 @@ export function openLog(
   updatePolicy(node, key);
 }
 
+/** Must be called once the catalog has the paths of a directory whose log has been opened. */
+export function noteLoggedPaths(node: NodeState, key: string): void {
+  for (const [path, entries] of node.records.directories.get(key)?.log.paths ?? [])
+    if (entries.some(({ records }) => records.some(showsUse))) noteLoggedPath(node, path);
+}
+
+/** An approval, for example, may name a path that the cluster has never had. */
+function showsUse({ statement: { kind } }: SignedRecord): boolean {
+  return kind === RECORD_KINDS.version || kind === RECORD_KINDS.delete;
+}
+
 /** Forgets the log of a directory that is no longer served, and returns it. Its files stay. */
 export function closeLog(node: NodeState, key: string): DirectoryLog | undefined {
   const directory = node.records.directories.get(key);
@@ -71,8 +83,9 @@ export function closeLog(node: NodeState, key: string): DirectoryLog | undefined
 }
 
 /** Adds a verified and permitted record to its log. Returns false if it is not new. */
-export function storeRecord({ records: state }: NodeState, record: SignedRecord): boolean {
-  const { path, time } = record.statement;
+export function storeRecord(node: NodeState, record: SignedRecord): boolean {
+  const { records: state } = node;
+  const { kind, path, time } = record.statement;
   const directory = state.directories.get(keyOf(path));
   if (directory === undefined) return false;
   const { log } = directory;
@@ -82,6 +95,7 @@ export function storeRecord({ records: state }: NodeState, record: SignedRecord)
   updateDigest(state);
   if (!awaitsVersion(log, record)) directory.unsaved.add(bucketOf(time));
   checkRemovalSoon(state, path);
+  if (showsUse(record)) noteLoggedPath(node, path, kind === RECORD_KINDS.delete);
   return true;
 }
 

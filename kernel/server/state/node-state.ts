@@ -29,7 +29,12 @@ import type { AntiEntropyState } from "./replication/anti-entropy.ts";
 import type { RetentionState } from "./maintenance/retention.ts";
 import type { ConnectionTable } from "../../rpc/connections.ts";
 import type { RecheckOperation } from "./maintenance/scrub-rechecks.ts";
-import { type PresenceOperation, type PresenceState, withExpectedVolume } from "./maintenance/presence.ts";
+import {
+  type ExamineOperation,
+  type PresenceOperation,
+  type PresenceState,
+  withExpectedVolume,
+} from "./maintenance/presence.ts";
 import type { ScrubState } from "./maintenance/scrub.ts";
 import type { ServingState, ServingOperation } from "./replication/serving.ts";
 import { trackDiskRequest } from "./monitoring/stalls-disk.ts";
@@ -103,6 +108,7 @@ export type PendingOperation =
   | HistoryOperation
   | RecheckOperation
   | PresenceOperation
+  | ExamineOperation
   | HooksOperation
   | ProbeOperation
   | AuthOperation

@@ -122,7 +122,7 @@ function* usingAncestors<T>(
   );
 }
 
-function* hasStateOrUploadRecord(dir: Handle, name: string): StorageRoutine<boolean> {
+export function* hasStateOrUploadRecord(dir: Handle, name: string): StorageRoutine<boolean> {
   for (const file of [stateFile(name), uploadRecordFile(name)])
     if ((yield* statIfPresent(dir, file))?.kind === "file") return true;
   return false;

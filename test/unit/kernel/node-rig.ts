@@ -151,6 +151,7 @@ export const BACKGROUND_REQUESTS: readonly string[] = [
   "save_protected",
   "save_log",
   "find_deleted",
+  "examine_path",
 ];
 
 export function createRig(options: RigOptions = {}) {

@@ -32,7 +32,7 @@ const ASSIGNMENTS: readonly (readonly [readonly ProblemKind[], CheckName, readon
   [["cluster key", "certificate", "page tokens"], "tls", []],
   [["clocks of peers"], "clock", ["clock"]],
   [["clock"], "clock", []],
-  [["deletion of PATH", "approval of PATH", "release of PATH"], "data", []],
+  [["deletion of PATH", "approval of PATH", "release of PATH", "state of PATH"], "data", []],
   [["space in PLACE"], "space", ["space"]],
   [["disk of PLACE", "images of KEY", "frozen disk PLACE"], "disk", []],
   [["voters of KEY"], "config", ["tcp", "udp", "config", "voters"]],
@@ -52,6 +52,7 @@ const HARMLESS_KINDS: readonly ProblemKind[] = [
   "deletion of PATH",
   "approval of PATH",
   "release of PATH",
+  "state of PATH",
   "mount in PATH",
 ];
 /** The start of the subject of a start-up problem that concerns a directory on the disk, and not a virtual path. */

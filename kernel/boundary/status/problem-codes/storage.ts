@@ -158,6 +158,19 @@ export const STORAGE_CODES = {
       `deploy again or run \`${command}\`, and then repeat the changes to files`,
     ),
   ),
+  tree_unrecorded: define("state of PATH", ["place", "command"], ({ place, command }) =>
+    withRemedy(
+      `${place} has files that belong to no version in the database`,
+      `deploy the path again, run \`${command}\`, or move the files away`,
+    ),
+  ),
+  state_unknown: define("state of PATH", ["place", "error", "detail"], (fields) =>
+    diskMessage(
+      fields,
+      `${fields.place} may have files that belong to no version: `,
+      "; the server retries automatically",
+    ),
+  ),
   removal_failed: define("removal of PATH", ["error", "detail"], (fields) => diskMessage(fields)),
   removal_refused: define("deletion of PATH", ["time", "reason"], ({ time, reason }) =>
     reason === "signature_mismatch"

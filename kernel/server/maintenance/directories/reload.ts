@@ -42,7 +42,7 @@ import { SCAN_FINISHED } from "../../state/maintenance/directories.ts";
 import { forgetDamage, clearDirectoryProblems } from "../../monitoring/problems/image-problems.ts";
 import { clearExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
 import { logProblemChanges } from "../../monitoring/problems/logging.ts";
-import { closeLog, openLog } from "../../records/log-store.ts";
+import { closeLog, noteLoggedPaths, openLog } from "../../records/log-store.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
 import { diskFailureOf, failStartup, loadFoundImages } from "./startup-recovery.ts";
 import {
@@ -286,6 +286,7 @@ function startServing(node: NodeState, unserved: readonly DirectoryConfig[]): nu
   }
   loadFoundImages(node, found);
   loadRetainedVersions(node, retained);
+  for (const { key } of unserved) noteLoggedPaths(node, key);
   scheduleRoundNow(node.gossip, node.now);
   schedulePoll(node.runtime, node.now); // peers may have images that we are missing
   return found.length;

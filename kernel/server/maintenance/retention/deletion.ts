@@ -27,6 +27,7 @@ import { retainedAt } from "../../state/releases/history.ts";
 import { hasPendingHook } from "../../state/releases/hooks.ts";
 import { logAt } from "../../state/replication/records.ts";
 import { isOnUnmountedVolume } from "../scrub/unmounted-volumes.ts";
+import { examineUnsettledPaths } from "../scrub/unrecorded-trees.ts";
 import { startRemovalNow } from "./retention.ts";
 
 /** How long the versions of a deleted path, and the permanent ones of an expired path, stay for a rollback. */
@@ -37,6 +38,7 @@ export function removeDeletedPaths(node: NodeState): void {
   const { records: state } = node;
   state.isRemovalDue = false;
   for (const path of state.removable) if (!advanceRemoval(node, path)) state.removable.delete(path);
+  examineUnsettledPaths(node);
 }
 
 /** Returns false if the path's records can no longer remove anything that the server has. */

@@ -21,6 +21,7 @@ import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import { advertisedHeadAt } from "../../../reconciliation/catalog.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
 import { addressesOfServers, isOwnPeerEntry } from "../../cluster/membership/roster.ts";
+import { awaitsDeletionOfTree } from "../../maintenance/scrub/unrecorded-trees.ts";
 import { awaitedServers, canaryOf } from "../../releases/canary/commit-gate.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { isRejectedByCheck } from "../../state/releases/hooks.ts";
@@ -261,7 +262,12 @@ export function catchUpObstacleOf(node: NodeState, needsAllPaths = true): string
     const held = heldVersionAt(node, path);
     return held !== null && removalCauseOf(node, path, held) === "path_deleted";
   };
-  if (needsAllPaths && (node.records.reconciliation !== null || [...node.records.removable].some(isDeleted)))
+  if (
+    needsAllPaths &&
+    (node.records.reconciliation !== null ||
+      [...node.records.removable].some(isDeleted) ||
+      awaitsDeletionOfTree(node))
+  )
     return "other servers have records that this server has not applied yet";
   const identityOf = (entry: PeerListEntry | undefined) => entry?.lastMachine ?? entry?.address;
   const reporters = new Set(

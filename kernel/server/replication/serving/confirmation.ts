@@ -8,11 +8,11 @@ import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import { peersOf } from "../../../gossip/peer-table.ts";
 import { silentPeerEntries } from "../../cluster/membership/roster.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
+import { pathStateAt } from "../../state/path-state.ts";
 
 /** Returns the image that this server may confirm to a client, unless a failed commit may have displaced it. */
 export function confirmedImageAt(node: NodeState, path: VPath): ImageId | null {
-  return getEntry(node.catalog, path).work === "unsure" ? null : imageFor(node, path, "confirm");
+  return pathStateAt(node, path) === "live" ? imageFor(node, path, "confirm") : null;
 }
 
 type ConfirmationPage = {

@@ -21,6 +21,23 @@ export type PresenceState = {
   readonly untried: Set<VPath>;
   /** The mount points that have held each directory's trees since this process started. */
   readonly volumes: Map<RootName, VolumeHistory>;
+  /** The paths of the log that have no version here, until storage has reported that they are empty. */
+  readonly unsettled: Map<VPath, UnsettledPath>;
+};
+
+export type UnsettledPath = {
+  state: "unknown" | "unrecorded";
+  /** True if this process has received a deletion of the path. */
+  readonly hasNewDeletion: boolean;
+  tries: number;
+  dueAt: MonoMs;
+};
+
+export type ExamineOperation = {
+  readonly kind: "examine_path";
+  readonly path: VPath;
+  readonly root: RootName;
+  readonly unsettled: UnsettledPath;
 };
 
 export type Restore = {
@@ -61,6 +78,7 @@ const GUARDED_REQUESTS: readonly DiskRequest["kind"][] = [
   "prepare_stage",
   "recover_path",
   "remove",
+  "examine_path",
   "scrub_shape",
 ];
 
@@ -85,6 +103,15 @@ export function isBelowMount(path: VPath, mount: ByteString): boolean {
   return byteStringOfText(`${path.slice(keyOf(path).length + 1)}/`).startsWith(`${mount}/`);
 }
 
+export function scheduleExamination(
+  { unsettled }: PresenceState,
+  path: VPath,
+  dueAt: MonoMs,
+  hasNewDeletion: boolean,
+): void {
+  unsettled.set(path, { state: unsettled.get(path)?.state ?? "unknown", hasNewDeletion, tries: 0, dueAt });
+}
+
 export function checkPresenceSoon({ bases }: PresenceState, base: VPath): void {
   if (bases.at(-1) !== base) bases.push(base);
 }
@@ -100,5 +127,6 @@ export function createPresenceState({ mono }: Now): PresenceState {
     offered: [],
     untried: new Set(),
     volumes: new Map(),
+    unsettled: new Map(),
   };
 }

@@ -157,7 +157,11 @@ test.each<[string, Step[], object | undefined]>([
   ],
   ["start", [TWO_KEYS], { required_signatures: 2, may_expire: false }],
   ["start", [{ ...TWO_KEYS, allowDelete: true }], { required_signatures: 2 }],
-  ["start", [deletion(7), deletion(5)], { deleted_at: timeOf(7), deletions: [timeOf(5), timeOf(7)] }],
+  [
+    "start",
+    [deletion(7), deletion(5)],
+    { deleted_at: timeOf(7), deletions: [timeOf(5), timeOf(7)], may_have_files: true },
+  ],
   [ALONE, [...CONFIRMED, 50], { expired_at: timeOf(50) }],
 ])("lists the rules that restrict or remove a path on its history page (%#)", (commands, steps, rules) => {
   expect(historyPage(serverAfter(commands, ...steps), PATH)?.records).toEqual(
