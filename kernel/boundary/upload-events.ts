@@ -145,6 +145,8 @@ export type UploaderReport =
   | { readonly type: "slow_clock"; readonly behindMs: number; readonly isDoubted?: true }
   /** A server has delayed the commit, because versions arrive faster than its `mtime-step` allows. */
   | ({ readonly type: "delayed"; readonly host: string } & UploadSubject)
+  /** An append succeeds on at most half of the servers, and the others may have another version. */
+  | ({ readonly type: "minority"; readonly confirmed: number; readonly total: number } & UploadSubject)
   /** A conditional change proceeds without a reservation, so a concurrent change can erase it, or be erased by it. */
   | ({
       readonly type: "unguarded";

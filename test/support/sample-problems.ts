@@ -102,6 +102,15 @@ const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields
     { image: IMAGE, change: "c".repeat(64), command: `ciruela rollback -d /site/a --to ${IMAGE}` },
   ],
   approval_revoked: ["approval of /site/a", { image: IMAGE, command: APPROVE }],
+  versions_conflict: [
+    "conflict at /site/a",
+    {
+      image: IMAGE,
+      peer_image: "c".repeat(64),
+      address: "10.0.0.2:24783",
+      command: "ciruela delete -d /site/a",
+    },
+  ],
   tree_unrecorded: ["state of /site/a", { place: "/srv/site/a", command: "ciruela delete -d /site/a" }],
   state_unknown: ["state of /site/a", { place: "/srv/site/a", ...DENIED }],
   removal_failed: ["removal of /site/a", DENIED],

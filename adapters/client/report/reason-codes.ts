@@ -29,7 +29,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
   ],
   already_exists: [
     "the path already has a different version",
-    "use --replace (the default mode of `ciruela promote`) or another path, or keep the existing version with `ciruela sync --append-weak` or `ciruela upload -x`",
+    "use --replace (the default mode of `ciruela promote`) unless the directory is append-only, use another path, or keep the existing version with `ciruela sync --append-weak` or `ciruela upload -x`",
   ],
   already_uploading_different_version: [
     "a different version is being uploaded to this path",

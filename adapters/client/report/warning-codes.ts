@@ -28,6 +28,10 @@ export const WARNING_REASONS = {
     "the server in `host` delayed the version, because the path changes more than once per second",
     "if no HTTP cache serves the directory, set `mtime-step: 1ms` on every server; their file systems must store milliseconds",
   ],
+  minority_append: [
+    "at most half of the servers confirmed an append, so the others may have a different version at that path",
+    "run `ciruela doctor` when all servers are reachable, and use `--confirm majority` for appends",
+  ],
   new_cluster: [
     "this is the first connection to a cluster that uses TLS",
     "verify the fingerprint in the message with the cluster's operator",

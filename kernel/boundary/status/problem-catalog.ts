@@ -132,6 +132,10 @@ export const PROBLEMS = {
     "A change to files was based on an older version, and has replaced a release that this server served.",
     "Run the command in the message or deploy again, and then repeat the changes to files.",
   ],
+  "conflict at PATH": [
+    "Another server has a different version at this append-only path. Neither server replaces its version.",
+    "Set `allow-delete: true` for the directory on every server, delete the path, and append the right version again.",
+  ],
   "state of PATH": [
     "The cluster has had this path, and this server has files there that belong to no recorded version, or cannot find out whether it has. Applications can still read them.",
     "Deploy the path again, delete it, or move the files away. If the message has a disk code, look it up.",

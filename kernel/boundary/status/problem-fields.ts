@@ -29,6 +29,7 @@ const FIELDS = {
   /** A file within a version, or null for the version's index. */
   file: nullableText,
   image: text,
+  peer_image: text,
   /** The image ID of a change to files. */
   change: text,
   /** True for an intermediate image of a deployment with `retain`, whose ID no command prints. */

@@ -139,6 +139,7 @@ export function asHostname(text: string | null): string | null {
 const RELEVANCE: Readonly<Partial<Record<ProblemKind, number>>> = {
   "download PATH": 3,
   "approval of PATH": 3,
+  "conflict at PATH": 3,
   "damage of PATH": 3,
   "deletion of PATH": 3,
   "hooks of PATH": 3,
@@ -209,6 +210,7 @@ export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): bo
     problem.about === `hooks of ${path}` ||
     problem.about === `approval of ${path}` ||
     problem.about === `release of ${path}` ||
+    problem.about === `conflict at ${path}` ||
     problem.about === `mount in ${path}` ||
     problem.about === `policy of ${keyOf(path)}` ||
     problem.about === "refused connections" || // some clients cannot read the version

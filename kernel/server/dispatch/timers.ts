@@ -16,6 +16,7 @@ import { pollPeerDigests } from "../replication/anti-entropy/anti-entropy.ts";
 import { updateCatchUp } from "../replication/anti-entropy/catch-up.ts";
 import { expireAntiEntropy } from "../state/replication/anti-entropy.ts";
 import { retryRemovals, runRetention } from "../maintenance/retention/retention.ts";
+import { reportConflicts } from "../replication/anti-entropy/conflicts.ts";
 import { removeDeletedPaths } from "../maintenance/retention/deletion.ts";
 import { compareLogs } from "../records/reconcile-logs.ts";
 import { reportRefusedRemovals } from "../records/refused-removals.ts";
@@ -196,6 +197,7 @@ function reviewDirectories(node: NodeState): void {
   reviewVoters(node);
   checkKeyNames(node);
   reportPolicyProblems(node);
+  reportConflicts(node);
   recheckStartupProblems(node);
   rescanPartlyRead(node);
 }

@@ -33,6 +33,7 @@ const ASSIGNMENTS: readonly (readonly [readonly ProblemKind[], CheckName, readon
   [["clocks of peers"], "clock", ["clock"]],
   [["clock"], "clock", []],
   [["deletion of PATH", "approval of PATH", "release of PATH", "state of PATH"], "data", []],
+  [["conflict at PATH"], "data", []],
   [["space in PLACE"], "space", ["space"]],
   [["disk of PLACE", "images of KEY", "frozen disk PLACE"], "disk", []],
   [["voters of KEY"], "config", ["tcp", "udp", "config", "voters"]],
@@ -69,7 +70,10 @@ export function findReportedProblems(
       .filter((problem) => !isConsequence(problem, server, hasFailed))
       .map((problem) => ({ problem, ...explain(problem), server })),
   );
-  const groups = groupsOf(reports, ({ problem, remedy }) => `${problem.about}\n${problem.code}\n${remedy}`);
+  // Each side of a conflict has its own message.
+  const groups = groupsOf(reports, ({ problem: { about, code, fields }, remedy }) =>
+    [about, code, remedy, fields.peer_image && fields.image].join("\n"),
+  );
   return groups.flatMap(([, members]) => {
     if (members[0] === undefined) return [];
     const { problem, cause, remedy } = members[0];

@@ -103,7 +103,8 @@ export function checkData({ up, unauthorisedPaths, missedRemovals }: ClusterFact
       newest.set(holding.path, holding);
   for (const { survey, status } of readable)
     for (const problem of status?.problems ?? [])
-      for (const { path } of survey.holdings) if (isRefusedDeletion(problem, path)) newest.delete(path);
+      for (const { path } of survey.holdings)
+        if (isRefusedDeletion(problem, path) || problem.about === `conflict at ${path}`) newest.delete(path);
   for (const { path } of missedRemovals) newest.delete(path);
   const missingOn = (server: ExaminedServer): string | null => {
     const { survey, settings } = server;

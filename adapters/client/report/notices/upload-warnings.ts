@@ -10,7 +10,15 @@ import type { Warning } from "../reporter.ts";
 import { printable, quoted } from "../text-formatting.ts";
 import type { ReportOf } from "../report-types.ts";
 
-const WARNING_TYPES = ["rescan", "slow_clock", "clocks", "delayed", "unguarded", "voters"] as const;
+const WARNING_TYPES = [
+  "rescan",
+  "slow_clock",
+  "clocks",
+  "delayed",
+  "minority",
+  "unguarded",
+  "voters",
+] as const;
 
 export type WarningReport = ReportOf<(typeof WARNING_TYPES)[number]>;
 
@@ -18,9 +26,9 @@ export function isWarningReport(report: UploaderReport): report is WarningReport
   return WARNING_TYPES.some((type) => type === report.type);
 }
 
-/** Returns false for a warning that has already been printed. Each rescan and each skewed clock is a new warning. */
+/** Returns false for a warning that has already been printed. Each rescan, skewed clock and append is a new warning. */
 export function isNewWarning(state: OutputState, report: WarningReport): boolean {
-  if (report.type === "rescan" || report.type === "clocks") return true;
+  if (report.type === "rescan" || report.type === "clocks" || report.type === "minority") return true;
   if (report.type === "delayed") return shouldPrintOnce(state, `delayed ${report.path}`);
   return shouldPrintOnce(state, report.type === "slow_clock" ? report.type : formatVoterWarning(report));
 }
@@ -53,6 +61,11 @@ export function warningOf(report: WarningReport): Warning {
       const { cluster, path, image, host } = report;
       const message = `${printable(host)} delayed ${path}, because its file times allow only one version per second; if no HTTP cache serves these files, set \`mtime-step: 1ms\` for the directory in server.yaml`;
       return { reason: "version_delayed", message, cluster, path, image, host };
+    }
+    case "minority": {
+      const { cluster, path, image, confirmed, total } = report;
+      const message = `only ${confirmed} of ${total} servers confirmed the append to ${printable(path)}, so the others may already have a different version there; check with \`ciruela doctor\` when all are reachable, and use \`--confirm majority\` for appends`;
+      return { reason: "minority_append", message, cluster, path, image };
     }
     case "unguarded":
     case "voters": {

@@ -158,6 +158,15 @@ export const STORAGE_CODES = {
       `deploy again or run \`${command}\`, and then repeat the changes to files`,
     ),
   ),
+  versions_conflict: define(
+    "conflict at PATH",
+    ["image", "peer_image", "address", "command"],
+    ({ image, peer_image, address, command }) =>
+      withRemedy(
+        `version ${image.slice(0, 8)} is live here, but ${address} has ${peer_image.slice(0, 8)}, and an append-only path never changes`,
+        `set \`allow-delete: true\` for the directory in every server.yaml and reload, run \`${command}\`, append the right version, and restore the setting`,
+      ),
+  ),
   tree_unrecorded: define("state of PATH", ["place", "command"], ({ place, command }) =>
     withRemedy(
       `${place} has files that belong to no version in the database`,

@@ -121,6 +121,8 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
   transfer.unreportedSince = null;
   rememberTransfer(state, transfer);
   if (transfer.receipts.size === 0 || finished.why === "rejected") reportLaggingRejections(state, transfer);
+  const progress = transferProgressOf(state, transfer);
+  if (finished.ok && transfer.job.mode !== "replace") warnAboutMinority(state, transfer, progress);
   emitTransferReport(state, transfer, {
     type: "finished",
     ...finished,
@@ -130,8 +132,20 @@ export function reportOutcome(state: UploaderState, transfer: UploadTransfer): v
     servers: [...transfer.receipts.values()],
     known: countKnownServers(transfer),
     elapsedMs: unreportedSince - transfer.startedAt,
-    ...transferProgressOf(state, transfer),
+    ...progress,
   });
+}
+
+/** Each server checks an append alone, so only a majority excludes that another one has succeeded at the same path. */
+function warnAboutMinority(
+  state: UploaderState,
+  transfer: UploadTransfer,
+  { holders = [], missing = [] }: UploadProgress,
+): void {
+  const others = missing.filter(({ refusal, isUnlisted }) => refusal !== "no_config" && isUnlisted !== true);
+  const [confirmed, total] = [holders.length, holders.length + others.length];
+  if (confirmed > 0 && 2 * confirmed <= total)
+    emitTransferReport(state, transfer, { type: "minority", confirmed, total });
 }
 
 export function transferProgressOf(state: UploaderState, transfer: UploadTransfer): UploadProgress {

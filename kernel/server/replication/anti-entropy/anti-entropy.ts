@@ -33,6 +33,7 @@ import type { Listing } from "../../../core/wire/signed-state.ts";
 import { digestOfListing, encodeListing } from "../../../core/wire/files/state-file.ts";
 import type { ListingDecision } from "../../../reconciliation/compare-listing.ts";
 import { recordComparedListing, recordPolledDigests } from "./catch-up.ts";
+import { reviewConflicts } from "./conflicts.ts";
 import { DIGEST_INLINE_BYTES, ownDigest } from "./digests.ts";
 import {
   chooseListingRequest,
@@ -107,6 +108,7 @@ export function handlePeerDigest(node: NodeState, base: VPath, digest: Digest, a
   if (directory === undefined) return;
   const own = ownDigest(node, base);
   if (own === digest) clearPartialListings(state.partialListings, base, digest, address);
+  if (own === digest) reviewConflicts(node, base, [address]);
   if (own === null || (own === digest && !hasOverdueCanary(node, base))) return;
   if (!isBaseOf(directory, base)) return reportLevelMismatch(node, directory, { base, address });
   const key = listingKeyOf(base, digest);
@@ -250,6 +252,7 @@ export function processListing(node: NodeState, key: ListingKey, listing: Listin
   const restorable = recordHolder(node, base, address, listing);
   const local = isWhole ? [...entries] : listing.flatMap(([name]) => entryOf(entries, name));
   const { decisions, offers } = offersOf(node, { base, directory, listing, address, key }, local);
+  if (isWhole) reviewConflicts(node, base, reconciliation.sources, decisions);
   recordComparedListing(node, key, offers, restorable);
   const validFrom = ({ theirs }: Extract<ListingDecision, { kind: "future" }>): number =>
     theirs.timestamp - node.config.limits.futureSkewMs;

@@ -53,8 +53,8 @@ import { reportRejectedOffer } from "../../releases/hooks/report-failures.ts";
 
 export const BACKLOG_MAX = 10_000;
 /**
- * How long a conflict between two images is remembered. Nothing signals its end, but listings that still conflict renew
- * it much sooner.
+ * How long a conflict between two images is remembered. A peer that has left does not signal its end, and listings
+ * that still conflict renew it much sooner.
  */
 const CONFLICT_EXPIRY_MS = 3_600_000;
 /**
@@ -175,7 +175,7 @@ function offerOf(
       if (decision.conflict) {
         const until = (node.now.mono + CONFLICT_EXPIRY_MS) as MonoMs;
         const { ours, theirs } = decision;
-        node.antiEntropy.conflicts.set(path, { ours: ours.image, theirs: theirs.image, until });
+        node.antiEntropy.conflicts.set(path, { ours: ours.image, theirs: theirs.image, address, until });
       }
       if (decision.newSignatures.length === 0) return null;
       return {

@@ -75,7 +75,10 @@ export type AntiEntropyState = {
   /** Offers that are waiting for a download slot, newest first. */
   backlog: PeerOffer[];
   /** Paths in append-only directories where a peer has a different image. They are shown to the operator. */
-  readonly conflicts: Map<VPath, { readonly ours: string; readonly theirs: string; readonly until: MonoMs }>;
+  readonly conflicts: Map<
+    VPath,
+    { readonly ours: string; readonly theirs: string; readonly address: Address; readonly until: MonoMs }
+  >;
   /** When we last notified each peer that it is behind, keyed by address and base directory. */
   readonly lagNotifiedAt: Map<string, MonoMs>;
   /** Snapshot taken when offers were last admitted, used to skip the backlog scan if nothing has changed. */

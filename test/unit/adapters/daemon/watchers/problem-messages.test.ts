@@ -29,6 +29,7 @@ import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import { getEntry } from "../../../../../kernel/reconciliation/catalog.ts";
 import { setRetainedVersions } from "../../../../../kernel/server/state/releases/history.ts";
+import { noteLoggedPath } from "../../../../../kernel/server/state/path-state.ts";
 import { addRecord } from "../../../../../kernel/reconciliation/record-log.ts";
 import { noteRefusedRecord } from "../../../../../kernel/server/records/refused-removals.ts";
 import { EMPTY_HOOK_STATE } from "../../../../../kernel/core/wire/files/hook-file.ts";
@@ -374,6 +375,33 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
       return advance(rig, 2);
     },
     /approved with a key that has been revoked.* would refuse it: .*ciruela approve -d .* --version [0-9a-f]{64}/,
+  ],
+  "conflict at PATH": [
+    () => {
+      const rig = startNode({}, [STORED_IMAGE]);
+      rig.node.antiEntropy.conflicts.set(IMAGE_PATH, {
+        ours: IMAGE,
+        theirs: "e".repeat(64),
+        address: "10.0.0.2:24783",
+        until: Infinity,
+      });
+      return advance(rig, 2);
+    },
+    /version \w{8} is live here, but 10.0.0.2:24783 has eeeeeeee.*allow-delete.*ciruela delete -d \/site\/a/,
+  ],
+  "state of PATH": [
+    () => {
+      const rig = startNode({ background: [] });
+      noteLoggedPath(rig.node, IMAGE_PATH);
+      for (const seconds of [7, 3]) {
+        const { op } = advance(rig, seconds).pending.findLast(
+          ({ request }) => request.kind === "examine_path",
+        );
+        rig.feed({ kind: "disk_done", op, result: { ok: true, value: { kind: "unrecorded" } } });
+      }
+      return rig;
+    },
+    /site\/a has files that belong to no version.*ciruela delete -d \/site\/a/,
   ],
   "release of PATH": [
     () => {
