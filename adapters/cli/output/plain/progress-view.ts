@@ -121,9 +121,13 @@ type ServerGroup = { readonly label: string; readonly names: readonly string[]; 
 
 function drawHosts(upload: UploadStatus, screen: Screen, name: ServerNamer): string {
   const { holders, received, unconfirmed, isInterim } = upload;
-  const live = holders.filter(({ machine }) => unconfirmed.every((each) => each.machine !== machine));
+  const failed = holders.filter(({ machine }) => upload.hooks.get(machine ?? "")?.after === "failed");
+  const live = holders.filter(({ machine }) =>
+    [...unconfirmed, ...failed].every((each) => each.machine !== machine),
+  );
   const groups: readonly ServerGroup[] = [
     { label: "live", names: holders.length === 0 ? received : live.map(name), color: GREEN },
+    { label: "hook failed", names: failed.map(name), color: RED },
     ...waitingGroups(upload, name),
     { label: "aborted", names: [...upload.aborted.keys()], color: RED },
     { label: "rejected", names: [...upload.rejected.keys()].map(serverAt).map(name), color: RED },

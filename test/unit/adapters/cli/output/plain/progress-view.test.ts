@@ -67,11 +67,13 @@ test("names the first step of retain", () => {
   );
 });
 
-test("does not list a server as live while its confirmation is outstanding", () => {
+test("does not list a server as live if its confirmation is outstanding or its hook has failed", () => {
   const holders = [1, 2].map((n) => ({ machine: String(n).repeat(32), address: null, hostname: `n${n}` }));
   const unconfirmed = [{ ...holders[1], cause: "unconfirmed" }];
   const uploads = uploadsOf(progress({ waitingFor: [], holders, unconfirmed }));
   expect(drawUploads(uploads, PLAIN_SCREEN)[1]).toBe("  live: n1; not confirmed: n2");
+  uploads[0].hooks.set(holders[0].machine, { after: "failed" });
+  expect(drawUploads(uploads, PLAIN_SCREEN)[1]).toBe("  hook failed: n1; not confirmed: n2");
 });
 
 test.each([
