@@ -91,6 +91,7 @@ export const INVARIANTS = {
     "a tombstone is written before an image is removed, and the old signature cannot restore the image",
   resurrected: "a server that has stored a deletion takes no version that was signed before it",
   not_deleted: "a deletion or an expiry eventually removes the path from every healthy server",
+  silent_divergence: "a server reports a path at which its disk, its records or an append-only peer disagree",
   kept_too_long: "an image or index that no rule retains is eventually removed",
   index_lost: "an index is kept while an image or a pending upload needs it",
   problem_untold: "damage and failed writes are reported, and each problem is logged once",

@@ -37,14 +37,14 @@ export function deleted({ model }: CheckedRun): Invariant {
   }
 
   function checkConfirmation({ host, path, time }: Fact<"deletion_confirmed">): void {
-    const { version, tree, committedAt } = model.replica(host, path);
-    if (tree.kind !== "image" || version === null || version.timestamp > time) return;
+    const { version, tree } = model.replica(host, path);
+    if (tree.kind !== "image") return;
+    // A tree without a record may be any version of its image.
+    if (((version ?? newestOf(...model.signaturesOf(path, tree.image)))?.timestamp ?? 0) > time) return;
     const signedAt =
       records.statementsOf(model, path, "delete").find((each) => each.time >= time)?.signedAt ?? 0;
-    const { diskReplacedAt } = model.host(host);
-    // A database from a backup that predates the commit may not identify the tree, which the server must then leave alone.
-    const isUnrecorded = diskReplacedAt > committedAt && model.env.records(host, path).committed === null;
-    if (ignoresRecords(host) || model.excuse("replaced_disk", diskReplacedAt > signedAt || isUnrecorded))
+    // The disk may have been restored after the server's response.
+    if (ignoresRecords(host) || model.excuse("replaced_disk", model.host(host).diskReplacedAt > signedAt))
       return;
     if (hasTrueMessages(model, signedAt))
       throw new Violation(

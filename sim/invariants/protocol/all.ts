@@ -1,5 +1,6 @@
 /** The invariants of the wire protocol, the disk format and the kernel's own state. They hold under every fault. */
 import type { InvariantFactory } from "../invariant.ts";
+import { accountedPaths } from "./accounted-paths.ts";
 import { balancedBooks } from "./books.ts";
 import { currentClientKeys } from "./client-keys.ts";
 import { durableDatabase } from "./database.ts";
@@ -19,6 +20,7 @@ export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   watchModifiedFiles,
   durableDatabase,
   noLeftovers,
+  accountedPaths,
   foundedErrors,
   correctMessages,
   immutableFiles,

@@ -1,0 +1,76 @@
+/**
+ * Once the faults have ended, a server's disk, database and catalog agree on every path, and peers agree on every append-only
+ * path, or the server reports a problem with that path. No exemption applies: a fault can prevent a repair, but not its report.
+ */
+import { nameOf, type VPath } from "../../../kernel/core/model/ids.ts";
+import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
+import { baseOf, directoryKeyOf, serves } from "../../model/configuration.ts";
+import { imageOf } from "../../model/facts.ts";
+import { listEachOther } from "../../model/membership.ts";
+import { runningStateOf } from "../../runner/observation/inspect-server.ts";
+import type { InvariantFactory } from "../invariant.ts";
+
+export const accountedPaths: InvariantFactory = ({ model }) => {
+  /** A server without records cannot tell a tree of the cluster from an operator's directory. */
+  function knowsPath({ records }: NodeState, path: string): boolean {
+    const entries = records.directories.get(directoryKeyOf(path))?.log.paths.get(path as VPath) ?? [];
+    return entries.some((entry) =>
+      entry.records.some(({ statement }) => ["version", "delete"].includes(statement.kind)),
+    );
+  }
+
+  function findDifference(
+    host: string,
+    state: NodeState,
+    path: string,
+    healthy: readonly string[],
+  ): string | null {
+    const { tree } = model.replica(host, path);
+    const recorded = model.env.records(host, path).committed?.image ?? null;
+    const listed =
+      state.catalog.bases.get(baseOf(path) as VPath)?.entries.get(nameOf(path as VPath))?.committed?.image ??
+      null;
+    // The scrub's invariant covers files that a fault has modified or deleted.
+    if (tree.kind !== "image" || tree.isDamaged) return null;
+    if (recorded === null && listed === null && !knowsPath(state, path)) return null;
+    const [onDisk, inDatabase, inCatalog] = [tree.image, recorded, listed].map((each) =>
+      model.describe(path, each),
+    );
+    if (tree.image !== recorded || recorded !== listed)
+      return `${onDisk} on its disk, ${inDatabase} in its database and ${inCatalog} in its catalog`;
+    if (!model.config(host).append) return null;
+    const rival = healthy.find((peer) => {
+      const image = imageOf(model.replica(peer, path).tree);
+      const isRecorded = image === model.env.records(peer, path).committed?.image;
+      return (
+        image !== listed && isRecorded && serves(model.config(peer), path) && listEachOther(model, host, peer)
+      );
+    });
+    return rival === undefined ? null : `${onDisk}, while ${rival} has another version`;
+  }
+
+  return {
+    findPending(healthy) {
+      const names = healthy.map(({ name }) => name);
+      for (const host of healthy)
+        for (const path of model.signatures.keys()) {
+          const state = runningStateOf(host);
+          if (state === null || !serves(model.config(host.name), path)) continue;
+          const difference = findDifference(host.name, state, path, names);
+          if (difference !== null && !hasProblemWith(state, path))
+            return [
+              "silent_divergence",
+              `at ${path}, ${host.name} has ${difference}, but reports no problem`,
+            ];
+        }
+      return null;
+    },
+  };
+};
+
+/** A problem of a parent directory counts, because a failed scan cannot name the paths that it has missed. */
+function hasProblemWith({ problems }: NodeState, path: string): boolean {
+  return [...problems.list.keys()].some((subject) =>
+    `${path}/`.startsWith(`${subject.slice(subject.indexOf(" /") + 1)}/`),
+  );
+}
