@@ -165,15 +165,17 @@ export function deriveBuildOutcome(upload: UploadRecord, builds: BuildIds): Outc
 /**
  * Returns true while the outcome is about to change by itself: the servers are reverting, or one has rejected the version
  * and others have yet to run their `check` hook, which usually agrees.
+ *
+ * @param isFirstSurvey true if blocks may still be in flight to a server that has just lost its sources
  */
-export function isSettling(upload: UploadRecord): boolean {
+export function isSettling(upload: UploadRecord, isFirstSurvey = false): boolean {
   const outcome = deriveOutcome(upload);
   const isChecking = ({ holdings }: SurveyedServer): boolean =>
     holdings.some(
       ({ image, state, hasSource, hold }) =>
         image === upload.image &&
         state === "downloading" &&
-        hasSource !== false &&
+        (isFirstSurvey || hasSource !== false) &&
         (hold?.waitsFor.length ?? 0) === 0,
     );
   return (

@@ -25,9 +25,9 @@ export function* surveyFailures(
     return cluster === undefined ? [] : { upload, path: upload.path, cluster };
   });
   yield* atPlaces(places.slice(0, SURVEYS_MAX), function* ({ upload, cluster: { entryPoints } }) {
-    for (;;) {
+    for (let surveys = 1; ; surveys++) {
       upload.survey = yield* runTask("survey", { entryPoints, deadlineMs: SURVEY_DEADLINE_MS });
-      if (!isSettling(upload) || (yield* currentTime()) >= deadline) return;
+      if (!isSettling(upload, surveys === 1) || (yield* currentTime()) >= deadline) return;
       yield* sleep(POLL_INTERVAL_MS);
     }
   });
