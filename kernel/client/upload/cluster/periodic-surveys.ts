@@ -121,7 +121,7 @@ function needsSurvey(state: UploaderState, transfer: UploadTransfer): boolean {
   if (begunAt === null || finished !== null) return false;
   if (addressesWhere(transfer, (each) => each.isAccepted || each.rejection !== null).length === 0)
     return false;
-  if (clocks === "wanted") return true;
+  if (clocks === "wanted" || awaitsUnseenPeers(state, transfer)) return true;
   if (isLargeAndActive(state, transfer)) return false;
   // The confirmation that completes the digests normally ends the upload.
   if (transfer.activity.at === state.now.mono && arePeerListsKnown(transfer)) return false;
@@ -129,6 +129,13 @@ function needsSurvey(state: UploaderState, transfer: UploadTransfer): boolean {
   const isLong = state.now.mono - startedAt >= (isMade ? MADE_SURVEY_DELAY_MS : FIRST_SURVEY_DELAY_MS);
   const countsServers = typeof config.confirm === "string";
   return countsServers || isLong || hasSingleServer(transfer);
+}
+
+/** A conditional change must reach every server that is up, including those that its entry server has not seen yet. */
+function awaitsUnseenPeers({ config }: UploaderState, { condition, cluster }: UploadTransfer): boolean {
+  return (
+    config.confirm === null && condition?.hasUnseenPeers === true && cluster.surveys.completedCount === 0
+  );
 }
 
 /**
@@ -146,6 +153,8 @@ function hasSingleServer(transfer: UploadTransfer): boolean {
  */
 export function awaitsPeerDiscovery(state: UploaderState, transfer: UploadTransfer): boolean {
   const { cluster } = transfer;
+  if (awaitsUnseenPeers(state, transfer))
+    return state.now.mono - transfer.startedAt < state.config.deadlineMs;
   if (cluster.surveys.completedCount > 0 || !hasSingleServer(transfer)) return false;
   transfer.receivedAt ??= state.now.mono;
   if (state.now.mono - transfer.receivedAt < SINGLE_SERVER_WAIT_MS) return true;
@@ -238,7 +247,8 @@ function handleSurveyEnded(state: UploaderState, cluster: UploadCluster, survey:
   addJoinedServers(state, cluster, survey);
   for (const transfer of transfersTo(state, cluster)) {
     const { machines } = transfer.surveyed;
-    addSurveyedServers(transfer, state.config.confirm === null ? atOtherPorts(transfer) : machines);
+    const needsAll = state.config.confirm !== null || transfer.condition?.hasUnseenPeers === true;
+    addSurveyedServers(transfer, needsAll ? machines : atOtherPorts(transfer));
     reportClockSkew(state, transfer, machines);
   }
 }

@@ -187,6 +187,7 @@ export function handleOfferResponse(
   }
   condition.inFlight = null;
   condition.noMajority = null;
+  condition.hasUnseenPeers ||= response.hasUnseenPeers === true;
   if (accepted || vote?.kind === "reserved") {
     markPublished(change);
     condition.isReserved = accepted && vote?.kind === "reserved";

@@ -31,6 +31,8 @@ export type ConditionState = {
   published: { readonly first: number; readonly last: number } | null;
   /** True if a majority has reserved the current signature. It may then be offered to any server without a condition. */
   isReserved: boolean;
+  /** True if the entry server may not know all running servers yet, so that a survey must find them. */
+  hasUnseenPeers: boolean;
   /** The latest count that each voter has reported in its receipt. */
   readonly counts: Map<MachineId, ReceiptCount>;
   /** The servers that have a later version than the current signature. */
@@ -69,6 +71,7 @@ export function createConditionState(
     firstSignedAt: null,
     published: null,
     isReserved: false,
+    hasUnseenPeers: false,
     counts: new Map(),
     overtaken: new Set(),
     hasVotingEnded: false,

@@ -42,6 +42,7 @@ import { isPolicyReason, needsApproval } from "../../../core/model/record-reason
 import { checkRemovalSoon } from "../../state/replication/records.ts";
 import { recordUploader } from "../../state/replication/receipts.ts";
 import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
+import { hasUnseenPeers } from "../../cluster/membership/roster.ts";
 
 /** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
 export type UploadRejection = {
@@ -165,6 +166,7 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
     ...hosts,
     ...(vote === undefined ? {} : { vote }),
     ...(isScanning && { isScanning }),
+    ...(vote?.kind === "reserved" && hasUnseenPeers(node) && { hasUnseenPeers: true }),
   });
   discardPushedIndex(node.downloads, origin.conn);
   if (!accepted) return;
