@@ -130,6 +130,12 @@ export function saveErrorOf({ isReadable, failure }: DirectoryLog): string | nul
   return isReadable ? (failure?.code ?? null) : "io";
 }
 
+/** Repeats a failed write at once, so that a new request is not rejected for an error that has passed. Returns false if none has failed. */
+export function retrySaveNow({ now }: NodeState, { failure }: DirectoryLog): boolean {
+  if (failure !== null) failure.retryAt = now.mono;
+  return failure !== null;
+}
+
 /** Starts writing the logs that have changed. */
 export function saveLogs(node: NodeState): void {
   for (const [key, directory] of node.records.directories) {
@@ -162,5 +168,9 @@ export function handleLogSaved(
   directory.saving = null;
   directory.failure = result.ok
     ? null
-    : { code: result.code, retryAt: (node.now.mono + SAVE_RETRY_MS) as MonoMs };
+    : {
+        code: result.code,
+        retryAt: (node.now.mono + SAVE_RETRY_MS) as MonoMs,
+        nextTicket: node.admission.nextTicket,
+      };
 }

@@ -8,7 +8,7 @@ import { decodeRecord } from "../../../core/wire/record-codec.ts";
 import { bucketOf, isRemoval } from "../../../reconciliation/record-log.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import { uploadPayload } from "../../../signatures/payload.ts";
-import { isDurable, saveErrorOf, storeRecord } from "../../records/log-store.ts";
+import { isDurable, saveErrorOf, storeRecord, retrySaveNow } from "../../records/log-store.ts";
 import { policyOf, hasHadPolicy } from "../../records/policy-history.ts";
 import { judgeRemoval, judgeVersion } from "../../records/policy.ts";
 import { hasPassed, removalCauseOf } from "../../records/removal-rules.ts";
@@ -107,6 +107,7 @@ export function logUpload(
   for (const record of [...signaturesOf(upload, version), ...attached]) storeRecord(node, record);
   const isNeeded = policyOf(node, key) !== null || attached.some(({ statement }) => isRemoval(statement));
   if (!isNeeded || isDurable(directory, [bucketOf(version.timestamp)])) return "logged";
+  if (upload.ticket >= (directory.failure?.nextTicket ?? 0) && retrySaveNow(node, directory)) return "later";
   const code = saveErrorOf(directory);
   return code === null ? "later" : { code };
 }

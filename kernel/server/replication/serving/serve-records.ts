@@ -1,7 +1,7 @@
 /** Handles a client's `PutRecords` request, which is answered once its records are durable. */
 import { directoryFor } from "../../../boundary/config.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
-import { isDurable, saveErrorOf } from "../../records/log-store.ts";
+import { isDurable, saveErrorOf, retrySaveNow } from "../../records/log-store.ts";
 import { handleRecordsVerified, receiveRecords } from "../../records/receive-records.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { DirectoryLog, RecordsOperation } from "../../state/replication/records.ts";
@@ -31,7 +31,9 @@ export function finishVerification(
   if (source.kind === "peer") {
     if (source.reconciliation !== null) source.reconciliation.isBusy = false;
   } else if (reason !== null) sendResponse(node, source.requester, { type: "PutRecords", reason });
-  else for (const directory of node.records.directories.values()) respondToWaitingClients(node, directory);
+  else
+    for (const directory of node.records.directories.values())
+      respondToWaitingClients(node, directory, retrySaveNow(node, directory) ? null : saveErrorOf(directory));
 }
 
 /** Responds to the clients whose records are durable, and to all others if the log cannot be written. */

@@ -17,8 +17,8 @@ export type DirectoryLog = {
   isPolicyUnsaved: boolean;
   /** The buckets of the write that is in flight, or null. */
   saving: ReadonlySet<number> | null;
-  /** The error code of the last write if it failed, and the time of the next attempt. */
-  failure: { readonly code: string; readonly retryAt: MonoMs } | null;
+  /** The latest write, if it has failed, and the time of the next attempt. The uploads from `nextTicket` on have arrived since. */
+  failure: { readonly code: string; retryAt: MonoMs; readonly nextTicket: number } | null;
   /** The clients whose response waits for a bucket to be durable. */
   waiting: readonly { readonly requester: Requester; readonly buckets: readonly number[] }[];
   /** The number of oldest entries that the last trim had to keep, and when to examine them again. */
