@@ -136,6 +136,10 @@ export const PROBLEMS = {
     "Another server has a different version at this append-only path. Neither server replaces its version.",
     "Set `allow-delete: true` for the directory on every server, delete the path, and append the right version again.",
   ],
+  "versions of PATH": [
+    "For a minute, a peer has had a version that this server does not take: it is dated in the future, was deleted or replaced here, or its rollout has ended. Also reported if a rollout has waited for five minutes more than its hooks may take.",
+    "Follow the message. A new deployment usually makes the servers equal again.",
+  ],
   "state of PATH": [
     "The cluster has had this path, and this server has files there that belong to no recorded version, or cannot find out whether it has. Applications can still read them.",
     "Deploy the path again, delete it, or move the files away. If the message has a disk code, look it up.",

@@ -146,6 +146,7 @@ const RELEVANCE: Readonly<Partial<Record<ProblemKind, number>>> = {
   "listing of PATH": 3,
   "start: PATH": 3,
   "state of PATH": 3,
+  "versions of PATH": 3,
   "upload-keys of KEY": 2,
   "num-levels of KEY": 2,
   "directory KEY": 2,

@@ -61,6 +61,10 @@ import { reviewVoters } from "../replication/votes/votes.ts";
 import { closeIdleConnections, handleRequestFailure } from "./connections.ts";
 import { clearProblemsOfRemovedPaths } from "../monitoring/removed-paths.ts";
 import { reportPolicyProblems } from "../records/policy-problems.ts";
+import { isScanning } from "../maintenance/directories/scan.ts";
+import { rescanPartlyRead } from "../maintenance/directories/rescan.ts";
+import { scanDueAt } from "../state/maintenance/directories.ts";
+import { reportDifferences } from "../replication/anti-entropy/differences.ts";
 
 /** Returns the earliest time at which the server has timed work to do and needs a `wake` event. */
 export function wakeAt(node: NodeState): MonoMs {
@@ -198,6 +202,7 @@ function reviewDirectories(node: NodeState): void {
   checkKeyNames(node);
   reportPolicyProblems(node);
   reportConflicts(node);
+  reportDifferences(node);
   recheckStartupProblems(node);
   rescanPartlyRead(node);
 }

@@ -167,6 +167,36 @@ export const STORAGE_CODES = {
         `set \`allow-delete: true\` for the directory in every server.yaml and reload, run \`${command}\`, append the right version, and restore the setting`,
       ),
   ),
+  rollout_stalled: define("versions of PATH", ["server", "image"], ({ server, image }) =>
+    withRemedy(
+      `the rollout of version ${image.slice(0, 8)} is not advancing, because the canary ${server} has not passed it`,
+      "start that server and check its problems, run `ciruela release stop`, or deploy again",
+    ),
+  ),
+  peer_version_halted: define("versions of PATH", ["server", "image"], ({ server, image }) =>
+    withRemedy(
+      `${server} serves version ${image.slice(0, 8)}, whose rollout has failed or was stopped`,
+      "deploy the path again, run `ciruela release retry`, or delete the path",
+    ),
+  ),
+  peer_version_future: define("versions of PATH", ["server", "image"], ({ server, image }) =>
+    withRemedy(
+      `${server} has version ${image.slice(0, 8)}, which is dated ahead of this server's clock`,
+      "correct the clocks of the servers and of the client that signed it",
+    ),
+  ),
+  peer_version_deleted: define("versions of PATH", ["server", "image"], ({ server, image }) =>
+    withRemedy(
+      `${server} still serves version ${image.slice(0, 8)}, because it does not support deletions and expiries`,
+      "upgrade that server",
+    ),
+  ),
+  peer_version_replayed: define("versions of PATH", ["server", "image"], ({ server, image }) =>
+    withRemedy(
+      `${server} serves version ${image.slice(0, 8)}, which this server has already replaced or removed`,
+      "deploy the path again, or delete it",
+    ),
+  ),
   tree_unrecorded: define("state of PATH", ["place", "command"], ({ place, command }) =>
     withRemedy(
       `${place} has files that belong to no version in the database`,

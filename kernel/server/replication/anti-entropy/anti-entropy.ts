@@ -52,6 +52,7 @@ import { receivePeerRecords } from "../../records/receive-records.ts";
 import { handlePeerLogDigest, requestLogComparison } from "../../records/reconcile-logs.ts";
 import { forgetHolder, recordHolder } from "../../maintenance/scrub/missing-paths.ts";
 import { requestPage, sendGossip, sendPeerRequest } from "../../state/network-effects.ts";
+import { forgetDifferences, recordDifferences } from "./differences.ts";
 
 export const RECONCILIATIONS_MAX = 64;
 /** Number of entries requested in a partial listing, as a fraction of the limit `longListingEntries`. */
@@ -109,6 +110,7 @@ export function handlePeerDigest(node: NodeState, base: VPath, digest: Digest, a
   const own = ownDigest(node, base);
   if (own === digest) clearPartialListings(state.partialListings, base, digest, address);
   if (own === digest) reviewConflicts(node, base, [address]);
+  if (own === digest) forgetDifferences(node, base, address);
   if (own === null || (own === digest && !hasOverdueCanary(node, base))) return;
   if (!isBaseOf(directory, base)) return reportLevelMismatch(node, directory, { base, address });
   const key = listingKeyOf(base, digest);
@@ -253,6 +255,7 @@ export function processListing(node: NodeState, key: ListingKey, listing: Listin
   const local = isWhole ? [...entries] : listing.flatMap(([name]) => entryOf(entries, name));
   const { decisions, offers } = offersOf(node, { base, directory, listing, address, key }, local);
   if (isWhole) reviewConflicts(node, base, reconciliation.sources, decisions);
+  recordDifferences(node, { base, directory, address, key, isWhole }, decisions);
   recordComparedListing(node, key, offers, restorable);
   const validFrom = ({ theirs }: Extract<ListingDecision, { kind: "future" }>): number =>
     theirs.timestamp - node.config.limits.futureSkewMs;

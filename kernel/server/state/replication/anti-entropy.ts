@@ -65,6 +65,17 @@ type ReconciledDigest = { readonly until: MonoMs; readonly recheckAt: number; re
 /** The digest of one of our base directories, with the catalog revision and the time at which it was computed. */
 type OwnDigest = { readonly digest: Digest; readonly revision: number; readonly at: UnixMs };
 
+/** A version that a peer lists and that this server does not take, for a reason that no other problem reports. */
+export type Difference = Pick<PeerOffer, "version" | "address" | "key"> & {
+  readonly code:
+    | "peer_version_future"
+    | "peer_version_deleted"
+    | "peer_version_halted"
+    | "peer_version_replayed";
+  readonly since: MonoMs;
+  readonly seenAt: MonoMs;
+};
+
 export type AntiEntropyState = {
   /** The current digest of each of our base directories. */
   readonly digests: Map<VPath, OwnDigest>;
@@ -79,6 +90,7 @@ export type AntiEntropyState = {
     VPath,
     { readonly ours: string; readonly theirs: string; readonly address: Address; readonly until: MonoMs }
   >;
+  readonly differences: Map<VPath, Difference>;
   /** When we last notified each peer that it is behind, keyed by address and base directory. */
   readonly lagNotifiedAt: Map<string, MonoMs>;
   /** Snapshot taken when offers were last admitted, used to skip the backlog scan if nothing has changed. */
@@ -107,6 +119,7 @@ export function createAntiEntropyState(): AntiEntropyState {
     catchUp: createCatchUpState(),
     backlog: [],
     conflicts: new Map(),
+    differences: new Map(),
     lagNotifiedAt: new Map(),
     lastAdmission: { backlog: [], catalog: 0, ended: 0, idle: 0 },
   };
@@ -192,7 +205,7 @@ export function invalidateAllReconciled(state: AntiEntropyState): void {
 /** Discards all anti-entropy state of a directory that is no longer served. */
 export function discardAntiEntropyState(state: AntiEntropyState, key: string): void {
   invalidateReconciledDirectory(state, key);
-  for (const paths of [state.digests, state.conflicts, state.partialListings])
+  for (const paths of [state.digests, state.conflicts, state.differences, state.partialListings])
     for (const path of paths.keys()) if (keyOf(path) === key) paths.delete(path);
 }
 

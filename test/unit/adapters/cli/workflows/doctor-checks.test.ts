@@ -404,7 +404,9 @@ test.each([
 test("a problem has the same finding without its code, as an older server reports it", () => {
   for (const { about, what, code, fields } of SAMPLE_PROBLEMS.filter(
     // Every server that detects a lost release also reports its code.
-    (each) => each.about !== "refused connections" && !/^(release of|state of|conflict at) /.test(each.about),
+    (each) =>
+      each.about !== "refused connections" &&
+      !/^(release of|state of|versions of|conflict at) /.test(each.about),
   ))
     for (const directory of [{}, { is_full: true }])
       expect(diagnosisOf({ about, what }, directory), code).toEqual(

@@ -389,6 +389,21 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
     },
     /version \w{8} is live here, but 10.0.0.2:24783 has eeeeeeee.*allow-delete.*ciruela delete -d \/site\/a/,
   ],
+  "versions of PATH": [
+    () => {
+      const rig = startNode();
+      const seenAt = rig.node.now.mono;
+      rig.node.antiEntropy.differences.set(IMAGE_PATH, {
+        code: "peer_version_halted",
+        version: { image: IMAGE },
+        address: "10.0.0.2:24783",
+        since: seenAt - 60_000,
+        seenAt,
+      });
+      return advance(rig, 2);
+    },
+    /10.0.0.2.* serves version \w{8}, whose rollout .*ciruela release retry/,
+  ],
   "state of PATH": [
     () => {
       const rig = startNode({ background: [] });
