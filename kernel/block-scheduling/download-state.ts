@@ -25,6 +25,7 @@ import type { CrossZoneState } from "./sources/zones.ts";
 import { hasBit } from "./blocks/bitmap.ts";
 import type { Feature, Features } from "../core/features/feature.ts";
 import type { Release } from "../core/model/release.ts";
+import type { OldTreeFate } from "../storage/disk-results.ts";
 
 /**
  * After at least this long without a new block, a download also tries servers that have announced nothing or are in other zones.
@@ -365,8 +366,7 @@ export type DownloadOutput =
   | LogLine
   /** The tree is complete and ready for its check. It is committed when `commitHeldDownload` is called. */
   | { readonly kind: "check_due"; readonly download: Download }
-  /** `hasPreservedTree` is set if the commit kept the replaced tree under another name, because it may be foreign. */
-  | { readonly kind: "done"; readonly download: Download; readonly hasPreservedTree?: true }
+  | { readonly kind: "done"; readonly download: Download; readonly oldTree: OldTreeFate }
   | { readonly kind: "aborted"; readonly download: Download; readonly reason: string };
 
 /** The environment of one call to a download: limits, clocks, randomness, its sources, and the list of its outputs. */
@@ -392,6 +392,8 @@ export type DownloadContext = {
   hasIndexMemory(): boolean;
   /** Returns true while the first version of a directory waits for the creation of its voter list. */
   waitsForVoters(download: Download): boolean;
+  /** Returns true until the server has read which hooks are pending, which it needs to complete a commit. */
+  waitsForHookState(download: Download): boolean;
   /** Returns true if the complete tree must wait for a check hook or a canary step before it is committed. */
   waitsForCheck(download: Download): boolean;
   /** Returns true if the version that the download replaces has a manifest of retained files. */

@@ -63,6 +63,7 @@ import {
   finishStage,
   handleCommitResult,
   handleFinalisedStage,
+  forgetStoredBlocks,
 } from "./stage-lifecycle.ts";
 import {
   freeMemory,
@@ -134,7 +135,29 @@ export function startDownload(
   isRecordDurable = true,
   uploaded: Download["indexFetch"]["uploadedIndex"] = null,
 ): Download {
-  const download: Download = {
+  const download = createDownload({ path, directory, pending, reuse }, view, isRecordDurable);
+  if (isRecordDurable) announceStart(download, view);
+  startIndexFetch(download, uploaded, view);
+  return download;
+}
+
+type DownloadTarget = Pick<Download, "path" | "directory" | "pending" | "reuse">;
+
+/** Resumes a download that startup could not recover. Its stage may hold the replaced tree, so recovery comes first. */
+export function startWithRecovery(target: DownloadTarget, view: DownloadContext): Download {
+  const download = createDownload(target, view, true);
+  download.staging.mayBePublished = true;
+  download.phase = { kind: "resting", until: view.now, again: "commit" };
+  announceStart(download, view);
+  return download;
+}
+
+function createDownload(
+  { path, directory, pending, reuse }: DownloadTarget,
+  view: DownloadContext,
+  isRecordDurable: boolean,
+): Download {
+  return {
     path,
     directory,
     pending,
@@ -192,9 +215,6 @@ export function startDownload(
     writes: 0,
     failures: 0,
   };
-  if (isRecordDurable) announceStart(download, view);
-  startIndexFetch(download, uploaded, view);
-  return download;
 }
 
 /** Examines the whole state of a download and issues every request that is possible now. */
@@ -318,11 +338,8 @@ function backOff(
     download.staging.mayBePublished || (kind === "commit" && !RELOAD_CODES.includes(code))
       ? "commit"
       : "load";
-  if (again === "load") {
-    download.stored = new Uint8Array(0);
-    download.announcements.unannounced = [];
-    download.announcements.partlyAnnounced = [];
-  } else if (!result.ok && result.isBeforeSwitch !== true) download.staging.mayBePublished = true;
+  if (again === "load") forgetStoredBlocks(download);
+  else if (!result.ok && result.isBeforeSwitch !== true) download.staging.mayBePublished = true;
   const ms = Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** (download.failures - 1));
   download.phase = { kind: "resting", until: (view.now + ms) as MonoMs, again };
 }

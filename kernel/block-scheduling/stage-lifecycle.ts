@@ -23,7 +23,7 @@ import { assert } from "../core/base/assert.ts";
 import { duplicateBlockRings } from "../core/index/blocks/duplicate-blocks.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
 import type { DiskRequest } from "../storage/disk-requests.ts";
-import type { DiskResult, DiskValue } from "../storage/disk-results.ts";
+import { type DiskResult, type DiskValue, oldTreeFateOf } from "../storage/disk-results.ts";
 
 /**
  * Largest image (256 MB) whose blocks are requested before its stage exists. For a larger image, finding duplicate
@@ -177,11 +177,8 @@ export function finishStage(download: Download, view: DownloadContext): void {
 export function handleFinalisedStage(download: Download, result: DiskResult, view: DownloadContext): boolean {
   recordStageFailure(download, result);
   if (!result.ok || result.value.kind !== "ready") return false;
-  if (result.value.isThere) requestCommit(download, view);
-  else {
-    download.phase = { kind: "held", since: result.value.at ?? 0, isTouched: false };
-    view.out.push({ kind: "check_due", download });
-  }
+  download.phase = { kind: "held", since: result.value.at ?? 0, isTouched: false };
+  view.out.push({ kind: "check_due", download });
   return true;
 }
 
@@ -201,7 +198,6 @@ export function requestCommit(download: Download, view: DownloadContext, isReady
     image: pending.image,
     stage: pending.stage,
     mode: pending.mode,
-    again: download.failures > 0,
     wall: view.wall,
     ...(isReady ? { isReady } : {}),
     ...(hookState === null ? {} : { mark: hookState }),
@@ -212,6 +208,7 @@ export function requestCommit(download: Download, view: DownloadContext, isReady
 
 /** Requests the outcome of a commit that has failed at or after its switch. */
 export function requestRecovery(download: Download, view: DownloadContext): void {
+  if (view.waitsForHookState(download)) return;
   const { image, stage } = download.pending;
   download.phase = { kind: "committing" };
   const recovery: DiskRequest = { kind: "recover_path", place: downloadLocationOf(download), image, stage };
@@ -225,14 +222,25 @@ export function handleCommitResult(download: Download, result: DiskResult, view:
   if (!result.ok) return false;
   download.staging.mayBePublished = false;
   if (result.value.kind === "unswitched") {
+    const isRepair = download.reuse.some(
+      ({ path, image }) => path === download.path && image === download.pending.image,
+    );
+    // Unless storage has recognised the previous version at the path, the stage's name may hold that one.
+    const isVerified = download.stored.length > 0 && !result.value.isOther && !isRepair;
+    if (!isVerified) forgetStoredBlocks(download);
     // The retry waits for the next tick, so that an upload that has waited for this result can supersede the download.
-    download.phase = { kind: "resting", until: view.now, again: "commit" };
+    download.phase = { kind: "resting", until: view.now, again: isVerified ? "commit" : "load" };
     return true;
   }
   if (pendingCopies !== null) view.out.push({ kind: "moved", amount: { reused: pendingCopies } });
-  const hasPreservedTree = result.value.kind === "done" && result.value.foreign !== undefined;
-  view.out.push({ kind: "done", download, ...(hasPreservedTree && { hasPreservedTree }) });
+  view.out.push({ kind: "done", download, oldTree: oldTreeFateOf(result.value) });
   return true;
+}
+
+export function forgetStoredBlocks(download: Download): void {
+  download.stored = new Uint8Array(0);
+  download.announcements.unannounced = [];
+  download.announcements.partlyAnnounced = [];
 }
 
 function recordStageFailure({ staging }: Download, result: DiskResult): void {

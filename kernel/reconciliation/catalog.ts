@@ -24,7 +24,12 @@ import {
   parentOf,
   type VPath,
 } from "../core/model/ids.ts";
-import { updateSparseMetadata, sparseMetadataAt, type SparseMetadataTable } from "./sparse-metadata.ts";
+import {
+  updateSparseMetadata,
+  sparseMetadataAt,
+  type SparseMetadataTable,
+  type TreeState,
+} from "./sparse-metadata.ts";
 import { okResult, type Result, errorResult } from "../core/base/result.ts";
 import { compareText } from "../core/base/text.ts";
 import {
@@ -183,6 +188,7 @@ export function commitPendingUpload(
   if (published !== null && compareVersions(pending, published) >= 0)
     updateSparseMetadata(catalog.sparse, path, { published: null });
   store(catalog, path, { committed, pending: null, work: "none" });
+  setTreeState(catalog, path, "as_recorded");
   return true;
 }
 
@@ -247,6 +253,10 @@ export function setHidden(catalog: Catalog, path: VPath, isHidden: boolean): voi
     return;
   updateSparseMetadata(catalog.sparse, path, { isHidden });
   markChanged(catalog, baseOf(path), nameOf(path));
+}
+
+export function setTreeState({ sparse }: Catalog, path: VPath, tree: TreeState): void {
+  if (sparseMetadataAt(sparse, path).tree !== tree) updateSparseMetadata(sparse, path, { tree });
 }
 
 /** Records whether the files of the committed version are missing. Returns false if nothing has changed. */
@@ -415,6 +425,7 @@ function store(catalog: Catalog, path: VPath, entry: CatalogEntry): void {
   };
   const before = found.entries.get(name);
   if (entry.committed === null) setMissing(catalog, path, false);
+  if (entry.committed?.image !== before?.committed?.image) setTreeState(catalog, path, "as_recorded");
   if (
     !sparseMetadataAt(catalog.sparse, path).isHidden &&
     isRegression(headOf(entry), headOf(before ?? EMPTY_CATALOG_ENTRY))

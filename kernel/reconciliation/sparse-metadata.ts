@@ -2,7 +2,15 @@
 import type { VPath } from "../core/model/ids.ts";
 import type { VersionRank } from "./version.ts";
 
+/** How the tree at a path relates to the path's state file, or to the lack of one. */
+export type TreeState =
+  | "as_recorded"
+  | "unidentified" // Its time differs from the one that its commit recorded, and it has not been verified since.
+  | "unrecorded" // It has no state file.
+  | "unknown"; // The path has no state file, and storage has yet to report whether it has a tree.
+
 export type SparseMetadata = {
+  readonly tree: TreeState;
   /** When the committed image was first signed (Unix time in ms), or null if it has not been re-signed since. */
   readonly firstSigned: number | null;
   /** True if the committed image is about to be removed and is therefore left out of listings. */
@@ -24,6 +32,7 @@ export type SparseMetadata = {
 export type SparseMetadataTable = Map<VPath, SparseMetadata>;
 
 const DEFAULT_METADATA: SparseMetadata = {
+  tree: "as_recorded",
   firstSigned: null,
   isHidden: false,
   isMissing: false,
@@ -41,11 +50,17 @@ export function updateSparseMetadata(
   path: VPath,
   changes: Partial<SparseMetadata>,
 ): void {
-  const { firstSigned, isHidden, isMissing, floor, published } = {
+  const { tree, firstSigned, isHidden, isMissing, floor, published } = {
     ...sparseMetadataAt(table, path),
     ...changes,
   };
-  const isDefault = firstSigned === null && !isHidden && !isMissing && floor === null && published === null;
+  const isDefault =
+    tree === "as_recorded" &&
+    firstSigned === null &&
+    !isHidden &&
+    !isMissing &&
+    floor === null &&
+    published === null;
   if (isDefault) table.delete(path);
-  else table.set(path, { firstSigned, isHidden, isMissing, floor, published });
+  else table.set(path, { tree, firstSigned, isHidden, isMissing, floor, published });
 }

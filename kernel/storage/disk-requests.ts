@@ -297,11 +297,6 @@ type DiskRequestFields = {
   /** Finalises, syncs and verifies a stage, switches it into place, and renames the upload record to the state file. */
   commit: StageToFinalise & {
     mode: UploadMode;
-    /**
-     * True if this commit is a retry. The earlier attempt may already have moved the image to its path, leaving the
-     * replaced tree under the stage's name.
-     */
-    again: boolean;
     /** Set if `ready_stage` has finalised the stage and nothing has modified it since. */
     isReady?: true;
     /** The hook state to persist before the image becomes visible. */
@@ -309,8 +304,8 @@ type DiskRequestFields = {
     /** The image's release, which the upload record could not name, because it was written before the index arrived. */
     release?: Release;
   };
-  /** Finds out whether a failed commit has switched the trees, and completes it if so. */
-  recover_path: { place: ImageLocation; image: ImageId; stage: string };
+  /** Finds out whether a failed commit of `image`, or a failed removal if that is null, has taken effect, and completes it if so. */
+  recover_path: { place: ImageLocation; image: ImageId | null; stage: string };
   /**
    * Finds the files that a hook has modified in a tree since a file system timestamp. `stage` is null for the visible
    * image.

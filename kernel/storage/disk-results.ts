@@ -63,6 +63,22 @@ export type StorageCode =
   | "queue_full"
   | "locked"; // Another server process holds the lock on this database.
 
+/** What a commit or removal has done with the previous version's tree. Without a field, it has the name of the stage. */
+type OldTreeReport = {
+  /** The name under which the tree was preserved, because it may belong to the operator. */
+  readonly foreign?: ByteString;
+  readonly hadNoTree?: true;
+};
+export const NO_OLD_TREE: OldTreeReport = { hadNoTree: true };
+
+/** Only a `hidden` tree has the name of the stage, and can be kept or recycled. */
+export type OldTreeFate = "hidden" | "preserved" | "none";
+
+export function oldTreeFateOf(value: DiskValue): OldTreeFate {
+  if ((value.kind !== "done" && value.kind !== "committed") || value.hadNoTree === true) return "none";
+  return value.foreign === undefined ? "hidden" : "preserved";
+}
+
 /** The fields of one kind of result, as a routine returns them. */
 export type DiskValueFields<Kind extends DiskValue["kind"]> = Omit<
   Extract<DiskValue, { kind: Kind }>,
@@ -89,20 +105,11 @@ export type DiskValue =
     }
   | { readonly kind: "digests"; readonly hashes: Uint8Array }
   | { readonly kind: "sealed"; readonly index: PackedIndex; readonly text: Uint8Array }
-  /** `foreign` is the name under which a commit or removal has preserved the tree that was at the path. */
-  | { readonly kind: "done"; readonly foreign?: ByteString }
-  /**
-   * The result of finalising a stage. `isThere` is true if an earlier attempt already made the image visible. Otherwise
-   * `at` is the file system time, in milliseconds, at which the tree was complete.
-   */
-  | {
-      readonly kind: "ready";
-      readonly isThere: boolean;
-      readonly at?: number;
-      readonly descent?: FileGenerations;
-    }
-  | { readonly kind: "committed"; readonly descent: FileGenerations }
-  /** A failed commit has not put its image at the path. `isOther` has the same meaning as in `FoundImage`. */
+  | ({ readonly kind: "done" } & OldTreeReport)
+  /** A finalised stage. `at` is the file system time, in milliseconds, at which the tree was complete. */
+  | { readonly kind: "ready"; readonly at?: number; readonly descent?: FileGenerations }
+  | ({ readonly kind: "committed"; readonly descent: FileGenerations } & OldTreeReport)
+  /** A failed commit or removal has not taken effect. `isOther` has the same meaning as in `FoundImage`. */
   | { readonly kind: "unswitched"; readonly isOther: boolean }
   /** The examined path has a tree without a state file. */
   | { readonly kind: "unrecorded" }
@@ -233,6 +240,8 @@ export type FoundImage = {
    * another image.
    */
   readonly isOther: boolean;
+  /** Set if an error has kept recovery from finding out whether the pending upload was switched in. */
+  readonly isUnrecovered?: true;
   readonly promised: Omit<DiskRequest<"put_promise">, "kind" | "place"> | null;
   /** The canary plan of the committed version, if its release had not finished. */
   readonly canary?: CanaryPlan;

@@ -190,10 +190,10 @@ function tagged<Kind extends DiskValue["kind"]>(kind: Kind) {
   return <Result extends object>(result: Result) => ({ kind, ...result });
 }
 
-const ownImageOnly = ({ image }: { readonly image: ImageId }) => [image];
+const ownImageOnly = ({ image }: { readonly image: ImageId | null }) => [image];
 
 const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Kind>> } = {
-  // Startup. No other request for the same directory runs at this time, so recovery needs no lock.
+  // Startup. No other request changes a path of the directory at this time, so recovery needs no lock.
   recover: row(null, WRITES, recoverDatabase, tagged("recovered")),
   adopt: row(null, WRITES, recoverDirectory, tagged("adopted")),
   check_start: row(START_CHECK, WRITES, runStartCheck, done),

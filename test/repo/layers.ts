@@ -78,6 +78,7 @@ const SERVER = "kernel/server/";
 const UPWARD: Readonly<Record<string, readonly string[]>> = {
   "dispatch/domain-events.ts": [
     "maintenance/directories/reload.ts",
+    "maintenance/directories/rescan.ts",
     "maintenance/retention/deletion.ts",
     "maintenance/retention/retention.ts",
     "releases/canary/canary.ts",

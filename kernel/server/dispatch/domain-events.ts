@@ -1,6 +1,6 @@
 /**
  * Domain events: notifies the server's modules when an image is committed, aborted, superseded, removed or re-signed,
- * or a directory is dropped.
+ * or a directory is dropped or begins a rescan.
  *
  * `HANDLERS` lists the handlers of each event. They run synchronously, and their order matters. To make a module react to
  * an event, add its handler to that table.
@@ -68,6 +68,7 @@ import {
   clearDirectoryProblems,
   clearStartupProblem,
   clearUnsignedOfferProblem,
+  clearScanProblems,
 } from "../monitoring/problems/image-problems.ts";
 import { sendReceipts, notifyAborted, notifyRemoved } from "../replication/receipts/receipts.ts";
 import { discardAntiEntropyState, invalidateReconciledBase } from "../state/replication/anti-entropy.ts";
@@ -87,10 +88,14 @@ import { checkRemovalSoon } from "../state/replication/records.ts";
 import { broadcastGossip } from "../state/network-effects.ts";
 import { removalCauseOf } from "../records/removal-rules.ts";
 import { noteFailedVersion } from "../monitoring/problems/failed-versions.ts";
+import type { OldTreeFate } from "../../storage/disk-results.ts";
+import { isRescanning } from "../state/maintenance/directories.ts";
 
-export type DomainEvent =
-  /** A download was committed, and its image is now live. `hasOldTree` is true if its stage's name now holds the replaced tree. */
-  | { readonly kind: "committed"; readonly download: Download; readonly hasOldTree: boolean }
+export type DomainEvent = ChangeEvent | { readonly kind: "rescan_started"; readonly directory: DirectoryConfig };
+
+type ChangeEvent =
+  /** A download was committed, and its image is now live. */
+  | { readonly kind: "committed"; readonly download: Download; readonly oldTree: OldTreeFate }
   | { readonly kind: "given_up"; readonly download: Download; readonly reason: string }
   /** A newer version superseded a running download. */
   | { readonly kind: "superseded"; readonly download: Download; readonly by: VersionRank }
@@ -106,7 +111,7 @@ export type DomainEvent =
   | { readonly kind: "directory_gone"; readonly directory: DirectoryConfig };
 
 type EventOfKind<Kind extends DomainEvent["kind"]> = Extract<DomainEvent, { kind: Kind }>;
-type EventExcept<Kind extends DomainEvent["kind"]> = Exclude<DomainEvent, { kind: Kind }>;
+type EventExcept<Kind extends DomainEvent["kind"]> = Exclude<ChangeEvent, { kind: Kind }>;
 type DomainEventHandler<Kind extends DomainEvent["kind"]> = (
   node: NodeState,
   event: EventOfKind<Kind>,
@@ -169,7 +174,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateHooks,
     updateHistory,
     updateGc,
-    updateDownloads,
+    dropDownloads,
     updateCatalog,
     updateCopyHealth,
     updateAntiEntropy,
@@ -178,6 +183,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateProblems,
     updateGossip,
   ],
+  rescan_started: [dropDownloads],
 };
 
 export function emitDomainEvent<Kind extends DomainEvent["kind"]>(
@@ -215,13 +221,7 @@ function retryHooks(node: NodeState, { path, version, at }: EventOfKind<"resigne
   if (at === "committed") retryAfterHook(node, path, version);
 }
 
-function updateDownloads(node: NodeState, event: EventExcept<"removed" | "resigned">): void {
-  if (event.kind === "directory_gone") {
-    const isInDirectory = (path: VPath): boolean => keyOf(path) === event.directory.key;
-    for (const download of node.downloads.running.values())
-      if (isInDirectory(download.path)) dropDownload(node, download);
-    return clearRetryBackoffs(node.downloads, isInDirectory);
-  }
+function updateDownloads(node: NodeState, event: EventOfKind<"committed" | "given_up" | "superseded">): void {
   const { download, kind } = event;
   endDownload(node.downloads, download);
   if (kind === "committed") prioritiseDownloads(node.downloads, node.now);
@@ -233,9 +233,20 @@ function updateDownloads(node: NodeState, event: EventExcept<"removed" | "resign
 /** Reason code for uploads to a path that is not configured. */
 const NO_CONFIG = "no_config";
 
+function dropDownloads(
+  node: NodeState,
+  { directory }: EventOfKind<"directory_gone" | "rescan_started">,
+): void {
+  const isInDirectory = (path: VPath): boolean => keyOf(path) === directory.key;
+  for (const download of node.downloads.running.values())
+    if (isInDirectory(download.path)) dropDownload(node, download);
+  clearRetryBackoffs(node.downloads, isInDirectory);
+}
+
 function dropDownload(node: NodeState, download: Download): void {
   const { path, pending } = download;
   endDownload(node.downloads, download);
+  if (isRescanning(node.directories, keyOf(path))) abortPendingUpload(node.catalog, path, pending.stage);
   endRecycling(node, download, false);
   endSubscriptions(node, download, false);
   setProblem(node, `download ${path}`, null);
@@ -253,11 +264,11 @@ function dropDownload(node: NodeState, download: Download): void {
  * Updates the retained versions. Must run before the hook and catalog handlers, which discard the replaced version's
  * details.
  */
-function updateHistory(node: NodeState, event: DomainEvent): void {
+function updateHistory(node: NodeState, event: ChangeEvent): void {
   switch (event.kind) {
     case "committed":
       recordPathChange(node.history, event.download.path, node.now);
-      return retainReplaced(node, event.download);
+      return retainReplaced(node, event.download, event.oldTree);
     case "resigned":
       return recordPathChange(node.history, event.path, node.now);
     case "given_up":
@@ -335,7 +346,7 @@ function updateCopyHealth(node: NodeState, event: EventExcept<"superseded" | "re
   resolveMissing(node, path);
 }
 
-function updateProblems(node: NodeState, event: DomainEvent): void {
+function updateProblems(node: NodeState, event: ChangeEvent): void {
   switch (event.kind) {
     case "given_up":
       return noteFailedVersion(node, event.download.path, event.download.pending);
@@ -355,7 +366,7 @@ function updateProblems(node: NodeState, event: DomainEvent): void {
       for (const path of node.stalls.paths.keys())
         if (keyOf(path) === event.directory.key) clearDownloadStall(node, path);
       clearDirectoryProblems(node, event.directory.key);
-      return clearRootProblem(node, event.directory.root);
+      return clearScanProblems(node, event.directory);
     case "committed":
     case "removed": {
       const { path, directory } = event.kind === "committed" ? event.download : event.removal;
@@ -414,7 +425,7 @@ function updateGc(node: NodeState, event: EventExcept<"resigned">): void {
   // The commit may have retained the replaced tree and dropped it at once, which has already queued it.
   if (isRetained || node.gc.oldTrees.some((tree) => tree.path === path && tree.stage === stage)) return;
   if (event.kind === "committed")
-    deferTreeDeletion(node, { path, directory, stage, isUncounted: !event.hasOldTree });
+    deferTreeDeletion(node, { path, directory, stage, isUncounted: event.oldTree !== "hidden" });
   else requestCleanup(node, "superseded", { kind: "delete_old", place: location, stage });
 }
 

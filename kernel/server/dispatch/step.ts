@@ -76,13 +76,8 @@ import {
 import { handleIdentityPage } from "../cluster/membership/verify-machine-id.ts";
 import { saveOnShutdown } from "../maintenance/gc/save-counters-and-clock.ts";
 import { serveQueuedRequests } from "./handle-requests.ts";
-import {
-  handleDirectoryScan,
-  scanNextDirectory,
-  finishStartup,
-  reloadDirectories,
-  reloadKeys,
-} from "../maintenance/directories/reload.ts";
+import { reloadDirectories, reloadKeys } from "../maintenance/directories/reload.ts";
+import { finishStartup, handleDirectoryScan, scanNextDirectory } from "../maintenance/directories/scan.ts";
 import { runPacedDownloads } from "../replication/downloads/bandwidth-limits.ts";
 import {
   handleTcpFailure,
@@ -219,7 +214,7 @@ export function step(node: NodeState, event: Event, now: Now): readonly Effect[]
     admitOffers(node);
     saveLogs(node);
     if (!isInBulkMode(node)) refreshDigests(node);
-    if (node.directories.wanted !== null) scanNextDirectory(node);
+    if (node.directories.wanted !== null || node.directories.states.size > 0) scanNextDirectory(node);
     serveQueuedRequests(node);
     runPacedDownloads(node);
     const { announceAt } = node.downloads.subscriptions;
@@ -446,7 +441,7 @@ function handleDiskResult(node: NodeState, waiting: PendingOperation, result: Di
     case "revert_records":
       return handleRevertResult(node, waiting.path, result);
     case "scrub":
-      return handleScrubResult(node, waiting.path, result);
+      return handleScrubResult(node, waiting.path, result, announceHookResults);
     case "reported_block":
       return handleReportedBlock(node, waiting.path, waiting.image, result);
     case "find_deleted":

@@ -35,7 +35,7 @@ import { checkDuplicateIds } from "../cluster/membership/duplicate-ids.ts";
 import { savePeriodically } from "../maintenance/gc/save-counters-and-clock.ts";
 import { closeStuckConnections } from "./handle-requests.ts";
 import { sendWatchHeartbeats } from "../replication/serving/push-versions.ts";
-import { checkKeyNames, isScanning, rescanPartlyRead } from "../maintenance/directories/reload.ts";
+import { checkKeyNames } from "../maintenance/directories/reload.ts";
 import { pacingWakeAt } from "../replication/downloads/bandwidth-limits.ts";
 import { expireProblems } from "../monitoring/problems/expiring-problems.ts";
 import { detectSilentPeers } from "../cluster/membership/failure-detector.ts";
@@ -70,7 +70,7 @@ import { reportDifferences } from "../replication/anti-entropy/differences.ts";
 export function wakeAt(node: NodeState): MonoMs {
   if (!node.runtime.isStarted) return node.runtime.startedAt;
   if (node.runtime.phase === "starting" && !isScanning(node))
-    return Math.min(...Array.from(node.directories.scans.values(), ({ at }) => at)) as MonoMs;
+    return Math.min(...Array.from(node.directories.states.values(), scanDueAt)) as MonoMs;
   if (node.runtime.phase !== "running") return (node.runtime.startedAt + 1e12) as MonoMs;
   const announceAt = node.downloads.subscriptions.announceAt ?? node.gossip.rounds.nextAt;
   const votesAt = node.votes.isDirty ? node.now.mono : (node.votes.wakeAt ?? Infinity);
@@ -192,10 +192,7 @@ function diagnoseFaults(node: NodeState): void {
   logResolvedProblems(node);
 }
 
-/**
- * Retries what is blocked in each directory, and reviews its voters and configuration. `rescanPartlyRead` may take a
- * directory out of service and replace `node.config`, so do not keep the list of directories across this phase.
- */
+/** Retries what is blocked in each directory, and reviews its voters and configuration. */
 function reviewDirectories(node: NodeState): void {
   retryBlockedUploads(node);
   reviewVoters(node);

@@ -56,7 +56,7 @@ export function writeEvent(writer: RecordingEncoder, event: Event, bytesMax: num
       return writer.varint(event.bytes.length);
     case "disk_done": {
       const value = event.result.ok ? event.result.value : null;
-      if (value?.kind === "done" && value.foreign === undefined) {
+      if (value?.kind === "done" && Object.keys(value).length === 1) {
         writer.byte(EVENT_FORMAT.done);
         return writer.varint(event.op);
       }

@@ -32,6 +32,7 @@ import {
 } from "../state/replication/records.ts";
 import { noteLoggedPath } from "../state/path-state.ts";
 import { updatePolicy } from "./policy-history.ts";
+import { isRescanning } from "../state/maintenance/directories.ts";
 
 const SAVE_RETRY_MS = 5_000;
 export const RECONCILED_MAX = 20_000;
@@ -143,6 +144,7 @@ export function saveLogs(node: NodeState): void {
     if ((unsaved.size === 0 && !isPolicyUnsaved) || directory.saving !== null || !directory.isReadable)
       continue;
     if (failure !== null && node.now.mono < failure.retryAt) continue;
+    if (isRescanning(node.directories, key)) continue;
     const buckets = Array.from(unsaved, (number) => ({
       number,
       body: encodeBucket([...(log.buckets.get(number)?.records.values() ?? [])]),

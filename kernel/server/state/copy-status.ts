@@ -7,6 +7,7 @@ import { getEntry, isMissingAt } from "../../reconciliation/catalog.ts";
 import type { Version } from "../../reconciliation/version.ts";
 import type { NodeState } from "./node-state.ts";
 import { hasPendingHook } from "./releases/hooks.ts";
+import { pathStateAt } from "./path-state.ts";
 
 /** A `suspect` copy was unreadable or awaits a priority scrub. A `verifying` one is being read for an uploader. */
 type CopyHealth = "intact" | "suspect" | "verifying" | "damaged" | "missing";
@@ -55,7 +56,8 @@ function healthAt({ catalog, scrub }: NodeState, path: VPath, held: Version | nu
 export function imageFor(node: NodeState, path: VPath, use: CopyUse): ImageId | null {
   const { image, health, activity } = copyStatusAt(node, path);
   if (image === null || FORBIDDEN[use].some((each) => each === health || each === activity)) return null;
-  return use === "confirm" && hasPendingHook(node, path, image) ? null : image;
+  if (use !== "confirm") return image;
+  return pathStateAt(node, path) === "live" && !hasPendingHook(node, path, image) ? image : null;
 }
 
 export function heldVersionAt(node: NodeState, path: VPath, use: CopyUse = "hold"): Version | null {

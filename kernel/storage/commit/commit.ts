@@ -13,9 +13,9 @@
  *
  * A power failure at any point leaves either the complete old image or the complete new one. After the exchange, the
  * replaced tree has the stage's name. A failed sync clears the dirty flags of the affected pages, so such a stage must
- * never be reused. `docs/dev/decisions.md` has the graph of what must be durable before what.
+ * never be reused. A commit that has reached its switch is never repeated before `recovery/recover-path.ts` has run.
+ * `docs/dev/decisions.md` has the graph of what must be durable before what.
  */
-import { isSwitchedIn } from "./previous-tree.ts";
 import { nameOf } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { versionOf, type UploadMode } from "../../reconciliation/version.ts";
@@ -70,8 +70,8 @@ import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error
 import type { DiskRequest } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
 import { firstDifference } from "../recovery/verify-tree.ts";
-import type { DiskValue, DiskValueFields } from "../disk-results.ts";
-import { committedImageOf, foreignNameFor, unusedForeignName } from "./foreign-content.ts";
+import { type DiskValue, type DiskValueFields, NO_OLD_TREE } from "../disk-results.ts";
+import { foreignNameFor, unusedForeignName } from "./foreign-content.ts";
 import { usingDatabase } from "../io/database-directory.ts";
 
 export type CommitRequest = DiskRequest<"commit">;
@@ -90,6 +90,7 @@ export function* commitStage(
     unflushed: [],
     hasReachedSwitch: false,
     foreign: null,
+    hasOldTree: false,
   };
   try {
     const descent = yield* usingIndex(db, image, (index, indexDirectories) => {
@@ -102,7 +103,8 @@ export function* commitStage(
       return mark === undefined ? commit([]) : putHookState(db, place.path, mark, commit);
     });
     if (progress.foreign !== null) return { kind: "done", foreign: progress.foreign };
-    return descent === null ? { kind: "done" } : { kind: "committed", descent };
+    const report = progress.hasOldTree ? {} : NO_OLD_TREE;
+    return descent === null ? { kind: "done", ...report } : { kind: "committed", descent, ...report };
   } catch (failure) {
     const isDiskFailure = failure instanceof FsFailure || failure instanceof StorageRefusal;
     if (!isDiskFailure || progress.hasReachedSwitch) throw failure;
@@ -117,6 +119,7 @@ type CommitProgress = {
   readonly unflushed: Handle[];
   hasReachedSwitch: boolean;
   foreign: FileName | null;
+  hasOldTree: boolean;
 };
 
 /** Finalises, syncs and verifies a stage without making it visible. */
@@ -150,14 +153,13 @@ function* finalisePendingUpload(
     const timesAfter = chooseFileTimes.bind(null, yield* readFloor(states, name), pending.state, request);
     return yield* usingBaseAndParents(place, function* (base, parents) {
       const alongside = [...context.alongside, ...parents];
-      const finalised = yield* finaliseNamedStage(base, states, name, request, timesAfter, {
+      const finalised = yield* finaliseNamedStage(base, name, request, timesAfter, {
         ...context,
         alongside,
       });
-      if (finalised === null) return { isThere: true };
       // Setting the stage directory's mtime was the last change to the stage, so that directory's ctime tells us when
       // the tree became complete.
-      return { isThere: false, at: (yield* statName(base, stageName(name, stage))).changedMs, ...finalised };
+      return { at: (yield* statName(base, stageName(name, stage))).changedMs, ...finalised };
     });
   });
 }
@@ -176,13 +178,6 @@ function* commitPendingUpload(
   const { place, image } = progress.request;
   const name = nameOf(place.path);
   const pending = yield* readUploadRecord(states, name);
-  // An earlier attempt has already renamed the upload record to the state file.
-  const isDone = pending === null && (yield* committedImageOf(states, name)) === image;
-  if (isDone) {
-    progress.hasReachedSwitch = true;
-    yield* barrier([states, ...progress.unflushed]); // That attempt may have failed at this final sync.
-    return null;
-  }
   if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
   const { release } = progress.request;
   if (release !== undefined && pending.state.release === undefined)
@@ -216,33 +211,24 @@ function* commitIn(
   progress: CommitProgress,
 ): StorageRoutine<FileGenerations | null> {
   const { request, largeBytes, unflushed: alongside } = progress;
-  const { place, stage, mode, again, isReady } = request;
+  const { place, stage, mode, isReady } = request;
   const name = nameOf(place.path);
   const hasStateFile = (yield* statIfPresent(states, stateFile(name))) !== null;
-  // The stage's name may hold the replaced tree, which a power cut puts back at the path until the exchange is durable.
-  if (again) yield* sync(base);
-  const isInPlace = again && (yield* isSwitchedIn(base, states, name, index));
   const floor = yield* readFloor(states, name);
   const timesAfter = chooseFileTimes.bind(null, floor, state, request);
-  const finalise = finaliseNamedStage(base, states, name, request, timesAfter, {
-    index,
-    largeBytes,
-    alongside,
-  });
-  const finalised: FinalisedStage | null = isInPlace ? null : isReady === true ? {} : yield* finalise;
-  if (finalised === null || isReady === true) yield* barrier(alongside);
-  if (finalised !== null && hasStateFile)
+  const context = { index, largeBytes, alongside };
+  const finalised =
+    isReady === true ? {} : yield* finaliseNamedStage(base, name, request, timesAfter, context);
+  if (isReady === true) yield* barrier(alongside);
+  if (hasStateFile)
     progress.foreign = yield* foreignNameFor(progress.db, base, states, name, stage, index.image, floor);
   progress.hasReachedSwitch = true;
   if (progress.foreign !== null) yield* switchAndPreserve(base, name, stage, progress.foreign);
-  else if (finalised !== null) yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
-  // The image is already in place, but an earlier attempt may have stopped before it preserved the foreign tree that
-  // the image replaced.
-  else if (!hasStateFile) yield* preserveUnlessImage(base, name, stage, index);
+  else progress.hasOldTree = yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
   if (!hasStateFile && (yield* orElse(null, statName(base, foreignName(name, stage)))) !== null)
     progress.foreign = foreignName(name, stage);
   yield* recordCommit(base, states, name, state, floor);
-  return finalised?.descent ?? null;
+  return finalised.descent ?? null;
 }
 
 /**
@@ -268,18 +254,14 @@ export function* recordCommit(
 
 type FinalisedStage = { readonly descent?: FileGenerations };
 
-/**
- * Finalises, syncs and verifies the stage. Returns null if an earlier attempt has already switched the image into
- * place.
- */
+/** Finalises, syncs and verifies the stage. */
 function* finaliseNamedStage(
   base: Handle,
-  states: Handle,
   name: string,
   request: Pick<CommitRequest, "stage" | "comeback" | "inherited" | "verifiedCache" | "copyBytesMax">,
   timesAfter: FileTimesFactory,
   { index, largeBytes, alongside }: StageContext,
-): StorageRoutine<FinalisedStage | null> {
+): StorageRoutine<FinalisedStage> {
   const { stage, comeback, inherited = null, copyBytesMax = Infinity } = request;
   const stageDirectory = stageName(name, stage);
   const before = yield* openPreviousDirectory(base, imageName(name));
@@ -307,13 +289,8 @@ function* finaliseNamedStage(
       yield* close(dir);
     }
   } catch (failure) {
-    const isIncomplete =
-      (failure instanceof StorageRefusal && failure.code === "stage_incomplete") ||
-      (failure instanceof FsFailure && (failure.code === "missing" || failure.code === "not_a_directory"));
-    if (isIncomplete) {
-      if (yield* isSwitchedIn(base, states, name, index)) return null;
-      if (failure instanceof FsFailure) refuse("stage_incomplete", failure.message);
-    }
+    if (failure instanceof FsFailure && (failure.code === "missing" || failure.code === "not_a_directory"))
+      refuse("stage_incomplete", failure.message);
     if (failure instanceof FsFailure && isWriteLoss(failure)) {
       const left = yield* orElse("left", discardTree(base, stageDirectory, name, stage));
       if (left === "left") refuse("stage_unsynced", failure.message);
@@ -326,6 +303,7 @@ function* finaliseNamedStage(
 
 /**
  * Makes the stage visible in one atomic step, even over a foreign tree, so that readers never find the path missing.
+ * Returns true if the stage's name now holds the tree of the previous version.
  */
 function* switchIntoPlace(
   base: Handle,
@@ -334,23 +312,23 @@ function* switchIntoPlace(
   mode: UploadMode,
   hasStateFile: boolean,
   index: PackedIndex,
-): StorageRoutine<void> {
+): StorageRoutine<boolean> {
   const [stageDirectory, to] = [stageName(name, stage), imageName(name)];
   if ((yield* statIfPresent(base, to)) === null) {
     yield* rename(base, stageDirectory, base, to, "keep");
-    return;
+    return false;
   }
   if (!hasStateFile) {
-    // An earlier attempt switched the image into place but did not write the state file, so leave the image where it
-    // is.
-    if (yield* isDurableImage(base, to, index)) return;
+    // The image may have outlived its database, or an operator may have copied it.
+    if (yield* isDurableImage(base, to, index)) return false;
     if (mode === "append") refuse("already_exists", `${name} exists without an upload record`);
   }
   const swapped = yield* unless("unsupported", rename(base, stageDirectory, base, to, "exchange"));
   if (swapped === null) refuse("exchange_unsupported", name);
-  if (hasStateFile) return;
+  if (hasStateFile) return true;
   try {
     yield* preserveUnlessImage(base, name, stage, index);
+    return false;
   } catch (failure) {
     // The replaced foreign tree could not be preserved, so swap it back into place. If it stayed under the stage's
     // name, it would be deleted as soon as a newer upload replaces this one.
@@ -397,7 +375,7 @@ export function* preserveUnlessImage(
  * Renames a replaced tree that had no state file from the stage's name to a foreign name, so that its owner can recover
  * it. The rename becomes durable before the state file does; until then, recovery repeats it.
  */
-export function* preserveForeignTree(base: Handle, name: string, stage: string): StorageRoutine<void> {
+function* preserveForeignTree(base: Handle, name: string, stage: string): StorageRoutine<void> {
   const foreign = yield* unusedForeignName(base, name, stage);
   yield* unless("missing", rename(base, stageName(name, stage), base, foreign, "keep"));
 }

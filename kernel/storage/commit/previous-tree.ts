@@ -2,15 +2,12 @@
  * Tells whether an interrupted commit has switched the trees. The content at the path is not enough to tell, because a
  * mount may hide the only file in which the two images differ.
  */
-import type { PackedIndex } from "../../core/index/packed.ts";
 import type { ImageId } from "../../core/model/ids.ts";
 import type { FloorFile, TreeTime } from "../../core/wire/files/floor-file.ts";
-import { hasRecordedTime, readFloor } from "../database/replay-protection.ts";
+import { hasRecordedTime } from "../database/replay-protection.ts";
 import { imageName } from "../io/on-disk-names.ts";
 import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
 import { statName, unless } from "../io/syscalls.ts";
-import { committedImageOf } from "./foreign-content.ts";
-import { isDurableImage } from "./sync-tree.ts";
 
 /**
  * Returns true if the tree still has the mtime that the commit of another image recorded.
@@ -28,16 +25,4 @@ export function* isPreviousTree(
   if (committed === null || committed === next || floor.published?.image !== committed) return false;
   const status = yield* unless("missing", statName(base, imageName(name)));
   return status !== null && hasRecordedTime(floor, status);
-}
-
-/** Returns true if the image is already at its path, and makes it durable. */
-export function* isSwitchedIn(
-  base: Handle,
-  states: Handle,
-  name: string,
-  index: PackedIndex,
-): StorageRoutine<boolean> {
-  if (!(yield* isDurableImage(base, imageName(name), index))) return false;
-  const floor = yield* readFloor(states, name);
-  return !(yield* isPreviousTree(base, name, floor, yield* committedImageOf(states, name), index.image));
 }

@@ -22,7 +22,7 @@ import { imageName, stageName, stateFile, statePathOf } from "../io/on-disk-name
 import { rejectIfContainsImages } from "../database/num-levels-conflicts.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
-import type { DiskValue } from "../disk-results.ts";
+import { type DiskValue, NO_OLD_TREE } from "../disk-results.ts";
 import { foreignNameFor } from "./foreign-content.ts";
 import { usingDatabase } from "../io/database-directory.ts";
 
@@ -48,25 +48,24 @@ function* removeFrom(
   const foreign = yield* foreignNameFor(db, base, states, nameOf(path), stage, null);
   if (foreign !== null) yield* rename(base, imageName(nameOf(path)), base, foreign, "keep");
   const before = yield* readFloor(states, nameOf(path));
-  // The tree is renamed only after its tombstone is written, by this attempt or an earlier one.
-  let mayBeHidden = isSameVersion(before.removed, floor);
+  let mayBeHidden = false;
   try {
     yield* writeTombstone(states, nameOf(path), { ...floor, removing: true });
     mayBeHidden = true;
-    yield* finishRemoval(base, states, nameOf(path), floor, stage);
+    const hadTree = yield* finishRemoval(base, states, nameOf(path), floor, stage);
+    return foreign === null ? { kind: "done", ...(!hadTree && NO_OLD_TREE) } : { kind: "done", foreign };
   } catch (failure) {
     if (!(failure instanceof FsFailure)) throw failure;
     // The removal failed partway, so check whether the tree is still under its visible name. If this stat fails too,
-    // the image may be gone, so the removal is retried.
+    // the image may be gone, so the path must be recovered.
     if (!mayBeHidden || (yield* orElse(null, statName(base, imageName(nameOf(path))))) !== null) {
       // The image is still in place, so undo the tombstone, because a keep list may name the image before the next
       // removal attempt. If this write fails too, the next startup completes the removal.
       yield* orElse(undefined, putFloor(states, nameOf(path), floorToRestore(before, floor)));
       throw failure;
     }
-    refuse("removal_begun", `${failure.code} (${failure.message})`);
+    return refuse("removal_begun", `${failure.code} (${failure.message})`);
   }
-  return foreign === null ? { kind: "done" } : { kind: "done", foreign };
 }
 
 /**
@@ -81,8 +80,6 @@ function floorToRestore(before: FloorFile, { timestamp, image }: VersionRef): Fl
 function* recheckRemoval(states: Handle, path: VPath, floor: VersionRef): StorageRoutine<void> {
   const name = nameOf(path);
   const contents = yield* readBoundedFile(states, stateFile(name), STATE_BYTES_MAX);
-  // An earlier attempt deleted the state file, and then failed at a later step.
-  if (contents.kind === "missing" && (yield* hasTombstone(states, name, floor))) return;
   const state = contents.kind === "bytes" ? decodeState(contents.bytes) : null;
   const version = state !== null && state.ok ? versionOf(state.value) : null;
   if (!isSameVersion(version, floor))
@@ -92,20 +89,13 @@ function* recheckRemoval(states: Handle, path: VPath, floor: VersionRef): Storag
     refuse("state_changed", `${path} is about to be replaced`);
 }
 
-function* hasTombstone(states: Handle, name: string, floor: VersionRef): StorageRoutine<boolean> {
-  const { removed } = yield* readFloor(states, name);
-  return (
-    removed !== null && (yield* readUploadRecord(states, name)) === null && isSameVersion(removed, floor)
-  );
-}
-
 function isSameVersion(stored: VersionRef | null, { image, timestamp }: VersionRef): boolean {
   return stored?.image === image && stored.timestamp === timestamp;
 }
 
 /**
  * Hides the tree and deletes the state file. Recovery also calls this when it finds both a tombstone and the state
- * file.
+ * file. Returns false if there was no tree.
  */
 export function* finishRemoval(
   base: Handle,
@@ -113,11 +103,12 @@ export function* finishRemoval(
   name: string,
   floor: VersionRef,
   stage: string,
-): StorageRoutine<void> {
-  if ((yield* unless("missing", statName(base, imageName(name)))) !== null)
-    yield* rename(base, imageName(name), base, stageName(name, stage), "keep");
+): StorageRoutine<boolean> {
+  const hasTree = (yield* unless("missing", statName(base, imageName(name)))) !== null;
+  if (hasTree) yield* rename(base, imageName(name), base, stageName(name, stage), "keep");
   yield* sync(base);
   yield* unless("missing", unlink(states, stateFile(name)));
   yield* sync(states);
   yield* writeTombstone(states, name, { ...floor, removing: false });
+  return hasTree;
 }

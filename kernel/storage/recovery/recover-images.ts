@@ -54,7 +54,12 @@ export function* recoverBase(
     ),
   );
   if (recovered !== true)
-    for (const each of read.records) addToInventory(recovery, each, each.committed !== null, false);
+    for (const each of read.records)
+      addToInventory(recovery, each, {
+        missing: each.committed !== null,
+        isOther: false,
+        isRecovered: false,
+      });
 }
 
 /**
@@ -111,6 +116,7 @@ export function* recoverImage(
   // committed image as missing until we know which.
   let missing = record.committed !== null && pending !== null;
   let isOther = false;
+  let isRecovered = false;
   try {
     // If the state file is unreadable, we cannot tell whether the replaced tree is our old image or a foreign tree, so
     // change nothing.
@@ -125,6 +131,7 @@ export function* recoverImage(
       record.pending = null;
       record.treeTime = null; // The tree was verified just now, so skip the mtime comparison.
     }
+    isRecovered = !record.stateUnread;
     const { floor } = record;
     if (floor !== null && isBeingRemoved(record, floor)) {
       yield* finishRemoval(base, states, name, floor, recovery.tag);
@@ -141,7 +148,7 @@ export function* recoverImage(
       isOther ||= missing;
     }
   } finally {
-    addToInventory(recovery, record, missing, isOther);
+    addToInventory(recovery, record, { missing, isOther, isRecovered });
   }
   yield* checkpoint();
 }
@@ -179,14 +186,16 @@ function* isCommitted(
         )
       : usingIndex(recovery.db, pending.state.image, (index) => treeMatchesImage(base, tree, index));
   // If the pending image's index was never stored, that image cannot have been committed.
-  return (yield* unlessRefused(isSame)) === true;
+  if (record.committed?.image !== pending.state.image) return (yield* unlessRefused(isSame)) === true;
+  // An unreadable file may be what a repair replaces. It can continue from either tree, once a past exchange is durable.
+  yield* sync(base);
+  return (yield* orElse(false, unlessRefused(isSame))) === true;
 }
 
 function addToInventory(
   recovery: RecoveryContext,
   record: PathRecords,
-  missing: boolean,
-  isOther: boolean,
+  { missing, isOther, isRecovered }: Readonly<Record<"missing" | "isOther" | "isRecovered", boolean>>,
 ): void {
   const { path, committed, pending, floor, published } = record;
   // Leave a path out of the inventory if its records are unreadable. Fetching its image again could bring back a
@@ -206,6 +215,7 @@ function addToInventory(
     committed,
     missing,
     isOther,
+    ...(pending !== null && !isRecovered && { isUnrecovered: true }),
     promised: pending === null ? null : { ...pending, stage: pending.stage ?? recovery.tag },
     ...(record.canary === null || committed === null ? {} : { canary: record.canary }),
     floor: floor === null ? null : { ...floor, removing: floor.removing && committed !== null },

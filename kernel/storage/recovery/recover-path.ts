@@ -1,37 +1,47 @@
 /**
- * Recovers one path after a commit has failed at or after its switch. It runs the same routine as startup, but sweeps no
- * leftovers, because the stages of other paths are in use.
+ * Recovers one path after a commit, a removal or the recovery at startup has failed. It runs the same routine as startup,
+ * but sweeps no leftovers, because the stages of other paths are in use.
  */
 import { nameOf } from "../../core/model/ids.ts";
+import { writeTombstone } from "../database/replay-protection.ts";
 import type { DiskRequest } from "../disk-requests.ts";
-import type { DiskValue } from "../disk-results.ts";
+import { type DiskValue, NO_OLD_TREE } from "../disk-results.ts";
 import { usingBaseAndParents, usingBaseIfPresent } from "../io/base-directory.ts";
 import { usingDatabase } from "../io/database-directory.ts";
-import { foreignName, statePathOf } from "../io/on-disk-names.ts";
+import { foreignName, stageName, statePathOf } from "../io/on-disk-names.ts";
 import type { RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { barrier, stat, statIfPresent, sync } from "../io/syscalls.ts";
 import { readPathRecords } from "./read-path-records.ts";
 import { recoverImage } from "./recover-images.ts";
 import { createRecoveryContext } from "./recovery-context.ts";
 
-/** Returns the result of the completed commit, or `unswitched`. Either one survives a power cut. */
+/** Returns the result of the completed commit or removal, or `unswitched`. Either one survives a power cut. */
 export function* recoverPath(
   db: RootName,
   { place, image, stage }: DiskRequest<"recover_path">,
 ): StorageRoutine<DiskValue> {
-  if ((yield* usingBaseIfPresent(place, stat)) === null) return { kind: "unswitched", isOther: true };
+  // A removal must wait for a missing directory, because its disk may only be unmounted.
+  if (image !== null && (yield* usingBaseIfPresent(place, stat)) === null)
+    return { kind: "unswitched", isOther: true };
+  const name = nameOf(place.path);
   const recovery = createRecoveryContext(db, stage, { kind: "database" });
   return yield* usingDatabase(db, statePathOf(place.path), (states) =>
     usingBaseAndParents(place, function* (base, parents): StorageRoutine<DiskValue> {
-      // The commit may have failed between a rename and its flush.
+      // The request may have failed between a rename and its flush.
       yield* barrier([base, ...parents]);
       yield* sync(states);
       const records = yield* readPathRecords(states, place.path);
+      if (records.committed === null && records.floor?.removing === true)
+        yield* writeTombstone(states, name, { ...records.floor, removing: false });
       yield* recoverImage(recovery, base, states, records);
-      if (records.pending !== null || records.committed?.image !== image)
+      if (records.pending !== null || (records.committed?.image ?? null) !== image)
         return { kind: "unswitched", isOther: recovery.found.some((each) => each.isOther || each.missing) };
-      const foreign = foreignName(nameOf(place.path), stage);
-      return (yield* statIfPresent(base, foreign)) === null ? { kind: "done" } : { kind: "done", foreign };
+      const foreign = foreignName(name, stage);
+      if ((yield* statIfPresent(base, foreign)) !== null) return { kind: "done", foreign };
+      return {
+        kind: "done",
+        ...((yield* statIfPresent(base, stageName(name, stage))) === null && NO_OLD_TREE),
+      };
     }),
   );
 }

@@ -40,10 +40,8 @@ import {
   using,
   watch,
   write,
-  statIfPresent,
-  sync,
 } from "../io/syscalls.ts";
-import { preserveForeignTree, SYNCFS_BYTES_MIN } from "../commit/commit.ts";
+import { SYNCFS_BYTES_MIN } from "../commit/commit.ts";
 import { agesAfter, type RecyclingInput, type SpareTree } from "../reuse/file-generations.ts";
 import { digestFile, sameHash } from "../io/hash-blocks.ts";
 import { identifyRelease, loadCachedIndex, rejectNonUtf8Paths } from "../database/index-file.ts";
@@ -55,13 +53,12 @@ import {
   rootDirectoryOf,
 } from "../io/index-directories.ts";
 import { probeFileNames } from "./filename-probe.ts";
-import { imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
+import { imageName, stageName, statePathOf } from "../io/on-disk-names.ts";
 import { isStored, type PreparedStage, setStored } from "./block-bitmap.ts";
 import type { RestoreSource, DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { hiddenTreesOf } from "../reuse/restore-retained.ts";
 import { openPreviousDirectory, readSeenTime, timeBoundsOf } from "../commit/file-times.ts";
 import { readFloor } from "../database/replay-protection.ts";
-import { discardTree } from "../io/atomic-file.ts";
 import { hasCandidates, LINKED_EARLIER, predictCopies } from "./copy-prediction.ts";
 import { removeTree } from "../io/remove-tree.ts";
 import {
@@ -85,8 +82,7 @@ import {
 } from "./stage-size.ts";
 import { recycleSpareTree } from "../reuse/recycle-tree.ts";
 import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
-import { treeMatchesImage } from "../recovery/verify-tree.ts";
-import { usingDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
+import { usingDatabaseIfPresent } from "../io/database-directory.ts";
 import { isWorthWatching } from "../commit/sync-tree.ts";
 
 /**
@@ -176,10 +172,6 @@ function* prepareIn(base: Handle, preparation: Preparation): StorageRoutine<void
   const { place, stage, index, afresh } = preparation;
   const name = stageName(nameOf(place.path), stage);
   const top = rootDirectoryOf(index);
-  if (yield* isAlreadyInPlace(base, name, preparation)) {
-    for (let block = 0; block < index.blockCount; block++) setStored(preparation.prepared.stored, block);
-    return;
-  }
   if (afresh) yield* removeTree(base, name);
   yield* probeFileNames(base, place, stage, top, preparation.predecessor?.ages ?? null);
   const isNew = (yield* unless("exists", makeDirectory(base, name))) !== null;
@@ -190,36 +182,6 @@ function* prepareIn(base: Handle, preparation: Preparation): StorageRoutine<void
   yield* using(openDirectory(base, name), (dir) =>
     apart(fillStage(base, dir, isNew ? null : top, preparation)),
   );
-}
-
-/**
- * Returns true if an interrupted commit has already switched the image into place, and recovery failed to record it.
- *
- * The replaced tree then has the stage's name. Applications may still be reading it, so it must not be filled like a
- * stage; it is deleted, or preserved if it is foreign. The next commit finds the image already at its path.
- */
-function* isAlreadyInPlace(
-  base: Handle,
-  name: FileName,
-  { db, place, stage, index }: Preparation,
-): StorageRoutine<boolean> {
-  const before = yield* statIfPresent(base, name);
-  if (before?.kind !== "directory" || before.mode === FILLING_MODE) return false;
-  const imageBaseName = nameOf(place.path);
-  if (
-    !(yield* treeMatchesImage(base, imageName(imageBaseName), index)) ||
-    (yield* treeMatchesImage(base, name, index))
-  )
-    return false;
-  const state = yield* usingDatabase(db, statePathOf(place.path), (states) =>
-    statIfPresent(states, stateFile(imageBaseName)),
-  );
-  yield* sync(base); // Until the exchange is durable, a power cut puts the replaced tree back at the path.
-  if (state === null) yield* preserveForeignTree(base, imageBaseName, stage);
-  // Ignore errors in deleting the replaced tree, because the cleanup after the commit retries the deletion and reports
-  // them.
-  else yield* orElse(undefined, discardTree(base, name, imageBaseName, stage));
-  return true;
 }
 
 /**

@@ -220,7 +220,6 @@ export function* uploadRequests({
     image,
     stage,
     mode,
-    again: false,
     wall: WALL_CLOCK_MS,
     ...commitFields,
   } as const;

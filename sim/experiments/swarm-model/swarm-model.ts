@@ -413,6 +413,7 @@ function createFetchView(
     supportsNonUtf8Names: () => true,
     hasIndexMemory: () => true,
     waitsForVoters: () => false,
+    waitsForHookState: () => false,
     waitsForCheck: () => false,
     replacesRelease: () => false,
     hookStateOf: () => null,

@@ -82,6 +82,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
       {
         missing: false,
         isOther: false,
+        isUnrecovered: undefined,
         floor: null,
         published: null,
         canary: undefined,

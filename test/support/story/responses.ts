@@ -258,10 +258,12 @@ function diskValue(
       };
     }
     case "ready_stage":
-      return applyOptions({ kind: "ready", isThere: false, at: undefined, descent: generations }, options);
+      return applyOptions({ kind: "ready", at: undefined, descent: generations }, options);
     case "commit":
       return applyOptions(
-        generations === undefined ? { kind: "done" } : { kind: "committed", descent: generations },
+        generations === undefined
+          ? { kind: "done", hadNoTree: undefined }
+          : { kind: "committed", descent: generations },
         options,
       );
     case "read_marks": {

@@ -14,6 +14,7 @@ import type { StartFinding } from "../../state/monitoring/problems.ts";
 import { setStartFindings } from "../../monitoring/problems/image-problems.ts";
 import { type StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { incompleteScanAt } from "../../state/maintenance/directories.ts";
 
 /**
  * Starts checking whether the cause of a startup problem has been fixed, if such a check is due. Called once per gossip
@@ -62,10 +63,10 @@ export function handleStartupCheck(node: NodeState, check: StartCheck, result: D
  * Requests a rescan of a directory that has become readable. Until then its images are missing from the catalog, so the
  * problem stays.
  */
-function requestRescan({ directories: { partlyRead } }: NodeState, check: StartCheck): boolean {
-  const key = check.kind === "readable" ? keyOf(check.base) : null;
-  const known = key === null ? undefined : partlyRead.get(key);
-  if (key === null || known === undefined) return false;
-  partlyRead.set(key, { ...known, isReadable: true });
-  return true;
+function requestRescan({ directories }: NodeState, check: StartCheck): boolean {
+  if (check.kind !== "readable") return false;
+  const state = directories.states.get(keyOf(check.base));
+  if (state?.kind === "partly_read")
+    directories.states.set(keyOf(check.base), { ...state, isReadable: true });
+  return incompleteScanAt(directories, check.base) !== null;
 }

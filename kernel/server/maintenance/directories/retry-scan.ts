@@ -21,7 +21,7 @@ import { type NodeState, logEvent } from "../../state/node-state.ts";
 import type { DirectoryInventory } from "../../../storage/disk-results.ts";
 
 /** Maximum number of scan retries. They follow after 0.5, 1, 2 and 4 s, so a brief disk failure needs no restart. */
-export const SCAN_RETRIES_MAX = 4;
+const SCAN_RETRIES_MAX = 4;
 const RETRY_INITIAL_MS = 500;
 
 /**

@@ -10,9 +10,10 @@ import {
   putPendingUpload,
   putFirstSignedAt,
   checkCatalogCapacity,
+  setTreeState,
 } from "../../../reconciliation/catalog.ts";
 import { beginCanary } from "../../releases/canary/commit-gate.ts";
-import { directoryFor } from "../../../boundary/config.ts";
+import { directoryFor, type DirectoryConfig } from "../../../boundary/config.ts";
 import { type VPath, keyOf, nameOf } from "../../../core/model/ids.ts";
 import { resumeRemoval } from "../retention/retention.ts";
 import { inheritProtectedPaths, isInKeepList, markKeepListUsed } from "../../state/maintenance/retention.ts";
@@ -20,12 +21,12 @@ import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { checkClockAtStartup } from "../../state/maintenance/retention-clock.ts";
 import { isDowngrade, isTombstoned } from "../../../reconciliation/conflict-resolution.ts";
 import { updateSparseMetadata, sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
-import { startScrubNow, scrubUnidentified } from "../../state/maintenance/scrub.ts";
+import { startScrubNow, scrubFirst } from "../../state/maintenance/scrub.ts";
 import { basePathOf, imageName } from "../../../storage/io/on-disk-names.ts";
 import { compareVersions, type VersionRank, versionOf, rankOf } from "../../../reconciliation/version.ts";
 import { requestCleanup } from "../gc/delete-queue.ts";
 import { restoreTransferCounters } from "../gc/transfer-counters.ts";
-import { startPendingDownload } from "../../replication/downloads/downloads.ts";
+import { startPendingDownload, recoverPendingDownload } from "../../replication/downloads/downloads.ts";
 import { noteFailedDownload, runRepairs } from "../scrub/repairs.ts";
 import { reportScanProblems } from "./retry-scan.ts";
 import type { ScanFailure } from "../../state/maintenance/directories.ts";
@@ -38,13 +39,18 @@ import {
   enterPhase,
   logEvent,
   logDiskFailure,
+  schedulePoll,
 } from "../../state/node-state.ts";
 import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { setSuspect } from "../scrub/scrub-scheduler.ts";
 import { markMissing, markDeleted } from "../scrub/missing-paths.ts";
-import type { DiskResult, FoundImage } from "../../../storage/disk-results.ts";
+import type { DiskResult, FoundImage, DirectoryInventory } from "../../../storage/disk-results.ts";
 import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
+import { scheduleTreeDeletion } from "../gc/deferred-deletion.ts";
+import { loadRetainedVersions } from "../../releases/history/retained-versions.ts";
+import { noteLoggedPaths } from "../../records/log-store.ts";
+import { scheduleRoundNow } from "../../../gossip/state.ts";
 
 export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
   if (node.runtime.phase !== "starting") return; // the server is shutting down
@@ -71,13 +77,37 @@ export function failStartup(node: NodeState, failure: ScanFailure): void {
   node.effects.push({ kind: "failed", ...failure });
 }
 
-export function loadFoundImages(node: NodeState, all: readonly FoundImage[]): void {
+type FinishedScan = { readonly directory: DirectoryConfig; readonly inventory: DirectoryInventory };
+
+/** Loads the scans of directories whose logs are open. Returns the number of images found. */
+export function loadInventories(node: NodeState, scans: readonly FinishedScan[]): number {
+  for (const { directory, inventory } of scans) {
+    reportScanProblems(node, inventory);
+    for (const tree of inventory.left ?? []) scheduleTreeDeletion(node, { ...tree, directory });
+  }
+  const isIn =
+    ({ key }: DirectoryConfig) =>
+    ({ path }: { readonly path: VPath }) =>
+      keyOf(path) === key;
+  const found = scans.flatMap(({ directory, inventory }) => inventory.found.filter(isIn(directory)));
+  loadFoundImages(node, found);
+  loadRetainedVersions(
+    node,
+    scans.flatMap(({ directory, inventory }) => inventory.kept.filter(isIn(directory))),
+  );
+  for (const { directory } of scans) noteLoggedPaths(node, directory.key);
+  scheduleRoundNow(node.gossip, node.now);
+  schedulePoll(node.runtime, node.now); // Peers may have images that we are missing.
+  return found.length;
+}
+
+function loadFoundImages(node: NodeState, all: readonly FoundImage[]): void {
   // Deduplicate by path. Two pending uploads at one path would share a stage and receive each other's responses.
   const found = [...new Map(all.map((each) => [each.path, each])).values()];
   for (const each of found) loadFoundImage(node, each);
   const isMissing = (path: VPath): boolean => node.presence.restores.get(path)?.isFromStartup === true;
   runRepairs(node, found.map(({ path }) => path).filter(isMissing));
-  scrubUnidentified(node.scrub, unidentifiedPaths(node, found));
+  scrubFirst(node.scrub, unidentifiedPaths(node, found));
   if (node.presence.restores.size === 0) return;
   for (const { key, root } of node.config.directories) {
     const stored = found.filter(({ path, committed }) => committed !== null && keyOf(path) === key);
@@ -120,6 +150,7 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
   const committed = found.committed === null ? null : versionOf(found.committed);
   if (found.committed !== null && committed !== null) {
     putCommitted(node.catalog, found.path, committed);
+    if (found.isOther) setTreeState(node.catalog, found.path, "unidentified");
     if (found.canary !== undefined) beginCanary(node, found.path, committed, found.canary);
     for (const { timestamp } of found.committed.signatures)
       putFirstSignedAt(node.catalog, found.path, timestamp);
@@ -163,7 +194,9 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
   const promised = { ...version, stage: found.promised.stage, mode: found.promised.mode };
   putPendingUpload(node.catalog, found.path, promised);
   if (found.promised.canary !== undefined) beginCanary(node, found.path, version, found.promised.canary);
-  startPendingDownload(node, found.path, directory);
+  if (found.isUnrecovered === true)
+    recoverPendingDownload(node, { path: found.path, directory, pending: promised });
+  else startPendingDownload(node, found.path, directory);
 }
 
 /**

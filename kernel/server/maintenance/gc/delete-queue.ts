@@ -13,6 +13,7 @@ import { refreshMounts } from "../../monitoring/problems/mount-points.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { incompleteScanAt, isRescanning } from "../../state/maintenance/directories.ts";
 
 const RETRY_INITIAL_MS = 1_000;
 const RETRY_MAX_MS = 60_000; // so a repaired disk is used again within a minute
@@ -29,7 +30,7 @@ export const FAILED_CLEANUPS_MAX = 10_000;
 export function requestCleanup(node: NodeState, what: string, request: CleanupRequest, tries = 0): void {
   const { path } = request.place;
   // An incomplete scan may have failed to sync an exchange that the previous process made.
-  const needsSync = node.directories.partlyRead.has(keyOf(path));
+  const needsSync = incompleteScanAt(node.directories, path) !== null;
   const guarded = needsSync ? { ...request, needsSync } : request;
   requestDisk(node, { kind: "cleanup", what, path, request, tries }, guarded);
 }
@@ -85,7 +86,7 @@ const NAMED_TREES_MAX = 3;
 export function retryCleanups(node: NodeState): void {
   const { failedCleanups } = node.gc;
   for (const [at, each] of failedCleanups.entries()) {
-    if (each.at > node.now.mono) continue;
+    if (each.at > node.now.mono || isRescanning(node.directories, keyOf(each.request.place.path))) continue;
     failedCleanups[at] = { ...each, at: Infinity as MonoMs };
     requestCleanup(node, each.what, each.request, each.tries);
   }

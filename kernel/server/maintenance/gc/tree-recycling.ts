@@ -21,7 +21,6 @@ import {
 } from "../../../storage/reuse/file-generations.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import type { GcOperation, TreeLineage, OldTree } from "../../state/maintenance/gc.ts";
-import { markUnidentified } from "../../state/maintenance/scrub.ts";
 import { reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
@@ -120,14 +119,12 @@ function takeReplacedTree({ replaced }: TreeLineage, stage: string): SpareTree |
 
 /**
  * Records, from the result of a disk request, which files a download took from a spare tree and for how many versions
- * each file has been unchanged. A tree that the commit has preserved can be neither recycled nor retained.
+ * each file has been unchanged. A tree that the commit has preserved cannot be recycled.
  */
 export function recordRecyclingResult(node: NodeState, download: Download, result: DiskResult): void {
   const { successors } = node.gc;
-  if (reportForeignTree(node, { path: download.path, root: download.directory.root }, result)) {
-    markUnidentified(node.scrub, download.path);
+  if (reportForeignTree(node, { path: download.path, root: download.directory.root }, result))
     successors.delete(download.path);
-  }
   const successor = successors.get(download.path);
   if (successor?.stage !== download.pending.stage || !result.ok) return;
   const { value } = result;

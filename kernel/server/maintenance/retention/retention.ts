@@ -63,7 +63,8 @@ import {
 import { retainDeleted } from "../../releases/history/retained-versions.ts";
 import { isOnUnmountedVolume } from "../scrub/unmounted-volumes.ts";
 import { checkPresenceSoon } from "../../state/maintenance/presence.ts";
-import type { DiskResult } from "../../../storage/disk-results.ts";
+import { type DiskResult, oldTreeFateOf } from "../../../storage/disk-results.ts";
+import { isRescanning } from "../../state/maintenance/directories.ts";
 
 /**
  * Maximum number of images evaluated per retention pass. A base directory is always evaluated whole, even if it is
@@ -244,6 +245,7 @@ function startRemovals(node: NodeState): void {
     if (
       state.running.has(path) ||
       admission.queues.has(path) ||
+      isRescanning(node.directories, removal.directory.key) ||
       !isRemovalStillValid(state, removal, catalog)
     )
       continue;
@@ -259,6 +261,7 @@ export function startRemovalNow(node: NodeState, removal: ImageRemoval): void {
   const { path } = removal;
   const { pending, work } = getEntry(catalog, path);
   const isBusy = work !== "none" || pending !== null || state.running.has(path) || admission.queues.has(path);
+  if (isRescanning(node.directories, removal.directory.key)) return;
   if (isBusy || state.running.size - state.stuck.size >= REMOVALS_RUNNING_MAX) return;
   requestRemoval(node, beginRemoval(node, removal));
 }
@@ -291,18 +294,15 @@ function requestRemoval(node: NodeState, waiting: RemovalOperation): void {
 }
 
 /**
- * Handles the result of a removal. If it failed with the image still at its path, a later pass decides again. Once the
- * tree is hidden the removal is final, and it is retried until it succeeds.
+ * Handles the result of a removal or of its recovery. If the image is still at its path, a later pass decides again. If
+ * storage cannot tell, the path is recovered with backoff until it can.
  */
 export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, result: DiskResult): void {
   const { path, directory, stage, tries } = waiting;
-  // A retry may fail before it finds out that an earlier attempt has hidden the tree.
-  const hasBegun =
-    !result.ok && (result.code === "removal_begun" || (tries > 0 && result.code !== "state_changed"));
-  // Schedule the tree's deletion even if the removal failed. The tree may already have its temporary name, and a later
-  // removal would use a different one.
-  const isKept = result.ok && tries === 0 && retainDeleted(node, waiting, stage, result);
-  if (tries === 0 && !isKept) deferTreeDeletion(node, { path, directory, stage });
+  const isUnknown = !result.ok && (result.code === "removal_begun" || tries > 0);
+  const isRemoved = result.ok && result.value.kind === "done";
+  if (isRemoved && !retainDeleted(node, waiting, stage, oldTreeFateOf(result.value)))
+    deferTreeDeletion(node, { path, directory, stage });
   if (!result.ok && tries === 0) logDiskFailure(node, "remove", result, path);
   if (result.ok || result.code === "state_changed") node.retention.errors.delete(path);
   else
@@ -311,13 +311,13 @@ export function handleRemovalResult(node: NodeState, waiting: RemovalOperation, 
       problemOf("removal_failed", { error: result.code, detail: result.detail }),
     );
   updateRemovalProblems(node, [path]);
-  if (hasBegun) {
+  if (isUnknown) {
     scheduleRemovalRetry(node.gc, { ...waiting, tries: tries + 1 }, nextRetryAt(tries, node.now));
     if (node.retention.stuck.size < REMOVALS_STUCK_MAX) node.retention.stuck.add(path);
     return startRemovals(node);
   }
   reportForeignTree(node, { path, root: directory.root }, result);
-  if (result.ok) emitDomainEvent(node, { kind: "removed", removal: waiting });
+  if (isRemoved) emitDomainEvent(node, { kind: "removed", removal: waiting });
   finishRemoval(node, path);
 }
 
@@ -333,18 +333,19 @@ function finishRemoval(node: NodeState, path: VPath): void {
 /** Resumes a removal that startup found in progress and could not finish. */
 export function resumeRemoval(node: NodeState, removal: ImageRemoval): void {
   setHidden(node.catalog, removal.path, true);
-  scheduleRemovalRetry(node.gc, beginRemoval(node, removal), node.now.mono);
+  scheduleRemovalRetry(node.gc, { ...beginRemoval(node, removal), tries: 1 }, node.now.mono);
 }
 
 /**
- * Retries failed removals once per gossip round. Those in directories that are no longer configured are left to a later
+ * Recovers failed removals once per gossip round. Those in directories that are no longer configured are left to a later
  * startup.
  */
 export function retryRemovals(node: NodeState): void {
   for (const { waiting, at } of takeFailedRemovals(node.gc)) {
-    const { path, directory } = waiting;
+    const { path, directory, stage } = waiting;
+    const place = { path, root: directory.root };
     if (directoryAt(node.config, path)?.root !== directory.root) finishRemoval(node, path);
     else if (at > node.now.mono) scheduleRemovalRetry(node.gc, waiting, at);
-    else requestRemoval(node, waiting);
+    else requestDisk(node, waiting, { kind: "recover_path", place, image: null, stage });
   }
 }

@@ -5,9 +5,14 @@
 import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { assert } from "../../../core/base/assert.ts";
 import { canaryFieldOf } from "../../releases/canary/commit-gate.ts";
-import { getEntry, type PendingUpload, putPendingUpload } from "../../../reconciliation/catalog.ts";
+import {
+  getEntry,
+  type PendingUpload,
+  putPendingUpload,
+  setTreeState,
+} from "../../../reconciliation/catalog.ts";
 import { directoryAt, directoryFor } from "../../../boundary/config.ts";
-import type { ImageId, MonoMs, VPath } from "../../../core/model/ids.ts";
+import { type ImageId, type MonoMs, type VPath, keyOf } from "../../../core/model/ids.ts";
 import { fileRangesOf } from "../../../core/index/blocks/file-ranges.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
@@ -38,6 +43,8 @@ import { isDownloadIdle } from "../../../block-scheduling/download-state.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
+import { pathStateAt } from "../../state/path-state.ts";
+import { isRescanning } from "../../state/maintenance/directories.ts";
 
 /** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
 const REPAIRS_MAX = 5;
@@ -59,9 +66,15 @@ function diskRequestOf(node: NodeState, task: ScrubTask, knownRoot?: RootName): 
   return { kind: "scrub_blocks", place: location, ...fileRangesOf(task.index, task.from, task.end) };
 }
 
-export function handleScrubResult(node: NodeState, path: VPath, result: DiskResult): void {
+type Confirm = (node: NodeState, path: VPath, image: ImageId) => void;
+
+/** Calls `confirm` if the scrub has identified a tree, because its receipts were withheld until then. */
+export function handleScrubResult(node: NodeState, path: VPath, result: DiskResult, confirm: Confirm): void {
   if (!result.ok && result.code !== "index_missing") logDiskFailure(node, "scrub", result, path);
+  const wasUnidentified = pathStateAt(node, path) === "unidentified";
   applyScrubResult(node, scrubResultOf(result));
+  const image = wasUnidentified ? imageFor(node, path, "confirm") : null;
+  if (image !== null) confirm(node, path, image);
   runRepairs(node);
 }
 
@@ -105,7 +118,8 @@ function scrubResultOf(result: DiskResult): ScrubReadResult {
 export function runRepairs(node: NodeState, urgent: readonly VPath[] = []): void {
   for (const path of repairCandidates(node, urgent)) {
     const { image, health, activity } = copyStatusAt(node, path);
-    const isBusy = activity === "changing" || activity === "switching";
+    const isBusy =
+      activity === "changing" || activity === "switching" || isRescanning(node.directories, keyOf(path));
     if (image !== null && !isBusy && (health === "damaged" || health === "missing")) repair(node, path);
   }
 }
@@ -229,7 +243,7 @@ export function handleRecheckResult(
   node: NodeState,
   { recheck, reading }: { readonly recheck: Recheck; readonly reading: RecheckBlockRange | null },
   result: DiskResult,
-  confirm: (node: NodeState, path: VPath, image: ImageId) => void,
+  confirm: Confirm,
 ): void {
   const { path, image } = recheck;
   const { committed, pending } = getEntry(node.catalog, path);
@@ -250,7 +264,10 @@ export function handleRecheckResult(
     logDiskFailure(node, "uploaded_again", failure, path);
     return notifyAborted(node, path, image, failure.code);
   }
-  if (outcome.wrong === null) return confirm(node, path, image);
+  if (outcome.wrong === null) {
+    if (pathStateAt(node, path) === "unidentified") setTreeState(node.catalog, path, "as_recorded");
+    return confirm(node, path, image);
+  }
   markDamaged(node, path, { ...outcome, wrong: outcome.wrong });
   if (imageFor(node, path, "scrub") === image) runRepairs(node, [path]);
 }

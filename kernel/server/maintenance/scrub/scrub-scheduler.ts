@@ -17,7 +17,7 @@
  * Scrubbing issues at most one disk request per gossip round, which leaves most of the disk bandwidth to uploads.
  */
 import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
-import { basesOf, getEntry, pathsIn } from "../../../reconciliation/catalog.ts";
+import { basesOf, getEntry, pathsIn, setTreeState } from "../../../reconciliation/catalog.ts";
 import { type ImageId, type MonoMs, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
@@ -32,6 +32,7 @@ import {
   type SuspectImage,
 } from "../../state/maintenance/scrub.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
+import { pathStateAt } from "../../state/path-state.ts";
 
 export type ScrubTask =
   | { readonly kind: "shape"; readonly path: VPath; readonly image: ImageId }
@@ -176,7 +177,7 @@ export function applyScrubResult(node: NodeState, result: ScrubReadResult): void
   state.current = advanceProgress(node, current, result);
   if (state.current !== null) return;
   state.damaged.delete(path);
-  state.unidentified.delete(path);
+  setTreeState(node.catalog, path, "as_recorded");
   updateDamageProblem(node, path);
 }
 
@@ -244,6 +245,7 @@ function rescrubSiblings(state: ScrubState, path: VPath): void {
  */
 export function tryVerifyInline(node: NodeState, path: VPath, index: PackedIndex): boolean {
   if (index.blockCount === 0) return false;
+  if (pathStateAt(node, path) === "unidentified") return true; // This happens once, so it needs no budget.
   const blocks = Math.ceil(
     Math.max(index.totalBytes / index.blockBytes, index.blockCount / SMALL_BLOCKS_PER_BLOCK),
   );

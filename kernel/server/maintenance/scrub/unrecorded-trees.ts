@@ -12,7 +12,7 @@ import { sum } from "../../../core/base/iterables.ts";
 import { quoteShellArgument } from "../../../core/base/shell-quote.ts";
 import { keyOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
 import { RECORD_KINDS } from "../../../core/model/record.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
+import { getEntry, setTreeState } from "../../../reconciliation/catalog.ts";
 import { entriesUntil } from "../../../reconciliation/record-log.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
@@ -23,16 +23,18 @@ import { setProblem } from "../../state/monitoring/problems.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
 import { logAt } from "../../state/replication/records.ts";
 import { nextRetryAt } from "../gc/delete-queue.ts";
+import { pathStateAt } from "../../state/path-state.ts";
+import { isRescanning } from "../../state/maintenance/directories.ts";
 
 const EXAMINATIONS_MAX = 32;
 
 /** Called once per gossip round, when a deletion arrives, and when the previous examinations have ended. */
 export function examineUnsettledPaths(node: NodeState): void {
   const { presence, catalog, admission, antiEntropy, records, now } = node;
-  if (presence.unsettled.size === 0) return;
+  if (presence.examinations.size === 0) return;
   const offered = new Set(antiEntropy.backlog.map(({ path }) => path));
   let running = countExaminations(node);
-  for (const [path, unsettled] of presence.unsettled) {
+  for (const [path, examination] of presence.examinations) {
     if (running >= EXAMINATIONS_MAX) return;
     const [{ committed, pending }, directory] = [getEntry(catalog, path), directoryFor(node.config, path)];
     if (committed !== null || typeof directory === "string") {
@@ -41,45 +43,51 @@ export function examineUnsettledPaths(node: NodeState): void {
     }
     // A download will replace the tree. After a deletion, its client waits to learn whether there is one.
     const isArriving = pending !== null || admission.queues.has(path) || offered.has(path);
-    const isAwaited = unsettled.hasNewDeletion && unsettled.state === "unknown";
-    if (now.mono < unsettled.dueAt || (isArriving && !isAwaited)) continue;
+    const isAwaited = examination.hasNewDeletion && pathStateAt(node, path) === "unknown";
+    if (
+      now.mono < examination.dueAt ||
+      isRescanning(node.directories, keyOf(path)) ||
+      (isArriving && !isAwaited)
+    )
+      continue;
     const time = finalDeletionOf(node, path) ?? finalExpiryOf(node, path);
     // The rest of a peer's log may show that the tree is a later deployment.
     const isLogComplete = records.reconciliation === null && records.verifying === 0;
     const deletion =
-      time !== null && isLogComplete && !isArriving ? { time, isNew: unsettled.hasNewDeletion } : null;
+      time !== null && isLogComplete && !isArriving ? { time, isNew: examination.hasNewDeletion } : null;
     const place = { path, root: directory.root };
-    unsettled.dueAt = Infinity as MonoMs;
+    examination.dueAt = Infinity as MonoMs;
     running += 1;
     requestDisk(
       node,
-      { kind: "examine_path", ...place, unsettled },
+      { kind: "examine_path", ...place, examination },
       { kind: "examine_path", place, wasLive: deletionTimeOf(node, path) !== null, deletion },
     );
   }
 }
 
 export function handleExamination(node: NodeState, operation: ExamineOperation, result: DiskResult): void {
-  const { path, root, unsettled } = operation;
+  const { path, root, examination } = operation;
   if (node.runtime.phase !== "running") return;
   reportForeignTree(node, { path, root }, result);
   // A deletion or a reload that has arrived meanwhile needs an examination of its own.
-  if (node.presence.unsettled.get(path) === unsettled) applyExamination(node, operation, result);
+  if (node.presence.examinations.get(path) === examination) applyExamination(node, operation, result);
   if (countExaminations(node) === 0) examineUnsettledPaths(node);
 }
 
 function applyExamination(
   node: NodeState,
-  { path, root, unsettled }: ExamineOperation,
+  { path, root, examination }: ExamineOperation,
   result: DiskResult,
 ): void {
   // Startup has already reported the images of another `num-levels`.
   if (result.ok ? result.value.kind === "done" : result.code === "images_of_other_levels")
     return settle(node, path);
-  unsettled.state = result.ok ? "unrecorded" : "unknown";
-  unsettled.dueAt = nextRetryAt(unsettled.tries++, node.now);
+  if (getEntry(node.catalog, path).committed !== null) return settle(node, path);
+  setTreeState(node.catalog, path, result.ok ? "unrecorded" : "unknown");
+  examination.dueAt = nextRetryAt(examination.tries++, node.now);
   // The next attempt usually overcomes an error, or applies a deletion that had to wait for the log.
-  if (unsettled.tries === 1 && (!result.ok || unsettled.hasNewDeletion)) return;
+  if (examination.tries === 1 && (!result.ok || examination.hasNewDeletion)) return;
   const place = `${root}${path.slice(keyOf(path).length + 1)}`;
   const problem = result.ok
     ? problemOf("tree_unrecorded", { place, command: `ciruela delete -d ${quoteShellArgument(path)}` })
@@ -91,17 +99,18 @@ function applyExamination(
 
 /** Returns true if a deletion that has arrived may still have a tree to set aside. */
 export function awaitsDeletionOfTree(node: NodeState): boolean {
-  for (const [path, { hasNewDeletion }] of node.presence.unsettled)
+  for (const [path, { hasNewDeletion }] of node.presence.examinations)
     if (hasNewDeletion && finalDeletionOf(node, path) !== null) return true;
   return false;
 }
 
 export function forgetUnsettledPaths(node: NodeState, key: string): void {
-  for (const path of node.presence.unsettled.keys()) if (keyOf(path) === key) settle(node, path);
+  for (const path of node.presence.examinations.keys()) if (keyOf(path) === key) settle(node, path);
 }
 
 function settle(node: NodeState, path: VPath): void {
-  node.presence.unsettled.delete(path);
+  node.presence.examinations.delete(path);
+  if (getEntry(node.catalog, path).committed === null) setTreeState(node.catalog, path, "as_recorded");
   setProblem(node, `state of ${path}`, null);
 }
 

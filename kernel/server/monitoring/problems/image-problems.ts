@@ -171,13 +171,19 @@ export function forgetDamage(
   }
 }
 
+/** Clears the findings of a directory's scan, before those of the next one are reported. */
+export function clearScanProblems(node: NodeState, { key, root }: DirectoryConfig): void {
+  clearStartupProblem(node, `/${key}` as VPath);
+  replaceProblems(node, startupSubject(`/${key}/`));
+  clearRootProblem(node, root);
+}
+
 /**
- * Clears the problems of a directory that is no longer served. Damage must survive a rescan, so `forgetDamage` clears
+ * Clears the problems of a directory that is no longer served. Damage must survive a move, so `forgetDamage` clears
  * it separately.
  */
 export function clearDirectoryProblems(node: NodeState, key: string): void {
   const subjects: readonly ProblemSubject[] = [
-    startupSubject(`/${key}`),
     missingImagesSubject(key),
     `listing of /${key}`,
     `hooks of /${key}`,
@@ -186,7 +192,7 @@ export function clearDirectoryProblems(node: NodeState, key: string): void {
     `policy of ${key}`,
   ];
   for (const subject of subjects) setProblem(node, subject, null);
-  for (const kind of ["download", "removal of", "start:", "listing of", "hooks of"])
+  for (const kind of ["download", "removal of", "listing of", "hooks of"])
     replaceProblems(node, `${kind} /${key}/`);
 }
 

@@ -45,14 +45,15 @@ import {
   retainedAt,
   setRetainedVersions,
 } from "../../state/releases/history.ts";
-import type { DiskResult } from "../../../storage/disk-results.ts";
+import type { DiskResult, OldTreeFate } from "../../../storage/disk-results.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import { findLostRelease } from "../../records/lost-releases.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 import { hookRecordOf, liveHookRecordOf, runningHookRecordOf } from "../../state/releases/hook-record.ts";
+import { identifiedVersionAt } from "../../state/path-state.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
-export function retainReplaced(node: NodeState, download: Download): void {
+export function retainReplaced(node: NodeState, download: Download, oldTree: OldTreeFate): void {
   const { path, directory } = download;
   const pending = incomingVersionOf(download);
   const isSameImage = ({ version }: RetainedVersion): boolean => version.image === pending.image;
@@ -65,7 +66,7 @@ export function retainReplaced(node: NodeState, download: Download): void {
   if (pending.release === undefined) node.history.switchedAt.delete(path);
   else if (committed?.image !== pending.image) node.history.switchedAt.set(path, node.now.mono);
   // The replaced tree may not hold the image that the catalog names, if it was restored from a backup.
-  const isTreeKnown = !node.scrub.unidentified.has(path);
+  const isTreeKnown = oldTree === "hidden" && identifiedVersionAt(node, path) !== null;
   if (committed !== null && isTreeKnown && committed.image !== pending.image) {
     // A failed canary version counts as rolled back even if a newer upload, and not the pre-signed rollback, replaces
     // it.
@@ -131,13 +132,11 @@ export function retainDeleted(
   node: NodeState,
   removal: ImageRemoval,
   stage: string,
-  result: DiskResult,
+  oldTree: OldTreeFate,
 ): boolean {
   const { path, directory, version } = removal;
   if (!outlivesRemoval(node, removal, { version, isTakenBack: false })) return false;
-  const isForeign = result.ok && result.value.kind === "done" && result.value.foreign !== undefined;
-  const isTreeKnown = !node.scrub.unidentified.has(path);
-  if (isForeign || !isTreeKnown || heldVersionAt(node, path) === null) return false;
+  if (oldTree !== "hidden" || identifiedVersionAt(node, path) === null) return false;
   retain(node, path, { version, directory, stage, isTakenBack: false });
   return isRetainedStage(node.history, path, stage);
 }

@@ -79,6 +79,7 @@ import { describesUpload, judgeUpload, logUpload, verifyAttachedRecord } from ".
 import { decodeRecord } from "../../../core/wire/record-codec.ts";
 import { randomHex } from "../../../gossip/address-aliases.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { incompleteScanAt, isRescanning } from "../../state/maintenance/directories.ts";
 
 /**
  * Fraction of `pendingUploadsMax` that may be queued for one path, so that one unresponsive disk cannot use up the
@@ -229,6 +230,7 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   const { path } = upload;
   const directory = directoryFor(node.config, path);
   if (typeof directory === "string") return finish(node, upload, permanentRejection(directory));
+  if (isRescanning(node.directories, directory.key)) return;
   const version = withValidSignatures(node, upload, directory);
   if (version === null) return finish(node, upload, permanentRejection("signature_mismatch"));
   const forbidden = judgeUpload(node, upload, version, directory);
@@ -238,11 +240,11 @@ function evaluateUpload(node: NodeState, upload: IncomingUpload): void {
   if (verdict === "later") return;
   if (verdict.kind === "refuse") {
     // The expected version may be in the part of the directory that the scan could not read.
-    const unread = node.directories.partlyRead.get(directory.key)?.unread[0];
+    const unread = incompleteScanAt(node.directories, path)?.unread;
     const isUnknown =
       verdict.code === "replace_doesnt_match_index" && headOf(getEntry(node.catalog, path)) === null;
     if (isUnknown && unread !== undefined)
-      return finish(node, upload, temporaryRejection("not_running", unread.what));
+      return finish(node, upload, temporaryRejection("not_running", unread));
     return finish(node, upload, permanentRejection(verdict.code, verdict.detail));
   }
   if (isCancelledUpload(node, upload)) return finish(node, upload, permanentRejection("taken_back"));

@@ -6,7 +6,7 @@
  * request does not matter. A path has at most one draft, which is deleted if its version does not arrive soon.
  */
 import { directoryAt } from "../../../boundary/config.ts";
-import type { MonoMs, VPath } from "../../../core/model/ids.ts";
+import { type MonoMs, type VPath, keyOf } from "../../../core/model/ids.ts";
 import { randomHex } from "../../../gossip/address-aliases.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions, rankOf, stateOf, type Version } from "../../../reconciliation/version.ts";
@@ -14,6 +14,7 @@ import { withProvenance } from "../../../reconciliation/version-role.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { localVersionOf } from "../../releases/history/restore.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
+import { isRescanning } from "../../state/maintenance/directories.ts";
 
 const DRAFT_LIFETIME_MS = 2_000;
 
@@ -23,7 +24,8 @@ export function draftRecord(node: NodeState, path: VPath, version: Version): voi
   const { committed, pending } = getEntry(node.catalog, path);
   const root = directoryAt(node.config, path)?.root;
   if (root === undefined || committed === null || committed.image === version.image) return;
-  if (pending !== null || queues.has(path) || drafts.has(path)) return;
+  if (pending !== null || queues.has(path) || drafts.has(path) || isRescanning(node.directories, keyOf(path)))
+    return;
   if (drafts.size >= node.config.limits.pendingUploadsMax) return;
   const [place, stage] = [{ path, root }, randomHex(node.runtime.prng, 1)];
   const expiresAt = (node.now.mono + DRAFT_LIFETIME_MS) as MonoMs;

@@ -21,6 +21,7 @@ import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-st
 import type { DiskRequest, ImageLocation } from "../../../storage/disk-requests.ts";
 import type { DiskFailure, PendingRevert } from "../../state/replication/admission.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { isRescanning } from "../../state/maintenance/directories.ts";
 
 /**
  * Maximum number of paths whose database files await a revert after a failed write. Any further paths are corrected at
@@ -86,6 +87,7 @@ function startRevert(node: NodeState, path: VPath, revert: PendingRevert): void 
     node.admission.reverts.delete(path);
     return;
   }
+  if (isRescanning(node.directories, directory.key)) return;
   revert.isRunning = true;
   const request = buildRequest(node, { path, root: directory.root }, revert);
   requestDisk(node, { kind: "revert_records", path }, request);

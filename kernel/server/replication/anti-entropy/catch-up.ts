@@ -254,8 +254,7 @@ function hasCommitted(node: NodeState, { path, version }: MissingVersion): boole
 /** Describes what the catch-up is waiting for, or returns null. The text names no path or server, because it is public. */
 export function catchUpObstacleOf(node: NodeState, needsAllPaths = true): string | null {
   const { reports, waitingSince } = node.antiEntropy.catchUp;
-  if (node.directories.wanted !== null || node.directories.partlyRead.size > 0)
-    return "a base directory cannot be read yet";
+  if (node.directories.states.size > 0) return "a base directory cannot be read yet";
   if (needsAllPaths && [...reports.values()].some(({ unmatched }) => unmatched.size > 0))
     return "other servers have versions that this server does not have yet";
   const isDeleted = (path: VPath): boolean => {

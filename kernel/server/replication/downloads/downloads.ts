@@ -7,7 +7,7 @@
  */
 import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { assert, unreachable } from "../../../core/base/assert.ts";
-import { getEntry, newestEntriesIn, setPathActivity } from "../../../reconciliation/catalog.ts";
+import { getEntry, newestEntriesIn, setPathActivity, setTreeState } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import {
@@ -22,6 +22,7 @@ import {
   startDownload,
   tickDownload,
   planDownload,
+  startWithRecovery,
 } from "../../../block-scheduling/download.ts";
 import {
   type DownloadRequestPurpose,
@@ -45,7 +46,6 @@ import {
   type MonoMs,
   type VPath,
   parentOf,
-  keyOf,
 } from "../../../core/model/ids.ts";
 import { hookSettingsAt } from "../../state/releases/hooks.ts";
 import { isUploader } from "../../state/replication/receipts.ts";
@@ -74,7 +74,6 @@ import { trackCommitDelay, withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
 import { markDamaged } from "../../maintenance/scrub/scrub-scheduler.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
-import { markUnidentified } from "../../state/maintenance/scrub.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { probePeerVersions, nonUtf8NameProblem } from "../../cluster/membership/version-detection.ts";
@@ -105,6 +104,7 @@ import {
 import { startAwaitingSharedIndex } from "../../../block-scheduling/sources/index-sharing.ts";
 import { broadcastGossip } from "../../state/network-effects.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { incompleteScanAt } from "../../state/maintenance/directories.ts";
 
 export const SWEEP_INTERVAL_MS = 250;
 
@@ -140,10 +140,23 @@ export function startPendingDownload(node: NodeState, path: VPath, directory: Di
   runScheduler(node, (view) => setRunning(node, startDownload(path, directory, pending, reuse, view)));
 }
 
+/** Resumes the download of a path whose recovery has failed at startup. */
+export function recoverPendingDownload(
+  node: NodeState,
+  target: Pick<Download, "path" | "directory" | "pending">,
+): void {
+  const reuse = reusableImagesFor(node, target.path, target.pending.image);
+  runScheduler(node, (view) => setRunning(node, startWithRecovery({ ...target, reuse }, view)));
+}
+
+function updateActivity({ catalog }: NodeState, download: Download): void {
+  setPathActivity(catalog, download.path, commitStatusOf(download) === "unknown" ? "unsure" : "fetching");
+}
+
 function setRunning(node: NodeState, download: Download): void {
   node.downloads.running.set(download.path, download);
   node.votes.deployed.add(download.directory.key);
-  setPathActivity(node.catalog, download.path, "fetching");
+  updateActivity(node, download);
   prioritiseDownloads(node.downloads, node.now);
 }
 
@@ -220,7 +233,7 @@ function reusableImagesFor(node: NodeState, path: VPath, image: ImageId): Downlo
     ...(own === null ? [] : [{ path, image: own.image }]),
     ...others.filter((each) => each.path !== path),
   ].slice(0, REUSE_IMAGES_MAX);
-  const isHidden = known[0]?.path !== path && node.directories.partlyRead.has(keyOf(path));
+  const isHidden = own === null && incompleteScanAt(node.directories, path) !== null;
   return isHidden ? [{ path, image }, ...known] : known;
 }
 
@@ -297,15 +310,14 @@ export function dispatchDownloadDiskResult(
   }
   const view = schedulerView(node);
   handleDownloadDiskResult(download, purpose, decision === "later" ? NO_SPACE_RESULT : result, view);
-  const activity = commitStatusOf(download) === "unknown" ? "unsure" : "fetching";
-  if (isRunning(node, download)) setPathActivity(node.catalog, download.path, activity);
+  if (isRunning(node, download)) updateActivity(node, download);
   applyDownloadActions(node, view.out);
 }
 
 /** Handles a tree that is neither the committed nor the pending image, as if another program has changed it meanwhile. */
 function distrustTree(node: NodeState, path: VPath): void {
   if (heldVersionAt(node, path) === null) return;
-  markUnidentified(node.scrub, path);
+  setTreeState(node.catalog, path, "unidentified");
   markDamaged(node, path, { wrong: "its directory changed during a failed switch" });
 }
 
@@ -432,11 +444,7 @@ function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[
         if (isRunning(node, each.download)) queueCheckHook(node, each.download);
         break;
       case "done":
-        if (isRunning(node, each.download)) {
-          const isFirst = getEntry(node.catalog, each.download.path).committed === null;
-          const hasOldTree = !isFirst && each.hasPreservedTree !== true;
-          emitDomainEvent(node, { kind: "committed", download: each.download, hasOldTree });
-        }
+        if (isRunning(node, each.download)) emitDomainEvent(node, { ...each, kind: "committed" });
         break;
       case "aborted":
         if (isRunning(node, each.download)) emitDomainEvent(node, { ...each, kind: "given_up" });

@@ -26,6 +26,7 @@ import { MASK_INDEX, MASK_WHOLE } from "../../../core/wire/packets/packet-codec.
 import { allPeersSupportNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
+import { isHookStateLoaded } from "../../state/releases/hooks.ts";
 
 /**
  * Builds the block scheduler's view of the server. Under a bandwidth limit, `blocks` caps the download's in-flight
@@ -51,6 +52,7 @@ export function schedulerView(node: NodeState, blocks = 0): DownloadContext {
     waitsForVoters: ({ directory }) => awaitsFirstVoters(node.votes, directory.key),
     waitsForCheck: (download) => mustHoldBeforeCommit(node, download),
     replacesRelease: ({ path }) => getEntry(node.catalog, path).committed?.release !== undefined,
+    waitsForHookState: ({ path }) => !isHookStateLoaded(node, path),
     hookStateOf: (download) => hookStateForCommit(node, download),
   };
 }

@@ -8,11 +8,10 @@ import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import { peersOf } from "../../../gossip/peer-table.ts";
 import { silentPeerEntries } from "../../cluster/membership/roster.ts";
-import { pathStateAt } from "../../state/path-state.ts";
 
-/** Returns the image that this server may confirm to a client, unless a failed commit may have displaced it. */
+/** Returns the image that this server may confirm to a client. */
 export function confirmedImageAt(node: NodeState, path: VPath): ImageId | null {
-  return pathStateAt(node, path) === "live" ? imageFor(node, path, "confirm") : null;
+  return imageFor(node, path, "confirm");
 }
 
 type ConfirmationPage = {

@@ -1,6 +1,12 @@
-/** State of the directories that the server serves or is scanning in order to serve. */
+/**
+ * State of the configured directories. A directory that is served and completely known has no entry in `states`.
+ *
+ *   unscanned -> retrying -> (served)
+ *     |  ^           `-----> partly_read <-> rescanning -> (served)
+ *   unusable
+ */
 import type { DirectoryConfig } from "../../../boundary/config.ts";
-import type { Digest, MonoMs, VPath } from "../../../core/model/ids.ts";
+import { type Digest, type MonoMs, type VPath, keyOf } from "../../../core/model/ids.ts";
 import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
 import type { DirectoryInventory } from "../../../storage/disk-results.ts";
@@ -15,45 +21,49 @@ export type DirectoriesState = {
   wasClean: boolean | null;
   /** The directories of a reloaded configuration, until all of them are served. Null if no reload is in progress. */
   wanted: readonly DirectoryConfig[] | null;
-  /** The disk error that prevents each directory from being served, by directory key. */
-  readonly failures: Map<string, FailedScan>;
-  /** Scan results of directories that are not served yet, by directory key. */
-  readonly scans: Map<string, DirectoryScan>;
-  /**
-   * Directories that could not be scanned completely, by directory key. They may hold images that are missing from the
-   * catalog.
-   */
-  readonly partlyRead: Map<string, PartlyReadDirectory>;
+  /** By directory key. */
+  readonly states: Map<string, DirectoryState>;
   /** True while a disk request is checking whether the cause of a startup problem has been fixed. */
   isChecking: boolean;
 };
 
-export type DirectoryScan = {
+export type DirectoryState = Unscanned | Retrying | Unusable | PartlyRead | Rescanning;
+
+type Unscanned = { readonly kind: "unscanned" };
+
+/** The directory waits for another attempt at `dueAt` or, with `SCAN_FINISHED`, for the others during startup. */
+type Retrying = {
+  readonly kind: "retrying";
   readonly directory: DirectoryConfig;
   readonly inventory: DirectoryInventory;
-  /** Number of scan attempts so far. */
-  readonly scans: number;
-  /** Time of the next attempt to scan the directory, or `SCAN_FINISHED` if there will be no more attempts. */
-  readonly at: MonoMs;
+  readonly attempts: number;
+  readonly dueAt: MonoMs;
 };
-/**
- * A directory whose scan had read errors. Records when the errors began, and when to rescan it if the scan found no
- * images.
- */
-export type PartlyReadDirectory = {
-  readonly since: MonoMs;
-  readonly rescanAt: MonoMs;
-  readonly unread: DirectoryInventory["unread"];
-  /**
-   * Set once a readability check succeeds. The directory is then rescanned even if some of its images are being served.
-   */
-  readonly isReadable?: true;
+
+/** Its scans have failed since `since`, so the directory is not served. */
+type Unusable = ScanFailure & { readonly kind: "unusable"; readonly since: MonoMs; readonly dueAt: MonoMs };
+
+/** When the read errors of a served directory began, and a description of the first. */
+export type IncompleteScan = { readonly since: MonoMs; readonly unread: string };
+
+/** The directory may have paths that are missing from the catalog. */
+type PartlyRead = IncompleteScan & {
+  readonly kind: "partly_read";
+  readonly dueAt: MonoMs;
+  /** True once a check has read all of it. */
+  readonly isReadable: boolean;
 };
+
+/** The directory stays in the catalog and serves reads. Whatever would change one of its paths waits. */
+type Rescanning = IncompleteScan & {
+  readonly kind: "rescanning";
+  /** The stages of the kept versions that were known when the rescan began. */
+  readonly knownStages: ReadonlySet<string>;
+};
+
 export const SCAN_FINISHED = Infinity as MonoMs;
 
 export type ScanFailure = { readonly code: string; readonly detail: string };
-/** The latest error of a directory's scan, when the errors began, and when to scan it again. */
-type FailedScan = ScanFailure & { readonly since: MonoMs; readonly rescanAt: MonoMs };
 
 export type DirectoriesOperation =
   | { readonly kind: "recover" }
@@ -68,18 +78,30 @@ export function createDirectoriesState(directories: readonly DirectoryConfig[]):
     areKeysChecked: false,
     wasClean: null,
     wanted: null,
-    failures: new Map(),
-    scans: new Map(),
-    partlyRead: new Map(),
+    states: new Map(directories.map(({ key }) => [key, { kind: "unscanned" }])),
     isChecking: false,
   };
 }
 
-/** Returns true if a reload or a rescan has taken the directory out of service only until its scan ends. */
-export function awaitsScan({ wanted, paths, failures }: DirectoriesState, key: string): boolean {
-  return (
-    wanted?.some((each) => each.key === key) === true && !paths.has(`/${key}` as VPath) && !failures.has(key)
-  );
+/** Returns true if the directory will be served once its scan ends. */
+export function awaitsScan({ states }: DirectoriesState, key: string): boolean {
+  const kind = states.get(key)?.kind;
+  return kind === "unscanned" || kind === "retrying";
+}
+
+export function isRescanning({ states }: DirectoriesState, key: string): boolean {
+  return states.get(key)?.kind === "rescanning";
+}
+
+export function incompleteScanAt({ states }: DirectoriesState, path: VPath): IncompleteScan | null {
+  const state = states.size === 0 ? undefined : states.get(keyOf(path));
+  return state?.kind === "partly_read" || state?.kind === "rescanning" ? state : null;
+}
+
+/** Returns the earliest time of the directory's next scan. A partly read one must enter `rescanning` first. */
+export function scanDueAt(state: DirectoryState | undefined): MonoMs {
+  if (state === undefined || state.kind === "partly_read") return SCAN_FINISHED;
+  return state.kind === "retrying" || state.kind === "unusable" ? state.dueAt : (0 as MonoMs);
 }
 
 export function directoryPathsOf(directories: readonly DirectoryConfig[]): readonly VPath[] {

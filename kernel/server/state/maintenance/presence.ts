@@ -21,12 +21,11 @@ export type PresenceState = {
   readonly untried: Set<VPath>;
   /** The mount points that have held each directory's trees since this process started. */
   readonly volumes: Map<RootName, VolumeHistory>;
-  /** The paths of the log that have no version here, until storage has reported that they are empty. */
-  readonly unsettled: Map<VPath, UnsettledPath>;
+  /** When each `unknown` or `unrecorded` path is examined next. */
+  readonly examinations: Map<VPath, Examination>;
 };
 
-export type UnsettledPath = {
-  state: "unknown" | "unrecorded";
+export type Examination = {
   /** True if this process has received a deletion of the path. */
   readonly hasNewDeletion: boolean;
   tries: number;
@@ -37,7 +36,7 @@ export type ExamineOperation = {
   readonly kind: "examine_path";
   readonly path: VPath;
   readonly root: RootName;
-  readonly unsettled: UnsettledPath;
+  readonly examination: Examination;
 };
 
 export type Restore = {
@@ -104,12 +103,12 @@ export function isBelowMount(path: VPath, mount: ByteString): boolean {
 }
 
 export function scheduleExamination(
-  { unsettled }: PresenceState,
+  { examinations }: PresenceState,
   path: VPath,
   dueAt: MonoMs,
   hasNewDeletion: boolean,
 ): void {
-  unsettled.set(path, { state: unsettled.get(path)?.state ?? "unknown", hasNewDeletion, tries: 0, dueAt });
+  examinations.set(path, { hasNewDeletion, tries: 0, dueAt });
 }
 
 export function checkPresenceSoon({ bases }: PresenceState, base: VPath): void {
@@ -127,6 +126,6 @@ export function createPresenceState({ mono }: Now): PresenceState {
     offered: [],
     untried: new Set(),
     volumes: new Map(),
-    unsettled: new Map(),
+    examinations: new Map(),
   };
 }

@@ -25,8 +25,6 @@ export type ScrubState = {
   nextAt: MonoMs;
   /** Suspect images: those that are damaged, could not be read, or await a priority scrub. */
   readonly damaged: Map<VPath, SuspectImage>;
-  /** Paths whose tree did not match the database at startup, and has not been verified since. */
-  readonly unidentified: Set<VPath>;
   /**
    * True if the most recently started scrub was of a suspect image. Suspect images take turns with those of the regular
    * pass.
@@ -79,7 +77,6 @@ export function createScrubState(now: MonoMs, afterMs: number): ScrubState {
     isVerifyingReport: false,
     nextAt: (now + afterMs) as MonoMs,
     damaged: new Map(),
-    unidentified: new Set(),
     wasSuspect: false,
     inlineBusyUntil: now,
     priorityCooldowns: new Map(),
@@ -95,19 +92,6 @@ export function startScrubNow(state: ScrubState, now: MonoMs): void {
 /** Scrubs these paths before all others, in the given order, because their trees may not match their state files. */
 export function scrubFirst(state: ScrubState, images: readonly VPath[]): void {
   state.images = [...state.images, ...images.toReversed()];
-}
-
-/**
- * Schedules a scrub of trees that may not hold the image that the database records, as after restoring either from a
- * backup.
- */
-export function scrubUnidentified(state: ScrubState, paths: readonly VPath[]): void {
-  for (const path of paths) state.unidentified.add(path);
-  scrubFirst(state, paths);
-}
-
-export function markUnidentified(state: ScrubState, path: VPath): void {
-  state.unidentified.add(path);
 }
 
 /** Scrubs these base directories before the others, because their content may have changed or disappeared. */
@@ -126,6 +110,5 @@ export function rescheduleScrub(state: ScrubState, path: VPath, at: MonoMs): voi
 /** Clears a path's scrub state after its image was downloaded again or removed. */
 export function clearScrubState(state: ScrubState, path: VPath): void {
   state.damaged.delete(path);
-  state.unidentified.delete(path);
   state.priorityCooldowns.delete(path);
 }

@@ -36,7 +36,6 @@ test("the shared index cache passes a cached index only to disk requests that ne
     image: IMAGE,
     stage: "1",
     mode: "append",
-    again: false,
     wall: 0 as UnixMs,
   };
   expect(indexes.forRequest(commit)).toEqual([]);

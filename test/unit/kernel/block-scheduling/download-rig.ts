@@ -79,6 +79,7 @@ export function createDownload(options: RigOptions = {}) {
     supportsNonUtf8Names: () => true,
     hasIndexMemory: () => true,
     waitsForVoters: () => false,
+    waitsForHookState: () => false,
     waitsForCheck: () => false,
     replacesRelease: () => false,
     hookStateOf: () => null,

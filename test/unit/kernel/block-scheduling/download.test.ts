@@ -58,7 +58,6 @@ describe("commit", () => {
   test("doubles the backoff up to ten seconds, unless a retry is requested", () => {
     const rig = withCompleteStage();
     for (const ms of [1_000, 2_000, 4_000, 8_000, 10_000]) {
-      expect(rig.open("commit")[0].request.again).toBe(ms > 1_000);
       rig.fail("commit", "io", { isBeforeSwitch: true });
       expect([rig.wait(ms - 1), rig.wait(1)]).toEqual([[], ["commit"]]);
     }
@@ -95,19 +94,21 @@ describe("commit", () => {
   ])("commits a held tree once, and verifies it if a hook touched it (%s)", (isTouched, isReady) => {
     const rig = withCompleteStage(CHECKED);
     const release = () => rig.act(() => commitHeldDownload(rig.download, rig.view));
-    expect([release(), rig.done("ready_stage", { kind: "ready", isThere: false })]).toEqual([
-      [],
-      ["check_due"],
-    ]);
+    expect([release(), rig.done("ready_stage", { kind: "ready" })]).toEqual([[], ["check_due"]]);
     Object.assign(rig.download.phase, { isTouched });
     expect([release(), release()]).toEqual([["commit"], []]);
     expect(rig.open("commit")[0].request.isReady).toBe(isReady);
   });
 
-  test("skips the check of a tree that is already published", () => {
-    expect(withCompleteStage(CHECKED).done("ready_stage", { kind: "ready", isThere: true })).toEqual([
-      "commit",
-    ]);
+  test.each([
+    [false, "commit"],
+    [true, "load_index"],
+  ])("after a recovery that reports isOther=%s, continues with %s", (isOther, next) => {
+    const rig = withCompleteStage();
+    rig.fail("commit", "io");
+    rig.wait(1_000);
+    rig.done("recover_path", { kind: "unswitched", isOther });
+    expect(rig.wait(1)).toContain(next);
   });
 
   test("counts the copies that a commit makes only when it succeeds", () => {

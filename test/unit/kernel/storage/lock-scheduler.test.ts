@@ -46,7 +46,6 @@ function commit(path: string): DiskRequest {
     image: IMAGE,
     stage: "t",
     mode: "replace",
-    again: false,
     wall,
   };
 }

@@ -4,6 +4,7 @@ import { markDamaged } from "../../../../../kernel/server/maintenance/scrub/scru
 import { B, C, PATH, serverAfter, versionOf } from "../replication/replication-rig.ts";
 
 export { A, B, C, DONE, failureOf, PATH, versionOf } from "../replication/replication-rig.ts";
+import { setTreeState } from "../../../../../kernel/reconciliation/catalog.ts";
 
 const CONDITIONS = {
   idle: () => undefined,
@@ -15,7 +16,7 @@ const CONDITIONS = {
   hidden: (node) => catalog.setHidden(node.catalog, PATH, true),
   missing: (node) => catalog.setMissing(node.catalog, PATH, true),
   damaged: (node) => markDamaged(node, PATH, { wrong: "differs" }),
-  unidentified: (node) => node.scrub.unidentified.add(PATH),
+  unidentified: (node) => setTreeState(node.catalog, PATH, "unidentified"),
   unmounted: (node) => node.presence.volumes.set("/srv/site", { inner: new Set(), unmounted: [""] }),
 };
 

@@ -112,6 +112,7 @@ test("replays events with zeros for their payloads, even if the wall clock goes 
       ),
       disk({ kind: "done" }),
       disk({ kind: "done", foreign: "a" }),
+      disk({ kind: "done", hadNoTree: true }),
       datagram,
       { ...datagram, seal: { count: 1 } },
       { kind: "sent", conn: 2 },

@@ -10,7 +10,7 @@ test.each([
   ["upload a B@2", {}, "scrub verify"],
   ["upload a B@2; done put_promise", {}, "offer scrub verify"],
   [COMMITTING, {}, "serve offer scrub verify"],
-  [`${COMMITTING}; fail commit`, {}, "serve offer scrub verify"],
+  [`${COMMITTING}; fail commit`, {}, "serve offer scrub verify confirm"],
   ["", { damaged: new Map([[PATH, { isDamaged: false }]]) }, "supply reuse"],
   ["", { damaged: new Map([[PATH, { isDamaged: true }]]) }, "verify count confirm supply reuse"],
   ["", { rechecks: [{ path: PATH, image: A }] }, "confirm reuse"],

@@ -1,5 +1,5 @@
 /**
- * Tests retrying a commit that failed after the atomic switch. By then, the replaced tree has the stage's name and must
+ * Tests recovering a commit that failed after the atomic switch. By then, the replaced tree has the stage's name and must
  * not be mistaken for the stage.
  */
 import { expect, test } from "vitest";
@@ -24,7 +24,7 @@ const NEW: TreeSpec = { same: "1", tool: { run: "new" }, "sub/empty": "", empty:
 const STAGE = "group/.tmp.app.s2";
 
 test.each(STORAGE_WORLDS)(
-  "a retried commit leaves the replaced tree unchanged for its readers: $world",
+  "the recovery of a commit leaves the replaced tree unchanged for its readers: $world",
   async ({ make }) => {
     const world = await make();
     uploadTree(world, OLD);
@@ -36,14 +36,14 @@ test.each(STORAGE_WORLDS)(
     });
     expect(resultCodeOf(runDiskRequest(failingOnce, commit))).toBe("io");
     expect(entriesBelow(world.tree(world.roots.images), STAGE)).toEqual(expectedEntriesOf(OLD));
-    expect(resultCodeOf(runDiskRequest(world, { ...commit, again: true }))).toBe("fine");
+    expect(resultCodeOf(runDiskRequest(world, { ...commit, kind: "recover_path" }))).toBe("fine");
     expect(entriesBelow(world.tree(world.roots.images), STAGE)).toEqual(expectedEntriesOf(OLD));
     expect(entriesBelow(world.tree(world.roots.images), "group/app")).toEqual(expectedEntriesOf(NEW));
     world.end();
   },
 );
 
-test("a retried commit makes the state file and the floor file durable after the first attempt to sync them failed", () => {
+test("the recovery of a commit makes the state file and the floor file durable after the first attempt to sync them failed", () => {
   for (let seed = 0; seed < 20; seed++) {
     const world = createSimWorld("weak");
     const commit = uploadUntilCommit(world, { sealed: sealTree(world, OLD) });
@@ -53,7 +53,7 @@ test("a retried commit makes the state file and the floor file durable after the
       return isStateRenamed && call.call === "sync";
     });
     expect(resultCodeOf(runDiskRequest(failingFinalSync, commit))).toBe("io");
-    expect(resultCodeOf(runDiskRequest(world, { ...commit, again: true }))).toBe("fine");
+    expect(resultCodeOf(runDiskRequest(world, { ...commit, kind: "recover_path" }))).toBe("fine");
     world.disk.crash(createSeededRandom(seed));
     const remaining = [...world.tree(world.roots.db).keys()].map((path) =>
       path.slice(path.lastIndexOf("/") + 1),

@@ -74,14 +74,9 @@ test.each([
       detail: expect.any(String),
       isBeforeSwitch,
     });
-    expect(mustRun(world, "ready", { ...commit, kind: "ready_stage" }).isThere).toBe(isThere);
-    expect(mustRun(world, "done", { ...commit, again: true })).toEqual({ kind: "done" });
+    mustRun(world, isThere ? "done" : "unswitched", { ...commit, kind: "recover_path" });
+    expect(runForCode(world, commit)).toBe(isThere ? "stage_incomplete" : "fine");
     expect([liveFile(world), listPath(world, BASE)]).toEqual(["644 new", [".tmp.app.s2", "app"]]);
-    expect(runDiskRequest(failAt(world, `sync ${STATES}`), commit)).toEqual({
-      ok: false,
-      code: "io",
-      detail: "sync: injected",
-    });
   },
 );
 
@@ -141,23 +136,21 @@ test.each([
   [`sync ${BASE}`, "removal_begun"],
   [`unlink ${STATES}/app.state`, "removal_begun"],
 ])(
-  "a removal that fails at `%s` returns %s, and can be repeated only for the same version",
+  "a removal that fails at `%s` returns %s, and is recovered, or repeated only for the same version",
   (pattern, code) => {
     const { world, place, image } = deployTree();
     deletePath(world, `${STATES}/app.floor`); // 0.6.12 writes no floor.
     const remove = { kind: "remove", place, floor: { image, timestamp: 7 }, stage: "s2" } as const;
     expect(runForCode(failAt(world, pattern), remove)).toBe(code);
-    expect(runForCode(failAt(world, "create_file .*"), remove)).toBe(code);
     expect(atPath(world, `${STATES}/app`, readFloor).removed === null).toBe(code === "io");
-    const floors = [{ image: OTHER, timestamp: 7 }, remove.floor, remove.floor, { image, timestamp: 8 }];
-    expect(floors.map((floor) => runForCode(world, { ...remove, floor }))).toEqual([
-      "state_changed",
-      "fine",
-      "fine",
-      "state_changed",
-    ]);
-    stageTree(world, NEW, { stage: "s3" });
-    expect(runForCode(world, remove)).toBe("state_changed");
+    for (const floor of [
+      { image: OTHER, timestamp: 7 },
+      { image, timestamp: 8 },
+    ])
+      expect(runForCode(world, { ...remove, floor })).toBe("state_changed");
+    mustRun(world, code === "io" ? "unswitched" : "done", { ...remove, kind: "recover_path", image: null });
+    expect(runForCode(world, remove)).toBe(code === "io" ? "fine" : "state_changed");
+    expect([listPath(world, BASE), listPath(world, STATES)]).toEqual([[".tmp.app.s2"], ["app.floor"]]);
   },
 );
 

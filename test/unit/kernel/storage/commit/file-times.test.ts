@@ -213,9 +213,9 @@ test("a commit fails with clock_behind when the next mtime would be more than a 
     wall: WALL_CLOCK_MS,
   });
   expect(resultCodeOf(runDiskRequest(world, commit))).toBe("clock_behind");
-  expect(
-    resultCodeOf(runDiskRequest(world, { ...commit, again: true, wall: (WALL_CLOCK_MS + 1_000) as UnixMs })),
-  ).toBe("fine");
+  expect(resultCodeOf(runDiskRequest(world, { ...commit, wall: (WALL_CLOCK_MS + 1_000) as UnixMs }))).toBe(
+    "fine",
+  );
   here.set(PATH, sealed);
   expect(time("file")).toBe(WALL_CLOCK_MS / 1_000 + 61);
 });

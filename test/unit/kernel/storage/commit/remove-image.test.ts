@@ -137,7 +137,8 @@ describe.each(STORAGE_WORLDS)("$world with failing calls", ({ make }) => {
           // If the tree is still visible, startup must not finish the removal, because a keep list may now forbid it.
           const { found, problems } = restartAndRecover(world);
           expect([nth, found[0]?.committed !== null, problems]).toEqual([nth, isVisible, []]);
-          expect(`${nth}: ${resultCodeOf(runDiskRequest(world, { ...request, stage: "r2" }))}`).toBe(
+          const retry = isVisible ? request : { ...request, kind: "recover_path", image: null };
+          expect(`${nth}: ${resultCodeOf(runDiskRequest(world, { ...retry, stage: "r2" }))}`).toBe(
             `${nth}: fine`,
           );
           mustRun(world, "done", { kind: "delete_old", place: locationAt(world), stage: "r2" });

@@ -7,7 +7,6 @@ import {
   createSeededRandom,
   entriesBelow,
   expectedEntriesOf,
-  prepareStageRequest,
   signedStateOf,
   type StorageWorld,
 } from "../storage-fixtures.ts";
@@ -32,8 +31,11 @@ function supersede(world: StorageWorld, commit: CommitRequest): StorageWorld {
 
 describe.each<[string, (world: StorageWorld, commit: CommitRequest) => string]>([
   [
-    "a resumed stage",
-    (w, { place, image, stage }) => runForCode(w, prepareStageRequest(place, image, stage)),
+    "a recovery",
+    (w, commit) => {
+      const code = runForCode(w, { ...commit, kind: "recover_path" });
+      return code === "fine" ? runForCode(w, { ...commit, kind: "delete_old" }) : code;
+    },
   ],
   ["an abort", (w, commit) => runForCode(w, { ...commit, kind: "abort", needsSync: true })],
   [

@@ -45,7 +45,6 @@ test("re-signing the committed image deletes only the upload record that it supe
     image: OTHER,
     stage: "s2",
     mode: "replace",
-    again: false,
     wall: FUTURE_WALL_MS,
   });
   expect(resultCodeOf(late)).toBe("index_missing");

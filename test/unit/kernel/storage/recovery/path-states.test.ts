@@ -26,12 +26,12 @@ test.each([
   [`rename ${STATES}/app.new.state`, "done"],
   [`sync ${STATES}`, "done"],
 ])("recovers a commit that failed at `%s` as %s", (call, kind) => {
-  for (const world of [createSimWorld("weak"), deployTree().world]) {
+  for (const [world, hadNoTree] of [[createSimWorld("weak"), true], [deployTree().world]]) {
     const commit = stageTree(world, { added: "new" });
     expect(runForCode(failAt(world, call), commit)).toBe("io");
     expect(runForCode(failAt(world, "sync .*"), recoveryOf(commit))).toBe("io");
     expect(resultOf(world, recoveryOf(commit))).toEqual(
-      kind === "done" ? { kind } : { kind, isOther: false },
+      kind === "done" ? { kind, hadNoTree } : { kind, isOther: false },
     );
     expect(listPath(world, STATES).includes("app.new.state")).toBe(kind !== "done");
     expect(world.tree(world.roots.images).has("group/app/added")).toBe(kind === "done");
@@ -44,6 +44,22 @@ test("reports the operator's tree that a failed first commit has displaced", () 
   putPath(world, `${LIVE}/mine`, "text");
   expect(runForCode(failAt(world, `sync ${BASE}`), commit)).toBe("io");
   expect(listPath(world, `${BASE}/${resultOf(world, recoveryOf(commit)).foreign}`)).toEqual(["mine"]);
+});
+
+test.each(["commit", "remove"])("a %s reports that the recorded version had no tree", (kind) => {
+  const { world, place, image } = deployTree();
+  const request =
+    kind === "commit"
+      ? stageTree(world, { added: "new" })
+      : { kind, place, floor: { image, timestamp: 7 }, stage: "s2" };
+  deletePath(world, LIVE);
+  expect(resultOf(world, request)).toEqual({ kind: "done", hadNoTree: true });
+});
+
+test("an unreadable file does not keep its own repair in recovery", () => {
+  const { world } = deployTree({ file: "text" });
+  const recovery = recoveryOf(stageTree(world, { file: "text" }));
+  expect(resultOf(failAt(world, `\\w+ ${LIVE}/file`), recovery).kind).toBe("unswitched");
 });
 
 function withLostDatabase() {

@@ -90,7 +90,6 @@ describe.each(STORAGE_WORLDS)("$world: block batches", ({ make }) => {
       image,
       stage: "s",
       mode: "append",
-      again: false,
     } as const;
     expect(runDiskRequest(world, { ...commit, wall: FUTURE_WALL_MS })).toMatchObject({ ok: true });
     expect(equalBytes(bytesOf({ ...staged, stage: null }), bytes)).toBe(true);

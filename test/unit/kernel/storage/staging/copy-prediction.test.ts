@@ -59,7 +59,6 @@ describe.each(STORAGE_WORLDS.slice(0, 2))("$world", ({ make }) => {
       kind: "commit",
       ...staged,
       mode: "replace",
-      again: false,
       wall: FUTURE_WALL_MS,
     };
     return { sealed, prepare, commit };

@@ -1,9 +1,7 @@
 /** A scan deletes every stage that it does not recognise, so it must wait for all work in its directory. */
 import { expect, test } from "vitest";
-import {
-  rescanPartlyRead,
-  scanNextDirectory,
-} from "../../../../../../kernel/server/maintenance/directories/reload.ts";
+import { rescanPartlyRead } from "../../../../../../kernel/server/maintenance/directories/rescan.ts";
+import { scanNextDirectory } from "../../../../../../kernel/server/maintenance/directories/scan.ts";
 import { serverWith } from "../path-conditions.ts";
 
 test.each([
@@ -16,7 +14,13 @@ test.each([
 ])("postpones a rescan for %s only in the same directory", (_, begin) => {
   const outcomes = ["site", "web"].map((key) => {
     const { node, takeNames } = serverWith("has a A@0; start site web");
-    node.directories.partlyRead.set("site", { since: 0, rescanAt: 0, unread: [], isReadable: true });
+    node.directories.states.set("site", {
+      kind: "partly_read",
+      since: 0,
+      dueAt: 0,
+      unread: "",
+      isReadable: true,
+    });
     begin(node, `/${key}/a`, key);
     rescanPartlyRead(node);
     scanNextDirectory(node);
@@ -24,6 +28,6 @@ test.each([
   });
   expect(outcomes).toEqual([
     ["", "/site", "/web"],
-    ["adopt", "/web"],
+    ["adopt", "/site", "/web"],
   ]);
 });

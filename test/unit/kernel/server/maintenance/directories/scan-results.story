@@ -33,11 +33,52 @@ config site new; has /new/a A@0; done adopt; config site new numLevels=2; done a
   log directory_added directory=site images=0
   log config_changed directories=0 added=0 removed=2
 
-# counts a directory as removed while it is out of service for a rescan
+# a reload keeps or removes a directory during its rescan
 partly; readable; wait 20s until=adopt; watch log:config_changed=[added removed]; config site; config
 ----
-  log config_changed added=1 removed=0
+  log config_changed added=0 removed=0
   log config_changed added=0 removed=1
+
+# lists a directory during its rescan, and decides an upload only afterwards
+partly; readable; wait 20s until=adopt; watch GetBaseDir=listing answer put_promise; send c1 GetBaseDir; upload b B@1; upload c C@1 by=c2
+----
+  to c1: answer GetBaseDir listing=[[a A@0]]
+has a A@0; has b D@2; done adopt
+----
+  to c1: refused /site/b B taken_back
+  disk put_promise /site/c C@1
+
+# keeps its paths and repeats a rescan that fails
+partly; readable; wait 20s until=adopt; watch adopt put_promise; upload b B@1; fail adopt io; page /status/ images
+watch adopt; done put_promise load_index prepare_stage commit; wait 5s; done delete_old; wait 20s
+----
+  disk put_promise /site/b B@1
+  /status/ images=1
+  after 3s: disk adopt site
+
+# ends the restore of a path that the rescan finds intact
+begin; done recover; has a A@0 missing=true; unread; repeat 4: wait 5s step=500ms until=adopt; has a A@0 missing=true; unread
+done put_promise load_index prepare_stage missing=all; readable; wait 20s until=abort; open abort adopt
+done abort; has a A@0; done adopt; page /status/ images problems; page /confirmation/site/a/ image
+----
+  open: abort /site/a
+  /status/ images=1 problems=[]
+  /confirmation/site/a/ image=A
+
+# recovers a path before it resumes an upload that start-up could not examine
+has a A@0 missing=true promised=B@1 isUnrecovered=true; start; watch recover_path load_index log:download_done; wait 1s; fail recover_path io; wait 2s; done recover_path
+----
+  after 1s: disk recover_path /site/a B (2 times)
+  log download_done /site/a B
+
+# confirms a tree with another time only after a scrub has identified it
+has a A@0 isOther=true; start; page /confirmation/site/a/ image
+always scrub_shape: done scrub_shape
+always scrub_blocks: done scrub_blocks
+wait 5s; page /confirmation/site/a/ image
+----
+  /confirmation/site/a/ image=null
+  /confirmation/site/a/ image=A
 
 # resumes a pending upload unless it is older than the committed version
 has a A@5 promised=B@4; has b A@5 promised=A@5; has c A@5 promised=C@6; start; open
@@ -45,9 +86,9 @@ has a A@5 promised=B@4; has b A@5 promised=A@5; has c A@5 promised=C@6; start; o
   open: abort /site/a, load_index A, load_index C
 
 # resumes a removal only if the tombstone covers the stored version and no upload is pending
-has a A@5 floor=A@5{removing=true}; has b A@6 floor=A@5{removing=true}; has c A@5 floor=A@5{removing=true} promised=C@6; start; wait 1s; open remove load_index
+has a A@5 floor=A@5{removing=true}; has b A@6 floor=A@5{removing=true}; has c A@5 floor=A@5{removing=true} promised=C@6; start; wait 1s; open recover_path load_index
 ----
-  open: load_index C, remove /site/a
+  open: load_index C, recover_path /site/a
 
 # distinguishes a removed version that has reappeared from an older one
 has a A@5 floor=A@5; has b A@4 floor=A@5; has c A@6 floor=A@5; start; problems

@@ -30,7 +30,7 @@ done load_index prepare_stage commit; wait 10s until=delete_old; done delete_old
 has a A@0; has b B@0; has c C@0; done adopt; page /status/ images problems
 ----
   after 1s: disk adopt site
-  after 1s: problem over: start: /site
+  problem over: start: /site
   /status/ images=3 problems=[]
 
 # stops rechecking a directory that is removed from the configuration

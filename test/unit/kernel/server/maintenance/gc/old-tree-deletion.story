@@ -11,10 +11,10 @@ skip 11s
   after 11s: disk delete_old /site/a
 
 # keeps at most the eight newest replaced trees of a path during the grace period
-start oldTreeGraceMs=10min; repeat 10: put a I%@%
+start oldTreeGraceMs=10min; upload a Z@0; done put_promise load_index prepare_stage; done commit hadNoTree=true; repeat 9: put a I%@%
 watch delete_old=stage; wait 1s
 ----
-  after 1s: disk delete_old /site/a stage=stage-B
+  after 1s: disk delete_old /site/a stage=stage-A
 
 # deletes replaced trees early when disk space is low, before rejecting an upload
 start oldTreeGraceMs=10min; put a A@1; put a B@2; watch delete_old answer

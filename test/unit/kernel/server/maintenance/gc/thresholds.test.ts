@@ -63,7 +63,7 @@ test.each([
 
 test("names three undeleted trees, and retries each failed request once when its backoff ends", () => {
   const { node, at, problem, takeDiskRequests } = serverWith("start");
-  node.directories.partlyRead.set("site", { unread: [] });
+  node.directories.states.set("site", { kind: "partly_read", unread: "" });
   const finish = (kind, stage, result) => {
     const request = { kind, stage, place: { path: PATH, root: "/srv/site" } };
     cleanups.handleCleanupResult(node, { what: kind, path: PATH, request, tries: 0 }, result);

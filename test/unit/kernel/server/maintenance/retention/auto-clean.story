@@ -89,13 +89,12 @@ done remove
 
 # reports and retries a failed removal, and clears the problem when it succeeds
 old; watch remove=stage delete_old=stage problems; wait 1min until=remove
-fail remove read_only; wait 4s // The tree may already have been renamed to that stage.
+fail remove read_only; wait 4s
 ----
   after 20s: disk remove /site/a stage=stage-A
   after 20s: disk remove /site/b stage=stage-B
   problem: removal of /site/a
-  after 2s: disk delete_old /site/a stage=stage-A
-watch remove problems; done delete_old; removes; wait 30s
+watch remove problems; removes; wait 30s
 ----
   after 16s: disk remove /site/a
   after 16s: problem over: removal of /site/a

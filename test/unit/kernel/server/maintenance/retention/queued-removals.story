@@ -38,11 +38,11 @@ has a A@-9s; rules start peers=0; keeplist; wait 11s; upload a A@0; done put_sta
 ----
   after 19s: disk remove /site/a
 
-# stops reporting and retrying a removal that finds a changed state file
-has a A@-9s; rules start peers=0; keeplist; wait 1min until=remove; watch remove problems log:disk_failed
-fail remove removal_begun; wait 1s; fail remove state_changed; wait 5s
+# stops reporting and retrying a removal whose recovery finds the version in place
+has a A@-9s; rules start peers=0; keeplist; wait 1min until=remove; watch remove recover_path problems log:disk_failed
+fail remove removal_begun; wait 1s; done recover_path kind=unswitched; wait 5s
 ----
   log disk_failed /site/a
   problem: removal of /site/a
-  after 1s: disk remove /site/a
+  after 1s: disk recover_path /site/a
   problem over: removal of /site/a

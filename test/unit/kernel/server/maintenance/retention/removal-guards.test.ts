@@ -73,11 +73,11 @@ test("runs four removals at a time, not counting the first 64 that are stuck", (
 
 test.each([
   [0, "ok", "keep_version image_removed", 0, ""],
-  [1, "ok", "image_removed", 0, ""],
-  [0, "io", "disk_failed", 1, ""],
-  [1, "io", "", 0, "remove"],
-  [0, "removal_begun", "disk_failed", 1, "remove"],
-  [1, "state_changed", "", 0, ""],
+  [1, "ok", "keep_version image_removed", 0, ""],
+  [0, "io", "disk_failed", 0, ""],
+  [1, "io", "", 0, "recover_path"],
+  [0, "removal_begun", "disk_failed", 0, "recover_path"],
+  [0, "state_changed", "disk_failed", 0, ""],
 ])(
   "attempt %i of a deletion that returns %s leads to %j, queues %i trees, and retries %j",
   (tries, code, effects, trees, retry) => {
@@ -105,17 +105,16 @@ test.each([
   ["idle", "path_deleted", undefined, true],
   ["idle", "path_expired", undefined, true],
   ["idle", undefined, undefined, false],
-  ["idle", "path_deleted", ".tmp.foreign.a", false],
+  ["idle", "path_deleted", "preserved", false],
+  ["idle", "path_deleted", "none", false],
   ["unidentified", "path_deleted", undefined, false],
   ["missing", "path_deleted", undefined, false],
 ])(
   "retains a removed tree only if it is known to hold its version (%s, %s, %s)",
-  (condition, cause, foreign, isRetained) => {
+  (condition, cause, oldTree, isRetained) => {
     const { node, directory } = serverWith("has a A@0; start keepVersions=1", condition);
     const removal = { path: PATH, directory, version: versionOf(A, 0), cause };
-    expect(retainDeleted(node, removal, "s", { ok: true, value: { kind: "done", foreign } })).toBe(
-      isRetained,
-    );
+    expect(retainDeleted(node, removal, "s", oldTree ?? "hidden")).toBe(isRetained);
   },
 );
 

@@ -55,11 +55,15 @@ test.each([
   (condition, image, ms, ...expected) => {
     const { node, directory, takeDiskRequests } = serverWith(LIVE, condition);
     history.loadRetainedVersions(node, [treeOf("old", PATH, B, -2)]);
-    history.retainReplaced(node, {
-      path: PATH,
-      directory,
-      pending: { ...versionOf(image, ms), stage: "new" },
-    });
+    history.retainReplaced(
+      node,
+      {
+        path: PATH,
+        directory,
+        pending: { ...versionOf(image, ms), stage: "new" },
+      },
+      "hidden",
+    );
     expect([takeDiskRequests().flatMap(({ isTakenBack }) => isTakenBack ?? []), node.scrub.images]).toEqual(
       expected,
     );
