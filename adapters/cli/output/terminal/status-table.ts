@@ -222,12 +222,12 @@ function statusOfPath(
       state === "complete" || isDamagedImage(server, path, image) ? server : [],
     ),
   );
-  const isDeleted = [...current].some(({ problems }) =>
-    problems.some((each) => isRefusedDeletion(each, path)),
+  const isDisputed = [...current].some(({ problems }) =>
+    problems.some((each) => isRefusedDeletion(each, path) || each.about === `conflict at ${path}`),
   );
   return {
     rows,
-    outdated: isDeleted ? [] : expected.filter((server) => server.answered && !current.has(server)),
+    outdated: isDisputed ? [] : expected.filter((server) => server.answered && !current.has(server)),
   };
 }
 
