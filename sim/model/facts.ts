@@ -20,6 +20,7 @@ export type Version = { readonly image: string; readonly timestamp: number };
 
 export type Signature = Version & {
   readonly path: string;
+  /** Identifies the command, because each one runs on a host of its own. Two commands can sign the same version. */
   readonly client: string;
   readonly key: SigningKey;
   readonly content: Content;
@@ -46,7 +47,7 @@ export type Statement = {
   /** When the command of a cancellation started. */
   readonly issued?: number;
 };
-export type SignedStatement = Statement & Pick<Signature, "key" | "signedAt">;
+export type SignedStatement = Statement & Pick<Signature, "client" | "key" | "signedAt">;
 
 /** The result that a client has reported for a version. */
 export type Outcome = Version & Pick<Signature, "path" | "client"> & { readonly ok: boolean };
@@ -149,7 +150,7 @@ type FactFields = {
   /** `isCurrent` is true if the voters have decided a conditional change, and the client knows of no later version. */
   outcome_reported: { outcome: Outcome; isCurrent: boolean; elapsedMs: number };
   /** `delete` has told its user that this server no longer serves the path. */
-  deletion_confirmed: AtPath & { time: number };
+  deletion_confirmed: AtPath & { client: string; time: number };
   change_updated: { change: Change };
   deployment_updated: { deployment: Deployment };
   /** The command of an `upload` line has started, and has yet to scan its source. */
@@ -189,7 +190,8 @@ type FactFields = {
   recording: AtPath & { version: Version };
   /** The server has told a client that the upload is durably recorded. */
   accepted: AtPath & { version: Version };
-  rejected: AtPath & { image: string; reason: string; isFromPeer: boolean };
+  /** `client` names the command whose upload it is, or is null for the offer of a peer. */
+  rejected: AtPath & { image: string; reason: string; client: string | null };
   downloading: AtPath & { version: Version };
   superseded: AtPath & { image: string };
   aborted: AtPath & { image: string; reason: string };

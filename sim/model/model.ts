@@ -300,7 +300,7 @@ export class Model {
           replica.saved.push({ ...fact.statement, at });
         return;
       case "rejected":
-        if (fact.isFromPeer && /^(approval_|record_missing|wrong_environment)/.test(fact.reason))
+        if (fact.client === null && /^(approval_|record_missing|wrong_environment)/.test(fact.reason))
           replica.forbidden.add(fact.image);
         return;
       case "deletion_confirmed":

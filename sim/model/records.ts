@@ -9,6 +9,7 @@ import {
   type Version,
   isSame,
   isOlder,
+  type Signature,
 } from "./facts.ts";
 import type { Model } from "./model.ts";
 import { CLOCK_TOLERANCE_MS, FAST_CLOCK_SHARE } from "./retention.ts";
@@ -31,6 +32,16 @@ export function statementsOf(
   kind: Statement["kind"],
 ): readonly SignedStatement[] {
   return model.statements.get(path)?.filter((each) => each.kind === kind) ?? [];
+}
+
+/** Returns the record that the command of a signature has signed with it. */
+export function deployRecordOf(
+  model: Model,
+  { path, client, timestamp, image }: Signature,
+): SignedStatement | undefined {
+  return statementsOf(model, path, "deploy").find(
+    (each) => each.client === client && each.time === timestamp && each.image === image,
+  );
 }
 
 export function trustsRecord(config: NodeSpec, record: SignedStatement): boolean {

@@ -20,6 +20,7 @@ import { Violation } from "../violation.ts";
 import { FAST_CLOCK_SHARE } from "../../model/retention.ts";
 import { hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import { diskOriginsOf, rejectingConfigsOf } from "../../model/verdict.ts";
 
 /** These reasons report load or a missing majority, and the upload is offered again. */
 const RETRYABLE_REASONS: readonly string[] = [
@@ -35,8 +36,8 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
   const diskFailures = new Map<string, number>();
   /** By server and directory, when a scan last read all of the directory. */
   const scans = new Map<string, number>();
-  /** By server and directory, the error that keeps the log from being written, until a retry succeeds. */
-  const logErrors = new Map<string, string | null>();
+  /** The servers and directories whose log the latest scan could not read. */
+  const unreadableLogs = new Set<string>();
   /** By path, when a client last requested the outcome of a change. That fences its reservation, should it be delayed. */
   const fencedAt = new Map<unknown, number>();
 
@@ -112,14 +113,7 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
     const { host, path, reason } = fact;
     const { image, condition, timestamp, signedAt } = signature;
     const [replica, configs] = [model.replica(host, path), model.configsSince(host, signedAt)];
-    // A cloned disk remembers what the policy of its origin has rejected.
-    const policies = [...model.servers.keys()]
-      .filter(
-        (each) =>
-          each === host ||
-          (model.isImpaired(host, "disk_replaced") && model.replica(each, path).forbidden.has(image)),
-      )
-      .flatMap((each) => model.configsSince(each, signedAt));
+    const policies = [...configs, ...rejectingConfigsOf(model, host, signature)];
     const rivals = replica.admitted.filter((each) => each.image !== image);
     // The voters may know a signature that this server has never seen.
     const voted = condition === null ? [] : otherSignatures(signature);
@@ -137,7 +131,7 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
           model.excuse("directory_rescanned", awaitsScan(host, signature))
         );
       case "images_of_other_levels":
-        return (model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host])
+        return diskOriginsOf(model, host)
           .flatMap((each) => model.configsSince(each, 0))
           .some(({ levels }) => levels + 2 !== path.split("/").length);
       case "dir_is_append_only":
@@ -172,19 +166,10 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         return !configs.every(records.allowsExpiry);
       case "record_missing":
       case "wrong_environment": {
-        const own = records
-          .statementsOf(model, path, "deploy")
-          .find((each) => each.time === timestamp && each.image === image && each.key === signature.key);
-        // Another client with the same key may have signed that record, for the same image in the same millisecond.
-        const isOfOtherClient =
-          model.signaturesOf(path, signature).some(({ client }) => client !== signature.client) &&
-          (clients.get(signature.client)?.upload.environment ?? null) !== own?.environment;
-        const isCarried =
-          own !== undefined &&
-          !isOfOtherClient &&
-          configs.every(({ features }) => features.includes("records"));
+        const own = records.deployRecordOf(model, signature);
+        const isCarried = own !== undefined && configs.every(({ features }) => features.includes("records"));
         const mayBeStripped =
-          (fact.kind === "rejected" && fact.isFromPeer) ||
+          (fact.kind === "rejected" && fact.client === null) ||
           clients.get(signature.client)?.features.includes("records") !== true;
         return policies.some((config) => {
           const { environment } = records.policyOf(config);
@@ -219,14 +204,13 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
       case "replace_doesnt_match_index":
         // A peer that pushes a version to what may be 0.6.12 adds a condition of its own.
         return (
-          (fact.kind === "rejected" && fact.isFromPeer) ||
+          (fact.kind === "rejected" && fact.client === null) ||
           (condition !== null && mayMismatch(host, signature, condition))
         );
       case "check_refused":
       case "check_failed":
-        // A copied disk has the results of its origin.
         return (
-          (model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host]).some((each) => {
+          diskOriginsOf(model, host).some((each) => {
             const { results, failed } = model.replica(each, path);
             return results.check.has(image) && failed.has(image);
           }) ||
@@ -242,10 +226,7 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         return signature.steps.length > 0 && hasCanaryFailed(signature);
       case "no_space":
       case "disk_full":
-        return (
-          model.isImpairedSince(host, signedAt, "disk_full") ||
-          logErrors.get(`${host} ${directoryKeyOf(path)}`) === reason
-        );
+        return model.isImpairedSince(host, signedAt, "disk_full");
       case "superseded_by_newer":
         return rivals.some((each) => isOlder(signature, each)) || hasRival;
       case "index_not_text":
@@ -265,7 +246,7 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         // Every other reason blames the disk.
         return (
           model.excuse("temporary_rejection", RETRYABLE_REASONS.includes(reason)) ||
-          logErrors.get(`${host} ${directoryKeyOf(path)}`) === reason ||
+          (reason === "io" && unreadableLogs.has(`${host} ${directoryKeyOf(path)}`)) ||
           hasDiskFailed(host, signedAt, reason)
         );
     }
@@ -280,16 +261,18 @@ export function available({ model, limits, clients }: CheckedRun): Invariant {
         fencedAt.set(cborFieldOf(received.body, "path"), model.env.now());
       if (finished === null) return;
       const { request, result } = finished;
-      if (request.kind === "save_log")
-        logErrors.set(`${name} ${request.key}`, result.ok ? null : result.code);
       if (request.kind !== "adopt" || !result.ok || result.value.kind !== "adopted") return;
-      logErrors.set(`${name} ${request.key}`, result.value.log === null ? "io" : null);
+      if (result.value.log === null) unreadableLogs.add(`${name} ${request.key}`);
+      else unreadableLogs.delete(`${name} ${request.key}`);
       if (result.value.unread.length === 0) scans.set(`${name} ${request.key}`, model.env.now());
     },
     onFact(fact) {
       if (fact.kind !== "rejected" && fact.kind !== "aborted") return;
       const { host, path, image, reason } = fact;
-      if (model.signaturesOf(path, image).some((each) => isTrue(fact, each))) return;
+      const signatures = model.signaturesOf(path, image);
+      // A peer's offer, a download and a client that replays a signature may stand for any command.
+      const own = signatures.filter(({ client }) => fact.kind === "rejected" && client === fact.client);
+      if ((own.length > 0 ? own : signatures).some((each) => isTrue(fact, each))) return;
       if (reason === "no_config" && !model.signatures.has(path) && !serves(model.config(host), path)) return;
       // An altered request is not the one that the client signed.
       if (!hasTrueMessages(model, model.signaturesOf(path, image)[0]?.signedAt)) return;

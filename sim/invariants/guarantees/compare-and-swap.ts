@@ -50,7 +50,7 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
         "unconditional_rollback",
         signatures.some(({ client }) => unguarded.has(client)),
       ) &&
-      !model.excuse("votes_unsigned", model.isImpaired(host, "corrupt_stream"))
+      !model.excuse("unsigned_steps_and_votes", model.isImpaired(host, "corrupt_stream"))
     )
       throw new Violation(
         "condition_ignored",
@@ -101,7 +101,7 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
           each.timestamp < timestamp,
       );
     const isExcused = (): boolean =>
-      model.excuse("votes_unsigned", model.isAnyImpaired("byzantine", "corrupt_stream")) ||
+      model.excuse("unsigned_steps_and_votes", model.isAnyImpaired("byzantine", "corrupt_stream")) ||
       model.excuse(
         "voters_lost",
         hasLostMostDatabases(servers) || (spansClusters(path, servers) && wasReset()),

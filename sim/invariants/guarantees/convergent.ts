@@ -5,28 +5,15 @@
  * The condition names no winner, because faults may have destroyed the newest version. Together with `durable.ts` and
  * `monotonic.ts`, it implies that the newest surviving version is on every server whose configuration admits it.
  */
-import {
-  imageOf,
-  isOlder,
-  isSame,
-  newestOf,
-  type Signature,
-  type SignedStatement,
-  type Version,
-} from "../../model/facts.ts";
+import { imageOf, isOlder, isSame, newestOf, type Signature, type Version } from "../../model/facts.ts";
 import { countDiscoverable, discoverableFrom, hasListed, listEachOther } from "../../model/membership.ts";
-import * as records from "../../model/records.ts";
-import { ageOf, CLOCK_TOLERANCE_MS, isListed, mustKeep, siblingsOf } from "../../model/retention.ts";
 import * as rollouts from "../../model/rollouts.ts";
 import { hasHeldDownload, runningStateOf } from "../../runner/observation/inspect-server.ts";
-import type { ClientSpec, NodeSpec } from "../../runner/protocols/protocol-interface.ts";
-import { hasCollidingNames, hasOnlyUtf8Names } from "../../world/disk/content/generated-trees.ts";
+import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedRun, Invariant, Pending } from "../invariant.ts";
-import { FUTURE_SIGNATURE_MAX_MS, serves, trusts } from "../../model/configuration.ts";
-
-/** After these aborts, a server takes the image again only under a newer signature. */
-const FINAL_ABORTS: readonly string[] = ["check_refused", "check_changed", "canary_failed"];
+import { serves, trusts } from "../../model/configuration.ts";
+import { keeps, verdictOn } from "../../model/verdict.ts";
 
 /** By healthy server, the version that it advertises. */
 type Offers = ReadonlyMap<string, Version | null>;
@@ -35,20 +22,6 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
   /** The clients that have received a server's response to their upload, or a notice that they wait for voters. */
   const answered = new Set<string>();
   let healthyNames: ReadonlySet<string> = new Set();
-
-  /** Returns true if auto-clean keeps the version, whichever other signed versions the server learns of. */
-  function retains(host: string, path: string, version: Version): boolean {
-    const [{ clean }, state] = [model.config(host), model.host(host)];
-    if (
-      clean === null ||
-      (clean.list && isListed(state, path) && !state.keepLists.at(-1)?.text?.includes("="))
-    )
-      return true;
-    const siblings = siblingsOf(model, path).map((other) =>
-      ageOf(model, host, other, newestOf(...(model.signatures.get(other) ?? [])) ?? version),
-    );
-    return mustKeep(state, clean, ageOf(model, host, path, version), siblings, model.env.wall(host));
-  }
 
   /** Returns a server's download with its latest signature, because the image may have been signed again since. */
   function downloadOf(host: string, path: string): Version | null {
@@ -77,122 +50,6 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       !model.isImpaired(host, "disk_replaced") ||
       model.env.records(host, path).committed?.image === offer.image;
     return tree.kind === "image" && !tree.isDamaged && isRecorded;
-  }
-
-  /** Returns false if the server is about to remove the version. */
-  function keeps(host: string, path: string, version: Version): boolean {
-    return !records.mayKnowRemoval(model, host, path, version) && retains(host, path, version);
-  }
-
-  /** Returns true if the server's policy permits a version with the records that the peer has. */
-  function permits(host: string, peer: string, signature: Signature): boolean {
-    const { path, image, signedAt } = signature;
-    // A change of policy does not admit what the earlier one has rejected, on this server or on the origin of its disk.
-    const earlier = (model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host])
-      .filter((each) => model.replica(each, path).forbidden.has(image))
-      .flatMap((each) => model.configsSince(each, signedAt))
-      .filter(
-        (config) =>
-          JSON.stringify(records.policyOf(config)) !== JSON.stringify(records.policyOf(model.config(host))),
-      );
-    return (
-      !model.excuse("not_approved", !satisfies(model.config(host), host, peer, signature)) &&
-      !model.excuse(
-        "rejected_by_earlier_policy",
-        !earlier.every((config) => satisfies(config, host, peer, signature, 0)),
-      )
-    );
-  }
-
-  /** @param openUntil the time until which the server had no policy */
-  function satisfies(
-    config: NodeSpec,
-    host: string,
-    peer: string,
-    signature: Signature,
-    openUntil = model.host(host).configs.findLast((each) => !records.hasPolicy(each.config))?.until ?? 0,
-  ): boolean {
-    const { path, image, timestamp } = signature;
-    if (!records.hasPolicy(config)) return true;
-    // A copied disk has the policies of its origin.
-    const isCopy = model.isImpaired(host, "disk_replaced");
-    if (timestamp < model.wallRangeSince(host, isCopy ? 0 : openUntil)[0] - CLOCK_TOLERANCE_MS) return true;
-    const isOffered = (each: SignedStatement): boolean =>
-      records.hasSaved(model, peer, each) &&
-      model
-        .configsSince(peer, 0)
-        .every(
-          (other) =>
-            other.settings?.everywhere.keepLog === undefined ||
-            records.policyOf(other).signatures === records.policyOf(config).signatures,
-        );
-    const policy = records.policyOf(config);
-    const own = records
-      .statementsOf(model, path, "deploy")
-      .filter(
-        ({ time, expires }) => time === timestamp && (expires === null || records.allowsExpiry(config)),
-      );
-    return (
-      [host, peer].every((each) => model.config(each).features.includes("records")) &&
-      (policy.environment === null ||
-        own.some((each) => isOffered(each) && records.namesEnvironment(policy, each))) &&
-      records.hasEnoughKeys(config, [
-        signature,
-        ...records.approvalsOf(model, config, path, image, timestamp).filter(isOffered),
-      ])
-    );
-  }
-
-  /** Returns true if the rules on the order of versions let the server take this one. */
-  function isWanted(host: string, signature: Signature): boolean {
-    const { path } = signature;
-    const config = model.config(host);
-    const { committed, published, removed } = model.env.records(host, path);
-    if (!serves(config, path) || isOlder(signature, newestOf(committed, published, removed))) return false;
-    if (isSame(signature, removed) && !(config.clean?.list === true && isListed(model.host(host), path)))
-      return false;
-    return (
-      !records.mayKnowRemoval(model, host, path, signature) && !rollouts.hasRolloutFailed(model, signature)
-    );
-  }
-
-  function admits(host: string, signature: Signature): boolean {
-    const { path, image, timestamp, content, signedAt } = signature;
-    const config = model.config(host);
-    const { tree, aborts, failed, download } = model.replica(host, path);
-    const { committed } = model.env.records(host, path);
-    const isRetry =
-      (failed.get(image) ?? Infinity) < signedAt &&
-      model
-        .signaturesOf(path, image)
-        .every((each) => each.signedAt >= signedAt || each.timestamp < timestamp);
-    // An image from an earlier `num-levels` blocks the paths above and below it.
-    const isBlocked = [...model.host(host).replicas].some(
-      ([other, { admitted, history }]) =>
-        (other.startsWith(`${path}/`) || path.startsWith(`${other}/`)) &&
-        admitted.length + history.length > 0,
-    );
-    const hasOther =
-      download !== null || (committed === null ? tree.kind !== "absent" : committed.image !== image);
-    return !(
-      model.excuse("append_only", config.append && hasOther) ||
-      model.excuse("future_signature", timestamp > model.env.wall(host) + FUTURE_SIGNATURE_MAX_MS) ||
-      model.excuse(
-        "not_admitted",
-        !trusts(config, signature) ||
-          !retains(host, path, signature) ||
-          rollouts.failsHook(config, "check", content) ||
-          (FINAL_ABORTS.includes(aborts.get(image) ?? "") && !isRetry) ||
-          (config.folds === true && hasCollidingNames(content)),
-      ) ||
-      model.excuse("name_not_utf8", !hasOnlyUtf8Names(content) && !supportsAnyName()) ||
-      model.excuse("other_levels", isBlocked)
-    );
-  }
-
-  /** A name that is not UTF-8 would crash 0.6.12, so every server must have shown that it is newer. */
-  function supportsAnyName(): boolean {
-    return [...model.servers.values()].every(({ name, isOld }) => isOld !== true && healthyNames.has(name));
   }
 
   /** Returns true if a rollout has no verdict for the server, because one of its canaries cannot pass the version. */
@@ -245,12 +102,15 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       healthyNames.has(name) &&
       offerOf(name, path)?.image === download.image &&
       isIntact(name, path, download) &&
-      keeps(name, path, download);
+      keeps(model, name, path, download);
     if (model.config(host.name).peers.some(({ name }) => isSource(name))) return false;
     const { failed } = model.replica(host.name, path);
     const isRepair = model.env.records(host.name, path).committed?.image === download.image;
     // A repair may never get to fail, because each new attempt at a later version without a source supersedes it.
-    if (!failed.has(download.image) && !(isRepair && failed.size > 0)) return false;
+    const hasLaterFailed = [...failed.keys()].some((image) =>
+      isOlder(download, newestOf(...model.signaturesOf(path, image))),
+    );
+    if (!failed.has(download.image) && !(isRepair && hasLaterFailed)) return false;
     const servers = [...model.servers.keys()];
     const isDamagedAt = (name: string): boolean =>
       model.env.records(name, path).committed?.image === download.image && !isIntact(name, path, download);
@@ -294,14 +154,14 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     for (const { name: peer } of model.config(host).peers) {
       const offer = offers.get(peer) ?? null;
       if (offer === null || !isOlder(own, offer) || isSame(download, offer)) continue;
-      const signatures = model.signaturesOf(path, offer);
-      if (isPolledRarely(host, peer) !== isRare || !signatures.every((each) => isWanted(host, each)))
-        continue;
+      if (isPolledRarely(host, peer) !== isRare) continue;
+      const verdict = verdictOn(model, host, { peer, path, version: offer }, healthyNames);
+      if (verdict.kind === "unwanted" || verdict.kind === "obsolete") continue;
       if (
-        keeps(peer, path, offer) &&
+        keeps(model, peer, path, offer) &&
         !model.excuse("download_blocks_older", isOlder(offer, download)) &&
         !model.excuse("no_intact_source", !isIntact(peer, path, offer)) &&
-        signatures.every((each) => admits(host, each) && permits(host, peer, each))
+        (verdict.kind === "required" || !model.excuse(verdict.exemption, true))
       )
         return [
           "not_converged",

@@ -12,6 +12,7 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedRun, Invariant, Pending } from "../invariant.ts";
 import { hasTrueMessages } from "../protocol/preconditions.ts";
 import { Violation } from "../violation.ts";
+import { diskOriginsOf } from "../../model/verdict.ts";
 
 /** A server compares its clock with those of this many peers. */
 const CLOCK_SAMPLES_MAX = 5;
@@ -36,13 +37,14 @@ export function deleted({ model }: CheckedRun): Invariant {
       );
   }
 
-  function checkConfirmation({ host, path, time }: Fact<"deletion_confirmed">): void {
+  function checkConfirmation({ host, path, client, time }: Fact<"deletion_confirmed">): void {
     const { version, tree } = model.replica(host, path);
     if (tree.kind !== "image") return;
     // A tree without a record may be any version of its image.
     if (((version ?? newestOf(...model.signaturesOf(path, tree.image)))?.timestamp ?? 0) > time) return;
-    const signedAt =
-      records.statementsOf(model, path, "delete").find((each) => each.time >= time)?.signedAt ?? 0;
+    // A command that finds the path deleted signs nothing, and confirms the earlier deletion.
+    const deletions = records.statementsOf(model, path, "delete").filter((each) => each.time >= time);
+    const signedAt = (deletions.find((each) => each.client === client) ?? deletions[0])?.signedAt ?? 0;
     // The disk may have been restored after the server's response.
     if (ignoresRecords(host) || model.excuse("replaced_disk", model.host(host).diskReplacedAt > signedAt))
       return;
@@ -59,8 +61,7 @@ export function deleted({ model }: CheckedRun): Invariant {
     const config = model.config(host);
     if (!records.trustsRecord(config, record) || record.time > model.env.wall(host)) return false;
     if (record.kind === "confirm") return true;
-    // A copied disk has the policies of its origin.
-    const judges = model.isImpaired(host, "disk_replaced") ? [...model.servers.keys()] : [host];
+    const judges = diskOriginsOf(model, host);
     const approvalsFor = (policy: NodeSpec): readonly SignedStatement[] =>
       records
         .approvalsOf(model, { ...policy, keys: config.keys }, record.path, null, record.time)

@@ -15,6 +15,7 @@ import { hasCommand } from "../../model/membership.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
+import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 
 /** How long a process is documented to remember an address that DNS no longer returns. */
 const ADDRESS_GRACE_MICROS = 600 * SECOND;
@@ -184,9 +185,14 @@ export function durable({ model, world }: CheckedRun): Invariant {
     if (skipped === undefined) return;
     const hasNotSeen = (name: string): boolean => {
       const host = name === skipped ? undefined : world.host(name);
-      return host !== undefined && (firstSeenBy(host).get(skipped) ?? Infinity) > change.startedAt;
+      if (host === undefined || (firstSeenBy(host).get(skipped) ?? Infinity) <= change.startedAt)
+        return false;
+      const problems = runningStateOf(host)?.problems.list;
+      return (
+        problems?.has("network") === true || problems?.has(`peer ${model.config(skipped).address}`) === true
+      );
     };
-    if (!model.excuse("unseen_peers_uncounted", change.to.some(hasNotSeen)))
+    if (!model.excuse("reported_peer_uncounted", change.to.some(hasNotSeen)))
       throw new Violation(
         "false_success",
         `${client} succeeded while ${skipped} was still storing its change`,

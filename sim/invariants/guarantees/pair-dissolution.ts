@@ -24,7 +24,7 @@ export function pairDissolution({ model }: CheckedRun): Invariant {
   const accepted = new Set<string>();
 
   function fail(code: "guard_dropped" | "voters_seized", message: string): void {
-    if (!model.excuse("votes_unsigned", model.isAnyImpaired("byzantine", "corrupt_stream")))
+    if (!model.excuse("unsigned_steps_and_votes", model.isAnyImpaired("byzantine", "corrupt_stream")))
       throw new Violation(code, message);
   }
 

@@ -34,7 +34,7 @@ export function quorate({ model, world }: CheckedRun): Invariant {
   let healed: { readonly at: number; readonly servers: readonly string[] } | null = null;
   const epochOf = (host: string): Epoch | null => voterListOf(model, host);
   const hasForgedVotes = (): boolean =>
-    model.excuse("votes_unsigned", model.isAnyImpaired("byzantine", "corrupt_stream"));
+    model.excuse("unsigned_steps_and_votes", model.isAnyImpaired("byzantine", "corrupt_stream"));
   const isPinned = (servers: readonly string[]): boolean =>
     servers.some((host) => model.config(host).settings?.everywhere.voters !== undefined);
   const wasPinned = (): boolean =>

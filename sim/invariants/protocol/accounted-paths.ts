@@ -1,14 +1,17 @@
 /**
- * Once the faults have ended, a server's disk, database and catalog agree on every path, and peers agree on every append-only
- * path, or the server reports a problem with that path. No exemption applies: a fault can prevent a repair, but not its report.
+ * Once the faults have ended, a server's disk, database and catalog agree on every path, and so do servers that list each
+ * other, or one of them reports a problem with that path. A fault can prevent a repair, but not its report, so the
+ * exemptions of the other invariants do not apply.
  */
 import { nameOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { baseOf, directoryKeyOf, serves } from "../../model/configuration.ts";
-import { imageOf } from "../../model/facts.ts";
+import { imageOf, isOlder } from "../../model/facts.ts";
 import { listEachOther } from "../../model/membership.ts";
 import { runningStateOf } from "../../runner/observation/inspect-server.ts";
-import type { InvariantFactory } from "../invariant.ts";
+import type { InvariantFactory, Pending } from "../invariant.ts";
+import { keeps, type Offer, verdictOn } from "../../model/verdict.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
 
 export const accountedPaths: InvariantFactory = ({ model }) => {
   /** A server without records cannot tell a tree of the cluster from an operator's directory. */
@@ -49,7 +52,45 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
     return rival === undefined ? null : `${onDisk}, while ${rival} has another version`;
   }
 
+  /** Returns true if the peer has a later version, which the server's own settings do not leave out. */
+  function isBehind(host: string, offer: Offer, healthy: ReadonlySet<string>): boolean {
+    const { peer, path, version } = offer;
+    const own = model.env.records(host, path).committed;
+    if (!isOlder(own, version) || own?.image === version.image || !listEachOther(model, host, peer))
+      return false;
+    // The peer's keep list may override an expiry, and its auto-clean stops listing a path before it removes it.
+    if (model.config(peer).clean !== null && !keeps(model, peer, path, version)) return false;
+    return verdictOn(model, host, offer, healthy).kind !== "unwanted";
+  }
+
+  function findSilentLag(healthy: readonly Host[], path: string): Pending | null {
+    const names = new Set(healthy.map(({ name }) => name));
+    const silent = healthy.flatMap((host) => {
+      const state = runningStateOf(host);
+      return state === null || !serves(model.config(host.name), path) || hasProblemWith(state, path)
+        ? []
+        : host.name;
+    });
+    if (new Set(silent.map((host) => imageOf(model.replica(host, path).tree))).size < 2) return null;
+    for (const peer of silent) {
+      const { version } = model.replica(peer, path);
+      const host =
+        version === null ? undefined : silent.find((each) => isBehind(each, { peer, path, version }, names));
+      if (host !== undefined)
+        return [
+          "silent_divergence",
+          `at ${path}, ${peer} has ${model.describe(path, version)} and ${host} does not, but neither reports a problem`,
+        ];
+    }
+    return null;
+  }
+
   return {
+    findDelayed(healthy) {
+      let pending: Pending | null = null;
+      for (const path of model.signatures.keys()) pending ??= findSilentLag(healthy, path);
+      return pending;
+    },
     findPending(healthy) {
       const names = healthy.map(({ name }) => name);
       for (const host of healthy)
@@ -70,7 +111,9 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
 
 /** A problem of a parent directory counts, because a failed scan cannot name the paths that it has missed. */
 function hasProblemWith({ problems }: NodeState, path: string): boolean {
-  return [...problems.list.keys()].some((subject) =>
-    `${path}/`.startsWith(`${subject.slice(subject.indexOf(" /") + 1)}/`),
+  const ofDirectory = ["upload-keys", "images"].map((kind) => `${kind} of ${directoryKeyOf(path)}`);
+  return [...problems.list.keys()].some(
+    (subject) =>
+      ofDirectory.includes(subject) || `${path}/`.startsWith(`${subject.slice(subject.indexOf(" /") + 1)}/`),
   );
 }

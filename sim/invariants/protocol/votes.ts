@@ -31,7 +31,7 @@ export const durableVotes: InvariantFactory = ({ model }) => {
   const writtenAt = perProcess(() => new Map<string, VoteRecord>());
   const requestsAt = perProcess(() => new Map<string, Reservation>());
   function fail(host: string, detail: string): void {
-    if (!model.excuse("votes_unsigned", !hasTrueMessages(model)))
+    if (!model.excuse("unsigned_steps_and_votes", !hasTrueMessages(model)))
       throw new Violation("vote_forgotten", `${host} ${detail}`);
   }
 

@@ -10,9 +10,7 @@
  */
 import { parseJsonPage, stringFieldOf } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { Address, OpId } from "../../../kernel/core/model/ids.ts";
-import { type Fact, imageOf, isOlder, isSame, type Version } from "../../model/facts.ts";
-import { isClockPaused, isSelectedForCleanup } from "../../model/retention.ts";
-import { hasRolloutFailed } from "../../model/rollouts.ts";
+import { type Fact, imageOf, isOlder, type Version } from "../../model/facts.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { DecodedStep } from "../dispatch.ts";
 import { cborFieldOf, readCborItem } from "../frame-decoder.ts";
@@ -20,6 +18,8 @@ import type { InvariantFactory, Pending } from "../invariant.ts";
 import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 import { hasFixedLayout, hasFullMesh } from "./preconditions.ts";
+import { type Verdict, verdictOn } from "../../model/verdict.ts";
+import { serves } from "../../model/configuration.ts";
 
 /** A watcher keeps only this many of a server's peers, so it is not known to have any one of a longer list. */
 const FALLBACKS_MAX = 4;
@@ -87,26 +87,18 @@ export const faithfulWatchers: InvariantFactory = ({ model, world }) => {
         imageOf(tree) !== null && imageOf(tree) !== last?.image && isOlder(last, version) && !isOvertaken
       );
     };
-    // A server that does not take the version of a failed rollout is not lagging.
-    const hasFailed = ({ name }: Host): boolean => {
-      const { version } = model.replica(name, path);
-      return (
-        version !== null && model.signaturesOf(path, version).some((each) => hasRolloutFailed(model, each))
-      );
-    };
-    // Nor is one that has removed a version which the witness keeps only until its auto-clean resumes.
-    const awaitsCleanup = ({ name }: Host): boolean => {
-      const { version } = model.replica(name, path);
-      return (
-        servers.some(
-          (each) => !isAhead(each) && isSame(model.env.records(each.name, path).removed, version),
-        ) &&
-        isSelectedForCleanup(model, name, path) &&
-        isClockPaused(model, name)
-      );
+    const names = new Set(healthy.map(({ name }) => name));
+    const verdictsOn = ({ name: peer }: Host): readonly Verdict[] => {
+      const { version } = model.replica(peer, path);
+      // A watcher leaves a server that does not serve its path.
+      const behind = servers.filter((each) => !isAhead(each) && serves(model.config(each.name), path));
+      return version === null
+        ? []
+        : behind.map(({ name }) => verdictOn(model, name, { peer, path, version }, names));
     };
     const ahead = witnesses.filter(
-      (each) => isAhead(each) && (!hasFailed(each) || servers.every(isAhead)) && !awaitsCleanup(each),
+      (each) =>
+        isAhead(each) && verdictsOn(each).every(({ kind }) => kind === "required" || kind === "blocked"),
     );
     const witness = ahead[0] ?? witnesses[0];
     const hasMajority = 2 * healthy.length > model.servers.size && hasFullMesh(model);

@@ -152,8 +152,8 @@ export class PathModel {
     const [log, served] = [this.#exemptions, this.servedBy(false) && this.#live];
     const missed = served === null && this.#conditions.hasServerDown ? this.#expired : null;
     return !(
-      log.excuse("missed_expiry_unconfirmed", missed?.isUnconfirmed === true) ||
-      log.excuse("missed_expiry_revoked", this.#isRevoked(missed)) ||
+      log.excuse("expiry_of_missed_version", missed?.isUnconfirmed === true) ||
+      log.excuse("deletion_not_permitted", this.#isRevoked(missed)) ||
       log.excuse("revoked_version_not_fetched", this.#isRevoked(served)) ||
       log.excuse("revoked_approval_not_fetched", served?.hasRevokedApproval === true)
     );

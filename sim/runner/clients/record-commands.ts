@@ -41,18 +41,22 @@ export function recordSettingsOf(
     entryPoints,
     annotations: annotationsOf({ environment }),
     startedAt: cluster.model.env.wall(client.name),
-    sign: (payload) => signRecord(cluster, { crypto, secret: client.secret }, key, payload),
+    sign: (payload) =>
+      signRecord(cluster, { crypto, name: client.name, secret: client.secret }, key, payload),
   };
 }
 
 export function* signRecord(
   { model, monitor, publicKeyOf }: SimulatedCluster,
-  { crypto, secret }: Pick<UpdateClient, "crypto"> & Pick<UpdateClient["client"], "secret">,
+  { crypto, name, secret }: Pick<UpdateClient, "crypto"> & Pick<UpdateClient["client"], "name" | "secret">,
   key: SigningKey,
   payload: Uint8Array,
 ): ReturnType<RecordSettings["sign"]> {
   for (const statement of statementsIn(payload))
-    monitor.record({ kind: "record_signed", record: { ...statement, key, signedAt: model.env.now() } });
+    monitor.record({
+      kind: "record_signed",
+      record: { ...statement, client: name, key, signedAt: model.env.now() },
+    });
   return yield* immediately([{ payload, key: publicKeyOf(key), signature: crypto.sign(secret, payload) }]);
 }
 
@@ -80,7 +84,13 @@ function* routineOf(
     // The invariants must not throw from inside the client's step.
     if (host !== undefined && clone === undefined)
       world.timeline.after(0, () =>
-        monitor.record({ kind: "deletion_confirmed", host, path, time: result.time }),
+        monitor.record({
+          kind: "deletion_confirmed",
+          host,
+          path,
+          client: client.client.name,
+          time: result.time,
+        }),
       );
   }
   return "made";

@@ -91,7 +91,7 @@ function commandOf(
     record: annotationsOf({ environment }),
   };
   const host = createDeploymentHost({
-    signRecord: (_, payload) => signRecord(cluster, { crypto, secret }, upload.key, payload),
+    signRecord: (_, payload) => signRecord(cluster, { crypto, name, secret }, upload.key, payload),
     notify(_, notice) {
       if (notice.kind === "releasing" && intent === "rollback")
         recordRollbackPlan(cluster, name, path, notice.plan);

@@ -11,6 +11,7 @@ import type { Host } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import { recordServerStep } from "./server-facts.ts";
 import { createTreeWatcher, type TreeWatcher } from "./tree-watcher.ts";
+import type { Address } from "../../../kernel/core/model/ids.ts";
 
 export type Monitor = Required<
   Pick<Invariant, "onFsCall" | "onReport" | "onHealed" | "findPending" | "findDelayed" | "onConverged">
@@ -27,6 +28,9 @@ export type Monitor = Required<
 /** @param runsKernel false for a custom protocol, whose messages and database are opaque */
 export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
   const { model } = run;
+  // Only a client's endpoint has port 0.
+  const clientAt = (address: string): string | null =>
+    run.world.network.endpointAt(address.replace(/:\d+$/, ":0") as Address)?.name ?? null;
   const invariants = (runsKernel ? [...GUARANTEES, ...PROTOCOL_INVARIANTS] : TREE_GUARANTEES).map((create) =>
     create(run),
   );
@@ -68,7 +72,7 @@ export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
       const step = decodeStep(host.name, event, effects);
       if (event.kind === "disk_done") onDiskResult(host, event.result);
       if (step.finished?.request.kind === "adopt") reviewTrees(host, "recovery");
-      if (model.servers.has(host.name)) recordServerStep(host, step, record);
+      if (model.servers.has(host.name)) recordServerStep(host, step, record, clientAt);
       for (const effect of effects)
         if (effect.kind === "trace") onLog(host, parseTraceEvent(effect.mark, effect.fields));
       onStep(host, step);

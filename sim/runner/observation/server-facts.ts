@@ -9,12 +9,14 @@ import { SITE_KEY } from "../../world/network/addresses.ts";
 import { statementsIn } from "../clients/signatures.ts";
 import { readPreviousRun, versionIn } from "./inspect-server.ts";
 
-const CLIENT_ADDRESS = /^10\.9\d\./;
+/** Returns the client that connects from an address, or null. */
+type ClientLookup = (address: string) => string | null;
 
 export function recordServerStep(
   server: Host,
   { event, effects, sent, finished }: DecodedStep,
   record: (fact: Fact) => void,
+  clientAt: ClientLookup,
 ): void {
   const host = server.name;
   if (event.kind === "keys_changed") record({ kind: "reloaded", host });
@@ -43,16 +45,29 @@ export function recordServerStep(
       for (const statement of statementsIn(payload))
         record({ kind: "record_saved", host, path: statement.path, statement });
     }
-  for (const effect of effects) recordEffect(host, effect, finished?.request.kind === "remove", record);
+  for (const effect of effects)
+    recordEffect(
+      host,
+      effect,
+      ["remove", "recover_path"].includes(finished?.request.kind ?? ""),
+      record,
+      clientAt,
+    );
   for (const frame of sent) {
     const receipt = ownReceiptIn(frame);
     if (receipt !== null) record({ kind: "receipt_sent", host, path: receipt[0], image: receipt[1] });
   }
 }
 
-function recordEffect(host: string, effect: Effect, isQueued: boolean, record: (fact: Fact) => void): void {
+function recordEffect(
+  host: string,
+  effect: Effect,
+  isQueued: boolean,
+  record: (fact: Fact) => void,
+  clientAt: ClientLookup,
+): void {
   if (effect.kind === "trace") {
-    const fact = factOfLogEvent(host, parseTraceEvent(effect.mark, effect.fields));
+    const fact = factOfLogEvent(host, parseTraceEvent(effect.mark, effect.fields), clientAt);
     if (fact !== null) record(fact);
   } else if (effect.kind === "stopped") {
     record({ kind: "stopped", host });
@@ -79,7 +94,11 @@ function recordEffect(host: string, effect: Effect, isQueued: boolean, record: (
   }
 }
 
-function factOfLogEvent(host: string, { mark, fields, path, image, reason }: LoggedTraceEvent): Fact | null {
+function factOfLogEvent(
+  host: string,
+  { mark, fields, path, image, reason }: LoggedTraceEvent,
+  clientAt: ClientLookup,
+): Fact | null {
   const version = { image, timestamp: Number(fields["timestamp"]) };
   switch (mark) {
     case "upload_accepted":
@@ -91,7 +110,7 @@ function factOfLogEvent(host: string, { mark, fields, path, image, reason }: Log
         path,
         image,
         reason,
-        isFromPeer: !CLIENT_ADDRESS.test(String(fields["client"])),
+        client: clientAt(String(fields["client"])),
       };
     case "download_started":
       return { kind: "downloading", host, path, version };

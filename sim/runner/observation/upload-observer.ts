@@ -44,6 +44,7 @@ export function observeClientEffects(
     for (const statement of statements.filter(({ kind }) => kind === "deploy")) {
       const record = {
         ...statement,
+        client: name,
         key: clients.get(name)?.upload.key ?? commandKeys.get(name) ?? "known",
         signedAt: model.env.now(),
       };

@@ -28,6 +28,24 @@ function uploadEach({ next, pathOf }: Step, ...names: readonly string[]): Sequen
   return names.flatMap((name) => [next("", { path: pathOf(name) }), 200]);
 }
 
+/** Errors outlast the five scans of startup, so the server serves what it could read, and rescans the rest while uploads arrive. */
+function startPartlyRead({ next, again, server, pick, below }: Step): Sequence {
+  const call = pick("read", "open_file", "list", "stat_name", "sync", "open_directory");
+  return [
+    pick("", `when ${server} committing call=rename:${1 + below(3)} crash ${server} disk=kept`),
+    next(),
+    500,
+    `crash ${server} disk=kept`,
+    `start ${server}`,
+    `when ${server} recovering call=*:${20 + below(40)} fail ${server} ${call} io count=${5 + below(45)}`,
+    7_000 + below(2_000),
+    pick(() => "", next, again)(),
+    pick("", `slow ${server} factor=100`),
+    6_000 + below(4_000),
+    pick(next, again)(),
+  ];
+}
+
 export const STORAGE_FEATURES: FeatureTable = {
   // The disk fails or loses writes, and a later power cut shows what was durable.
   durability: {
@@ -97,7 +115,7 @@ export const STORAGE_FEATURES: FeatureTable = {
       `start ${server}`,
       500,
     ],
-    operations: [upload, uploadAgain, read],
+    operations: [upload, uploadAgain, read, startPartlyRead],
   },
   recycling: {
     weight: 5,
