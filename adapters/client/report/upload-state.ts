@@ -25,6 +25,8 @@ export type UploadStatus = UploadRecord<
   denial: string | null;
   /** Set for the first step of `retain`, whose reports omit the servers that have accepted or received it. */
   readonly isInterim?: true;
+  /** Set for an append that no majority has confirmed. The other servers may already have a different version. */
+  mayConflict?: true;
   readonly diagnostics: ConnectionDiagnostics;
 };
 
@@ -79,6 +81,7 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
   if (!("cluster" in report && "image" in report)) return null;
   const upload = getOrCreateUpload(state, report);
   recordReport(upload, report);
+  if (report.type === "minority") upload.mayConflict = true;
   if (report.type === "finished")
     for (const { cluster, host } of state.connectionFailures.values())
       if (cluster === upload.cluster) upload.denial ??= state.diagnostics.describeAuthFailure(host);

@@ -153,7 +153,7 @@ export const PROBLEMS = {
     "If the path should be gone, run `ciruela delete` with a current key. Otherwise deploy it again. Give all servers the same keys and policy.",
   ],
   "cleanup of PATH": [
-    "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted. If PATH ends in `.tmp.foreign.*`, the server has kept files that it did not write.",
+    "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted. If PATH ends in `.tmp.foreign.*`, the server has kept files that it did not write or cannot identify.",
     "Unmount or delete the listed files, or look up the disk code. The server retries automatically, but never deletes a foreign tree.",
   ],
   "mount in PATH": [

@@ -234,7 +234,7 @@ export const STORAGE_CODES = {
     "cleanup of PATH",
     ["place"],
     ({ place }) =>
-      `files that the server did not write were moved to ${place}: copy what you need, then delete it`,
+      `files that the server did not write or cannot identify were moved to ${place}: copy what you need, then delete it`,
   ),
   volume_in_path: define(
     "mount in PATH",

@@ -254,6 +254,14 @@ test("the terminal output keeps scan warnings on screen, and summarises the serv
   `);
 });
 
+test("the terminal output does not promise that a server will catch up with an append that a minority has confirmed", async () => {
+  const screen = await screenAfter(0, (reporter) => {
+    reporter.report({ ...REPORT_SUBJECT, type: "minority", confirmed: 1, total: 2 });
+    reporter.report(finishedReport({ holders: [server(1)], missing: [DOWN] }));
+  });
+  expect(screen).toContain("web3  unreachable (last seen 2 minutes ago)\n");
+});
+
 test("the terminal output prints a cause that several uploads share only once, and lists failed uploads last", async () => {
   const screen = await screenAfter(
     3,
@@ -360,6 +368,17 @@ test.each([
     expect(text).not.toContain("release stop"); // The path has no version to return to.
   },
 );
+
+test("status calls neither side of a conflict at an append-only path outdated", () => {
+  const problems = [{ about: "conflict at /site/current", what: "", code: "versions_conflict", fields: {} }];
+  const servers = [
+    surveyedServer(1, [holding(IMAGE, 1)], { problems }),
+    surveyedServer(2, [holding(PREVIOUS, 180)], { problems }),
+  ];
+  const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
+  expect(renderStatus(view, 120).join("\n")).toContain("conflict at /site/current");
+  expect(renderStatus(view, 120).join("\n")).not.toContain("not serving");
+});
 
 test.each([
   ["is idle", {}, /0 of 1 .*web1: damaged/],
