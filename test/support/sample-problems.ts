@@ -102,6 +102,7 @@ const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields
     { image: IMAGE, change: "c".repeat(64), command: `ciruela rollback -d /site/a --to ${IMAGE}` },
   ],
   approval_revoked: ["approval of /site/a", { image: IMAGE, command: APPROVE }],
+  trees_unverified: ["verification of site", { place: "/srv/site", count: 3 }],
   rollout_stalled: ["versions of /site/a", { server: "n2", image: IMAGE }],
   peer_version_halted: ["versions of /site/a", { server: "n2", image: IMAGE }],
   peer_version_future: ["versions of /site/a", { server: "n2", image: IMAGE }],

@@ -140,6 +140,10 @@ export const PROBLEMS = {
     "For a minute, a peer has had a version that this server does not take: it is dated in the future, was deleted or replaced here, or its rollout has ended. Also reported if a rollout has waited for five minutes more than its hooks may take.",
     "Follow the message. A new deployment usually makes the servers equal again.",
   ],
+  "verification of KEY": [
+    "A minute after its start, the server is still verifying paths whose directories have another modification time than it gave them.",
+    "Wait, or deploy a path again to verify it at once. Restore backups with their modification times.",
+  ],
   "state of PATH": [
     "The cluster has had this path, and this server has files there that belong to no recorded version, or cannot find out whether it has. Applications can still read them.",
     "Deploy the path again, delete it, or move the files away. If the message has a disk code, look it up.",

@@ -152,6 +152,7 @@ const RELEVANCE: Readonly<Partial<Record<ProblemKind, number>>> = {
   "directory KEY": 2,
   "images of KEY": 2,
   "mount in PATH": 1, // a mount rarely blocks an upload
+  "verification of KEY": 1, // an upload verifies its path at once
   "policy of KEY": 1, // a policy that blocks a version causes a problem of its path
   "refused connections": 0.5, // peers have reserved connections, so any other cause is more likely
   "keep list of KEY": 0,

@@ -22,6 +22,7 @@ import { compareLogs } from "../records/reconcile-logs.ts";
 import { reportRefusedRemovals } from "../records/refused-removals.ts";
 import { trimLogs } from "../records/trim-log.ts";
 import { checkPresence } from "../maintenance/scrub/presence-check.ts";
+import { reportUnidentifiedTrees } from "../maintenance/scrub/unidentified-trees.ts";
 import { runScrub, runRepairs } from "../maintenance/scrub/repairs.ts";
 import { type NodeState, requestDisk } from "../state/node-state.ts";
 import { advanceRound, sendRound } from "../../gossip/rounds.ts";
@@ -200,6 +201,7 @@ function reviewDirectories(node: NodeState): void {
   reportPolicyProblems(node);
   reportConflicts(node);
   reportDifferences(node);
+  reportUnidentifiedTrees(node);
   recheckStartupProblems(node);
   rescanPartlyRead(node);
 }

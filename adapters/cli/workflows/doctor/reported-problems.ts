@@ -33,7 +33,7 @@ const ASSIGNMENTS: readonly (readonly [readonly ProblemKind[], CheckName, readon
   [["clocks of peers"], "clock", ["clock"]],
   [["clock"], "clock", []],
   [["deletion of PATH", "approval of PATH", "release of PATH", "state of PATH"], "data", []],
-  [["conflict at PATH", "versions of PATH"], "data", []],
+  [["conflict at PATH", "versions of PATH", "verification of KEY"], "data", []],
   [["space in PLACE"], "space", ["space"]],
   [["disk of PLACE", "images of KEY", "frozen disk PLACE"], "disk", []],
   [["voters of KEY"], "config", ["tcp", "udp", "config", "voters"]],
@@ -55,6 +55,7 @@ const HARMLESS_KINDS: readonly ProblemKind[] = [
   "release of PATH",
   "state of PATH",
   "versions of PATH",
+  "verification of KEY",
   "mount in PATH",
 ];
 /** The start of the subject of a start-up problem that concerns a directory on the disk, and not a virtual path. */

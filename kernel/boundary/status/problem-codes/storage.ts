@@ -197,6 +197,12 @@ export const STORAGE_CODES = {
       "deploy the path again, or delete it",
     ),
   ),
+  trees_unverified: define("verification of KEY", ["place", "count"], ({ place, count }) =>
+    withRemedy(
+      `${count} of the paths in ${place} may hold another version than the database records, as after a restore, and cannot be confirmed until they have been read`,
+      "wait, or deploy a path again to verify it at once",
+    ),
+  ),
   tree_unrecorded: define("state of PATH", ["place", "command"], ({ place, command }) =>
     withRemedy(
       `${place} has files that belong to no version in the database`,

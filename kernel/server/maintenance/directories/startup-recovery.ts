@@ -44,6 +44,7 @@ import {
 import { openDirectoryVotes } from "../../state/replication/votes.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { setSuspect } from "../scrub/scrub-scheduler.ts";
+import { noteUnidentifiedTrees } from "../scrub/unidentified-trees.ts";
 import { markMissing, markDeleted } from "../scrub/missing-paths.ts";
 import type { DiskResult, FoundImage, DirectoryInventory } from "../../../storage/disk-results.ts";
 import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
@@ -108,6 +109,7 @@ function loadFoundImages(node: NodeState, all: readonly FoundImage[]): void {
   const isMissing = (path: VPath): boolean => node.presence.restores.get(path)?.isFromStartup === true;
   runRepairs(node, found.map(({ path }) => path).filter(isMissing));
   scrubFirst(node.scrub, unidentifiedPaths(node, found));
+  if (found.some(({ isOther }) => isOther)) noteUnidentifiedTrees(node);
   if (node.presence.restores.size === 0) return;
   for (const { key, root } of node.config.directories) {
     const stored = found.filter(({ path, committed }) => committed !== null && keyOf(path) === key);

@@ -25,6 +25,8 @@ export type ScrubState = {
   nextAt: MonoMs;
   /** Suspect images: those that are damaged, could not be read, or await a priority scrub. */
   readonly damaged: Map<VPath, SuspectImage>;
+  /** When to report the trees that are still unidentified, or null if a scan has found none. */
+  reportAt: MonoMs | null;
   /**
    * True if the most recently started scrub was of a suspect image. Suspect images take turns with those of the regular
    * pass.
@@ -77,6 +79,7 @@ export function createScrubState(now: MonoMs, afterMs: number): ScrubState {
     isVerifyingReport: false,
     nextAt: (now + afterMs) as MonoMs,
     damaged: new Map(),
+    reportAt: null,
     wasSuspect: false,
     inlineBusyUntil: now,
     priorityCooldowns: new Map(),

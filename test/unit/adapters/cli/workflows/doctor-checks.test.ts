@@ -406,7 +406,7 @@ test("a problem has the same finding without its code, as an older server report
     // Every server that detects a lost release also reports its code.
     (each) =>
       each.about !== "refused connections" &&
-      !/^(release of|state of|versions of|conflict at) /.test(each.about),
+      !/^(release of|state of|versions of|verification of|conflict at) /.test(each.about),
   ))
     for (const directory of [{}, { is_full: true }])
       expect(diagnosisOf({ about, what }, directory), code).toEqual(

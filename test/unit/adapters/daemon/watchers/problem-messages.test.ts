@@ -27,7 +27,7 @@ import type { RootName } from "../../../../../kernel/storage/io/syscall-types.ts
 import type { DiskRequest } from "../../../../../kernel/storage/disk-requests.ts";
 import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
-import { getEntry } from "../../../../../kernel/reconciliation/catalog.ts";
+import { getEntry, setTreeState } from "../../../../../kernel/reconciliation/catalog.ts";
 import { setRetainedVersions } from "../../../../../kernel/server/state/releases/history.ts";
 import { noteLoggedPath } from "../../../../../kernel/server/state/path-state.ts";
 import { addRecord } from "../../../../../kernel/reconciliation/record-log.ts";
@@ -403,6 +403,15 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
       return advance(rig, 2);
     },
     /10.0.0.2.* serves version \w{8}, whose rollout .*ciruela release retry/,
+  ],
+  "verification of KEY": [
+    () => {
+      const rig = startNode();
+      setTreeState(rig.node.catalog, IMAGE_PATH, "unidentified");
+      rig.node.scrub.reportAt = rig.node.now.mono;
+      return advance(rig, 2);
+    },
+    /1 of the paths in \S+ may hold another version.*deploy a path again/,
   ],
   "state of PATH": [
     () => {

@@ -80,6 +80,17 @@ wait 5s; page /confirmation/site/a/ image
   /confirmation/site/a/ image=null
   /confirmation/site/a/ image=A
 
+# reports the trees that are still unidentified after a minute, until the scrub has read them
+has a A@0 isOther=true; has b B@0 isOther=true; has c C@0; start peers=0; watch problems=what; wait 65s
+----
+  after 1min: problem: verification of site: 2 of the paths in /srv/site may hold another version than the database records, as after a restore, and cannot be confirmed until they have been read: wait, or deploy a path again to verify it at once
+done scrub_shape
+always scrub_shape: done scrub_shape
+always scrub_blocks: done scrub_blocks
+wait 15s
+----
+  after 5s: problem over: verification of site
+
 # resumes a pending upload unless it is older than the committed version
 has a A@5 promised=B@4; has b A@5 promised=A@5; has c A@5 promised=C@6; start; open
 ----
