@@ -360,6 +360,8 @@ export type UploadTransfer = {
    * servers.
    */
   receivedAt: MonoMs | null;
+  /** The size of the cluster according to servers that have not seen all their peers, or 0. */
+  listedServers: number;
   /** When the upload was signed. The deadline counts from this time. */
   startedAt: MonoMs;
   /**

@@ -261,6 +261,7 @@ function newTransfer(
     announced: false,
     disconnectedSince: now.mono,
     receivedAt: null,
+    listedServers: 0,
     startedAt: now.mono,
     begunAt: null,
     batchStartedAt: now.mono,

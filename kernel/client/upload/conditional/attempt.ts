@@ -187,7 +187,7 @@ export function handleOfferResponse(
   }
   condition.inFlight = null;
   condition.noMajority = null;
-  condition.hasUnseenPeers ||= response.hasUnseenPeers === true;
+  condition.hasUnseenPeers ||= response.unseenPeers !== undefined;
   if (accepted || vote?.kind === "reserved") {
     markPublished(change);
     condition.isReserved = accepted && vote?.kind === "reserved";

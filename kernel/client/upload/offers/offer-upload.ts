@@ -255,6 +255,10 @@ export function handleUploadResponse(
   }
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir") return;
   discoverHosts(transfer, address, message.hosts, message.details);
+  if (message.unseenPeers !== undefined) {
+    const seen = 1 + (message.details?.addresses.size ?? 0);
+    transfer.listedServers = Math.max(transfer.listedServers, seen + message.unseenPeers);
+  }
   if (change !== null && handleOfferResponse(change, conn, address, message)) return;
   const server = ensureServer(transfer, address);
   const reason = message.reason ?? "unknown";

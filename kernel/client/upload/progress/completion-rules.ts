@@ -143,7 +143,10 @@ function warnAboutMinority(
   { holders = [], missing = [] }: UploadProgress,
 ): void {
   const others = missing.filter(({ refusal, isUnlisted }) => refusal !== "no_config" && isUnlisted !== true);
-  const [confirmed, total] = [holders.length, holders.length + others.length];
+  const [confirmed, total] = [
+    holders.length,
+    Math.max(holders.length + others.length, transfer.listedServers),
+  ];
   if (confirmed > 0 && 2 * confirmed <= total)
     emitTransferReport(state, transfer, { type: "minority", confirmed, total });
 }

@@ -255,8 +255,8 @@ const UPLOAD_RESPONSE = {
   vote: optional(RESERVATION_STATUS),
   /** With `no_config`, marks a directory that the server will serve once it has scanned it. */
   isScanning: keyed("scanning", marker),
-  /** For a conditional change, marks a host list that may omit a running server. */
-  hasUnseenPeers: keyed("unseen_peers", marker),
+  /** For an append or a conditional change, the number of listed servers that the host list may omit. */
+  unseenPeers: keyed("unseen_peers", optional(unsigned)),
 };
 export type UploadResponse = Struct<typeof UPLOAD_RESPONSE>;
 

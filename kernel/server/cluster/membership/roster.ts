@@ -87,12 +87,13 @@ export function silentPeerEntries(node: NodeState): readonly PeerListEntry[] {
     .toSorted((a, b) => compareText(a.address, b.address));
 }
 
-/** Returns true if a listed server has yet to report its directories, and has not been reported as a problem either. */
-export function hasUnseenPeers(node: NodeState): boolean {
+/** Returns the listed servers that have yet to report their directories, and so appear in no host list. */
+export function unseenPeerEntries(node: NodeState): readonly PeerListEntry[] {
   const isUnseen = (entry: PeerListEntry): boolean =>
     (entry.currentPeer?.configDigest ?? null) === null &&
-    (entry.probes?.reported ?? null) === null &&
     !isWithdrawn(node, entry) &&
     !isOwnPeerEntry(node, entry);
-  return [...node.gossip.view.listed.values()].some(isUnseen) && [...addressesOfServers(node)].some(isUnseen);
+  return [...node.gossip.view.listed.values()].some(isUnseen)
+    ? [...addressesOfServers(node)].filter(isUnseen)
+    : [];
 }

@@ -42,7 +42,8 @@ import { isPolicyReason, needsApproval } from "../../../core/model/record-reason
 import { checkRemovalSoon } from "../../state/replication/records.ts";
 import { recordUploader } from "../../state/replication/receipts.ts";
 import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
-import { hasUnseenPeers } from "../../cluster/membership/roster.ts";
+import { sum } from "../../../core/base/iterables.ts";
+import { unseenPeerEntries } from "../../cluster/membership/roster.ts";
 
 /** A rejected upload. `isTemporary` is true if a disk error or a limit caused it, so that a retry may succeed. */
 export type UploadRejection = {
@@ -159,6 +160,13 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
   // A client would otherwise not count this server. One that gets no details may be 0.6.12, which knows no further fields.
   const isScanning =
     reason === "no_config" && hosts.details !== undefined && awaitsScan(node.directories, keyOf(upload.path));
+  // An append needs a majority of all servers. A conditional change waits only for those that may be running.
+  const isCounted =
+    hosts.details !== undefined && (type === "AppendDir" ? accepted : vote?.kind === "reserved");
+  const unseenPeers = sum(
+    isCounted ? unseenPeerEntries(node) : [],
+    ({ probes }) => type === "AppendDir" || probes?.reported == null,
+  );
   sendResponse(node, requester, {
     type,
     accepted,
@@ -166,7 +174,7 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
     ...hosts,
     ...(vote === undefined ? {} : { vote }),
     ...(isScanning && { isScanning }),
-    ...(vote?.kind === "reserved" && hasUnseenPeers(node) && { hasUnseenPeers: true }),
+    ...(unseenPeers > 0 && { unseenPeers }),
   });
   discardPushedIndex(node.downloads, origin.conn);
   if (!accepted) return;
