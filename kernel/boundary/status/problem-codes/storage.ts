@@ -176,7 +176,7 @@ export const STORAGE_CODES = {
   peer_version_halted: define("versions of PATH", ["server", "image"], ({ server, image }) =>
     withRemedy(
       `${server} serves version ${image.slice(0, 8)}, whose rollout has failed or was stopped`,
-      "deploy the path again, run `ciruela release retry`, or delete the path",
+      "run `ciruela release retry`, or deploy the path again, which must be deleted first if it is append-only",
     ),
   ),
   peer_version_future: define("versions of PATH", ["server", "image"], ({ server, image }) =>
@@ -236,11 +236,11 @@ export const STORAGE_CODES = {
   cleanup_failed: define("cleanup of PATH", ["error", "detail"], (fields) =>
     diskMessage(fields, "", KEEPS_DELETING),
   ),
-  foreign_files_kept: define(
-    "cleanup of PATH",
-    ["place"],
-    ({ place }) =>
-      `files that the server did not write or cannot identify were moved to ${place}: copy what you need, then delete it`,
+  foreign_files_kept: define("cleanup of PATH", ["place"], ({ place }) =>
+    withRemedy(
+      `files that the server did not write or cannot identify were moved to ${place}`,
+      "copy what you need, then delete it",
+    ),
   ),
   volume_in_path: define(
     "mount in PATH",
