@@ -10,6 +10,7 @@ import { peersOf, servesPath } from "../../gossip/peer-table.ts";
 import { entriesUntil } from "../../reconciliation/record-log.ts";
 import { sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
 import type { NodeState } from "../state/node-state.ts";
+import { incompleteScanAt } from "../state/maintenance/directories.ts";
 import { pathStateAt } from "../state/path-state.ts";
 import { logAt } from "../state/replication/records.ts";
 import { cancellationTimeOf } from "./cancellations.ts";
@@ -81,8 +82,7 @@ export function pathRulesFieldOf(
   const isRemovable = floor !== null || directory.autoClean || logAt(node.records, path).removals.has(path);
   const cancelledAt = cancellationTimeOf(node, path);
   const mayHalt = [...node.canary.running.values()].some((each) => each.path === path);
-  const state = pathStateAt(node, path);
-  const mayHaveFiles = state === "unrecorded" || (state === "unknown" && deletedAt !== null);
+  const mayHaveFiles = mayHaveUnlistedFiles(node, path, deletedAt !== null);
   if (
     !isRemovable &&
     !mayHaveFiles &&
@@ -112,4 +112,11 @@ export function pathRulesFieldOf(
       ...(mayHaveFiles && { may_have_files: true }),
     },
   };
+}
+
+/** A deletion has its path examined, whatever the scan has missed. Most other `unknown` paths are about to get their first version. */
+function mayHaveUnlistedFiles(node: NodeState, path: VPath, isDeleted: boolean): boolean {
+  const state = pathStateAt(node, path);
+  if (state === "unknown") return isDeleted || incompleteScanAt(node.directories, path) !== null;
+  return state === "unrecorded" || (state === "unscanned" && !isDeleted);
 }

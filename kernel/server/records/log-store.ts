@@ -58,15 +58,16 @@ export function openLog(
     waiting: [],
     pinned: { count: 0, until: node.now.mono },
   });
-  for (const path of log.removals.keys()) checkRemovalSoon(node.records, path);
   updateDigest(node.records);
   forgetReconciledLogs(node.records, node.now);
   updatePolicy(node, key);
 }
 
-/** Must be called once the catalog has the paths of a directory whose log has been opened. */
+/** Applies a directory's log to the catalog. Must follow every scan, because that may find a path that has been deleted. */
 export function noteLoggedPaths(node: NodeState, key: string): void {
-  for (const [path, entries] of node.records.directories.get(key)?.log.paths ?? [])
+  const log = node.records.directories.get(key)?.log;
+  for (const path of log?.removals.keys() ?? []) checkRemovalSoon(node.records, path);
+  for (const [path, entries] of log?.paths ?? [])
     if (entries.some(({ records }) => records.some(showsUse))) noteLoggedPath(node, path);
 }
 

@@ -80,7 +80,12 @@ function describeLiveVersions(
     ({ server, image }) =>
       image !== null || upload.survey.some((each) => each.missing && isSameServer(each, server)),
   );
-  const absent = isIncomplete ? "a version with missing files" : "nothing";
+  const isUnknown = upload.survey.some(({ rules }) => rules?.mayHaveFiles);
+  const absent = isUnknown
+    ? "unidentified files or nothing"
+    : isIncomplete
+      ? "a version with missing files"
+      : "nothing";
   if (groups.length > 1) {
     const parts = groups
       .map(([image, holders]) => ({ image, holders: names.list(holders.map(({ server }) => server)) }))
@@ -91,7 +96,7 @@ function describeLiveVersions(
   const scope = live.length >= serverCount(upload) ? "" : ` on ${coverageOf(upload, live.length)}`;
   const [image] = images;
   if (image === undefined)
-    return `${path} ${isIncomplete ? `is serving ${absent}` : "has no live version"}${scope}.`;
+    return `${path} ${isIncomplete || isUnknown ? `is serving ${absent}` : "has no live version"}${scope}.`;
   // The servers may not have noticed the damage yet. A rollback relies on a kept copy instead of the live one.
   const hasNoSource = rejectionsOf(upload).some(({ reason }) => reason === "cluster_abort_no_file_source");
   if (hasNoSource && upload.finished?.isSignedAgain !== true)

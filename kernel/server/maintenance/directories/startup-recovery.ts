@@ -14,7 +14,7 @@ import {
 } from "../../../reconciliation/catalog.ts";
 import { beginCanary } from "../../releases/canary/commit-gate.ts";
 import { directoryFor, type DirectoryConfig } from "../../../boundary/config.ts";
-import { type VPath, keyOf, nameOf } from "../../../core/model/ids.ts";
+import { type VPath, keyOf, nameOf, parentOf } from "../../../core/model/ids.ts";
 import { resumeRemoval } from "../retention/retention.ts";
 import { inheritProtectedPaths, isInKeepList, markKeepListUsed } from "../../state/maintenance/retention.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
@@ -30,7 +30,11 @@ import { startPendingDownload, recoverPendingDownload } from "../../replication/
 import { noteFailedDownload, runRepairs } from "../scrub/repairs.ts";
 import { reportScanProblems } from "./retry-scan.ts";
 import type { ScanFailure } from "../../state/maintenance/directories.ts";
-import { missingImagesSubject, reportStartupFinding } from "../../monitoring/problems/image-problems.ts";
+import {
+  isUnreadAt,
+  missingImagesSubject,
+  reportStartupFinding,
+} from "../../monitoring/problems/image-problems.ts";
 import { scheduleRevert } from "../../replication/admission/revert-failed-writes.ts";
 import { notifyAborted } from "../../replication/receipts/receipts.ts";
 import {
@@ -113,7 +117,8 @@ function loadFoundImages(node: NodeState, all: readonly FoundImage[]): void {
   if (node.presence.restores.size === 0) return;
   for (const { key, root } of node.config.directories) {
     const stored = found.filter(({ path, committed }) => committed !== null && keyOf(path) === key);
-    const [images, gone] = [stored.length, stored.filter(({ path }) => isMissing(path)).length];
+    const images = stored.length;
+    const gone = stored.filter(({ path }) => isMissing(path) && !isUnreadAt(node, parentOf(path))).length;
     if (gone === 0) continue;
     setProblem(
       node,
@@ -217,7 +222,12 @@ function loadHighWaterMark(
     stored === null ? promised === null : isDowngrade(sparseMetadataAt(node.catalog.sparse, path), stored);
   if (!shouldReport) return;
   const newest = { image: published.image, time: rfc3339(published.timestamp) };
-  reportStartupFinding(node, path, problemOf(stored === null ? "state_missing" : "version_outdated", newest));
+  if (!isUnreadAt(node, path))
+    reportStartupFinding(
+      node,
+      path,
+      problemOf(stored === null ? "state_missing" : "version_outdated", newest),
+    );
   noteFailedVersion(node, path, published);
 }
 

@@ -2,6 +2,7 @@
  * Reports problems about images and directories, and clears those problems when the image is replaced or
  * removed, or the directory is no longer served.
  */
+import { incompleteScanAt } from "../../state/maintenance/directories.ts";
 import {
   isSameProblem,
   type Problem,
@@ -109,9 +110,17 @@ export function rootLabelOf(root: RootName): string {
   return `directory ${root}`;
 }
 
-/** Clears the startup problem of a path. */
+/** Clears the startup problem of a path. A read error stays until the rescan, which only its check can trigger. */
 export function clearStartupProblem(node: NodeState, path: VPath): void {
-  setProblem(node, startupSubject(path), null);
+  if (!isUnreadAt(node, path)) setProblem(node, startupSubject(path), null);
+}
+
+/** Returns true if the scan has failed to read a path or a base directory, and has yet to be repeated. */
+export function isUnreadAt({ directories, problems }: NodeState, path: VPath | null): boolean {
+  if (path === null || incompleteScanAt(directories, path) === null) return false;
+  return (
+    problems.startFindings.get(startupSubject(path))?.some(({ check }) => check?.kind === "readable") === true
+  );
 }
 
 /** Clears the startup problem of a root directory, after an image was stored there or it is no longer served. */
@@ -152,7 +161,9 @@ export function reportLevelMismatch(
 
 /** Derives the problem `damage of PATH` from the state of the copy. No other code sets or clears it. */
 export function updateDamageProblem(node: NodeState, path: VPath): void {
-  const isDeleted = node.presence.restores.get(path)?.hasOwnProblem === true;
+  // A tree in an unreadable base directory counts as missing, but may well be intact.
+  const isDeleted =
+    node.presence.restores.get(path)?.hasOwnProblem === true && !isUnreadAt(node, parentOf(path));
   const suspect = node.scrub.damaged.get(path);
   const finding = suspect?.problem ?? (suspect?.isDamaged ? problemOf("repair_resumed", {}) : null);
   setProblem(node, `damage of ${path}`, isDeleted ? problemOf("version_deleted", {}) : finding);
@@ -173,7 +184,7 @@ export function forgetDamage(
 
 /** Clears the findings of a directory's scan, before those of the next one are reported. */
 export function clearScanProblems(node: NodeState, { key, root }: DirectoryConfig): void {
-  clearStartupProblem(node, `/${key}` as VPath);
+  setProblem(node, startupSubject(`/${key}`), null);
   replaceProblems(node, startupSubject(`/${key}/`));
   clearRootProblem(node, root);
 }

@@ -29,16 +29,17 @@ function uploadEach({ next, pathOf }: Step, ...names: readonly string[]): Sequen
 }
 
 /** Errors outlast the five scans of startup, so the server serves what it could read, and rescans the rest while uploads arrive. */
-function startPartlyRead({ next, again, server, pick, below }: Step): Sequence {
+export function startPartlyRead({ next, again, server, pick, below }: Step, meanwhile = () => ""): Sequence {
   const call = pick("read", "open_file", "list", "stat_name", "sync", "open_directory");
   return [
     pick("", `when ${server} committing call=rename:${1 + below(3)} crash ${server} disk=kept`),
     next(),
     500,
     `crash ${server} disk=kept`,
+    `when ${server} recovering call=*:${15 + below(45)} fail ${server} ${call} io count=${5 + below(45)}`,
     `start ${server}`,
-    `when ${server} recovering call=*:${20 + below(40)} fail ${server} ${call} io count=${5 + below(45)}`,
     7_000 + below(2_000),
+    meanwhile(),
     pick(() => "", next, again)(),
     pick("", `slow ${server} factor=100`),
     6_000 + below(4_000),

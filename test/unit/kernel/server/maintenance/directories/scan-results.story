@@ -48,6 +48,28 @@ has a A@0; has b D@2; done adopt
   to c1: refused /site/b B taken_back
   disk put_promise /site/c C@1
 
+# keeps checking an unreadable path that is deployed again, so that the rescan still follows
+define badstate: has a null published=A@0; done adopt unread=true checks=[{what="/site/a: io (open_file: EIO)" check={kind=readable base="/site"}}]
+begin; done recover; badstate; repeat 4: wait 5s step=500ms until=adopt; badstate
+problems; put a B@1; problems
+----
+  /status/ problems.what=["io (open_directory: EIO)" "io (open_file: EIO)"] (2 times)
+always delete_old: done delete_old
+watch adopt; readable; wait 20s
+----
+  after 7s: disk adopt site
+
+# reports an unreadable base directory once, and not its paths as deleted
+begin; done recover; has a A@0 missing=true; unread; repeat 4: wait 5s step=500ms until=adopt; has a A@0 missing=true; unread
+fail put_promise io; page /status/ problems.about
+----
+  /status/ problems.about=["start: /site"]
+
+# does not rule out files at a path that the scan may have missed
+partly; page /history/site/b/ records.may_have_files
+----
+  /history/site/b/ records.may_have_files=true
+
 # keeps its paths and repeats a rescan that fails
 partly; readable; wait 20s until=adopt; watch adopt put_promise; upload b B@1; fail adopt io; page /status/ images
 watch adopt; done put_promise load_index prepare_stage commit; wait 5s; done delete_old; wait 20s
