@@ -13,7 +13,11 @@ import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, stateOf } from "../../../reconciliation/version.ts";
 import { type Config, directoryAt, type DirectoryConfig } from "../../../boundary/config.ts";
 import { isRejectedByCheck } from "../../state/releases/hooks.ts";
-import { isInRetryBackoff, takeExpiredBackoffs } from "../../state/replication/retry-backoff.ts";
+import {
+  isInRetryBackoff,
+  shortenUnreportedBackoffs,
+  takeExpiredBackoffs,
+} from "../../state/replication/retry-backoff.ts";
 import { type Download, isDownloadIdle } from "../../../block-scheduling/download-state.ts";
 import { isInBulkMode, WAVE_DOWNLOADS, waveBaseOf } from "../../state/replication/bulk-mode.ts";
 import {
@@ -201,6 +205,9 @@ export function enqueueOffers(state: AntiEntropyState, offers: readonly PeerOffe
  * that image.
  */
 export function retryAfterBackoff(node: NodeState): void {
+  shortenUnreportedBackoffs(node.downloads, node.now.mono, (path) =>
+    node.problems.list.has(`download ${path}`),
+  );
   const bases = new Set<VPath>();
   for (const path of takeExpiredBackoffs(node.downloads, node.now.mono)) {
     // Clear this path's download problem. It is reported again if the next attempt fails too.

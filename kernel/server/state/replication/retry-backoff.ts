@@ -55,6 +55,17 @@ export function isInRetryBackoff(
   return entry !== undefined && entry.until > now && timestamp <= entry.timestamp;
 }
 
+/** A long backoff needs its problem. If the download of another version has cleared that, an earlier retry reports it again. */
+export function shortenUnreportedBackoffs(
+  { backoffs }: DownloadsState,
+  now: MonoMs,
+  isReported: (path: VPath) => boolean,
+): void {
+  const until = (now + BACKOFF_MS) as MonoMs;
+  for (const [key, entry] of backoffs)
+    if (entry.until > until && !isReported(entry.path)) backoffs.set(key, { ...entry, until });
+}
+
 /** Removes expired backoff entries and returns their paths. */
 export function takeExpiredBackoffs({ backoffs }: DownloadsState, now: MonoMs): readonly VPath[] {
   const expired: VPath[] = [];
