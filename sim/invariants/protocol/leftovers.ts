@@ -6,7 +6,7 @@ import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import { imageOf } from "../../model/facts.ts";
 import { statementsOf } from "../../model/records.ts";
 import { isSameRelease } from "../../model/releases.ts";
-import { baseOf, layoutOf, serves } from "../../model/configuration.ts";
+import { baseOf, directoryKeyOf, layoutOf, serves } from "../../model/configuration.ts";
 import { diskPathOf, runningStateOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import { describeTreeDifference } from "../../runner/observation/tree-difference.ts";
 import { STRAY_FILE_NAME } from "../../world/disk/content/foreign-files.ts";
@@ -118,7 +118,24 @@ export const noLeftovers: InvariantFactory = (run) => {
               .signaturesOf(path, condition)
               .some((each) => each.image !== version.image && each.timestamp < version.timestamp),
         );
-      const hasLost = state.problems.list.has(`release of ${path}`) && versions.some(isBypassed);
+      // It cannot rule that out while its log is missing the version that a later change was based on.
+      const logged = state.records.directories.get(directoryKeyOf(path))?.log.paths.get(path as VPath) ?? [];
+      const isLogged = (image: string): boolean =>
+        logged.some(({ records }) =>
+          records.some(({ statement }) => statement.kind === "version" && statement.image === image),
+        );
+      const mayBeBypassed = ({ version }: (typeof versions)[number]): boolean =>
+        (model.signatures.get(path) ?? []).some(
+          ({ image, timestamp, condition }) =>
+            timestamp > version.timestamp &&
+            condition !== null &&
+            condition !== version.image &&
+            isLogged(image) &&
+            !isLogged(condition),
+        );
+      const hasLost =
+        (state.problems.list.has(`release of ${path}`) && versions.some(isBypassed)) ||
+        versions.some(mayBeBypassed);
       const extra = Number(hasCancelled === true) + Number(isExpiring) + Number(hasLost);
       if (
         model
