@@ -9,8 +9,8 @@ import { removalCauseOf } from "../records/removal-rules.ts";
 import { isRejectionObsolete, updateHookProblem } from "../releases/hooks/report-failures.ts";
 import { setProblem } from "../state/monitoring/problems.ts";
 import type { NodeState } from "../state/node-state.ts";
-import { hasVersionProblem, versionSubjectsOf } from "./problems/failed-versions.ts";
-import { clearUnsignedOfferProblem } from "./problems/image-problems.ts";
+import { hasVersionProblem } from "./problems/failed-versions.ts";
+import { clearStartupProblem, clearUnsignedOfferProblem } from "./problems/image-problems.ts";
 import { clearDownloadStall } from "./stalls/stalled-downloads.ts";
 
 /** Called once per gossip round. */
@@ -19,7 +19,9 @@ export function clearProblemsOfRemovedPaths(node: NodeState): void {
   for (const [path, version] of failedVersions) {
     const isEmpty = headOf(getEntry(node.catalog, path)) === null;
     if (isEmpty && removalCauseOf(node, path, version) !== null) {
-      for (const subject of versionSubjectsOf(path)) setProblem(node, subject, null);
+      setProblem(node, `download ${path}`, null);
+      setProblem(node, `hooks of ${path}`, null);
+      clearStartupProblem(node, path);
       clearDownloadStall(node, path);
       clearUnsignedOfferProblem(node, path);
     }

@@ -10,13 +10,13 @@ import { directoryFor } from "../../../boundary/config.ts";
 import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { sum } from "../../../core/base/iterables.ts";
 import { quoteShellArgument } from "../../../core/base/shell-quote.ts";
-import { keyOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
+import { keyOf, type MonoMs, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { RECORD_KINDS } from "../../../core/model/record.ts";
 import { getEntry, setTreeState } from "../../../reconciliation/catalog.ts";
 import { entriesUntil } from "../../../reconciliation/record-log.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
-import { reportForeignTree } from "../../monitoring/problems/image-problems.ts";
+import { isUnreadAt, reportForeignTree } from "../../monitoring/problems/image-problems.ts";
 import { deletionTimeOf, expiryTimeOf, removalCauseOf } from "../../records/removal-rules.ts";
 import type { ExamineOperation } from "../../state/maintenance/presence.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
@@ -92,8 +92,10 @@ function applyExamination(
   const problem = result.ok
     ? problemOf("tree_unrecorded", { place, command: `ciruela delete -d ${quoteShellArgument(path)}` })
     : problemOf("state_unknown", { place, error: result.code, detail: result.detail });
-  // An append that the tree blocks has already reported it.
-  const isReported = node.problems.list.get(`download ${path}`)?.fields.error === "already_exists";
+  // An append that the tree blocks has already reported it, and so has a scan that could not read it.
+  const isReported =
+    node.problems.list.get(`download ${path}`)?.fields.error === "already_exists" ||
+    (!result.ok && [path, parentOf(path)].some((each) => isUnreadAt(node, each)));
   setProblem(node, `state of ${path}`, isReported ? null : problem);
 }
 

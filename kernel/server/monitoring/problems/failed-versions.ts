@@ -20,6 +20,6 @@ export function hasVersionProblem(node: NodeState, path: VPath): boolean {
   );
 }
 
-export function versionSubjectsOf(path: VPath): readonly ProblemSubject[] {
+function versionSubjectsOf(path: VPath): readonly ProblemSubject[] {
   return [`download ${path}`, `hooks of ${path}`, `start: ${path}`];
 }

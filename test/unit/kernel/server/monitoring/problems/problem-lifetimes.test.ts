@@ -103,6 +103,15 @@ test.each([
   },
 );
 
+test("keeps the read error of a deleted path, because its check triggers the rescan", () => {
+  const node = serverAfter("start", deletion(20));
+  node.directories.states.set("site", { kind: "partly_read", since: 0, dueAt: 0, unread: "" });
+  reportStartupFinding(node, PATH, problemSaying("EACCES"), { kind: "readable", base: "/site" });
+  noteFailedVersion(node, PATH, versionOf(B, 20));
+  clearProblemsOfRemovedPaths(node);
+  expect(problemMessages(node)).toEqual([["start: /site/a", "EACCES"]]);
+});
+
 test("combines distinct start-up findings until the message has 1,000 characters", () => {
   const [node, long] = [serverAfter("start"), "y".repeat(997)];
   for (const finding of ["x", "x", long, "z"]) reportStartupFinding(node, "/site", problemSaying(finding));
