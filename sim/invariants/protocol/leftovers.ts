@@ -119,7 +119,7 @@ export const noLeftovers: InvariantFactory = (run) => {
               .some((each) => each.image !== version.image && each.timestamp < version.timestamp),
         );
       // It cannot rule that out while its log is missing the version that a later change was based on.
-      const logged = state.records.directories.get(directoryKeyOf(path))?.log.paths.get(path as VPath) ?? [];
+      const logged = state.records.directories.get(directoryKeyOf(path))?.log.paths.get(path) ?? [];
       const isLogged = (image: string): boolean =>
         logged.some(({ records }) =>
           records.some(({ statement }) => statement.kind === "version" && statement.image === image),
