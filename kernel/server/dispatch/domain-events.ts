@@ -91,7 +91,9 @@ import { noteFailedVersion } from "../monitoring/problems/failed-versions.ts";
 import type { OldTreeFate } from "../../storage/disk-results.ts";
 import { isRescanning } from "../state/maintenance/directories.ts";
 
-export type DomainEvent = ChangeEvent | { readonly kind: "rescan_started"; readonly directory: DirectoryConfig };
+export type DomainEvent =
+  | ChangeEvent
+  | { readonly kind: "rescan_started"; readonly directory: DirectoryConfig };
 
 type ChangeEvent =
   /** A download was committed, and its image is now live. */
