@@ -158,7 +158,7 @@ export const PROBLEMS = {
   ],
   "cleanup of PATH": [
     "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted. If PATH ends in `.tmp.foreign.*`, the server has kept files that it did not write or cannot identify.",
-    "Unmount or delete the listed files, or look up the disk code. The server retries automatically, but never deletes a foreign tree.",
+    "For a foreign tree, copy what you need and delete it. Otherwise unmount or delete the listed files, or look up the disk code; the server retries automatically.",
   ],
   "mount in PATH": [
     "A volume is mounted inside the current or a replaced version. The server does not touch its files, but the mount does not move to the next version.",

@@ -236,11 +236,11 @@ export const STORAGE_CODES = {
   cleanup_failed: define("cleanup of PATH", ["error", "detail"], (fields) =>
     diskMessage(fields, "", KEEPS_DELETING),
   ),
-  foreign_files_kept: define("cleanup of PATH", ["place"], ({ place }) =>
-    withRemedy(
-      `files that the server did not write or cannot identify were moved to ${place}`,
-      "copy what you need, then delete it",
-    ),
+  foreign_files_kept: define(
+    "cleanup of PATH",
+    ["place"],
+    ({ place }) =>
+      `files that the server did not write or cannot identify were moved to ${place}: copy what you need, then delete it`,
   ),
   volume_in_path: define(
     "mount in PATH",
