@@ -178,7 +178,8 @@ export function completePendingUpload(disk: SimDisk, target: FoundImage | undefi
 
 export function runRecovery(disk: SimDisk, tag: string): PreviousRunState & DirectoryInventory {
   const [recover, adopt] = recoveryRequests(tag);
-  const last = expectDiskValue("recovered", performDiskRequest(disk, recover));
+  // The checks belong to the problems, which only the first recovery reports.
+  const { checks: _, ...last } = expectDiskValue("recovered", performDiskRequest(disk, recover));
   const { found, kept, problems, unread, complete } = expectDiskValue(
     "adopted",
     performDiskRequest(disk, adopt),

@@ -115,6 +115,10 @@ describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory
   );
 });
 
+test("a start that sets a damaged file aside survives every power cut", () => {
+  expect(sweepScenario(findScenario("start with a damaged file"), "ordered").wrong).toEqual([]);
+});
+
 test.each(VARIED_SCENARIOS)(
   "%s survives a process kill before each disk change, followed by a restart and a power cut",
   (name) => {
