@@ -104,6 +104,7 @@ test("measures a link with one batch of whole blocks, but only if the link appea
       `cluster 1 sampledAfterBytes=1 movedBytesMin=1 delta-batch.BATCH_BLOCKS_MAX=8 delta-batch.SAMPLED_LEFTOVERS_MAX=1 ${options}`,
       `at 26s upload c2 /site/a #541 ${tree} to n1`,
       `#540 ${tree}`,
+      4, // With some seeds, the measured link is faster than the search, which then ends.
     ).fetched.get("n1") ?? NaN;
   const extra = fetched("delta-policy.FAST_LINK_SPEED=1") - fetched("");
   expect(extra).toBeGreaterThan(32_768);
