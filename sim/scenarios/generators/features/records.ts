@@ -57,7 +57,7 @@ export const RECORD_FEATURES: FeatureTable = {
       ],
       // One server has only an older version, and another never had the deleted one.
       (step) => withoutOne(step, [step.next(), pause(step), step.sign("delete"), pause(step)]),
-      (step) => startPartlyRead(step, () => step.sign("delete", "", anywhere(step))),
+      (step) => startPartlyRead(step, () => step.sign("delete", skew(step), anywhere(step))),
       (step) => [
         step.next(step.pick("", canary(step))),
         step.below(step.pick(50, 400)),
