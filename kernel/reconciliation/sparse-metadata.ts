@@ -2,7 +2,7 @@
 import type { VPath } from "../core/model/ids.ts";
 import type { VersionRank } from "./version.ts";
 
-/** How the tree at a path relates to the path's state file, or to the lack of one. */
+/** The relation between the tree at a path and the path's state file, which may be missing. */
 export type TreeState =
   | "as_recorded"
   | "unidentified" // Its time differs from the one that its commit recorded, and it has not been verified since.

@@ -63,7 +63,7 @@ export type StorageCode =
   | "queue_full"
   | "locked"; // Another server process holds the lock on this database.
 
-/** What a commit or removal has done with the previous version's tree. Without a field, it has the name of the stage. */
+/** The location of the previous version's tree after a commit or removal. If no field is set, the tree has the stage's name. */
 type OldTreeReport = {
   /** The name under which the tree was preserved, because it may belong to the operator. */
   readonly foreign?: ByteString;

@@ -114,7 +114,10 @@ export function pathRulesFieldOf(
   };
 }
 
-/** A deletion has its path examined, whatever the scan has missed. Most other `unknown` paths are about to get their first version. */
+/**
+ * Returns true if the path may have files that belong to no listed version. A deletion triggers an examination, which settles
+ * an `unscanned` path. An `unknown` path in a fully scanned directory is usually about to get its first version.
+ */
 function mayHaveUnlistedFiles(node: NodeState, path: VPath, isDeleted: boolean): boolean {
   const state = pathStateAt(node, path);
   if (state === "unknown") return isDeleted || incompleteScanAt(node.directories, path) !== null;

@@ -63,7 +63,7 @@ export function rescanPartlyRead(node: NodeState): void {
   }
 }
 
-/** Returns true if the directory has work that a scan must wait for. During a rescan, reads go on and uploads wait for it. */
+/** Returns true if the directory has work that a scan must wait for. During a rescan, reads continue and uploads wait for it. */
 export function isBusy(node: NodeState, key: string): boolean {
   const isInDirectory = ({ path }: { readonly path: VPath }): boolean => keyOf(path) === key;
   const operations = [...node.runtime.operations.waiting.values()].filter((each) =>

@@ -1,5 +1,5 @@
 /**
- * Reports the paths at which servers differ for good although no download, hook or key has failed.
+ * Reports the paths at which servers differ permanently, although no download, hook or key has failed.
  *
  *   a peer lists a version that we decline -> a minute later, its listing is fetched again -> still listed: a problem
  *
