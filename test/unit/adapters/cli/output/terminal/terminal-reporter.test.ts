@@ -11,10 +11,7 @@ import {
 } from "../../../../../../adapters/client/report/format.ts";
 import { createServerNames } from "../../../../../../adapters/client/report/server-names.ts";
 import type { SurveyedServer } from "../../../../../../adapters/client/report/server-state.ts";
-import {
-  renderStatus,
-  type StatusView,
-} from "../../../../../../adapters/cli/output/terminal/status-table.ts";
+import { renderStatus } from "../../../../../../adapters/cli/output/terminal/status-table.ts";
 import {
   createTerminalReporter,
   type TerminalReporterOptions,
@@ -26,67 +23,19 @@ import {
   explainUnmatchedName,
 } from "../../../../../../adapters/client/deployment/rollout-messages.ts";
 import type { Reporter } from "../../../../../../adapters/client/report/reporter.ts";
-import type { ListedVersion, ServerHolding } from "../../../../../../kernel/client/survey/survey.ts";
 import { EMPTY_HOOK_REPORT } from "../../../../../../kernel/core/model/hook-report.ts";
-import type { Address, ImageId, MachineId, VPath } from "../../../../../../kernel/core/model/ids.ts";
-import type {
-  OutstandingServer,
-  UploaderReport,
-  ServerName,
-} from "../../../../../../kernel/boundary/upload-events.ts";
+import type { Address, VPath } from "../../../../../../kernel/core/model/ids.ts";
+import type { OutstandingServer, UploaderReport } from "../../../../../../kernel/boundary/upload-events.ts";
 import { finalScreen } from "../../../../../support/rig/terminal-emulator.ts";
 import { finished, IMAGE, captureOutput, progress, SCANNED, REPORT_SUBJECT } from "../report-fixtures.ts";
 import { parseCanarySteps } from "../../../../../../adapters/cli/args/options.ts";
 import { ConnectionDiagnostics } from "../../../../../../adapters/client/connection/diagnostics.ts";
+import { NOW, PREVIOUS, server, holding, surveyedServer } from "./survey-fixtures.ts";
 
 type FinishedReport = Extract<UploaderReport, { type: "finished" }>;
 
-const NOW = Date.UTC(2026, 0, 1, 12);
-const PREVIOUS = "cd".repeat(32) as ImageId;
-
-function server(number: number): ServerName & { readonly address: Address; readonly machine: MachineId } {
-  const machine = String(number).padStart(32, "0") as MachineId;
-  return { machine, address: `10.0.0.${number}:24783` as Address, hostname: `web${number}` };
-}
-
 function missing(number: number, overrides: Partial<OutstandingServer>): OutstandingServer {
   return { ...server(number), refusal: null, problems: [], silence: null, ...overrides };
-}
-
-function holding(image: ImageId, minutesAgo: number, overrides: Partial<ServerHolding> = {}): ServerHolding {
-  const since = new Date(NOW - minutesAgo * 60_000).toISOString();
-  return { path: REPORT_SUBJECT.path, image, since, state: "complete", ...overrides };
-}
-
-function surveyedServer(
-  number: number,
-  holdings: readonly ServerHolding[],
-  overrides: Partial<SurveyedServer> = {},
-): SurveyedServer {
-  const flags = {
-    answered: true,
-    isConfigured: true,
-    reportsSilentPeers: true,
-    isHeard: true,
-    isCopy: false,
-  };
-  const empty = {
-    versions: null,
-    refused: null,
-    aheadMs: null,
-    silence: null,
-    denial: null,
-    problems: [],
-    features: [],
-  };
-  return {
-    ...server(number),
-    addresses: [server(number).address],
-    holdings,
-    ...flags,
-    ...empty,
-    ...overrides,
-  };
 }
 
 function finishedReport(overrides: Partial<FinishedReport>): FinishedReport {
@@ -310,174 +259,12 @@ test("after SIGINT, the terminal output says whether the servers will continue t
   );
 });
 
-test("`status` output shows a canary rollout in progress and prints a problem that several servers share only once", () => {
-  const hold = { waitsFor: ["web1.example.org"], step: 1, steps: 2, isChecked: false };
-  const problems = [legacyProblem("space in /srv", "2% free")];
-  const facts: StatusView = {
-    servers: [
-      surveyedServer(1, [holding(IMAGE, 1)], { problems }),
-      surveyedServer(2, [holding(PREVIOUS, 180), holding(IMAGE, 1, { state: "downloading", hold })], {
-        problems,
-        relayedBy: server(1).address,
-      }),
-      surveyedServer(4, []),
-    ],
-    path: null,
-    mode: "closed",
-    signers: new Map(),
-    configured: new Map([[server(4).machine, new Set(["other"])]]),
-    nowMs: NOW,
-  };
-  expect(renderStatus(facts, 120).join("\n")).toMatchInlineSnapshot(`
-    "Cluster: 3 of 3 servers reachable, traffic encrypted
-
-    PATH           VERSION   DEPLOYED      SERVERS  STATE
-    /site/current  abababab  1 minute ago  1 of 2   live on web1; web2: waiting for web1 (canary step 1 of 2)
-    /site/current  cdcdcdcd  3 hours ago   1 of 2   live on web2
-
-    Note: web2 was reached through web1.
-    Problem on web1 and web2: space in /srv: 2% free
-    web2 is not serving the newest version of /site/current."
-  `);
-});
-
-test.each([
-  ["damage of /site/current", /^No reachable server has all the files .*ciruela sync.*ciruela rollback/],
-  ["damage of /site/other", /^Nothing is deployed/],
-])("status distinguishes a lost path from a new one, given the problem %s", (about, line) => {
-  const servers = [surveyedServer(1, [], { problems: [legacyProblem(about, "deleted")] })];
-  const view = { mode: null, signers: new Map(), configured: new Map(), servers, nowMs: NOW };
-  expect(renderStatus({ ...view, path: REPORT_SUBJECT.path }, 80).at(-1)).toMatch(line);
-});
-
-test.each([
-  ["no server has a source", { state: "downloading", hasSource: false }, true],
-  ["another server still has a source", { state: "downloading" }, false],
-  ["another server has the version", {}, false],
-] as const)(
-  "status advises resuming an interrupted upload only if it cannot finish: %s",
-  (_, other, isAdvised) => {
-    const servers = [
-      surveyedServer(1, [holding(IMAGE, 1, { state: "downloading", hasSource: false })]),
-      surveyedServer(2, [holding(IMAGE, 1, other)]),
-    ];
-    const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
-    const text = renderStatus(view, 120).join("\n");
-    expect(text).toMatch(/web1(?: and web2)?: stalled/);
-    expect(text.includes("repeat that upload to resume it")).toBe(isAdvised);
-    expect(text).not.toContain("release stop"); // The path has no version to return to.
-  },
-);
-
-test("status calls neither side of a conflict at an append-only path outdated", () => {
-  const problems = [{ about: "conflict at /site/current", what: "", code: "versions_conflict", fields: {} }];
-  const servers = [
-    surveyedServer(1, [holding(IMAGE, 1)], { problems }),
-    surveyedServer(2, [holding(PREVIOUS, 180)], { problems }),
-  ];
-  const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
-  expect(renderStatus(view, 120).join("\n")).toContain("conflict at /site/current");
-  expect(renderStatus(view, 120).join("\n")).not.toContain("not serving");
-});
-
-test.each([
-  ["is idle", {}, /0 of 1 .*web1: damaged/],
-  ["has no source", { state: "downloading", hasSource: false }, /web1: damaged.*repair the damaged copy/s],
-  ["is running", { state: "downloading", hasSource: true }, /web1: damaged, repairing/],
-] as const)("status reports a damaged copy whose repair %s", (_, state, expected) => {
-  const problems = [legacyProblem("damage of /site/current", "/file differs")];
-  const servers = [surveyedServer(1, [holding(IMAGE, 1, state)], { problems })];
-  const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
-  expect(renderStatus(view, 120).join("\n")).toMatch(expected);
-  expect(renderStatus(view, 120).join("\n")).not.toContain("not serving");
-});
-
-test.each([
-  legacyProblem("damage of /site/current", "/file differs"),
-  legacyProblem("download /site/current", "no source for the file a.js"),
-  { about: "download /site/current", what: "blah", code: "no_source", fields: {} },
-])("status does not advise resuming an upload if a server reports $about", (problem) => {
-  const servers = [
-    surveyedServer(1, [], { problems: [problem] }),
-    surveyedServer(2, [holding(IMAGE, 1, { state: "downloading", hasSource: false })]),
-  ];
-  const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
-  expect(renderStatus(view, 120).join("\n")).toContain("may need a damaged file");
-});
-
-test.each([
-  [true, "blah a deployment with `retain`"],
-  [false, "blah abababab"],
-])("status hides the ID of a rejected image only if it is an interim image: %s", (interim, expected) => {
-  const problem = { about: "hooks of /site/current", what: "blah abababab", code: "check_rejected" };
-  const servers = [surveyedServer(1, [], { problems: [{ ...problem, fields: { image: IMAGE, interim } }] })];
-  const view = { mode: null, signers: new Map(), configured: new Map(), servers, path: null, nowMs: NOW };
-  expect(renderStatus(view, 120).join("\n")).toContain(expected);
-});
-
 test("the progress display wraps a long reason for a wait", async () => {
   const problems = [legacyProblem("download /site/current", `${"no source ".repeat(20)}remedy`)];
   await screenAfter(3, (reporter, current) => {
     reporter.report(progress({ missing: [missing(1, { cause: "no_source", problems }), DOWN] }));
     expect(current()).toContain("remedy)\n  Waiting for web3");
   });
-});
-
-test("status reports a reverted rollout, and does not show the revert as a deployment", () => {
-  const signing = (timestamp: number) => ({
-    timestamp,
-    signatures: [],
-    payload: new Uint8Array(),
-    signers: [],
-    isRevoked: false,
-  });
-  const flags = { isPresent: false, isTakenBack: false, afterFailed: false, first: null };
-  const startedMs = NOW - 120_000;
-  const cancelled: ListedVersion = { ...flags, ...signing(startedMs), image: IMAGE, isTakenBack: true };
-  const render = (
-    signedMs: number,
-    canary: Partial<SurveyedServer>,
-    kept: readonly ListedVersion[] = [],
-  ): string => {
-    const live = {
-      ...flags,
-      ...signing(signedMs),
-      image: PREVIOUS,
-      isPresent: true,
-      first: signing(NOW - 3_600_000),
-    };
-    const servers = [
-      surveyedServer(1, [holding(PREVIOUS, 2)], { versions: [live, ...kept], ...canary }),
-      surveyedServer(2, [holding(PREVIOUS, 2)], { versions: [live] }),
-    ];
-    const view = {
-      servers,
-      path: REPORT_SUBJECT.path,
-      mode: null,
-      signers: new Map(),
-      configured: new Map(),
-      nowMs: NOW,
-    };
-    return renderStatus(view, 120).slice(3).join("\n");
-  };
-  const reverted =
-    "/site/current  cdcdcdcd  1 hour ago  2 of 2\n\nThe last rollout to /site/current (abababab, started 2 minutes ago) was reverted.";
-  expect(render(startedMs + 1, {}, [{ ...cancelled, afterFailed: true }])).toBe(
-    `${reverted} Its after hook failed on web1.`,
-  );
-  expect(render(startedMs + 1, { refused: cancelled })).toBe(`${reverted} Its check hook failed on web1.`);
-  expect(render(startedMs + 1, {}, [cancelled])).toBe(
-    `${reverted} Either a canary failed or it was stopped.`,
-  );
-  const stuck = render(startedMs + 1, {
-    holdings: [holding(IMAGE, 2)],
-    versions: [{ ...cancelled, isPresent: true, afterFailed: true }],
-  });
-  expect(stuck).toContain("was cancelled, but it is still live on web1. Its after hook failed on web1.");
-  // The previous version was deployed again later, so the failed rollout is no longer the last one.
-  expect(render(startedMs + 500, {}, [cancelled])).toBe(
-    "/site/current  cdcdcdcd  2 minutes ago  2 of 2\n\nAll 2 servers are up to date.",
-  );
 });
 
 test("does not conclude from a forwarded receipt without hook results that no check hook ran", async () => {
