@@ -76,6 +76,8 @@ export function handleScrubResult(node: NodeState, path: VPath, result: DiskResu
   const image = wasUnidentified ? imageFor(node, path, "confirm") : null;
   if (image !== null) confirm(node, path, image);
   runRepairs(node);
+  // Applications may be reading a stale tree, so the next read does not wait for a gossip round.
+  if (wasUnidentified && result.ok && node.runtime.phase === "running") runScrub(node);
 }
 
 /** Verifies a block that a reader reports as corrupt. A false report changes nothing, and costs one block read at a time. */

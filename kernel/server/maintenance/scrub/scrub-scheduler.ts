@@ -14,7 +14,8 @@
  * A commit may read only the changed files. The scrub of a path with a download in progress is therefore postponed,
  * and resumes at the same file in the next version.
  *
- * Scrubbing issues at most one disk request per gossip round, which leaves most of the disk bandwidth to uploads.
+ * Scrubbing issues at most one disk request per gossip round, which leaves most of the disk bandwidth to uploads. Only
+ * unidentified trees are read without a pause, one request at a time.
  */
 import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { basesOf, getEntry, pathsIn, setTreeState } from "../../../reconciliation/catalog.ts";
@@ -64,7 +65,7 @@ const MS_PER_BLOCK = 4;
  */
 const SMALL_BLOCKS_PER_BLOCK = 10;
 
-/** Returns the next scrub read, or null if there is nothing to do. Called once per gossip round. */
+/** Returns the next scrub read, or null if there is nothing to do. */
 export function nextScrubTask(node: NodeState): ScrubTask | null {
   const state = node.scrub;
   if (state.isReadInFlight) return null;

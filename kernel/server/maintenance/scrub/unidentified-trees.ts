@@ -1,5 +1,5 @@
 /**
- * Reports the trees that await their verification for long. The scrub needs hours for a large backup that was restored
+ * Reports the trees that await their verification for long. The scrub must read all of a backup that was restored
  * without its modification times, and the server confirms none of those versions meanwhile.
  */
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";

@@ -27,7 +27,7 @@ always scrub_shape: done scrub_shape blocks=0
 wait 1min
 ----
   after 1s: disk scrub_shape /site/b B
-  after 2s: disk scrub_shape /site/c C
+  after 1s: disk scrub_shape /site/c C
 
 # downloads a damaged image again with its original signature, and reports it until it is repaired
 two; next; watch log:image_damaged=[what detail] put_promise=mode problems=what scrub_shape; read wrong="/file differs"
