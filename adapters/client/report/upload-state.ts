@@ -26,7 +26,7 @@ export type UploadStatus = UploadRecord<
   /** Set for the first step of `retain`, whose reports omit the servers that have accepted or received it. */
   readonly isInterim?: true;
   /** Set for an append that no majority has confirmed. The other servers may already have a different version. */
-  mayConflict?: true;
+  minority?: ReportOf<"minority">;
   readonly diagnostics: ConnectionDiagnostics;
 };
 
@@ -81,7 +81,7 @@ export function applyReport(state: OutputState, report: UploaderReport): UploadS
   if (!("cluster" in report && "image" in report)) return null;
   const upload = getOrCreateUpload(state, report);
   recordReport(upload, report);
-  if (report.type === "minority") upload.mayConflict = true;
+  if (report.type === "minority") upload.minority = report;
   if (report.type === "finished")
     for (const { cluster, host } of state.connectionFailures.values())
       if (cluster === upload.cluster) upload.denial ??= state.diagnostics.describeAuthFailure(host);
@@ -107,7 +107,12 @@ export function outstandingServersOf({
 export function serverCount(upload: UploadStatus): number {
   const members = upload.missing.filter(({ isUnlisted }) => isUnlisted !== true);
   const surveyed = upload.survey.filter((each) => each.isConfigured !== false && each.isUnlisted !== true);
-  return Math.max(upload.finished?.known ?? 0, surveyed.length, holderCount(upload) + members.length);
+  return Math.max(
+    upload.finished?.known ?? 0,
+    upload.minority?.total ?? 0,
+    surveyed.length,
+    holderCount(upload) + members.length,
+  );
 }
 
 export function uploadKeyOf({ cluster, path }: Omit<UploadSubject, "image">): string {

@@ -172,7 +172,7 @@ function serverRows(upload: UploadStatus, context: UploadContext, names: ServerN
     ...outstanding.map((server) => {
       const willCatchUp =
         isSuccess &&
-        upload.mayConflict !== true &&
+        upload.minority === undefined &&
         server.cause === "unreachable" &&
         describeUnusualOutage(server) === null &&
         upload.diagnostics.authFailureAt(server.address) === null;

@@ -205,10 +205,11 @@ test("the terminal output keeps scan warnings on screen, and summarises the serv
 
 test("the terminal output does not promise that a server will catch up with an append that a minority has confirmed", async () => {
   const screen = await screenAfter(0, (reporter) => {
-    reporter.report({ ...REPORT_SUBJECT, type: "minority", confirmed: 1, total: 2 });
+    reporter.report({ ...REPORT_SUBJECT, type: "minority", confirmed: 1, total: 5 });
     reporter.report(finishedReport({ holders: [server(1)], missing: [DOWN] }));
   });
   expect(screen).toContain("web3  unreachable (last seen 2 minutes ago)\n");
+  expect(screen).toContain("on 1 of 5 servers in");
 });
 
 test("the terminal output prints a cause that several uploads share only once, and lists failed uploads last", async () => {
