@@ -3,7 +3,12 @@ import { setTimeout } from "node:timers/promises";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
 import { examineCluster } from "../../../client/diagnosis/examine-cluster.ts";
-import { type CheckName, type CheckResult, CHECKS } from "../../../client/diagnosis/findings.ts";
+import {
+  type CheckName,
+  type CheckResult,
+  CHECKS,
+  type Finding,
+} from "../../../client/diagnosis/findings.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import type { AccessOptions, GlobalOptions } from "../../args/options.ts";
@@ -30,6 +35,7 @@ const TRANSIENT_CHECKS: readonly CheckName[] = ["udp", "data", "voters"];
 const SETUP_TRANSIENT_CHECKS: readonly CheckName[] = [...TRANSIENT_CHECKS, "dns", "config"];
 const SETUP_SETTLE_MS_MAX = 15_000;
 const FINDINGS_PER_CHECK_MAX = 10;
+const FINDINGS_PER_CODE_MAX = 3;
 const LABELS = { ok: "ok", skipped: "skip", warning: "WARN", failed: "FAIL" } as const;
 const NAME_COLUMNS = Math.max(...CHECKS.map(({ length }) => length));
 
@@ -91,6 +97,19 @@ export async function runDoctor(
   return (command.strict ? findings.length : failures) > 0 ? SYSEXIT.different : SYSEXIT.ok;
 }
 
+/** One cause, such as a stale restore, can raise the same problem for many paths. It must not hide the other findings. */
+function selectShown(findings: readonly Finding[]): readonly Finding[] {
+  if (findings.length <= FINDINGS_PER_CHECK_MAX) return findings;
+  const counts = new Map<string, number>();
+  const distinct = findings.filter(({ problem }) => {
+    if (problem === undefined) return true;
+    const count = (counts.get(problem.code) ?? 0) + 1;
+    counts.set(problem.code, count);
+    return count <= FINDINGS_PER_CODE_MAX;
+  });
+  return distinct.slice(0, FINDINGS_PER_CHECK_MAX);
+}
+
 function printCheck(
   check: CheckName,
   { findings, summary, isSkipped }: CheckResult,
@@ -105,14 +124,15 @@ function printCheck(
   }
   const indent = " ".repeat(prefixOf("ok").length);
   const sorted = findings.toSorted((a, b) => Number(b.status === "failed") - Number(a.status === "failed"));
-  for (const [at, finding] of sorted.entries()) {
-    const isShown = at < FINDINGS_PER_CHECK_MAX;
+  const shown = selectShown(sorted);
+  for (const finding of sorted) {
+    const isShown = shown.includes(finding);
     reporter.data(
       isShown ? prefixOf(finding.status) + finding.message : null,
       jsonObject("check", { check, ...finding }),
     );
     if (isShown) reporter.data(`${indent}Fix: ${finding.remedy}`, null);
   }
-  const hidden = findings.length - FINDINGS_PER_CHECK_MAX;
+  const hidden = findings.length - shown.length;
   if (hidden > 0) reporter.data(`${indent}and ${hidden} more, which --json lists`, null);
 }
