@@ -117,7 +117,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client downloads the index (the list of files and their hashes) from every server, verifies it and compares it with the expected index. By default, the client expects every server to have the most recently signed version. An audit does not read file contents from the servers.",
-    "The audit reports one state for each server. A server is `ok` if it has the expected version, `arriving` if it is downloading that version, and `wrong_image` if it has a different version. A server with no version of the path is `absent`, or `stalled` if its download is not progressing (--json reports both as `absent`). A server that does not serve the path is `not_configured`, which does not fail the audit.",
+    "The audit reports one state for each server. A server is `ok` if it has the expected version, `arriving` if it is downloading that version or verifying its files after a restore, and `wrong_image` if it has a different version. A server with no version of the path is `absent`, or `stalled` if its download is not progressing (--json reports both as `absent`). A server that does not serve the path is `not_configured`, which does not fail the audit.",
     "The state `corrupt_index` means that the server's index does not match its hash. The state `wrong_id` means that the index lists the expected files but does not match the image ID. The state `not_as_listed` means that the server claims one version but sent the index of another. The state `not_signed` means that no key in --trusted-keys signed the server's version.",
     "The state `refused` means that the server rejected your keys or has an unexpected cluster key. The state `silent` means that the client could not reach the server directly. An audit does not trust responses that another server relays.",
     "Under each server that differs, the audit lists the affected files and labels each difference: missing, extra, type (file, directory or link), mode (the executable bit), content or target (of a symbolic link).",
@@ -130,7 +130,7 @@ export default defineCommand({
     [SYSEXIT.unreachable]: "no server responded, or the version on the `--against` cluster cannot be read",
     [SYSEXIT.local]: "the `--remember` file or stdout cannot be written",
     [SYSEXIT.again]:
-      "no difference was found, but a server is unreachable or still downloading; try again later",
+      "no difference was found, but a server is unreachable or still downloading or verifying; try again later",
   },
   parse,
   run: withTrustedKeys(audit, ({ against }) => against.length === 0),

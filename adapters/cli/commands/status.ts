@@ -8,6 +8,7 @@ import {
   type SurveyedServer,
 } from "../../../kernel/client/survey/survey.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
+import { concernsUnlistedFiles } from "../../../kernel/boundary/status/server-status.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../plural.ts";
@@ -76,6 +77,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client queries every server of the cluster, and reports which version each server has, the state of that version and when the version was last signed. In a terminal, the output is a table with one row for each version. When piped or with --plain, the output has one line for each server and path, with full image IDs, and a warning on stderr reports each live version that was signed by a revoked key.",
+    "The state `verifying` means that the server has yet to read the files of that version, as after the restore of a backup, so they may belong to another one. The state `unknown` means that the server lists no version, but may have files.",
     "For each base directory that has voters, the client also names them, and warns if conditional changes are blocked or one more failure would block them. In the plain format, these lines go to stderr.",
   ],
   statuses: { ...DEFAULT_STATUSES, [SYSEXIT.ok]: "at least one server responded" },
@@ -108,6 +110,7 @@ export default defineCommand({
       for (const { message, remedy } of describeMissedRemovals(missedRemovals, servers))
         printWarning(reporter, { reason: "removal_missed", message: `${message}: ${remedy}` });
       warnAboutStalledDownloads(servers, reporter);
+      warnAboutUnlistedFiles(servers, reporter);
       warnAboutRevokedVersions(revoked, reporter);
     } else {
       const details = await fetchClusterDetails(servers, command.access, reporter.terminal.builds);
@@ -132,6 +135,15 @@ function warnAboutStalledDownloads(servers: readonly SurveyedServer[], reporter:
     const message = `${stalled.message}: ${stalled.remedy}`;
     printWarning(reporter, { reason: "download_stalled", ...stalled, message });
   }
+}
+
+/** A server without any version has these problems in its line on stdout. */
+function warnAboutUnlistedFiles(servers: readonly SurveyedServer[], reporter: Reporter): void {
+  for (const server of servers.filter(({ holdings }) => holdings.length > 0))
+    for (const problem of server.problems.filter(concernsUnlistedFiles)) {
+      const message = `${formatServerName(server)}: ${formatServerProblems([problem])}`;
+      printWarning(reporter, { reason: "path_state_unknown", message });
+    }
 }
 
 /** The lines on stdout do not name the signer, so a revoked one gets a warning. */
@@ -214,11 +226,14 @@ function printServer(
     return printLine(line, { state: "unreachable", ...connectivityToJson(server) });
   }
   if (holdings.length === 0) {
-    const line = `${name}  absent${isUnconfigured ? "  (the server is not configured for this path)" : formatReasons(problems)}`;
+    const state = !isUnconfigured && problems.some(concernsUnlistedFiles) ? "unknown" : "absent";
+    const line = `${name}  ${state}${isUnconfigured ? "  (the server is not configured for this path)" : formatReasons(problems)}`;
     const fields = isUnconfigured ? { configured: false } : reasonsOf(problems);
-    return printLine(line, { state: "absent", ...fields });
+    return printLine(line, { state, ...fields });
   }
-  for (const { path, image, since, state, hold } of holdings) {
+  for (const holding of holdings) {
+    const { path, image, since, hold } = holding;
+    const state = holding.state === "complete" && holding.isVerifying ? "verifying" : holding.state;
     const isOutdated = state !== "complete" || since < (newest.get(path) ?? "");
     const relevantProblems = isOutdated
       ? problems

@@ -412,6 +412,7 @@ export interface ServerStatus extends Server {
   readonly versions: readonly {
     readonly path: string;
     readonly image: string;
+    /** A version is also `downloading` while the server repairs its files, or verifies them after a restore. */
     readonly state: "complete" | "downloading";
     readonly signed: Date | null;
   }[];

@@ -86,10 +86,10 @@ export async function readStatus({ settings }: Call, pathText: unknown): Promise
   return servers.value.map((server) => ({
     ...serverOf(server),
     state: server.answered ? "up" : server.denial === null ? "unreachable" : "refused",
-    versions: server.holdings.map(({ path, image, state, since }) => ({
+    versions: server.holdings.map(({ path, image, state, since, isVerifying }) => ({
       path,
       image,
-      state,
+      state: isVerifying ? "downloading" : state,
       signed: since === "" ? null : new Date(since),
     })),
     problems: server.problems.map(({ about, what }) => `${about}: ${what}`),

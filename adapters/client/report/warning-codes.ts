@@ -168,6 +168,10 @@ export const WARNING_REASONS = {
     "the servers are downloading a version, but no reachable server or client has its remaining blocks",
     "run the interrupted command again or, if the path has a live version, `ciruela release stop -d PATH`; otherwise the servers abandon the version after two minutes",
   ],
+  path_state_unknown: [
+    "a server may have files at a path that belong to no version, so `status` has no line for them",
+    "follow the message, which is the server's problem",
+  ],
   paths_hidden: [
     "`status` shows only the destination of the target, but the servers have other paths",
     "use `--all` to show every path",

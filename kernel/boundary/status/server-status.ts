@@ -3,7 +3,7 @@
  *
  * `docs/reference/server.md` documents the fields of the page.
  */
-import { parseProblem, type ReportedProblem } from "./reported-problem.ts";
+import { hasCode, parseProblem, type ReportedProblem } from "./reported-problem.ts";
 import { isOfKind, parseSubject, type ProblemKind } from "./problem-catalog.ts";
 import type { ConnectivityError } from "./connectivity-errors.ts";
 import { keyOf, type VPath } from "../../core/model/ids.ts";
@@ -204,6 +204,12 @@ export function isIsolationProblem({ about }: ReportedProblem): boolean {
 /** Returns true if the server still serves a path that others have removed. Those servers are then not behind. */
 export function isRefusedDeletion({ about }: ReportedProblem, path: VPath): boolean {
   return about === `deletion of ${path}`;
+}
+
+/** Returns true if the server may have files at the problem's path that belong to none of the versions that it lists. */
+export function concernsUnlistedFiles(problem: ReportedProblem): boolean {
+  const isUnread = problem.about.startsWith("start: /") && hasCode(problem, "recovery_failed");
+  return isUnread || isOfKind(problem.about, ["state of PATH"]);
 }
 
 /** Returns true if a problem affects the image at `path` even when the server has the newest version. */

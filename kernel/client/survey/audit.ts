@@ -42,7 +42,7 @@ export type AuditFinding =
   | { readonly kind: "absent" }
   /** The server is not configured for the path, so it is not expected to have the image. */
   | { readonly kind: "not_configured" }
-  /** The server does not have the expected image yet, but a download of it is in progress. */
+  /** The server does not have the expected image yet, but is downloading it, or verifying its files. */
   | { readonly kind: "arriving"; readonly detail: string }
   /** The server did not respond in time, so its state is unknown. */
   | { readonly kind: "silent"; readonly detail: string };
@@ -106,6 +106,12 @@ export function adjustFinding(
   const isAbsentOrRelayed = finding?.kind === "absent" || server.relayedBy !== undefined;
   if (server.isConfigured === false && isAbsentOrRelayed) return { kind: "not_configured" };
   if (finding !== null && !TRANSIENT_FINDINGS.includes(finding.kind)) return finding;
+  // The index comes from the server's database, so it proves nothing about a tree that has not been identified.
+  if (finding === null && server.holdings.some(({ isVerifying }) => isVerifying))
+    return {
+      kind: "arriving",
+      detail: "verifying its files, which may be another version's, as after a restore",
+    };
   if (server.problems.some(blocksDownloads)) return finding;
   const isWanted = ({ image, state }: ServerHolding): boolean =>
     state === "downloading" && (expectedImage === null || image === expectedImage);

@@ -4,7 +4,14 @@
  */
 import { parseReportedDownload } from "./download-status.ts";
 import { formatNoInboundUdp } from "../../boundary/status/connectivity-errors.ts";
-import { type Address, joinVPath, keyOf, parseImageId, type VPath } from "../../core/model/ids.ts";
+import {
+  type Address,
+  type ImageId,
+  joinVPath,
+  keyOf,
+  parseImageId,
+  type VPath,
+} from "../../core/model/ids.ts";
 import {
   isJsonObject,
   type JsonPage,
@@ -324,14 +331,24 @@ function holdingsOf(
       const isAborted = download?.committed?.image === image && download.image !== image;
       const activeDownload = isAborted ? null : download;
       const committed = activeDownload?.committed ? versionOf(activeDownload.committed) : null;
+      const served = isJsonObject(entry["committed"]) ? entry["committed"] : entry;
+      const verifyingFieldOf = (id: ImageId): Pick<ServerHolding, "isVerifying"> =>
+        served["verifying"] === true && served["image"] === id ? { isVerifying: true } : {};
       // Also report the committed image as complete, unless the download is repairing that same image.
       if (committed !== null && committed.image !== image)
-        out.push({ path, image: committed.image, since: rfc3339(committed.timestamp), state: "complete" });
+        out.push({
+          path,
+          image: committed.image,
+          since: rfc3339(committed.timestamp),
+          state: "complete",
+          ...verifyingFieldOf(committed.image),
+        });
       out.push({
         path,
         image,
         since: newestSignatureTime(entry),
         state: activeDownload === null ? "complete" : "downloading",
+        ...verifyingFieldOf(image),
         ...(activeDownload?.image === image &&
           activeDownload.release && { release: { id: activeDownload.release } }),
         ...(activeDownload?.hold ? { hold: activeDownload.hold } : {}),

@@ -251,7 +251,10 @@ function checkVersions(
   baseline: Versions,
   remaining: Servers,
 ): Pick<RemovalVerdict, "obstacles" | "lookups"> {
-  const stores = remaining.map((server) => ({ ...server, versions: newestVersionsOf([server]) }));
+  const stores = remaining.map((server) => ({
+    ...server,
+    versions: newestVersionsOf([withoutUnverified(server)]),
+  }));
   const obstacles = new Map<string, RemovalObstacle>();
   const lookups: { server: string; path: VPath }[] = [];
   for (const [path, version] of current) {
@@ -281,6 +284,10 @@ function hasCaughtUp(
   if (own !== undefined) return own.image === wanted.image || compareVersions(own, wanted) > 0;
   const { deletedAt = null, expiredAt = null, removedUntil = null } = removals.get(path) ?? {};
   return [deletedAt, expiredAt, removedUntil].some((time) => time !== null && time >= wanted.timestamp);
+}
+
+function withoutUnverified(server: InspectedServer): InspectedServer {
+  return { ...server, holdings: server.holdings.filter(({ isVerifying }) => isVerifying !== true) };
 }
 
 function newestVersionsOf(servers: Servers): Versions {

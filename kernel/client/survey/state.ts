@@ -42,6 +42,8 @@ export type ServerHolding = {
   /** Time of the image's newest signature in RFC 3339, or an empty string if it has none. */
   readonly since: string;
   readonly state: "complete" | "downloading";
+  /** Set for a committed version whose files the server has yet to verify, as after a restore. They may be another version's. */
+  readonly isVerifying?: true;
   /** The release of a download, if the server reports one. */
   readonly release?: { readonly id: ImageId };
   /** Why a fully downloaded image has not been committed yet. */

@@ -86,7 +86,9 @@ function listsImage({ versions }: SurveyedServer, wanted: ImageId): boolean {
 }
 
 function servesImage({ holdings }: SurveyedServer, matches: (image: ImageId) => boolean): boolean {
-  return holdings.some(({ image, state }) => state === "complete" && matches(image));
+  return holdings.some(
+    ({ image, state, isVerifying }) => state === "complete" && !isVerifying && matches(image),
+  );
 }
 
 function holdsForMajority(

@@ -3,7 +3,11 @@ import { hasCode, type ReportedProblem } from "../../../../kernel/boundary/statu
 import type { ServerHolding } from "../../../../kernel/client/survey/survey.ts";
 import { keyOf, type VPath, levelOf } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
-import { isRefusedDeletion, problemsRelevantTo } from "../../../../kernel/boundary/status/server-status.ts";
+import {
+  concernsUnlistedFiles,
+  isRefusedDeletion,
+  problemsRelevantTo,
+} from "../../../../kernel/boundary/status/server-status.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { buildIdOf, type BuildIds, isAddingAssets } from "../../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../../plural.ts";
@@ -12,6 +16,7 @@ import {
   type MissedRemoval,
 } from "../../../client/report/notices/missed-removals.ts";
 import { findStalledDownloads, hasDamagedCopy, isDamagedImage } from "../notices/stalled-downloads.ts";
+import { describeVerifications } from "../notices/verifications.ts";
 import { printable, shortId } from "../../../client/report/text-formatting.ts";
 import { compareNames, groupBy, joinNames } from "../../../client/report/format.ts";
 import { describeRevertedRollout, findRevertedRollout, type RevertedRollout } from "./reverted-rollout.ts";
@@ -112,6 +117,7 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
       paths.filter((each) => !removed.has(each.path)),
       names,
     ),
+    ...describeVerifications(responding, (some) => names.list(some)).map(({ message }) => `${message}.`),
     ...describeAssetUploads(copies, view),
     ...describeOverdueExpiries(copies, view),
     ...warnings.map(({ message, remedy }) => `Warning: ${message}: ${remedy}.`),
@@ -145,6 +151,8 @@ function describeEmpty(path: VPath | null, configured: readonly SurveyedServer[]
   const problems = configured.flatMap((server) => problemsRelevantTo(server.problems, path));
   if (problems.some(({ about }) => /^(?:damage|images) of /.test(about)))
     return `No reachable server has all the files that were deployed${where}. Use \`ciruela sync\` to deploy them again, or \`ciruela rollback\` to restore an earlier version.`;
+  if (problems.some(concernsUnlistedFiles))
+    return `No reachable server lists a version${path === null ? "" : ` of ${printable(path)}`}, but files may still be served. Fix the problems above.`;
   const removal = describeRemoval(configured);
   if (path !== null && removal !== null)
     return `${printable(path)} ${removal}. Run \`ciruela history --all -d ${printable(path)}\` with the same hosts or target to see its past.`;
@@ -184,13 +192,13 @@ function statusOfPath(
     .toSorted((a, b) => b.signedMs - a.signedMs || compareNames(b.image, a.image));
   const ids = versions.map(({ build }) => build);
   const rows = versions.map(({ build, image, group, signedMs }) => {
-    const isLive = ({ state, server }: ImageReplica): boolean =>
-      state === "complete" && !hasDamagedCopy(server, path);
+    const isLive = ({ state, server, isVerifying }: ImageReplica): boolean =>
+      state === "complete" && !isVerifying && !hasDamagedCopy(server, path);
     const live = group.filter(isLive);
     const pending = groupBy(
       group.filter((copy) => !isLive(copy)),
       (copy) => {
-        if (copy.state === "complete") return "damaged";
+        if (copy.state === "complete") return hasDamagedCopy(copy.server, path) ? "damaged" : "verifying";
         if (!isDamagedImage(copy.server, path, image)) return describeDownload(copy, names);
         return copy.hasSource === false ? "damaged" : "damaged, repairing";
       },

@@ -1,10 +1,15 @@
 /** The checks of `ciruela doctor` for the servers' clocks, disks, releases and data. */
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
-import { isRefusedDeletion } from "../../../../kernel/boundary/status/server-status.ts";
+import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
+import {
+  concernsUnlistedFiles,
+  isRefusedDeletion,
+} from "../../../../kernel/boundary/status/server-status.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
 import { describeMissedRemovals } from "../../../client/report/notices/missed-removals.ts";
 import { findStalledDownloads } from "../../output/notices/stalled-downloads.ts";
+import { describeVerifications } from "../../output/notices/verifications.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import {
   type ClusterFacts,
@@ -131,10 +136,12 @@ export function checkData({ up, unauthorisedPaths, missedRemovals }: ClusterFact
     ),
   );
   const surveys = readable.map(({ survey }) => survey);
-  for (const { servers, message, remedy } of describeMissedRemovals(missedRemovals, surveys)) {
-    const holders = readable.filter(({ survey }) => servers.includes(survey));
-    findings.push(warning(holders, message, remedy));
-  }
+  const examined = (some: readonly SurveyedServer[]) =>
+    readable.filter(({ survey }) => some.includes(survey));
+  for (const { servers, message, remedy } of describeMissedRemovals(missedRemovals, surveys))
+    findings.push(warning(examined(servers), message, remedy));
+  for (const { servers, message } of describeVerifications(surveys, (some) => namesOf(examined(some))))
+    findings.push(warning(examined(servers), message, "wait, or deploy a path again to verify it at once"));
   for (const { message, remedy } of findStalledDownloads(surveys))
     findings.push(warning([], message, remedy));
   if (unauthorisedPaths.length > 0)
@@ -152,6 +159,8 @@ export function checkData({ up, unauthorisedPaths, missedRemovals }: ClusterFact
   );
   const progress =
     downloading.length === 0 ? "" : `, but ${subjectOf(downloading, "is", "are")} still downloading`;
+  if (findings.length === 0 && readable.some(({ status }) => status?.problems.some(concernsUnlistedFiles)))
+    return skipped("a server cannot read some of its paths");
   return { findings, summary: summary + progress };
 }
 

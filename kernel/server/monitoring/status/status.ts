@@ -45,6 +45,7 @@ import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { confirmationPage } from "../../replication/serving/confirmation.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
+import { pathStateAt } from "../../state/path-state.ts";
 
 export { keysAcceptedFromPeers } from "./diagnostics.ts";
 export { type Health, formatHealth, formatHealthSummary } from "./health.ts";
@@ -280,13 +281,19 @@ function versionToJson(version: Version): { readonly [name: string]: Json } {
 
 function heldVersionToJson(node: NodeState, path: VPath): Json {
   const held = heldVersionAt(node, path);
-  return held === null ? null : versionToJson(held);
+  return held === null ? null : { ...versionToJson(held), ...verifyingFieldOf(node, path) };
+}
+
+/** Marks a committed version whose tree may hold other files, so that no client vouches for it. */
+function verifyingFieldOf(node: NodeState, path: VPath): { readonly verifying?: true } {
+  return pathStateAt(node, path) === "unidentified" ? { verifying: true } : {};
 }
 
 /** A pending version may never be served, so its listing entry also has the version that is. */
 function headToJson(node: NodeState, path: VPath, head: Version): { readonly [name: string]: Json } {
   const isPending = getEntry(node.catalog, path).pending !== null;
-  return { ...versionToJson(head), ...(isPending ? { committed: heldVersionToJson(node, path) } : {}) };
+  const served = isPending ? { committed: heldVersionToJson(node, path) } : verifyingFieldOf(node, path);
+  return { ...versionToJson(head), ...served };
 }
 
 function baseDirsPage(node: NodeState): Json {

@@ -200,6 +200,14 @@ test.each<readonly [string, Fault]>([
   );
 });
 
+test("names the paths that a server has yet to verify", () => {
+  const up = createServers();
+  up[1].survey.holdings[0].isVerifying = true;
+  expect(findingsOf(up)).toEqual([
+    expect.stringMatching(/^warning data web2 may be serving other files at \/site\/current, /),
+  ]);
+});
+
 test("assigns an unmounted volume to the disk check", () => {
   const up = createServers([{ problems: { "images of site": "the volume was unmounted" } }]);
   expect(findingsOf(up)).toEqual([expect.stringMatching(/^failed disk web1 .* was unmounted/)]);

@@ -220,3 +220,9 @@ test("never audits a server that is relayed or misrouted", () => {
     false,
   ]);
 });
+
+test.each(["complete", "downloading"])("does not pass a %s copy whose files are unverified", (state) => {
+  const restored = server([{ ...holding(NEW, state, LATE), isVerifying: true }]);
+  expect(adjustFinding(null, restored, NEW, [restored, HAS_NEW])).toMatchObject({ kind: "arriving" });
+  expect(adjustFinding(null, HAS_NEW, NEW, [restored, HAS_NEW])).toBeNull();
+});

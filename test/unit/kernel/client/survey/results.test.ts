@@ -326,3 +326,20 @@ test("a survey still reports a server as unreachable when its `last_heard` time 
   const pages = ["000", "001"].map((ms) => peerEntry(2, TWO, `2023-11-14T22:13:19.${ms}Z`));
   expect(runSurvey({ [ONE]: server(1, [], { "/peers/": pages }) })[1]?.silence?.contact).toBe("unreachable");
 });
+
+test("marks only the served version as verifying, also during a download", () => {
+  const signatures = [
+    { timestamp: "2026-12-20T12:00:00.000Z", signature: `ssh-ed25519 ${"A".repeat(86)}==` },
+  ];
+  const [committed, next] = [{ image: IMAGE, signatures, verifying: true }, "cd".repeat(32)];
+  const flagsOf = (pages) =>
+    runSurvey({ "10.0.0.1:1": server(1, [], pages) })[0].holdings.map(({ isVerifying }) => isVerifying);
+  expect(flagsOf({})).toEqual([undefined]);
+  expect(flagsOf({ "/list-dir/site": { current: committed } })).toEqual([true]);
+  expect(
+    flagsOf({
+      "/list-dir/site": { current: { image: next, signatures, committed } },
+      "/downloading/": { [PATH]: { image_id: next, committed } },
+    }),
+  ).toEqual([true, undefined]);
+});

@@ -76,6 +76,11 @@ test.each<[string, string, Differences]>([
   ["no_majority", "most voters use an earlier list", most({ voters: { epoch: 1 } })],
   ["missing_version", "most servers are behind", most(version(4))],
   ["missing_version", "most servers are downloading", most(version(5, "downloading"))],
+  [
+    "missing_version",
+    "most servers have yet to verify their copy",
+    most({ holdings: [{ ...version(5).holdings[0], isVerifying: true }] }),
+  ],
   ["missing_version", "most servers have lost their volume", most({ site: { unavailable: ["/site"] } })],
   ["missing_version", "the version is newer than a deletion", all(removed({ deletedAt: 4 }))],
   ["not_served,no_majority", "only it has the directory", all({ page: { directories: {} } })],

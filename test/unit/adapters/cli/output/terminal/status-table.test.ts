@@ -43,6 +43,7 @@ test("`status` output shows a canary rollout in progress and prints a problem th
 
 test.each([
   ["damage of /site/current", /^No reachable server has all the files .*ciruela sync.*ciruela rollback/],
+  ["state of /site/current", /^No reachable server lists a version of \/site\/current, but files may/],
   ["damage of /site/other", /^Nothing is deployed/],
 ])("status distinguishes a lost path from a new one, given the problem %s", (about, line) => {
   const servers = [surveyedServer(1, [], { problems: [legacyProblem(about, "deleted")] })];
@@ -170,4 +171,17 @@ test("status reports a reverted rollout, and does not show the revert as a deplo
   expect(render(startedMs + 500, {}, [cancelled])).toBe(
     "/site/current  cdcdcdcd  2 minutes ago  2 of 2\n\nAll 2 servers are up to date.",
   );
+});
+
+test("status does not count a copy that its server has yet to verify", () => {
+  const servers = [
+    surveyedServer(1, [holding(IMAGE, 1)]),
+    surveyedServer(2, [holding(IMAGE, 1, { isVerifying: true })]),
+  ];
+  const view = { mode: null, signers: new Map(), configured: new Map(), servers, nowMs: NOW, path: null };
+  expect(renderStatus(view, 120).slice(3)).toEqual([
+    "/site/current  abababab  1 minute ago  1 of 2   web2: verifying",
+    "",
+    "web2 may be serving other files at /site/current, as after a restore, and has yet to verify them.",
+  ]);
 });

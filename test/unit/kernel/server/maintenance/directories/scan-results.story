@@ -102,6 +102,16 @@ wait 5s; page /confirmation/site/a/ image
   /confirmation/site/a/ image=null
   /confirmation/site/a/ image=A
 
+# marks an unidentified tree in the listing, and reads all such trees without waiting for gossip rounds
+has a A@0 isOther=true; has b B@0 isOther=true; has c C@0 isOther=true; start; page /list-dir/site a.verifying c.verifying
+always scrub_shape: done scrub_shape
+always scrub_blocks: done scrub_blocks
+wait 1500ms; page /confirmation/site/a/ image; page /confirmation/site/c/ image
+----
+  /list-dir/site a.verifying=true c.verifying=true
+  /confirmation/site/a/ image=A
+  /confirmation/site/c/ image=C
+
 # reports the trees that are still unidentified after a minute, until the scrub has read them
 has a A@0 isOther=true; has b B@0 isOther=true; has c C@0; start peers=0; watch problems=what; wait 65s
 ----
