@@ -40,8 +40,7 @@ import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 import { ClusterAccess } from "../../../client/connection/cluster-access.ts";
 
 /** Maximum number of versions whose signer is looked up, newest first, since each lookup costs one request. */
-const SIGNERS_MAX = 32;
-const REVOCATION_QUERIES_MAX = 500;
+const VERSIONS_MAX = 500;
 const AUTHOR_QUERIES_MAX = 4;
 const MODE_QUERIES_MAX = 8;
 const VOTER_LIST_QUERIES_MAX = 8;
@@ -56,7 +55,7 @@ export async function fetchClusterDetails(
   const direct = servers.filter(({ answered, relayedBy }) => answered && relayedBy === undefined);
   const [mode, versions, configured] = await Promise.all([
     fetchMode(direct, pages),
-    fetchLiveVersions(servers, pages, SIGNERS_MAX),
+    fetchLiveVersions(servers, pages),
     fetchConfigured(direct[0], pages),
   ]);
   for (const { image, release } of versions) if (release !== undefined) builds.set(image, release.id);
@@ -145,7 +144,7 @@ export async function fetchLiveVersionFacts(
   servers: readonly SurveyedServer[],
   access: ClusterAccess,
 ): Promise<LiveVersionFacts> {
-  const versions = await fetchLiveVersions(servers, createStatusClient(access), REVOCATION_QUERIES_MAX);
+  const versions = await fetchLiveVersions(servers, createStatusClient(access));
   const revoked = versions
     .filter(({ isRevoked }) => isRevoked)
     .map(async (each) => ({ ...each, signer: await identifySigner(each.revokedAuthor ?? each, NO_TRUST) }));
@@ -155,18 +154,17 @@ export async function fetchLiveVersionFacts(
 /** `source` is the deployment of the build, if a later job has only added its assets to it. */
 type LiveVersion = ListedVersion & { readonly path: VPath; readonly source?: ListedVersion | undefined };
 
-/** Returns the history entries of up to `limit` live versions, newest first. */
+/** Returns the history entries of the live versions, newest first. */
 async function fetchLiveVersions(
   servers: readonly SurveyedServer[],
   pages: StatusClient,
-  limit: number,
 ): Promise<readonly LiveVersion[]> {
   const copies = servers.flatMap((server) =>
     server.holdings.filter(({ state }) => state === "complete").map((holding) => ({ ...holding, server })),
   );
   // Sort the newest signatures first. RFC 3339 timestamps in UTC can be compared as strings.
   const newestFirst = copies.toSorted((a, b) => Number(a.since < b.since) - Number(a.since > b.since));
-  const groups = [...groupBy(newestFirst, signerKey).values()].slice(0, limit);
+  const groups = [...groupBy(newestFirst, signerKey).values()].slice(0, VERSIONS_MAX);
   const versions = await mapConcurrently(groups, async (group) => {
     const newest = group.filter(({ since }) => since === group[0]?.since);
     const direct = newest.filter(({ server }) => server.relayedBy === undefined);
