@@ -52,6 +52,8 @@ const REPAIRS_MAX = 5;
 const REPAIR_IDLE_MS = 5_000;
 /** Delay before a damaged image is scrubbed again if its repair could not start. */
 const REPAIR_RETRY_MS = 60_000;
+/** Maximum time after the start for which the repair of an unidentified tree waits for the catch-up. */
+const CATCH_UP_WAIT_MS = 10_000;
 
 export function runScrub(node: NodeState): void {
   const task = nextScrubTask(node);
@@ -140,7 +142,7 @@ function* repairCandidates(node: NodeState, urgent: readonly VPath[]): Generator
     if (expectedVersionAt(node, path) !== null) yield path;
   }
   for (const [path, { needsRepair }] of node.scrub.damaged) {
-    if (!needsRepair || imageFor(node, path, "scrub") === null) continue;
+    if (!needsRepair || imageFor(node, path, "scrub") === null || mayBeNewer(node, path)) continue;
     if (!hasRepairSlot(node, "active")) return;
     yield path;
   }
@@ -149,6 +151,13 @@ function* repairCandidates(node: NodeState, urgent: readonly VPath[]): Generator
     untried.delete(path);
     if (restores.has(path) && expectedVersionAt(node, path) !== null) yield path;
   }
+}
+
+/** After a restore of the database, a tree may be newer than its record. A repair would switch back until a peer's listing arrives. */
+function mayBeNewer(node: NodeState, path: VPath): boolean {
+  const isCatchingUp =
+    !node.antiEntropy.catchUp.isDone && node.now.mono - node.runtime.startedAt < CATCH_UP_WAIT_MS;
+  return isCatchingUp && pathStateAt(node, path) === "unidentified";
 }
 
 /** Handles a download that failed or could not start. If it was a repair, the next attempt waits for a scrub or an offer. */
