@@ -172,8 +172,12 @@ function upgradeProblems(node: NodeState): NodeState {
 
 /** Moves the fields of a download from an earlier release into their groups. */
 function upgradeDownload(download: Record<string, unknown>, now: Now): void {
-  const deltas = download["deltas"] as { kind: string } | undefined;
-  if (deltas?.kind === "active") download["deltas"] = { located: new Map(), reusedBytes: 0, ...deltas };
+  const deltas = download["deltas"] as { kind: string; located?: unknown; reusedBytes?: number } | undefined;
+  if (deltas?.kind === "active") {
+    // The order of the fields must stay the same, because the digest of a state depends on it.
+    deltas.located ??= new Map();
+    deltas.reusedBytes ??= 0;
+  }
   if ("progress" in download) return;
   Object.assign(download, { ...DOWNLOAD_DEFAULTS, startedAt: now.mono, ...download });
   for (const [group, fields] of Object.entries(DOWNLOAD_GROUPS)) {
