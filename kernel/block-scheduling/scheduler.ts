@@ -273,6 +273,9 @@ function requestFromOtherZone(
  * @param isFallback  true if clients and sources that announce their blocks are used too, and other servers are probed
  */
 function requestBySlice(download: FetchingDownload, isFallback: boolean, view: DownloadContext): void {
+  // Probes of several unreachable servers overlap, so the download would otherwise never be without a request in flight.
+  if (view.now - download.progress.lastProgressAt >= 2 * view.limits.abandonMs && isSourceless(download))
+    return abortIfSourceless(download, view);
   const { slots, sources, neighbours, isFromScratch: aligned } = download;
   const inFlightLimit = inFlightLimitOf(download, view);
   const freeBytesMin = view.limits.blocksTogether * CREDIT_UNIT_BYTES;
@@ -314,11 +317,15 @@ function abortIfSourceless(download: FetchingDownload, view: DownloadContext): v
   const { slots, progress } = download;
   if (slots.inFlightBytes > 0 || countSlots(slots, "writing") > 0) return;
   if (progress.idleMs + view.now - progress.lastProgressAt < view.limits.abandonMs) return;
+  if (isSourceless(download))
+    view.out.push({ kind: "aborted", download, reason: "cluster_abort_no_file_source" });
+}
+
+function isSourceless({ slots, sources, isFromScratch }: FetchingDownload): boolean {
   // Peers that have only the same slices do not count as sources. If we reused local files, our slices differ from those
   // of peers, so any slice may be useful.
-  const missingSlices = download.isFromScratch ? MASK_SLICES & ~sliceMaskOf(slots) : MASK_SLICES;
-  if (!hasViableSource(download.sources, missingSlices))
-    view.out.push({ kind: "aborted", download, reason: "cluster_abort_no_file_source" });
+  const missingSlices = isFromScratch ? MASK_SLICES & ~sliceMaskOf(slots) : MASK_SLICES;
+  return !hasViableSource(sources, missingSlices);
 }
 
 /** Requests a missing block from a source, regardless of its backoff and of other requests for that block. */

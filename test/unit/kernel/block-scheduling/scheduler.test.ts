@@ -265,6 +265,17 @@ describe("timeouts", () => {
     const rig = startFetching({ sources: [candidate("n1", { mask: null })] });
     expect([rig.wait(120_000), rig.respond("GetBlock")]).toEqual([[], ["write_block"]]);
   });
+
+  test("sends no further probe after four idle minutes, so that overlapping probes cannot prevent the abort", () => {
+    const sources = ["n1", "n2", "n3", "n4"].map((name) => candidate(name, { mask: null }));
+    const probesAfter = (idleMs: number): number => {
+      const rig = startFetching({ blocks: 4, sources });
+      const before = rig.open("GetBlock").length;
+      rig.wait(idleMs);
+      return rig.open("GetBlock").length - before;
+    };
+    expect([probesAfter(239_999), probesAfter(240_000)]).toEqual([1, 0]);
+  });
 });
 
 describe("responses", () => {
