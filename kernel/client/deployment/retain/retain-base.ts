@@ -130,12 +130,20 @@ export function hasRejectedRelease(
   servers: readonly SurveyedServer[],
   current: ImageId,
 ): boolean {
+  return server.refused !== null && releaseOf(servers, servedImageOf(server)) !== releaseOf(servers, current);
+}
+
+function releaseOf(servers: readonly SurveyedServer[], image: ImageId | null): ImageId | null {
   const listed = servers.flatMap(({ versions }) => versions ?? []);
-  const releaseOf = (image: ImageId | null): ImageId | null => {
-    const version = listed.find((each) => each.image === image && each.release !== undefined);
-    return version === undefined ? image : releaseIdOf(version);
-  };
-  return server.refused !== null && releaseOf(servedImageOf(server)) !== releaseOf(current);
+  const version = listed.find((each) => each.image === image && each.release !== undefined);
+  return version === undefined ? image : releaseIdOf(version);
+}
+
+/** Returns true if a server serves neither build, so that it may need an interim image to get the assets of `kept`. */
+function hasLaggingServer(servers: readonly SurveyedServer[], live: ImageId, kept: ImageId): boolean {
+  const images = [...new Set(servers.map((each) => (each.refused === null ? servedImageOf(each) : null)))];
+  const known = [null, releaseOf(servers, live), releaseOf(servers, kept)];
+  return images.some((image) => !known.includes(releaseOf(servers, image)));
 }
 
 /**
@@ -199,7 +207,9 @@ export function planRetainedRollback(
   const policy = { patterns: manifest.patterns, periodMs: manifest.periodMs };
   const settings = { ...exclusions, policy, isDerived: true };
   const { plan } = planRetainedImages(settings, ownTreeOf(kept), dropsRetained ? null : live, servers, now);
-  if (plan.isSameBuild || canStandIn(kept, plan, live.index)) return null;
+  const needsInterim =
+    !dropsRetained && !requiresApproval(servers) && hasLaggingServer(servers, live.index.image, kept.image);
+  if (plan.isSameBuild || (!needsInterim && canStandIn(kept, plan, live.index))) return null;
   if (!requiresApproval(servers)) return { ...settings, dropsRetained, next: plan.next };
   return !plan.addsAssets && filesOf(kept).join("\0") === filesOf(plan.next).join("\0") ? null : "approval";
 }
