@@ -130,7 +130,7 @@ export default defineCommand({
     [SYSEXIT.unreachable]: "no server responded, or the version on the `--against` cluster cannot be read",
     [SYSEXIT.local]: "the `--remember` file or stdout cannot be written",
     [SYSEXIT.again]:
-      "no difference was found, but a server is unreachable or still downloading or verifying; try again later",
+      "no difference was found, but a server is unreachable, or is still downloading or verifying the version; try again later",
   },
   parse,
   run: withTrustedKeys(audit, ({ against }) => against.length === 0),

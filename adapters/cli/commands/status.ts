@@ -137,7 +137,7 @@ function warnAboutStalledDownloads(servers: readonly SurveyedServer[], reporter:
   }
 }
 
-/** A server without any version has these problems in its line on stdout. */
+/** Warns about files that have no line on stdout. A server that lists no version already shows them as `unknown`. */
 function warnAboutUnlistedFiles(servers: readonly SurveyedServer[], reporter: Reporter): void {
   for (const server of servers.filter(({ holdings }) => holdings.length > 0))
     for (const problem of server.problems.filter(concernsUnlistedFiles)) {

@@ -170,7 +170,7 @@ export const WARNING_REASONS = {
   ],
   path_state_unknown: [
     "a server may have files at a path that belong to no version, so `status` has no line for them",
-    "follow the message, which is the server's problem",
+    "fix the cause that the message names; `ciruela doctor` prints the remedy",
   ],
   paths_hidden: [
     "`status` shows only the destination of the target, but the servers have other paths",

@@ -142,7 +142,7 @@ function* repairCandidates(node: NodeState, urgent: readonly VPath[]): Generator
     if (expectedVersionAt(node, path) !== null) yield path;
   }
   for (const [path, { needsRepair }] of node.scrub.damaged) {
-    if (!needsRepair || imageFor(node, path, "scrub") === null || mayBeNewer(node, path)) continue;
+    if (!needsRepair || imageFor(node, path, "scrub") === null || mayBeNewerThanRecord(node, path)) continue;
     if (!hasRepairSlot(node, "active")) return;
     yield path;
   }
@@ -154,7 +154,7 @@ function* repairCandidates(node: NodeState, urgent: readonly VPath[]): Generator
 }
 
 /** After a restore of the database, a tree may be newer than its record. A repair would switch back until a peer's listing arrives. */
-function mayBeNewer(node: NodeState, path: VPath): boolean {
+function mayBeNewerThanRecord(node: NodeState, path: VPath): boolean {
   const isCatchingUp =
     !node.antiEntropy.catchUp.isDone && node.now.mono - node.runtime.startedAt < CATCH_UP_WAIT_MS;
   return isCatchingUp && pathStateAt(node, path) === "unidentified";
