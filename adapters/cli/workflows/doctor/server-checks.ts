@@ -4,6 +4,7 @@ import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts"
 import {
   concernsUnlistedFiles,
   isRefusedDeletion,
+  problemsRelevantTo,
 } from "../../../../kernel/boundary/status/server-status.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
@@ -99,7 +100,12 @@ export function checkReleases({ up }: ClusterFacts, ownRelease: string): CheckRe
 }
 
 /** Checks that every server has the newest version of each path. A download is not a fault unless it is blocked or stalled. */
-export function checkData({ up, unauthorisedPaths, missedRemovals }: ClusterFacts): CheckResult {
+export function checkData({
+  up,
+  path: checkedPath,
+  unauthorisedPaths,
+  missedRemovals,
+}: ClusterFacts): CheckResult {
   const readable = up.filter(({ survey }) => survey.answered);
   if (readable.length === 0) return skipped("your keys may not read the deployed paths");
   const newest = new Map<VPath, { readonly image: string; readonly since: string }>();
@@ -159,7 +165,8 @@ export function checkData({ up, unauthorisedPaths, missedRemovals }: ClusterFact
   );
   const progress =
     downloading.length === 0 ? "" : `, but ${subjectOf(downloading, "is", "are")} still downloading`;
-  if (findings.length === 0 && readable.some(({ status }) => status?.problems.some(concernsUnlistedFiles)))
+  const problems = readable.flatMap(({ status }) => problemsRelevantTo(status?.problems ?? [], checkedPath));
+  if (findings.length === 0 && problems.some(concernsUnlistedFiles))
     return skipped("a server cannot read some of its paths");
   return { findings, summary: summary + progress };
 }

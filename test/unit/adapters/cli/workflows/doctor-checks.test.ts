@@ -208,6 +208,15 @@ test("names the paths that a server has yet to verify", () => {
   ]);
 });
 
+test.each([
+  ["/flags", true],
+  ["/site", undefined],
+])("skips the comparison of %s only if it contains an unreadable path", (path, isSkipped) => {
+  const up = createServers();
+  up[0].status.problems = [{ about: "start: /flags/a", what: "", code: "recovery_failed", fields: {} }];
+  expect(resultsOf(up, { path }).data.isSkipped).toBe(isSkipped);
+});
+
 test("assigns an unmounted volume to the disk check", () => {
   const up = createServers([{ problems: { "images of site": "the volume was unmounted" } }]);
   expect(findingsOf(up)).toEqual([expect.stringMatching(/^failed disk web1 .* was unmounted/)]);
