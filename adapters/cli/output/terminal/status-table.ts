@@ -233,10 +233,12 @@ function statusOfPath(
   const isDisputed = [...current].some(({ problems }) =>
     problems.some((each) => isRefusedDeletion(each, path) || each.about === `conflict at ${path}`),
   );
-  return {
-    rows,
-    outdated: isDisputed ? [] : expected.filter((server) => server.answered && !current.has(server)),
-  };
+  // A server that cannot list its files may well serve the newest version. Its problem is printed instead.
+  const isOutdated = (server: SurveyedServer): boolean =>
+    server.answered &&
+    !current.has(server) &&
+    (holders.has(server) || !problemsRelevantTo(server.problems, path).some(concernsUnlistedFiles));
+  return { rows, outdated: isDisputed ? [] : expected.filter(isOutdated) };
 }
 
 /** The first step of `retain` has the ID of the live build, so the table has no row for it. */

@@ -185,3 +185,15 @@ test("status does not count a copy that its server has yet to verify", () => {
     "web2 may be serving other files at /site/current, as after a restore, and has yet to verify them.",
   ]);
 });
+
+test.each([
+  ["state of /site/current", false],
+  ["state of /site/other", true],
+])("status calls a server outdated only if it knows its files, given the problem %s", (about, isOutdated) => {
+  const servers = [
+    surveyedServer(1, [holding(IMAGE, 1)]),
+    surveyedServer(2, [], { problems: [legacyProblem(about, "unreadable")] }),
+  ];
+  const view = { mode: null, signers: new Map(), configured: new Map(), servers, nowMs: NOW, path: null };
+  expect(renderStatus(view, 120).join("\n").includes("web2 is not serving the newest")).toBe(isOutdated);
+});
