@@ -36,6 +36,7 @@ import {
 } from "../../state/maintenance/scrub-rechecks.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { stateOf } from "../../../reconciliation/version.ts";
 import { notifyAborted } from "../../replication/receipts/receipts.ts";
 import { type NodeState, requestDisk, logDiskFailure } from "../../state/node-state.ts";
@@ -44,6 +45,7 @@ import type { DiskResult } from "../../../storage/disk-results.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 import { pathStateAt } from "../../state/path-state.ts";
+import { awaitedVersionFilter } from "../../replication/anti-entropy/catch-up.ts";
 import { isRescanning } from "../../state/maintenance/directories.ts";
 
 /** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
@@ -52,8 +54,6 @@ const REPAIRS_MAX = 5;
 const REPAIR_IDLE_MS = 5_000;
 /** Delay before a damaged image is scrubbed again if its repair could not start. */
 const REPAIR_RETRY_MS = 60_000;
-/** Maximum time after the start for which the repair of an unidentified tree waits for the catch-up. */
-const CATCH_UP_WAIT_MS = 10_000;
 
 export function runScrub(node: NodeState): void {
   const task = nextScrubTask(node);
@@ -141,23 +141,29 @@ function* repairCandidates(node: NodeState, urgent: readonly VPath[]): Generator
     untried.delete(path);
     if (expectedVersionAt(node, path) !== null) yield path;
   }
+  const mayBeNewerThanRecord = newerThanRecordFilter(node);
   for (const [path, { needsRepair }] of node.scrub.damaged) {
-    if (!needsRepair || imageFor(node, path, "scrub") === null || mayBeNewerThanRecord(node, path)) continue;
+    if (!needsRepair || imageFor(node, path, "scrub") === null || mayBeNewerThanRecord(path)) continue;
     if (!hasRepairSlot(node, "active")) return;
     yield path;
   }
   for (const path of untried) {
+    if (mayBeNewerThanRecord(path)) continue;
     if (!hasRepairSlot(node, "all")) return;
     untried.delete(path);
     if (restores.has(path) && expectedVersionAt(node, path) !== null) yield path;
   }
 }
 
-/** After a restore of the database, a tree may be newer than its record. A repair would switch back until a peer's listing arrives. */
-function mayBeNewerThanRecord(node: NodeState, path: VPath): boolean {
-  const isCatchingUp =
-    !node.antiEntropy.catchUp.isDone && node.now.mono - node.runtime.startedAt < CATCH_UP_WAIT_MS;
-  return isCatchingUp && pathStateAt(node, path) === "unidentified";
+/** After a restore of the database, a tree may be newer than its record. A repair would switch back until a peer's version arrives. */
+function newerThanRecordFilter(node: NodeState): (path: VPath) => boolean {
+  let isAwaited: ((path: VPath) => boolean) | undefined;
+  return (path) => {
+    // A tree counts as missing if it lacks a top-level entry of its record, which another version may well do.
+    if (sparseMetadataAt(node.catalog.sparse, path).tree !== "unidentified") return false;
+    isAwaited ??= awaitedVersionFilter(node);
+    return isAwaited(path);
+  };
 }
 
 /** Handles a download that failed or could not start. If it was a repair, the next attempt waits for a scrub or an offer. */

@@ -16,7 +16,14 @@
  */
 import { directoryAt } from "../../../boundary/config.ts";
 import { utf8Length } from "../../../core/base/text.ts";
-import { type Address, compareVPath, type Digest, parentOf, type VPath } from "../../../core/model/ids.ts";
+import {
+  type Address,
+  compareVPath,
+  type Digest,
+  type MonoMs,
+  parentOf,
+  type VPath,
+} from "../../../core/model/ids.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
 import { advertisedHeadAt } from "../../../reconciliation/catalog.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
@@ -45,6 +52,8 @@ const COMPARED_PEERS_MAX = 8;
 const MINORITY_TIMEOUT_MS = 10_000;
 /** A server that has data waits this long for a majority. A peer that is silent for this long no longer counts. */
 const MAJORITY_TIMEOUT_MS = 60_000;
+/** The time that a peer's listings may take to arrive after its first digests. */
+const COMPARISON_MS = 10_000;
 const DIGEST_REQUEST_INTERVAL_MS = 20_000;
 /** Digests get up to half of a gossip packet, so a list that is shorter than this was not cut off. */
 const COMPLETE_DIGESTS_BYTES = 400;
@@ -58,6 +67,7 @@ export function recordGossipedDigests(
   address: Address,
   digests: ReadonlyMap<VPath, Digest>,
 ): void {
+  noteReport(node);
   if (node.antiEntropy.catchUp.isDone) return;
   let bytes = 0;
   for (const base of digests.keys()) bytes += utf8Length(base) + DIGEST_ENTRY_BYTES;
@@ -71,7 +81,22 @@ export function recordGossipedDigests(
 
 /** Records the digests on a peer's `/base-dirs/` page. */
 export function recordPolledDigests(node: NodeState, address: Address, digests: PeerDigests): void {
+  noteReport(node);
   if (!node.antiEntropy.catchUp.isDone) recordDigests(node, address, digests, true);
+}
+
+function noteReport({ antiEntropy, now }: NodeState): void {
+  antiEntropy.catchUp.comparedAt ??= (now.mono + COMPARISON_MS) as MonoMs;
+}
+
+/** Returns a filter for the paths of which a peer may have a newer version that this server has yet to request. */
+export function awaitedVersionFilter(node: NodeState): (path: VPath) => boolean {
+  const { catchUp, backlog } = node.antiEntropy;
+  const hasPeers =
+    !node.auth.isPeerListResolved || [...addressesOfServers(node)].some(({ isDelisted }) => !isDelisted);
+  if (hasPeers && node.now.mono < (catchUp.comparedAt ?? Infinity)) return () => true;
+  const offered = new Set(backlog.flatMap(({ path, isSignatureOnly }) => (isSignatureOnly ? [] : path)));
+  return (path) => offered.has(path);
 }
 
 function recordDigests(
@@ -183,6 +208,7 @@ export function updateCatchUp(node: NodeState): void {
   catchUp.awaited = new Set();
   catchUp.isDone = true;
   catchUp.listedCount = listed.size;
+  if (catchUp.reports.size > 0) catchUp.comparedAt = node.now.mono;
   catchUp.reports.clear();
   catchUp.missing.clear();
   forgetUnsignedVersions(catchUp);

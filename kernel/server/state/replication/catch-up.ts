@@ -24,6 +24,8 @@ export type CatchUpState = {
   awaited: ReadonlySet<VPath> | null;
   /** When we began to wait for the peers that have not reported. Null before the first gossip round. */
   waitingSince: MonoMs | null;
+  /** When the first peer's listings count as compared. Null until a peer has reported its digests, even if the catch-up has ended. */
+  comparedAt: MonoMs | null;
   /** The size of the peer list when the catch-up ended. */
   listedCount: number;
   readonly reports: Map<Address, PeerReport>;
@@ -40,6 +42,7 @@ export function createCatchUpState(): CatchUpState {
     isDone: false,
     awaited: null,
     waitingSince: null,
+    comparedAt: null,
     listedCount: 0,
     reports: new Map(),
     missing: new Map(),
