@@ -117,7 +117,7 @@ export default defineCommand({
   ],
   remarks: [
     "The client downloads the index (the list of files and their hashes) from every server, verifies it and compares it with the expected index. By default, the client expects every server to have the most recently signed version. An audit does not read file contents from the servers.",
-    "The audit reports one state for each server. A server is `ok` if it has the expected version, `arriving` if it is downloading that version or verifying its files after a restore, and `wrong_image` if it has a different version. A server with no version of the path is `absent`, or `stalled` if its download is not progressing (--json reports both as `absent`). A server that does not serve the path is `not_configured`, which does not fail the audit.",
+    "The audit reports one state for each server. A server is `ok` if it has the expected version, `arriving` if it is downloading that version or verifying its files after a restore, and `wrong_image` if it has a different version. A server with no version of the path is `absent`, or `stalled` if its download is not progressing (--json reports both as `absent`). It is `unknown` if it may have files that it cannot identify. A server that does not serve the path is `not_configured`, which does not fail the audit.",
     "The state `corrupt_index` means that the server's index does not match its hash. The state `wrong_id` means that the index lists the expected files but does not match the image ID. The state `not_as_listed` means that the server claims one version but sent the index of another. The state `not_signed` means that no key in --trusted-keys signed the server's version.",
     "The state `refused` means that the server rejected your keys or has an unexpected cluster key. The state `silent` means that the client could not reach the server directly. An audit does not trust responses that another server relays.",
     "Under each server that differs, the audit lists the affected files and labels each difference: missing, extra, type (file, directory or link), mode (the executable bit), content or target (of a symbolic link).",
@@ -130,7 +130,7 @@ export default defineCommand({
     [SYSEXIT.unreachable]: "no server responded, or the version on the `--against` cluster cannot be read",
     [SYSEXIT.local]: "the `--remember` file or stdout cannot be written",
     [SYSEXIT.again]:
-      "no difference was found, but a server is unreachable, or is still downloading or verifying the version; try again later",
+      "no difference was found, but a server is unreachable, cannot identify its files, or is still downloading or verifying the version; try again later",
   },
   parse,
   run: withTrustedKeys(audit, ({ against }) => against.length === 0),
@@ -173,12 +173,14 @@ async function audit(command: AuditCommand, reporter: Reporter, trust: TrustPoli
   if (command.list && index !== null)
     for (let at = 0; at < index.entryCount; at++) printEntry(entryOf(index, at), reporter);
   const kinds = new Set(rows.map(({ finding }) => finding?.kind ?? "ok"));
-  const unresolvedKinds = ["silent", "arriving"].filter((kind) => kinds.delete(kind as AuditFinding["kind"]));
+  const unresolvedKinds = ["silent", "arriving", "unknown"].filter((kind) =>
+    kinds.delete(kind as AuditFinding["kind"]),
+  );
   const hasMatch = kinds.delete("ok");
   const hasUnconfigured = kinds.delete("not_configured");
   if (kinds.size > 0 || (hasUnconfigured && !hasMatch && unresolvedKinds.length === 0))
     return SYSEXIT.different;
-  if (unresolvedKinds.includes("arriving")) return SYSEXIT.again;
+  if (unresolvedKinds.some((kind) => kind !== "silent")) return SYSEXIT.again;
   const saveStatus = saveIndex(command, readings, reporter);
   if (saveStatus !== SYSEXIT.ok || unresolvedKinds.length === 0) return saveStatus;
   const isCausedByUserKeys = rows.every(

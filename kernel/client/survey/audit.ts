@@ -10,7 +10,7 @@ import { type TreeDifference, differencesBetween } from "../../core/index/trees/
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { parseIndex } from "../../core/index/format/parse.ts";
 import type { ReadResult } from "../read/reader.ts";
-import { blocksDownloads } from "../../boundary/status/server-status.ts";
+import { blocksDownloads, concernsUnlistedFiles } from "../../boundary/status/server-status.ts";
 import type { ServerHolding, SurveyedServer } from "./survey.ts";
 import { byteString, fromHex } from "../../core/base/text.ts";
 import { isSameTree } from "../../core/index/trees/same-tree.ts";
@@ -44,6 +44,8 @@ export type AuditFinding =
   | { readonly kind: "not_configured" }
   /** The server does not have the expected image yet, but is downloading it, or verifying its files. */
   | { readonly kind: "arriving"; readonly detail: string }
+  /** The server lists no version, but may have files that it cannot identify. */
+  | { readonly kind: "unknown" }
   /** The server did not respond in time, so its state is unknown. */
   | { readonly kind: "silent"; readonly detail: string };
 
@@ -112,6 +114,7 @@ export function adjustFinding(
       kind: "arriving",
       detail: "verifying its files, which may be another version's, as after a restore",
     };
+  if (finding?.kind === "absent" && server.problems.some(concernsUnlistedFiles)) return { kind: "unknown" };
   if (server.problems.some(blocksDownloads)) return finding;
   const isWanted = ({ image, state }: ServerHolding): boolean =>
     state === "downloading" && (expectedImage === null || image === expectedImage);

@@ -226,3 +226,10 @@ test.each(["complete", "downloading"])("does not pass a %s copy whose files are 
   expect(adjustFinding(null, restored, NEW, [restored, HAS_NEW])).toMatchObject({ kind: "arriving" });
   expect(adjustFinding(null, HAS_NEW, NEW, [restored, HAS_NEW])).toBeNull();
 });
+
+test("does not call a path absent if its server may have files there", () => {
+  const unreadable = server([], { problems: [{ about: "state of /site/a", what: "", since: "" }] });
+  expect(adjustFinding({ kind: "absent" }, unreadable, NEW, [unreadable, HAS_NEW])).toEqual({
+    kind: "unknown",
+  });
+});
