@@ -8,7 +8,7 @@ import {
   type SurveyedServer,
 } from "../../../kernel/client/survey/survey.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
-import { concernsUnlistedFiles } from "../../../kernel/boundary/status/server-status.ts";
+import { concernsUnlistedFiles, problemsRelevantTo } from "../../../kernel/boundary/status/server-status.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../plural.ts";
@@ -236,7 +236,7 @@ function printServer(
     const state = holding.state === "complete" && holding.isVerifying ? "verifying" : holding.state;
     const isOutdated = state !== "complete" || since < (newest.get(path) ?? "");
     const relevantProblems = isOutdated
-      ? problems
+      ? problemsRelevantTo(problems, path)
       : problems.filter((each) => affectsCurrentVersion(each, path));
     const signed = since === "" ? "not signed" : `signed ${printable(since)}`;
     printLine(

@@ -53,7 +53,10 @@ export function describeRevertedRollout(
   const hooks = Object.entries(failures)
     .filter(([, servers]) => servers.length > 0)
     .map(([event, servers]) => ` Its ${event} hook failed on ${names.list(servers)}.`);
-  const cause = hooks.length === 0 ? " Either a canary failed or it was stopped." : hooks.join("");
+  const cause =
+    hooks.length === 0
+      ? " It was stopped or rolled back before it had finished, or a canary failed."
+      : hooks.join("");
   const outcome =
     unreverted.length === 0 ? "reverted" : `cancelled, but it is still live on ${names.list(unreverted)}`;
   return `The last rollout to ${rollout} was ${outcome}.${cause}`;

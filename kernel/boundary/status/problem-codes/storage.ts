@@ -250,7 +250,10 @@ export const STORAGE_CODES = {
   ),
 
   version_damaged: define("damage of PATH", ["detail"], ({ detail }) =>
-    describeDamage(detail, "look for a program that writes there, or check the disk"),
+    describeDamage(
+      detail,
+      "unless you have restored a backup, look for a program that writes there, or check the disk",
+    ),
   ),
   version_deleted: define("damage of PATH", [], () =>
     describeDamage(TREE_DELETED, "if no other server has it, deploy it again"),

@@ -203,6 +203,7 @@ test.each<readonly [string, Fault]>([
 test("names the paths that a server has yet to verify", () => {
   const up = createServers();
   up[1].survey.holdings[0].isVerifying = true;
+  up[1].survey.problems = [];
   expect(findingsOf(up)).toEqual([
     expect.stringMatching(/^warning data web2 may be serving other files at \/site\/current, /),
   ]);

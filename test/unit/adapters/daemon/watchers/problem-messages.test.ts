@@ -487,7 +487,7 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
         value: { kind: "shape", wrong: "/x is missing", index: indexOf(IMAGE, 1) },
       });
     },
-    /the stored version is damaged, \/x is missing: the server downloads it again .*; look for a program that writes there, or check the disk/,
+    /the stored version is damaged, \/x is missing: the server downloads it again .*; unless you have restored a backup, look for a program that writes there, or check the disk/,
   ],
   "hooks of PATH": [
     rejectByHook,

@@ -34,7 +34,7 @@ two; next; watch log:image_damaged=[what detail] put_promise=mode problems=what 
 ----
   log image_damaged /site/a A what="/file differs" detail=""
   disk put_promise /site/a A@-1 mode=replace
-  problem: damage of /site/a: the stored version is damaged, /file differs: the server downloads it again as soon as a peer has it; look for a program that writes there, or check the disk
+  problem: damage of /site/a: the stored version is damaged, /file differs: the server downloads it again as soon as a peer has it; unless you have restored a backup, look for a program that writes there, or check the disk
 done put_promise; wait 1s; done load_index prepare_stage // Scrubbing skips the image under repair and continues.
 ----
   after 1s: disk scrub_shape /site/b B
@@ -47,7 +47,7 @@ has a A@-1; server; next; watch log:image_damaged=[what detail] problems=what sc
 fail scrub_shape index_missing "set aside"; fail put_promise no_space
 ----
   log image_damaged /site/a A what="its index is missing" detail="set aside"
-  problem: damage of /site/a: the stored version is damaged, its index is missing: the server downloads it again as soon as a peer has it; look for a program that writes there, or check the disk
+  problem: damage of /site/a: the stored version is damaged, its index is missing: the server downloads it again as soon as a peer has it; unless you have restored a backup, look for a program that writes there, or check the disk
 next; fail scrub_shape index_missing; done put_promise; fail load_index index_missing; wait 1s
 ----
   after 1min: disk scrub_shape /site/a A
