@@ -28,7 +28,7 @@ gossip n2; wait 2s
 damaged; watch problems=what log:image_damaged; wait 2min until=scrub_shape; done scrub_shape wrong=other; fail put_promise no_space
 wait 2min until=scrub_shape; fail scrub_shape
 ----
-  problem: damage of /site/a: the stored version is damaged, differs: the server downloads it again as soon as a peer has it; look for a program that writes there, or check the disk
+  problem: damage of /site/a: the stored version is damaged, differs: the server downloads it again as soon as a peer has it; unless you have restored a backup, look for a program that writes there, or check the disk
 
 # verifies one repeated upload per directory at a time
 has a A@0; has b A@0; has /other/x A@0; start other site; watch scrub_shape; always put_state: done put_state

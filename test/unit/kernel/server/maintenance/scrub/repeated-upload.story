@@ -46,7 +46,7 @@ done commit
 two; again; watch receipts log:image_damaged problems=what; done scrub_shape wrong="missing: a"; repairs
 ----
   log image_damaged /site/a A
-  problem: damage of /site/a: the stored version is damaged, missing: a: the server downloads it again as soon as a peer has it; look for a program that writes there, or check the disk
+  problem: damage of /site/a: the stored version is damaged, missing: a: the server downloads it again as soon as a peer has it; unless you have restored a backup, look for a program that writes there, or check the disk
 done commit
 ----
   to c1: ReceivedImage /site/a A
