@@ -134,10 +134,13 @@ function flush(node: NodeState, conn: ConnId, session: WatchSession, added: read
     directories.set(key, directory);
     const { report } = directory;
     const held = report.kind === "served" ? heldVersionAt(node, path) : null;
-    // Each retry clears the problem for a moment, but not its log entry.
+    // Each retry clears the problem for a moment, but not its log entry. A stalled rollout may have displaced the download
+    // of a version that other servers have.
     const isStuck =
       report.kind === "served" &&
-      (node.problems.log.logged.has(`download ${path}`) || newerRejectedVersionAt(node, path) !== null);
+      (node.problems.log.logged.has(`download ${path}`) ||
+        node.problems.list.has(`versions of ${path}`) ||
+        newerRejectedVersionAt(node, path) !== null);
     const fingerprint = `${isStuck} ${held?.image} ${held?.timestamp} ${directory.fingerprint}`;
     if (reported.get(path) === fingerprint) continue;
     reported.set(path, fingerprint);
