@@ -277,6 +277,7 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
   const space = createSpaceWatch({
     db: options.db,
     roots: options.files.roots,
+    versionsRootOf: options.files.versionsRootOf,
     onMeasured: (volumes) => feed({ kind: "space", places: volumes }),
   });
   let files = createFileWatch(options.files.watchedDirectories(), pollConfig);

@@ -6,12 +6,12 @@ import { delimiter, isAbsolute, join } from "node:path";
 import type { HookRun } from "../../kernel/boundary/effect.ts";
 import type { HookOutcome } from "../../kernel/core/model/hook-report.ts";
 import { nameOf, type OpId, suffixOf } from "../../kernel/core/model/ids.ts";
-import { stageName } from "../../kernel/storage/io/on-disk-names.ts";
 import { bytesOf } from "../../kernel/core/base/text.ts";
 import { HOOK_OUTPUT_LENGTH_MAX } from "../../kernel/core/wire/limits.ts";
 import { variablesOf } from "../../kernel/core/model/record.ts";
 import type { HookRunner } from "../runtime/ports.ts";
 import { type RunningProcess, sendSignal, startProgramWithRetry } from "../process/spawn.ts";
+import { treeOf } from "../../kernel/storage/io/trees.ts";
 
 const KILL_GRACE_MS = 5_000;
 const GROUP_POLL_MS = 100;
@@ -138,11 +138,9 @@ function absolutePathsFirst(): NodeJS.ProcessEnv {
 }
 
 /** Returns the directory that the hook works on: the stage if there is one, otherwise the committed image. */
-function imageDirectoryOf({ place: { root, path }, stage }: HookRun): string {
-  const parents = suffixOf(path).slice(0, -1);
-  const name =
-    stage === null ? nameOf(path) : Buffer.from(bytesOf(stageName(nameOf(path), stage))).toString();
-  return join(root, ...parents, name);
+function imageDirectoryOf({ place: { root, path }, stage, realPath }: HookRun): string {
+  const name = realPath?.name ?? treeOf(nameOf(path), stage).entry;
+  return join(realPath?.root ?? root, ...suffixOf(path).slice(0, -1), Buffer.from(bytesOf(name)).toString());
 }
 
 function environmentOf(

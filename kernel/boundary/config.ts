@@ -6,6 +6,7 @@ import type { PublicKey } from "../signatures/public-key.ts";
 import type { RootName } from "../storage/io/syscall-types.ts";
 import type { Security } from "./security-mode.ts";
 import { digestOfSettings } from "../core/wire/files/state-file.ts";
+import type { VersionsDirectory } from "../storage/disk-requests.ts";
 
 /** The public keys that may sign uploads: master keys for every directory, and named keys for use in `upload-keys`. */
 export type KeyRing = {
@@ -39,6 +40,8 @@ export type DirectoryConfig = {
   readonly key: string;
   /** The directory on disk in which the images are stored. */
   readonly root: RootName;
+  /** From `versions-directory`. It takes effect when the directory is next scanned, which is normally at a start. */
+  readonly versions?: VersionsDirectory;
   readonly appendOnly: boolean;
   /** Number of path components after the key, from 1 to 16. */
   readonly numLevels: number;
@@ -113,6 +116,8 @@ export type DirectorySettings = ByHookEvent<Hook | null> & {
   readonly keepVersions: number;
   /** The resolution at which new content gets a later modification time: 1, or by default 1,000. */
   readonly mtimeStepMs?: number;
+  /** The absolute path of `versions-directory`. */
+  readonly versionsDirectory?: string;
   /** Number of entries that the directory's log keeps. The default is `DEFAULT_KEEP_LOG`. */
   readonly keepLog?: number;
   /** Number of distinct keys that must sign or approve a deployment. The default is 1. */

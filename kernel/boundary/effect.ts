@@ -12,6 +12,8 @@ import type { Result } from "../core/base/result.ts";
 import type { KeyedMode } from "./security-mode.ts";
 import type { SignatureCheck } from "../signatures/payload.ts";
 import type { DiskRequest, ImageLocation } from "../storage/disk-requests.ts";
+import type { ByteString } from "../core/base/text.ts";
+import type { RootName } from "../storage/io/syscall-types.ts";
 
 export type Effect =
   /** Sends a UDP datagram. If `sealed` is set, it is encrypted with the first cluster key. */
@@ -142,6 +144,8 @@ export type HookRun = {
   readonly place: ImageLocation;
   /** Tag of the stage that holds the uncommitted tree, or null to run the hook on the committed tree. */
   readonly stage: string | null;
+  /** The tree's name in a versions directory, which mirrors the directories above the path. */
+  readonly realPath?: { readonly root: RootName; readonly name: ByteString };
   readonly image: ImageId;
   /** The previous image at the path, or null if there was none. */
   readonly old: ImageId | null;

@@ -137,6 +137,8 @@ export type DiskSpace = {
   readonly layers?: number;
   /** The mount points inside an image directory, as paths such as `/a/b`. */
   readonly mounts?: readonly ByteString[];
+  /** The mount points inside its versions directory. */
+  readonly versionMounts?: readonly ByteString[];
   /** The error that prevents the server from writing to this location. */
   readonly refusal?: { readonly code: FsCode; readonly detail: string };
 };

@@ -40,10 +40,21 @@ import type { AppliedExclusions, ExclusionRules } from "./source/exclusions.ts";
 import type { Observations } from "./source/stat-fingerprints.ts";
 import type { StartCheck } from "./recovery/startup-checks.ts";
 
-/** The location of an image: its virtual path, and the configured directory that contains it. */
-export type ImageLocation = {
-  readonly path: VPath;
+/** The directory in which the trees of a configured directory have permanent real paths (`io/trees.ts`). */
+export type VersionsDirectory = {
   readonly root: RootName;
+  /** The relative path that leads there from the configured directory. */
+  readonly link: string;
+  /** Set if the configured directory has an `after` hook, whose trees must stay. */
+  readonly isPinning?: true;
+};
+
+/** A configured directory. `requestDisk` adds its versions directory to every request. */
+export type DirectoryLocation = { readonly root: RootName; readonly versions?: VersionsDirectory };
+
+/** The location of an image: its virtual path, and the configured directory that contains it. */
+export type ImageLocation = DirectoryLocation & {
+  readonly path: VPath;
   /** If set, the request fails unless the volume that holds the path is still mounted. */
   readonly volume?: ExpectedVolume | "gone";
 };
@@ -75,9 +86,8 @@ type DiskRequestFields = {
    * Recovers a configured directory and lists its images before it is served. No other request for its key may run at
    * the same time.
    */
-  adopt: {
+  adopt: DirectoryLocation & {
     key: string;
-    root: RootName;
     numLevels: number;
     /** A unique tag, used to name backups of corrupt files and the stage of an upload record written by 0.6.12. */
     tag: string;
@@ -311,6 +321,10 @@ type DiskRequestFields = {
    * image.
    */
   find_written: { place: ImageLocation; image: ImageId; stage: string | null; since: number };
+  /** Returns the name that a stage or the live tree has in the versions directory, for a hook. It pins a live tree. */
+  locate_tree: { place: ImageLocation; stage: string | null };
+  /** Records that the `after` hook has succeeded for the tree that was last pinned, which releases the earlier one. */
+  confirm_pin: { place: ImageLocation };
   put_mark: { place: ImageLocation; mark: PersistedHookState };
   /** Reads the hook state of every path under one configured directory. */
   read_marks: { key: string };
@@ -335,16 +349,16 @@ type DiskRequestFields = {
   /** Deletes the record of a retained version, so that a restart no longer finds it. `delete_old` deletes its tree. */
   forget_version: { place: ImageLocation; stage: string };
   /** Estimates the space that deleting all of these hidden trees would free. */
-  count_reclaimable: {
-    root: RootName;
+  count_reclaimable: DirectoryLocation & {
     countsLinks?: boolean;
     trees: readonly { readonly path: VPath; readonly stage: string }[];
   };
   /**
    * Deletes the tree that a commit replaced, and its retained-version record if it has one. `needsSync` first makes the
    * exchange of an interrupted commit durable, because a power cut could otherwise put the half-deleted tree back at the path.
+   * `isForced` overrides the lock of a program that uses the tree.
    */
-  delete_old: { place: ImageLocation; stage: string; needsSync?: true };
+  delete_old: { place: ImageLocation; stage: string; needsSync?: true; isForced?: true };
   /**
    * Turns a large replaced tree into a spare tree, by deleting everything that it does not share with the current
    * version, and its retained-version record.
@@ -365,7 +379,7 @@ type DiskRequestFields = {
    * Aborts an upload by deleting its upload record and then its stage. If `isKept` is set, the stage stays on disk as a
    * retained version.
    */
-  abort: { place: ImageLocation; stage: string; isKept?: true; needsSync?: true };
+  abort: { place: ImageLocation; stage: string; isKept?: true; needsSync?: true; isForced?: true };
   read_block: FileRange & {
     place: ImageLocation;
     /** The ID of the stage to read from, or null for the committed tree. */
@@ -384,7 +398,7 @@ type DiskRequestFields = {
    * Finds the trees that are missing, or are missing a top-level entry. Entries are compared only in trees that were
    * modified after the wall-clock time `changedSince`, or in all trees if it is null.
    */
-  find_deleted: { root: RootName; trees: readonly LiveTree[]; changedSince: number | null };
+  find_deleted: DirectoryLocation & { trees: readonly LiveTree[]; changedSince: number | null };
   /** Persists the transfer counters, so that they survive a restart. */
   save_transfer: { transfer: TransferCounters };
   /** Persists a trusted wall-clock reading, so that the next startup can detect a clock change. */

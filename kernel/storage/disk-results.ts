@@ -60,6 +60,8 @@ export type StorageCode =
   | "stage_unsynced" // The stage could be neither synced nor deleted; a second sync would falsely report success.
   | "source_changed" // A source file has changed since it was listed or hashed.
   | "exchange_unsupported" // The file system of a configured directory cannot swap two names atomically.
+  | "tree_in_use" // A program holds a lock on the tree.
+  | "tree_pinned" // The `after` hook has received the tree, and has not succeeded for a later one.
   | "queue_full"
   | "locked"; // Another server process holds the lock on this database.
 
@@ -68,6 +70,8 @@ type OldTreeReport = {
   /** The name under which the tree was preserved, because it may belong to the operator. */
   readonly foreign?: ByteString;
   readonly hadNoTree?: true;
+  /** Set if a forced deletion has overridden the lock of a program. */
+  readonly wasInUse?: true;
 };
 export const NO_OLD_TREE: OldTreeReport = { hadNoTree: true };
 
@@ -103,6 +107,8 @@ export type DiskValue =
       readonly observed: Observations;
       readonly known?: DigestCacheLookup;
     }
+  /** The name of a tree in the versions directory, or null if it is at its deployed path. */
+  | { readonly kind: "located"; readonly entry: ByteString | null }
   | { readonly kind: "digests"; readonly hashes: Uint8Array }
   | { readonly kind: "sealed"; readonly index: PackedIndex; readonly text: Uint8Array }
   | ({ readonly kind: "done" } & OldTreeReport)

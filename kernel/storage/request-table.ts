@@ -68,6 +68,7 @@ import { findDeletedTrees } from "./recovery/find-deleted-trees.ts";
 import { findModifiedPaths } from "./recovery/detect-hook-writes.ts";
 import { checkDownloadNames } from "./source/check-download-names.ts";
 import type { DiskResult, DiskValue } from "./disk-results.ts";
+import { confirmHookTree, locateHookTree } from "./commit/hook-tree.ts";
 
 /** Configuration shared by all storage routines. A client has no database, and does not use `db`. */
 export type StorageContext = {
@@ -180,6 +181,7 @@ const WRITES_VOTES: WorkClass = { ...WRITES_RECORD, isUrgent: true };
 
 const DONE: DiskValue = { kind: "done" };
 const done = (): DiskValue => DONE;
+const deleted = (wasInUse: boolean): DiskValue => (wasInUse ? { kind: "done", wasInUse } : DONE);
 const identity = (value: DiskValue): DiskValue => value;
 const bytes = (bytes: Uint8Array): DiskValue => ({ kind: "bytes", bytes });
 const sums = (sums: Uint8Array): DiskValue => ({ kind: "sums", sums });
@@ -242,9 +244,11 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   rebuild_blocks: row(SHARED_PATH, WRITES, (_, request) => rebuildBlocks(request), found),
   ready_stage: row(PATH, WRITES, finaliseWithoutCommit, tagged("ready"), ownImageOnly),
   find_written: row(SHARED_PATH, READS, findModifiedPaths, tagged("written"), ownImageOnly),
+  locate_tree: row(PATH, WRITES, (_, request) => locateHookTree(request), tagged("located")),
+  confirm_pin: row(PATH, WRITES, (_, request) => confirmHookTree(request), done),
   commit: row(PATH, WRITES, commitStage, identity, ownImageOnly),
   recover_path: row(PATH, WRITES, recoverPath, identity, ownImageOnly),
-  abort: row(PATH, WRITES, abortUpload, done),
+  abort: row(PATH, WRITES, abortUpload, deleted),
   // Retaining and deleting replaced or expired versions.
   keep_version: row(PATH, WRITES, retainVersion, done),
   forget_version: row(
@@ -254,7 +258,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
     done,
   ),
   count_reclaimable: row(null, READS, (_, request) => countReclaimable(request), tagged("reclaimable")),
-  delete_old: row(PATH, WRITES, deleteReplacedTree, done),
+  delete_old: row(PATH, WRITES, deleteReplacedTree, deleted),
   trim_spare: row(
     PATH,
     WRITES,

@@ -124,6 +124,7 @@ const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields
   expiry_unconfirmed: ["deletion of /site/a", { time: TIME }],
   cleanup_failed: ["cleanup of /site/a", DENIED],
   foreign_files_kept: ["cleanup of /site/.tmp.foreign.a.1", { place: "/srv/site/.tmp.foreign.a.1" }],
+  lock_overridden: ["readers of /site/a", { limit: 16 }],
   volume_in_path: ["mount in /site/a", { places: ["/srv/site/a/photos"], count: 1 }],
   version_damaged: ["damage of /site/a", { detail: "/x is missing" }],
   version_deleted: ["damage of /site/a", {}],

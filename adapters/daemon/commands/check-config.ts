@@ -168,6 +168,9 @@ function describeHooksAndHistory(key: string, settings: ServerSettings): readonl
           `/${key}: the voters of epoch ${forceVoters} may be replaced without a majority, which can lose recent conditional changes`,
         ]),
     ...(keepVersions === 0 ? [] : [`/${key}: previous versions kept for each path: ${keepVersions}`]),
+    ...(own.versionsDirectory === undefined
+      ? []
+      : [`/${key}: each path is a symbolic link to a version in ${own.versionsDirectory}`]),
     ...(own.mtimeStepMs === 1
       ? [`/${key}: file times may differ by only 1 ms, so HTTP caches can miss a change`]
       : []),

@@ -1,5 +1,5 @@
 /** Parses the per-image settings of `server.yaml`: hooks, the number of replaced versions to retain, file times, voters and policies. */
-import { resolve } from "node:path";
+import { isAbsolute, resolve } from "node:path";
 import { isMap, isScalar, type Node } from "yaml";
 import type { DirectorySettings, Hook, ServerSettings } from "../../../kernel/boundary/config.ts";
 import {
@@ -28,6 +28,7 @@ export const IMAGE_OPTIONS = [
   "hook-directory",
   "keep-versions",
   "mtime-step",
+  "versions-directory",
   ...VOTER_OPTIONS,
   ...RECORD_OPTIONS,
 ] as const;
@@ -85,9 +86,26 @@ export function readImageSettings<Other extends string>(
     );
   for (const { name, values: valuesOf } of groups ?? []) {
     const own = valuesOf(OPTION_SPELLINGS);
-    if (own !== null)
-      directories.set(name, resolveSettings(readRawSettings(own, baseDirectory, report, warn, defaults)));
+    if (own === null) continue;
+    const settings = resolveSettings(readRawSettings(own, baseDirectory, report, warn, defaults));
+    const versions = optionReaders(own, report).textAt("versions-directory");
+    if (versions === null || versions.text === "none") directories.set(name, settings);
+    else if (isAbsolute(versions.text) && !versions.text.includes("\0"))
+      directories.set(name, { ...settings, versionsDirectory: resolve(versions.text) });
+    else
+      report(
+        versions.offset,
+        `versions-directory is ${quoteForMessage(versions.text)}`,
+        "use an absolute path, or none",
+      );
   }
+  const shared = values.get("versions-directory");
+  if (shared !== undefined)
+    report(
+      shared.offset,
+      "versions-directory is set for all base directories, but each needs its own",
+      "move it to directories: NAME:",
+    );
   return { everywhere: resolveSettings(defaults), directories };
 }
 

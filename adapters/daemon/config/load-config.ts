@@ -27,6 +27,7 @@ import {
 } from "./server-file.ts";
 import { listSortedNames, readTextFile, skipDamagedLines } from "../../config/text-file.ts";
 import { misnamedFileWarnings, misnamedKeyWarnings } from "./warnings/misnamed-files.ts";
+import { type ReservedDirectory, withVersionsDirectories } from "./versions-directory.ts";
 
 export type LoadedConfig = {
   /** Base directories, sorted by key. */
@@ -86,13 +87,30 @@ export function locateOption(
 export function loadConfigDirectory(path: string, db: string): ConfigLoadResult {
   const collector: ProblemCollector = { problems: [], warnings: [] };
   const locators = new Map<string, OptionLocator>();
-  const { directories, invalidKeys, keyNames, ...configs } = readDirectories(path, db, collector, locators);
+  const reserved: readonly ReservedDirectory[] = [
+    { name: "database directory", realPath: resolveRealPath(db) },
+    { name: "configuration directory", realPath: resolveRealPath(path) },
+  ];
+  const { invalidKeys, keyNames, ...configs } = readDirectories(path, reserved, collector, locators);
   const ring = readKeyFiles(path);
   const keys = buildKeyRing(ring.files);
   collector.warnings.push(...ring.warnings);
   const { peers } = readPeersFile(path, collector, collector.warnings);
   const { settings, security, warnings: serverWarnings, locate } = readServerFile(path, collector);
   locators.set(join(path, "server.yaml"), locate);
+  const directories = withVersionsDirectories(
+    configs.directories,
+    settings,
+    reserved,
+    (key, what, remedy) => {
+      const position = locateOption(locators, join(path, "server.yaml"), [
+        "directories",
+        key,
+        "versions-directory",
+      ]);
+      collector.problems.push({ ...position, what, remedy });
+    },
+  );
   const optionWarnings = [...configs.optionWarnings, ...serverWarnings];
   collector.warnings.push(
     ...downloadKeyWarnings(path, { settings, directories, keys, locators }, invalidKeys),
@@ -272,7 +290,7 @@ function readPeersFile(
 
 function readDirectories(
   path: string,
-  db: string,
+  reserved: readonly ReservedDirectory[],
   collector: ProblemCollector,
   locators: Map<string, OptionLocator>,
 ) {
@@ -282,10 +300,6 @@ function readDirectories(
   const directories: DirectoryConfig[] = [];
   const keyNames: (KeyReference & { file: string })[] = [];
   const roots: BaseDirectoryRoot[] = [];
-  const reserved: readonly ReservedDirectory[] = [
-    { name: "database directory", realPath: resolveRealPath(db) },
-    { name: "configuration directory", realPath: resolveRealPath(path) },
-  ];
   const configsDirectory = join(path, "configs");
   const names = listSortedNames(configsDirectory, collector.problems);
   if (names === null) {
@@ -340,9 +354,6 @@ function readDirectories(
   directories.sort((a, b) => compareText(a.key, b.key));
   return { directories, invalidKeys, keyNames, optionWarnings };
 }
-
-/** The database or configuration directory, which uploads must never write to. */
-type ReservedDirectory = { readonly name: string; readonly realPath: string };
 
 /** Returns an error if a base directory overlaps the database or configuration directory. */
 function reservedOverlapProblems(

@@ -22,6 +22,7 @@ const POLL_INTERVAL_MS = 5_000; // At 100 MB/s, twice the disk reserve is writte
 export type SpaceWatchOptions = {
   readonly db: RootName;
   readonly roots: () => readonly RootName[];
+  readonly versionsRootOf?: (root: RootName) => RootName | undefined;
   readonly onMeasured: (volumes: readonly DiskSpace[]) => void;
   readonly freeze?: FreezeWatch;
 };
@@ -29,6 +30,7 @@ export type SpaceWatchOptions = {
 export function createSpaceWatch({
   db,
   roots,
+  versionsRootOf,
   onMeasured,
   freeze = createFreezeWatch(() => performance.now()),
 }: SpaceWatchOptions): { measure(): void; close(): void } {
@@ -55,7 +57,14 @@ export function createSpaceWatch({
     const directories = [null, ...new Set(roots())];
     const stopped = await emergencyReadOnlyDevices();
     const table = parseMountTable(await readFile(MOUNT_TABLE, "latin1").catch(() => ""));
-    last = await Promise.all(directories.map((root) => measureVolume(root, root ?? db, stopped, table)));
+    const measure = async (root: RootName | null): Promise<DiskSpace> => {
+      const volume = await measureVolume(root, root ?? db, stopped, table);
+      const versions = root === null ? undefined : versionsRootOf?.(root);
+      const versionMounts =
+        versions === undefined ? [] : await mountPointsAt(versions, table).catch(() => []);
+      return versionMounts.length === 0 ? volume : { ...volume, versionMounts };
+    };
+    last = await Promise.all(directories.map(measure));
     isPolling = false;
     if (!closed) onMeasured(last.map(withFrozen));
   }

@@ -20,12 +20,18 @@ import {
   type LoadedConfig,
   type ConfigLoadResult,
   loadConfigDirectory,
+  locateOption,
   readPeers,
 } from "../config/load-config.ts";
 import { findHookErrors, hookWarnings, type HookError } from "../config/warnings/hook-warnings.ts";
 import { keepListContext, readKeepList } from "../config/keep-list.ts";
 import { memoiseLast } from "../config/values/memoise.ts";
-import { type ConfigProblem, formatConfigProblem, fileProblem } from "../../config/config-problem.ts";
+import {
+  type ConfigProblem,
+  formatConfigProblem,
+  fileProblem,
+  quoteForMessage,
+} from "../../config/config-problem.ts";
 import { PEER_ENTRIES_MAX, type PeerEntry, unreachablePeerWarnings } from "../config/peers-file.ts";
 import { baseDirectoryWarnings } from "../config/warnings/directory-warnings.ts";
 import type { SecurityOptions } from "../config/server-file.ts";
@@ -52,6 +58,7 @@ export type LiveConfig = {
   readonly watchedDirectories: () => readonly string[];
   /** Returns the disk paths of the base directories. */
   readonly roots: () => readonly RootName[];
+  readonly versionsRootOf: (root: RootName) => RootName | undefined;
   /** Returns the reasons why the hooks of a base directory cannot be started now. */
   readonly hookErrors: (key: string) => readonly HookError[];
   readonly adoptMode: LiveSecurity["adoptMode"];
@@ -179,12 +186,12 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
     poll,
     reload(log) {
       const read = reloadFiles();
-      if (read.ok) active = read.config;
+      if (read.ok) active = withActiveLayouts(path, read.config, active);
       memoisedKeyWarnings = memoiseLast();
       configuration.update(read.ok ? [] : read.problems, log, read.ok ? currentWarnings() : []);
       isReloadPending = !read.ok;
       if (!read.ok) return poll(log);
-      const { directories, settings } = read.config;
+      const { directories, settings } = active;
       security.replace(read.security);
       activeSettingsText = serialiseReloadableSettings(read.config, read.security);
       const { warnings, config } = read;
@@ -200,6 +207,7 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
       return { events: [{ kind: "config_changed", directories, settings }, ...events], peers: entries };
     },
     roots: () => roots,
+    versionsRootOf: (root) => active.directories.find((each) => each.root === root)?.versions?.root,
     hookErrors: (key) => findHookErrors(active, key),
     adoptMode: (mode, log) => security.adoptMode(mode, log),
     onDatabaseLocked: () => security.onDatabaseLocked(),
@@ -213,6 +221,24 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
       ]),
     ],
   };
+}
+
+/** A served directory keeps its layout until the next start, which converts its trees. */
+function withActiveLayouts(path: string, loaded: LoadedConfig, active: LoadedConfig): LoadedConfig {
+  const optionWarnings = [...loaded.optionWarnings];
+  const directories = loaded.directories.map((each) => {
+    const { versions, ...rest } = each;
+    const { key, root } = each;
+    const served = active.directories.find((other) => other.key === key && other.root === root);
+    if (served === undefined || served.versions?.root === versions?.root) return each;
+    optionWarnings.push({
+      ...locateOption(loaded.locators, join(path, "server.yaml"), ["directories", key, "versions-directory"]),
+      what: `the change of versions-directory for ${quoteForMessage(key)} is not active yet`,
+      remedy: "restart the server",
+    });
+    return { ...rest, ...(served.versions && { versions: served.versions }) };
+  });
+  return { ...loaded, directories, optionWarnings };
 }
 
 /** Serialises the settings that only a reload can change, for comparison. */

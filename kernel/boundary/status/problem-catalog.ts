@@ -157,8 +157,12 @@ export const PROBLEMS = {
     "If the path should be gone, run `ciruela delete` with a current key. Otherwise deploy it again. Give all servers the same keys and policy.",
   ],
   "cleanup of PATH": [
-    "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted. If PATH ends in `.tmp.foreign.*`, the server has kept files that it did not write or cannot identify.",
+    "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted. With the code `foreign_files_kept`, the server has instead kept files that it did not write or cannot identify.",
     "For a foreign tree, copy what you need and delete it. Otherwise unmount or delete the listed files, or look up the disk code; the server retries automatically.",
+  ],
+  "readers of PATH": [
+    "The server has deleted a replaced version that a program had locked, because the disk was full or too many versions were locked. The problem lasts an hour.",
+    "Restart the programs that still use old versions.",
   ],
   "mount in PATH": [
     "A volume is mounted inside the current or a replaced version. The server does not touch its files, but the mount does not move to the next version.",

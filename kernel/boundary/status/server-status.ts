@@ -159,6 +159,7 @@ const RELEVANCE: Readonly<Partial<Record<ProblemKind, number>>> = {
   "release of PATH": 0.5, // it blocks nothing, but `status` must show it
   "removal of PATH": 0,
   "cleanup of PATH": 0,
+  "readers of PATH": 0,
   "voter majority of KEY": 0,
   "peer ADDRESS": 0,
   certificate: 0,

@@ -37,6 +37,7 @@ import { createWatchersState } from "../state/releases/watchers.ts";
 import { reloadSettings } from "../releases/hooks/settings-reload.ts";
 import {
   handleChangesListed,
+  handleTreeLocated,
   handleHookExit,
   handleHookStatePersisted,
   handleHookStatesLoaded,
@@ -62,7 +63,12 @@ import { createScrubState } from "../state/maintenance/scrub.ts";
 import { handleBlocksRead, handleIndexLoaded, isReadFromImage } from "../replication/serving/serve-blocks.ts";
 import { handleIndexRead } from "../replication/serving/serve-indexes.ts";
 import { createServingState } from "../state/replication/serving.ts";
-import { createRuntimeState, type NodeState, type PendingOperation } from "../state/node-state.ts";
+import {
+  logDiskFailure,
+  createRuntimeState,
+  type NodeState,
+  type PendingOperation,
+} from "../state/node-state.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { Event } from "../../boundary/event.ts";
 import type { Address, Now } from "../../core/model/ids.ts";
@@ -414,6 +420,10 @@ function handleDiskResult(node: NodeState, waiting: PendingOperation, result: Di
       return evaluateQueuedUploads(node);
     case "hook_marks":
       return handleHookStatesLoaded(node, waiting, result);
+    case "hook_tree":
+      return handleTreeLocated(node, waiting, result);
+    case "confirm_pin":
+      return result.ok ? undefined : logDiskFailure(node, waiting.kind, result, waiting.path);
     case "hook_changes":
       return handleChangesListed(node, waiting, result);
     case "hook_written":

@@ -7,7 +7,11 @@ import type { CanaryState } from "./releases/canary.ts";
 import type { Catalog, PendingUpload } from "../../reconciliation/catalog.ts";
 import type { GcState, GcOperation } from "./maintenance/gc.ts";
 import type { Config, DirectoryConfig } from "../../boundary/config.ts";
-import type { DirectoriesState, DirectoriesOperation } from "./maintenance/directories.ts";
+import {
+  type DirectoriesState,
+  type DirectoriesOperation,
+  withVersionsDirectory,
+} from "./maintenance/directories.ts";
 import type { DownloadsState, DownloadTag, DownloadOperation } from "./replication/downloads.ts";
 import type { Effect } from "../../boundary/effect.ts";
 import type { HooksState, HooksOperation } from "./releases/hooks.ts";
@@ -166,7 +170,8 @@ export function enterPhase(runtime: RuntimeState, phase: RuntimeState["phase"]):
 export function requestDisk(node: NodeState, waiting: PendingOperation, request: DiskRequest): void {
   const op = registerOperation(node.runtime.operations, waiting);
   trackDiskRequest(node.stalls.disks, op, request);
-  node.effects.push({ kind: "disk", op, request: withExpectedVolume(node.presence, request) });
+  const located = withVersionsDirectory(node.directories, node.config.settings, request);
+  node.effects.push({ kind: "disk", op, request: withExpectedVolume(node.presence, located) });
 }
 
 /** Logs a failed disk request. `what` names the operation. */

@@ -21,7 +21,7 @@ import type { PackedIndex } from "../../core/index/packed.ts";
 import { versionOf, type UploadMode } from "../../reconciliation/version.ts";
 import type { FloorFile, VersionRef } from "../../core/wire/files/floor-file.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
-import { usingBaseAndParents } from "../io/base-directory.ts";
+import { usingBase } from "../io/base-directory.ts";
 import { discardTree } from "../io/atomic-file.ts";
 import {
   FsFailure,
@@ -30,24 +30,12 @@ import {
   type StorageRoutine,
   type FileName,
 } from "../io/syscall-types.ts";
-import {
-  apart,
-  barrier,
-  close,
-  openDirectory,
-  orElse,
-  rename,
-  statName,
-  sync,
-  unless,
-  using,
-  statIfPresent,
-} from "../io/syscalls.ts";
-import { hiddenTreesOf } from "../reuse/restore-retained.ts";
+import { apart, barrier, close, orElse, rename, sync, unless, using, statIfPresent } from "../io/syscalls.ts";
+import { usingHiddenTrees } from "../reuse/restore-retained.ts";
 import type { FileGenerations } from "../reuse/file-generations.ts";
 import {
   type FileTimes,
-  openPreviousDirectory,
+  openPreviousTree,
   computeFileTimes,
   probeStep,
   readSeenTime,
@@ -57,22 +45,27 @@ import { raiseFloor, readFloor } from "../database/replay-protection.ts";
 import { putHookState } from "../database/hook-state.ts";
 import { usingIndex } from "../database/index-file.ts";
 import { addReleaseToUploadRecord, readUploadRecord } from "../database/state-files.ts";
-import {
-  foreignName,
-  imageName,
-  uploadRecordFile,
-  stageName,
-  stateFile,
-  statePathOf,
-} from "../io/on-disk-names.ts";
+import { foreignName, uploadRecordFile, stateFile, statePathOf } from "../io/on-disk-names.ts";
 import { finaliseStage } from "./finalise-stage.ts";
 import { FailureBeforeSwitch, StorageRefusal, refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { isDurableImage, isWriteLoss } from "./sync-tree.ts";
 import { firstDifference } from "../recovery/verify-tree.ts";
 import { type DiskValue, type DiskValueFields, NO_OLD_TREE } from "../disk-results.ts";
-import { foreignNameFor, unusedForeignName } from "./foreign-content.ts";
+import { findForeignTree, foreignNameFor, unusedForeignName } from "./foreign-content.ts";
 import { usingDatabase } from "../io/database-directory.ts";
+import {
+  type Base,
+  directoriesOf,
+  hiddenTree,
+  liveTree,
+  locateTree,
+  moveTree,
+  openTree,
+  statPresentTree,
+  syncBase,
+  treeOf,
+} from "../io/trees.ts";
 
 export type CommitRequest = DiskRequest<"commit">;
 type FinaliseRequest = DiskRequest<"ready_stage">;
@@ -151,7 +144,7 @@ function* finalisePendingUpload(
     const pending = yield* readUploadRecord(states, name);
     if (pending?.state.image !== image) refuse("stage_incomplete", "the version has no upload record");
     const timesAfter = chooseFileTimes.bind(null, yield* readFloor(states, name), pending.state, request);
-    return yield* usingBaseAndParents(place, function* (base, parents) {
+    return yield* usingBase(place, function* (base, parents) {
       const alongside = [...context.alongside, ...parents];
       const finalised = yield* finaliseNamedStage(base, name, request, timesAfter, {
         ...context,
@@ -159,7 +152,7 @@ function* finalisePendingUpload(
       });
       // Setting the stage directory's mtime was the last change to the stage, so that directory's ctime tells us when
       // the tree became complete.
-      return { at: (yield* statName(base, stageName(name, stage))).changedMs, ...finalised };
+      return { at: (yield* statPresentTree(base, treeOf(name, stage))).changedMs, ...finalised };
     });
   });
 }
@@ -182,7 +175,7 @@ function* commitPendingUpload(
   const { release } = progress.request;
   if (release !== undefined && pending.state.release === undefined)
     yield* addReleaseToUploadRecord(states, place.path, pending, release);
-  return yield* usingBaseAndParents(place, (base, parents) => {
+  return yield* usingBase(place, (base, parents) => {
     if (progress.request.isReady !== true) progress.unflushed.push(...parents);
     return commitIn(base, states, index, pending.state, progress);
   });
@@ -204,7 +197,7 @@ function* chooseFileTimes(
 }
 
 function* commitIn(
-  base: Handle,
+  base: Base,
   states: Handle,
   index: PackedIndex,
   state: SignedState,
@@ -225,8 +218,9 @@ function* commitIn(
   progress.hasReachedSwitch = true;
   if (progress.foreign !== null) yield* switchAndPreserve(base, name, stage, progress.foreign);
   else progress.hasOldTree = yield* switchIntoPlace(base, name, stage, mode, hasStateFile, index);
-  if (!hasStateFile && (yield* orElse(null, statName(base, foreignName(name, stage)))) !== null)
-    progress.foreign = foreignName(name, stage);
+  const foreign = progress.foreign ?? (hasStateFile ? null : foreignName(name, stage));
+  if (foreign !== null)
+    progress.foreign = yield* orElse(progress.foreign, findForeignTree(base, name, foreign));
   yield* recordCommit(base, states, name, state, floor);
   return finalised.descent ?? null;
 }
@@ -236,17 +230,17 @@ function* commitIn(
  * floor is raised first, so that a state file is never visible before the floor that identifies its tree.
  */
 export function* recordCommit(
-  base: Handle,
+  base: Base,
   states: Handle,
   name: string,
   state: SignedState,
   knownFloor?: FloorFile,
 ): StorageRoutine<VersionRef | null> {
   const version = versionOf(state);
-  const { modifiedMs } = yield* statName(base, imageName(name));
-  if (version === null) yield* sync(base);
-  const floor =
-    version === null ? null : yield* raiseFloor(states, name, version, { modifiedMs, base }, knownFloor);
+  const { modifiedMs } = yield* statPresentTree(base, liveTree(name));
+  if (version === null) yield* syncBase(base);
+  const tree = { modifiedMs, directories: directoriesOf(base) };
+  const floor = version === null ? null : yield* raiseFloor(states, name, version, tree, knownFloor);
   yield* rename(states, uploadRecordFile(name), states, stateFile(name), "replace");
   yield* sync(states);
   return floor;
@@ -256,43 +250,30 @@ type FinalisedStage = { readonly descent?: FileGenerations };
 
 /** Finalises, syncs and verifies the stage. */
 function* finaliseNamedStage(
-  base: Handle,
+  base: Base,
   name: string,
   request: Pick<CommitRequest, "stage" | "comeback" | "inherited" | "verifiedCache" | "copyBytesMax">,
   timesAfter: FileTimesFactory,
   { index, largeBytes, alongside }: StageContext,
 ): StorageRoutine<FinalisedStage> {
   const { stage, comeback, inherited = null, copyBytesMax = Infinity } = request;
-  const stageDirectory = stageName(name, stage);
-  const before = yield* openPreviousDirectory(base, imageName(name));
-  const hidden = comeback === undefined ? null : hiddenTreesOf(base, name, comeback);
+  const before = yield* openPreviousTree(base, liveTree(name));
   // A restore links files that it may not have read, so they must not be recorded as verified.
-  const cache = hidden === null ? (request.verifiedCache ?? null) : null;
+  const cache = comeback === undefined ? (request.verifiedCache ?? null) : null;
+  const options = { before, largeBytes, inherited, cache, copyBytesMax, alongside };
   try {
-    const dir = yield* openDirectory(base, stageDirectory);
-    try {
+    const descent = yield* using(openTree(base, treeOf(name, stage)), function* (dir) {
       const times = yield* timesAfter(dir, before);
-      const descent = yield* apart(
-        finaliseStage(dir, index, {
-          times,
-          before,
-          largeBytes,
-          hidden,
-          inherited,
-          cache,
-          copyBytesMax,
-          alongside,
-        }),
+      return yield* usingHiddenTrees(base, name, comeback ?? null, (hidden) =>
+        apart(finaliseStage(dir, index, { ...options, times, hidden })),
       );
-      return descent === null ? {} : { descent };
-    } finally {
-      yield* close(dir);
-    }
+    });
+    return descent === null ? {} : { descent };
   } catch (failure) {
     if (failure instanceof FsFailure && (failure.code === "missing" || failure.code === "not_a_directory"))
       refuse("stage_incomplete", failure.message);
     if (failure instanceof FsFailure && isWriteLoss(failure)) {
-      const left = yield* orElse("left", discardTree(base, stageDirectory, name, stage));
+      const left = yield* orElse("left", discardTree(base, name, stage, true));
       if (left === "left") refuse("stage_unsynced", failure.message);
     }
     throw failure;
@@ -306,24 +287,25 @@ function* finaliseNamedStage(
  * Returns true if the stage's name now holds the tree of the previous version.
  */
 function* switchIntoPlace(
-  base: Handle,
+  base: Base,
   name: string,
   stage: string,
   mode: UploadMode,
   hasStateFile: boolean,
   index: PackedIndex,
 ): StorageRoutine<boolean> {
-  const [stageDirectory, to] = [stageName(name, stage), imageName(name)];
-  if ((yield* statIfPresent(base, to)) === null) {
-    yield* rename(base, stageDirectory, base, to, "keep");
+  const [staged, live] = [treeOf(name, stage), liveTree(name)];
+  const present = yield* locateTree(base, live);
+  if ((yield* statIfPresent(present.dir, present.entry)) === null) {
+    yield* moveTree(base, staged, live, present.isLinked ? "replace" : "keep");
     return false;
   }
   if (!hasStateFile) {
     // The image may have outlived its database, or an operator may have copied it.
-    if (yield* isDurableImage(base, to, index)) return false;
+    if (yield* isDurableImage(present.dir, present.entry, index)) return false;
     if (mode === "append") refuse("already_exists", `${name} exists without an upload record`);
   }
-  const swapped = yield* unless("unsupported", rename(base, stageDirectory, base, to, "exchange"));
+  const swapped = yield* unless("unsupported", moveTree(base, staged, live, "exchange"));
   if (swapped === null) refuse("exchange_unsupported", name);
   if (hasStateFile) return true;
   try {
@@ -332,25 +314,26 @@ function* switchIntoPlace(
   } catch (failure) {
     // The replaced foreign tree could not be preserved, so swap it back into place. If it stayed under the stage's
     // name, it would be deleted as soon as a newer upload replaces this one.
-    yield* orElse(undefined, rename(base, stageDirectory, base, to, "exchange"));
+    yield* orElse(undefined, moveTree(base, staged, live, "exchange"));
     throw failure;
   }
 }
 
 /** The stage takes the foreign name before the exchange, so the replaced tree never has a name that recovery deletes. */
 function* switchAndPreserve(
-  base: Handle,
+  base: Base,
   name: string,
   stage: string,
   foreign: FileName,
 ): StorageRoutine<void> {
-  yield* rename(base, stageName(name, stage), base, foreign, "keep");
+  const [staged, preserved] = [treeOf(name, stage), hiddenTree(name, foreign)];
+  yield* moveTree(base, staged, preserved, "keep");
   try {
-    yield* sync(base);
-    const swapped = yield* unless("unsupported", rename(base, foreign, base, imageName(name), "exchange"));
+    yield* sync(base.hidden);
+    const swapped = yield* unless("unsupported", moveTree(base, preserved, liveTree(name), "exchange"));
     if (swapped === null) refuse("exchange_unsupported", name);
   } catch (failure) {
-    yield* orElse(undefined, rename(base, foreign, base, stageName(name, stage), "keep"));
+    yield* orElse(undefined, moveTree(base, preserved, staged, "keep"));
     throw failure;
   }
 }
@@ -360,14 +343,12 @@ function* switchAndPreserve(
  * comparison must not skip mount points, because they may hide an operator's files.
  */
 export function* preserveUnlessImage(
-  base: Handle,
+  base: Base,
   name: string,
   stage: string,
   index: PackedIndex,
 ): StorageRoutine<void> {
-  const comparison = using(openDirectory(base, stageName(name, stage)), (tree) =>
-    firstDifference(tree, index),
-  );
+  const comparison = using(openTree(base, treeOf(name, stage)), (tree) => firstDifference(tree, index));
   if ((yield* orElse("unreadable", comparison)) !== null) yield* preserveForeignTree(base, name, stage);
 }
 
@@ -375,7 +356,7 @@ export function* preserveUnlessImage(
  * Renames a replaced tree that had no state file from the stage's name to a foreign name, so that its owner can recover
  * it. The rename becomes durable before the state file does; until then, recovery repeats it.
  */
-function* preserveForeignTree(base: Handle, name: string, stage: string): StorageRoutine<void> {
+function* preserveForeignTree(base: Base, name: string, stage: string): StorageRoutine<void> {
   const foreign = yield* unusedForeignName(base, name, stage);
-  yield* unless("missing", rename(base, stageName(name, stage), base, foreign, "keep"));
+  yield* unless("missing", moveTree(base, treeOf(name, stage), hiddenTree(name, foreign), "keep"));
 }

@@ -37,6 +37,7 @@ import {
   write,
 } from "../io/syscalls.ts";
 import { refuse } from "../io/storage-error.ts";
+import { type Base, locateTree, type Tree } from "../io/trees.ts";
 
 /**
  * Maximum time by which a file may be dated ahead of our clock. A client's clock may be wrong, and readers treat
@@ -157,6 +158,11 @@ export function* openPreviousDirectory(
     if (failure instanceof FsFailure && NOT_A_DIRECTORY_CODES.includes(failure.code)) return null;
     throw failure;
   }
+}
+
+export function* openPreviousTree(base: Base, tree: Tree): StorageRoutine<Handle | null> {
+  const { dir, entry } = yield* locateTree(base, tree);
+  return yield* openPreviousDirectory(dir, entry);
 }
 const NOT_A_DIRECTORY_CODES: readonly string[] = ["missing", "not_a_directory", "is_a_link", "is_special"];
 

@@ -112,12 +112,8 @@ export function* finaliseStage(
     bytes: 0,
     copyBytesLeft: options?.copyBytesMax ?? Infinity,
   };
-  const retained = hidden === null ? null : yield* openPreviousDirectory(hidden.base, hidden.retained);
-  try {
-    yield* finaliseFiles(dir, index, top, state, { before: options?.before ?? null, retained });
-  } finally {
-    if (retained !== null) yield* close(retained);
-  }
+  const previous = { before: options?.before ?? null, retained: hidden?.retained ?? null };
+  yield* finaliseFiles(dir, index, top, state, previous);
   yield* createSymlinks(dir, index, top, state.settled, options === null);
   if (options !== null) yield* setTimes(dir, rootDirectoryTimeOf(options.times));
   // Record the directories' stat fingerprints before checking the names in them, so that an entry added after the check

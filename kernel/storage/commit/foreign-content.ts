@@ -23,7 +23,7 @@ import {
   subdirectoriesIn,
 } from "../io/index-directories.ts";
 import { isMounted, leadsToMount, type MountPoints } from "../io/mount-points.ts";
-import { foreignName, imageName } from "../io/on-disk-names.ts";
+import { foreignName } from "../io/on-disk-names.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
 import {
   type FileName,
@@ -44,6 +44,7 @@ import {
   statIfPresent,
 } from "../io/syscalls.ts";
 import { entryDiffersFromIndex } from "../recovery/verify-tree.ts";
+import { type Base, hiddenTree, liveTree, locateTree, openTree, statTree } from "../io/trees.ts";
 
 /**
  * Returns an unused name under which to preserve the tree at `name`, or null if it may be deleted.
@@ -51,14 +52,14 @@ import { entryDiffersFromIndex } from "../recovery/verify-tree.ts";
  */
 export function* foreignNameFor(
   db: RootName,
-  base: Handle,
+  base: Base,
   states: Handle,
   name: string,
   stage: string,
   next: ImageId | null,
   knownFloor?: FloorFile,
 ): StorageRoutine<FileName | null> {
-  const status = yield* statIfPresent(base, imageName(name));
+  const status = yield* statTree(base, liveTree(name));
   const image = status === null ? null : yield* committedImageOf(states, name);
   if (status === null || image === null) return null;
   const isTouched = yield* isTreeTouched(states, name, status, knownFloor);
@@ -75,7 +76,7 @@ export function* foreignNameFor(
     return yield* hasEntry("foreign", tree, top, walk);
   };
   try {
-    if (!(yield* using(openDirectory(base, imageName(name)), examine))) return null;
+    if (!(yield* using(openTree(base, liveTree(name)), examine))) return null;
   } catch (failure) {
     if (!(failure instanceof FsFailure || failure instanceof StorageRefusal)) throw failure;
     if (next === null && failure.code === "io") throw failure; // unlike a commit, a removal can wait for a retry
@@ -84,11 +85,21 @@ export function* foreignNameFor(
 }
 
 /** A commit keeps its stage's tag when it is retried, so an earlier attempt may already have preserved a tree. */
-export function* unusedForeignName(base: Handle, name: string, stage: string): StorageRoutine<FileName> {
+export function* unusedForeignName(base: Base, name: string, stage: string): StorageRoutine<FileName> {
   for (let attempt = 0; ; attempt++) {
     const unused = foreignName(name, attempt === 0 ? stage : `${stage}${attempt}`);
-    if ((yield* statIfPresent(base, unused)) === null) return unused;
+    if ((yield* statIfPresent(base.hidden, unused)) === null) return unused;
   }
+}
+
+/** Returns the name that the operator must delete to get rid of a preserved tree, or null if there is no such tree. */
+export function* findForeignTree(
+  base: Base,
+  name: string,
+  foreign: FileName,
+): StorageRoutine<FileName | null> {
+  const { dir, entry } = yield* locateTree(base, hiddenTree(name, foreign));
+  return (yield* statIfPresent(dir, entry)) === null ? null : entry;
 }
 
 export function* committedImageOf(states: Handle, name: string): StorageRoutine<ImageId | null> {

@@ -5,9 +5,8 @@
 import type { ImageId } from "../../core/model/ids.ts";
 import type { FloorFile, TreeTime } from "../../core/wire/files/floor-file.ts";
 import { hasRecordedTime } from "../database/replay-protection.ts";
-import { imageName } from "../io/on-disk-names.ts";
-import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
-import { statName, unless } from "../io/syscalls.ts";
+import type { StorageRoutine } from "../io/syscall-types.ts";
+import { type Base, liveTree, statTree } from "../io/trees.ts";
 
 /**
  * Returns true if the tree still has the mtime that the commit of another image recorded.
@@ -16,13 +15,13 @@ import { statName, unless } from "../io/syscalls.ts";
  * @param next the image that is being committed
  */
 export function* isPreviousTree(
-  base: Handle,
+  base: Base,
   name: string,
   floor: Pick<FloorFile, "published"> & TreeTime,
   committed: ImageId | null,
   next: ImageId,
 ): StorageRoutine<boolean> {
   if (committed === null || committed === next || floor.published?.image !== committed) return false;
-  const status = yield* unless("missing", statName(base, imageName(name)));
+  const status = yield* statTree(base, liveTree(name));
   return status !== null && hasRecordedTime(floor, status);
 }

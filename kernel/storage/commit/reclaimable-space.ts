@@ -35,13 +35,13 @@ type SpaceTally = {
 };
 
 export function* countReclaimable(request: DiskRequest<"count_reclaimable">): StorageRoutine<Space> {
-  const { root, trees, countsLinks = false } = request;
+  const { trees, countsLinks = false } = request;
   const tally: SpaceTally = { bytes: 0, inodes: 2 * trees.length, countsLinks, links: new Map() };
   for (const { path, stage } of trees) {
     tally.bytes += 2 * PAGE_BYTES; // One page for the tree's root directory, and one for its record in the database.
     yield* unless(
       "missing",
-      usingTree({ root, path }, stage, (tree) => countDirectory(tree, tally)),
+      usingTree({ ...request, path }, stage, (tree) => countDirectory(tree, tally)),
     );
   }
   return spaceOf((resource) => Math.ceil(tally[resource]));

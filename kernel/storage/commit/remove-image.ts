@@ -15,16 +15,18 @@ import { decodeState } from "../../core/wire/files/state-file.ts";
 import { usingBase } from "../io/base-directory.ts";
 import { readBoundedFile } from "../io/atomic-file.ts";
 import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
-import { orElse, rename, statName, sync, unless, unlink } from "../io/syscalls.ts";
+import { orElse, statIfPresent, statName, sync, unless, unlink } from "../io/syscalls.ts";
 import { putFloor, writeTombstone, readFloor } from "../database/replay-protection.ts";
 import { STATE_BYTES_MAX, readUploadRecord } from "../database/state-files.ts";
-import { imageName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
+import { stateFile, statePathOf } from "../io/on-disk-names.ts";
 import { rejectIfContainsImages } from "../database/num-levels-conflicts.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { type DiskValue, NO_OLD_TREE } from "../disk-results.ts";
 import { foreignNameFor } from "./foreign-content.ts";
 import { usingDatabase } from "../io/database-directory.ts";
+import { deletePins } from "../io/claim-tree.ts";
+import { type Base, hiddenTree, liveTree, locateTree, moveTree, syncBase, treeOf } from "../io/trees.ts";
 
 /**
  * Removes the image at a path, and leaves its tree under the name of `stage`.
@@ -40,13 +42,16 @@ export function* removeImage(db: RootName, request: DiskRequest<"remove">): Stor
 
 function* removeFrom(
   db: RootName,
-  base: Handle,
+  base: Base,
   states: Handle,
   { place: { path }, floor, stage }: DiskRequest<"remove">,
 ): StorageRoutine<DiskValue> {
   yield* recheckRemoval(states, path, floor);
-  const foreign = yield* foreignNameFor(db, base, states, nameOf(path), stage, null);
-  if (foreign !== null) yield* rename(base, imageName(nameOf(path)), base, foreign, "keep");
+  const live = liveTree(nameOf(path));
+  const preserved = yield* foreignNameFor(db, base, states, live.name, stage, null);
+  const found = yield* locateTree(base, live);
+  const foreign = preserved !== null && found.isLinked ? found.entry : preserved;
+  if (preserved !== null) yield* moveTree(base, live, hiddenTree(live.name, preserved), "keep");
   const before = yield* readFloor(states, nameOf(path));
   let mayBeHidden = false;
   try {
@@ -58,7 +63,7 @@ function* removeFrom(
     if (!(failure instanceof FsFailure)) throw failure;
     // The removal failed partway, so check whether the tree is still under its visible name. If this stat fails too,
     // the image may be gone, so the path must be recovered.
-    if (!mayBeHidden || (yield* orElse(null, statName(base, imageName(nameOf(path))))) !== null) {
+    if (!mayBeHidden || (yield* orElse(null, statName(base.live, live.entry))) !== null) {
       // The image is still in place, so undo the tombstone, because a keep list may name the image before the next
       // removal attempt. If this write fails too, the next startup completes the removal.
       yield* orElse(undefined, putFloor(states, nameOf(path), floorToRestore(before, floor)));
@@ -98,15 +103,18 @@ function isSameVersion(stored: VersionRef | null, { image, timestamp }: VersionR
  * file. Returns false if there was no tree.
  */
 export function* finishRemoval(
-  base: Handle,
+  base: Base,
   states: Handle,
   name: string,
   floor: VersionRef,
   stage: string,
 ): StorageRoutine<boolean> {
-  const hasTree = (yield* unless("missing", statName(base, imageName(name)))) !== null;
-  if (hasTree) yield* rename(base, imageName(name), base, stageName(name, stage), "keep");
-  yield* sync(base);
+  const live = liveTree(name);
+  const found = yield* locateTree(base, live);
+  const hasTree = (yield* statIfPresent(found.dir, found.entry)) !== null;
+  if (hasTree || found.isLinked) yield* moveTree(base, live, treeOf(name, stage), "keep");
+  yield* deletePins(base, name);
+  yield* syncBase(base);
   yield* unless("missing", unlink(states, stateFile(name)));
   yield* sync(states);
   yield* writeTombstone(states, name, { ...floor, removing: false });

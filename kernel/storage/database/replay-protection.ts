@@ -65,14 +65,14 @@ export function* raiseFloor(
   states: Handle,
   name: string,
   version: VersionRef,
-  tree: { readonly modifiedMs: number; readonly base: Handle } | null,
+  tree: { readonly modifiedMs: number; readonly directories: readonly Handle[] } | null,
   knownFloor?: FloorFile,
 ): StorageRoutine<VersionRef> {
   const before = knownFloor ?? (yield* readFloor(states, name));
   const isRaised = before.published === null || compareVersions(version, before.published) > 0;
   const published = isRaised ? { timestamp: version.timestamp, image: version.image } : before.published;
   const floor = { ...before, published, ...(tree !== null && splitTime(tree.modifiedMs)) };
-  const alongside = tree === null ? [] : [tree.base];
+  const alongside = tree?.directories ?? [];
   if (isRaised || floor.treeTime !== before.treeTime || floor.treeMillis !== before.treeMillis)
     yield* putFile(states, floorFile(name), encodeFloor(floor), TAG, alongside);
   else yield* barrier(alongside);

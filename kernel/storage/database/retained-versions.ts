@@ -13,21 +13,16 @@
 import { compareVPath, keyOf, nameOf, type VPath } from "../../core/model/ids.ts";
 import { decodeStateFile, encodeState } from "../../core/wire/files/state-file.ts";
 import { usingBase, usingBaseIfPresent } from "../io/base-directory.ts";
-import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, list, statName, sync, unless, unlink, usingPath } from "../io/syscalls.ts";
+import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
+import { checkpoint, list, sync, unless, unlink, usingPath } from "../io/syscalls.ts";
 import { removeEach, type UndeletedEntry } from "../recovery/leftover-cleanup.ts";
-import {
-  imageName,
-  parseTag,
-  retainedRecordFile,
-  retainedRecordsPathOf,
-  stageName,
-} from "../io/on-disk-names.ts";
+import { parseTag, retainedRecordFile, retainedRecordsPathOf } from "../io/on-disk-names.ts";
 import { readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import { refuse } from "../io/storage-error.ts";
-import type { DiskRequest, RetainedTree, ImageLocation } from "../disk-requests.ts";
+import type { DirectoryLocation, DiskRequest, RetainedTree, ImageLocation } from "../disk-requests.ts";
 import type { FoundImage } from "../disk-results.ts";
 import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
+import { statTree, syncBase, treeOf } from "../io/trees.ts";
 
 /**
  * Tag for the temporary file used to write a record. A fixed tag is safe because the path's lock excludes other
@@ -50,11 +45,11 @@ const FILES_PER_CHECKPOINT = 64;
 export function* retainVersion(db: RootName, request: DiskRequest<"keep_version">): StorageRoutine<void> {
   const { place, state, stage, isTakenBack, hasFailed, isRejected, passed, canarySteps } = request;
   const { path } = place;
-  if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
+  if (!(yield* hasTree(place, stage)))
     refuse("stage_incomplete", `${path} has no replaced version with the stage ID ${stage}`);
   // If this version was rolled back before it was committed, its tree's name has never been synced, so sync the base
   // directory now.
-  if (isTakenBack) yield* usingBase(place, sync);
+  if (isTakenBack) yield* usingBase(place, syncBase);
   const mode = isTakenBack ? ROLLED_BACK : hasFailed === true ? AFTER_FAILED : "replace";
   const plan = canarySteps && {
     steps: canarySteps.flat().length > CANARY_SERVERS_MAX ? [] : canarySteps,
@@ -137,7 +132,7 @@ function decodeRecord(bytes: Uint8Array): RetainedTree | null {
  */
 export function* filterRecordsWithTrees(
   db: RootName,
-  images: RootName,
+  images: DirectoryLocation,
   records: readonly RetainedTree[],
   paths: readonly FoundImage[],
 ): StorageRoutine<readonly RetainedTree[]> {
@@ -147,16 +142,18 @@ export function* filterRecordsWithTrees(
   const found: RetainedTree[] = [];
   for (const record of records) {
     const { path, stage } = record;
-    const place: ImageLocation = { path, root: images };
+    const place: ImageLocation = { ...images, path };
     if (pendingStages.get(path) === stage) yield* deleteRetainedRecord(db, path, stage);
-    else if (yield* hasTree(place, stageName(nameOf(path), stage))) found.push(record);
-    else if (yield* hasTree(place, imageName(nameOf(path)))) yield* deleteRetainedRecord(db, path, stage);
+    else if (yield* hasTree(place, stage)) found.push(record);
+    else if (yield* hasTree(place, null)) yield* deleteRetainedRecord(db, path, stage);
     yield* checkpoint();
   }
   return found;
 }
 
-function* hasTree(place: ImageLocation, name: FileName): StorageRoutine<boolean> {
-  const status = yield* usingBaseIfPresent(place, (base) => statName(base, name));
+function* hasTree(place: ImageLocation, stage: string | null): StorageRoutine<boolean> {
+  const status = yield* usingBaseIfPresent(place, (base) =>
+    statTree(base, treeOf(nameOf(place.path), stage)),
+  );
   return status?.kind === "directory";
 }

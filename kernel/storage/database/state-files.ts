@@ -16,7 +16,6 @@ import {
   openFile,
   orElse,
   rename,
-  statName,
   sync,
   unless,
   unlink,
@@ -25,10 +24,8 @@ import {
 } from "../io/syscalls.ts";
 import {
   draftRecordFile,
-  imageName,
   uploadRecordFile,
   parseTag,
-  stageName,
   stateFile,
   statePathOf,
   temporaryName,
@@ -43,6 +40,7 @@ import type { Release } from "../../core/model/release.ts";
 import { equalBytes } from "../../core/base/text.ts";
 import { memoiseByContent } from "../../core/base/memoise.ts";
 import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
+import { liveTree, statTree, syncBase } from "../io/trees.ts";
 
 /**
  * Size limit for a state file. It is generous because 0.6.12 appends about 80 bytes per upload and never trims the
@@ -218,7 +216,7 @@ function* rejectConflictingTree(
 }
 
 function* imageExists(place: ImageLocation): StorageRoutine<boolean> {
-  const status = yield* usingBaseIfPresent(place, (dir) => statName(dir, imageName(nameOf(place.path))));
+  const status = yield* usingBaseIfPresent(place, (base) => statTree(base, liveTree(nameOf(place.path))));
   return status !== null;
 }
 
@@ -255,13 +253,11 @@ export function* readUploadRecord(dir: Handle, name: string): StorageRoutine<Sto
  * Aborts an upload: deletes its upload record, if that still names this stage, and then the stage. After a crash in
  * between, startup deletes the orphaned stage.
  */
-export function* abortUpload(
-  db: RootName,
-  { place, stage, isKept, needsSync }: AbortRequest,
-): StorageRoutine<void> {
+export function* abortUpload(db: RootName, request: AbortRequest): StorageRoutine<boolean> {
+  const { place, stage, isKept } = request;
   const name = nameOf(place.path);
   yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) => deleteUploadRecord(dir, name, stage));
-  if (isKept !== true) yield* discardStage(place, stage, needsSync);
+  return isKept !== true && (yield* discardStage(request));
 }
 type AbortRequest = Omit<DiskRequest<"abort">, "kind">;
 
@@ -279,12 +275,13 @@ function* deleteUploadRecord(dir: Handle, name: string, stage: string): StorageR
  */
 export function* deleteReplacedTree(
   db: RootName,
-  { place, stage, needsSync }: DiskRequest<"delete_old">,
-): StorageRoutine<void> {
+  request: DiskRequest<"delete_old">,
+): StorageRoutine<boolean> {
+  const { place, stage } = request;
   const name = nameOf(place.path);
   yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) => rejectPendingStage(dir, name, stage));
   yield* deleteRetainedRecord(db, place.path, stage);
-  yield* discardStage(place, stage, needsSync);
+  return yield* discardStage(request);
 }
 
 function* rejectPendingStage(dir: Handle, name: string, stage: string): StorageRoutine<void> {
@@ -293,9 +290,11 @@ function* rejectPendingStage(dir: Handle, name: string, stage: string): StorageR
   if (record?.stage === stage) refuse("stage_incomplete", `${stage} is not committed`);
 }
 
-function* discardStage(place: ImageLocation, stage: string, needsSync = false): StorageRoutine<void> {
-  if (needsSync) yield* usingBaseIfPresent(place, sync);
+/** Returns true if a program was using the tree. */
+function* discardStage({ place, stage, needsSync, isForced }: AbortRequest): StorageRoutine<boolean> {
+  if (needsSync === true) yield* usingBaseIfPresent(place, syncBase);
   const name = nameOf(place.path);
-  const discarded = usingBaseIfPresent(place, (dir) => discardTree(dir, stageName(name, stage), name, stage));
-  yield* unless("name_too_long", discarded); // If the derived names are too long, the stage was never created.
+  const discarded = usingBaseIfPresent(place, (base) => discardTree(base, name, stage, isForced === true));
+  // If the derived names are too long, the stage was never created.
+  return (yield* unless("name_too_long", discarded)) === true;
 }

@@ -6,19 +6,21 @@
  */
 import type { ByteString } from "../../core/base/text.ts";
 import { nameOf, type VPath } from "../../core/model/ids.ts";
-import { imageName, partsOfPath } from "../io/on-disk-names.ts";
+import { partsOfPath } from "../io/on-disk-names.ts";
 import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
-import { close, openFile, orElse, read, usingPath } from "../io/syscalls.ts";
+import { close, openFile, orElse, read } from "../io/syscalls.ts";
+import { usingTreePath } from "../io/base-directory.ts";
+import { type Base, liveTree } from "../io/trees.ts";
 
 /** A tree in the base directory `base`. The file that was read last stays open, because reads come in runs. */
 export type OldTree = {
-  readonly base: Handle;
+  readonly base: Base;
   readonly path: VPath;
   current: { readonly file: ByteString; readonly handle: Handle | null } | null;
 };
 
 export function* usingOldTree<T>(
-  base: Handle,
+  base: Base,
   path: VPath,
   use: (tree: OldTree) => StorageRoutine<T>,
 ): StorageRoutine<T> {
@@ -39,9 +41,9 @@ export function* readOld(
 ): StorageRoutine<Uint8Array> {
   if (tree.current?.file !== file) {
     yield* closeCurrent(tree);
-    const parts = [imageName(nameOf(tree.path)), ...partsOfPath(file)];
-    const name = parts.pop() ?? imageName(nameOf(tree.path));
-    const opening = usingPath(tree.base, parts, (dir) => openFile(dir, name));
+    const [parts, live] = [[...partsOfPath(file)], liveTree(nameOf(tree.path))];
+    const name = parts.pop() ?? live.entry;
+    const opening = usingTreePath(tree.base, live, parts, (dir) => openFile(dir, name));
     tree.current = { file, handle: yield* orElse(null, opening) };
   }
   const { handle } = tree.current;

@@ -5,15 +5,16 @@
  * the ranges were chosen by weak checksums and the old version may have changed since.
  */
 import type { BlockRecipe, DiskRequest } from "../disk-requests.ts";
-import { usingBase } from "../io/base-directory.ts";
+import { usingBase, usingTreePath } from "../io/base-directory.ts";
 import { sameHash } from "../io/hash-blocks.ts";
-import { partsOfPath, stageName } from "../io/on-disk-names.ts";
+import { partsOfPath } from "../io/on-disk-names.ts";
 import { nameOf } from "../../core/model/ids.ts";
 import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, digest, using, usingPath } from "../io/syscalls.ts";
+import { checkpoint, digest, using } from "../io/syscalls.ts";
 import { setStored } from "../staging/block-bitmap.ts";
 import { openOrCreate, usingParentDirectory, writeVerifiedRanges } from "../staging/block-io.ts";
 import { type OldTree, readOld, usingOldTree } from "./old-tree.ts";
+import { treeOf } from "../io/trees.ts";
 
 /** Maximum number of blocks that are held in memory and written together. A checkpoint follows each full batch. */
 const BATCH_BLOCKS = 8;
@@ -24,7 +25,7 @@ type RebuiltBlock = { readonly offset: number; readonly bytes: Uint8Array };
 export function* rebuildBlocks(request: DiskRequest<"rebuild_blocks">): StorageRoutine<Uint8Array> {
   const { place, stage, older } = request;
   return yield* usingBase(place, (base) =>
-    usingPath(base, [stageName(nameOf(place.path), stage)], (dir) =>
+    usingTreePath(base, treeOf(nameOf(place.path), stage), [], (dir) =>
       usingOldTree(base, older, (tree) => rebuildInto(dir, tree, request)),
     ),
   );

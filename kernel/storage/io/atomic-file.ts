@@ -2,7 +2,6 @@
  * Helpers for the server's own files: atomic replacement, defensive reads, moving corrupt files aside, and discarding
  * trees.
  */
-import { assert } from "../../core/base/assert.ts";
 import { type FileName, FsFailure, type Handle, type StorageRoutine } from "./syscall-types.ts";
 import {
   BARRIER_FILES_MAX,
@@ -21,6 +20,8 @@ import {
 } from "./syscalls.ts";
 import { backupName, trashName } from "./on-disk-names.ts";
 import { removeTree } from "./remove-tree.ts";
+import { claimTree } from "./claim-tree.ts";
+import { type Base, treeOf } from "./trees.ts";
 
 const BACKUPS_MAX = 1000; // Limit on the backups of one file with one tag. No file is corrupted that often.
 
@@ -106,12 +107,22 @@ export function* readBoundedFile(
   }
 }
 
+/** Deletes the tree that has the name of a stage. `claimTree` explains `isForced`, the result and the failures. */
+export function discardTree(
+  base: Base,
+  name: string,
+  stage: string,
+  isForced: boolean,
+): StorageRoutine<boolean> {
+  const tree = treeOf(name, stage);
+  return claimTree(base, tree, isForced, () => deleteThroughTrash(base.hidden, tree.entry, name, stage));
+}
+
 /**
  * Renames a tree to its trash name in one step, then deletes it. A missing tree is not an error. If the trash of an earlier attempt
  * cannot be deleted, or the tree is a mount point and cannot be renamed, the tree is deleted in place as far as possible.
  */
-export function* discardTree(dir: Handle, tree: FileName, name: string, tag: string): StorageRoutine<void> {
-  assert(tree !== name, "a visible image is never discarded");
+function* deleteThroughTrash(dir: Handle, tree: FileName, name: string, tag: string): StorageRoutine<void> {
   const trash = trashName(name, tag);
   if (yield* orElse(false, renameIfExists(dir, tree, trash))) {
     yield* removeTree(dir, trash);

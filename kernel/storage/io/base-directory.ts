@@ -7,6 +7,7 @@
  */
 import { nameOf } from "../../core/model/ids.ts";
 import {
+  type FileName,
   FsFailure,
   type Handle,
   type RootName,
@@ -23,9 +24,10 @@ import {
   orElse,
   stat,
 } from "./syscalls.ts";
-import { basePathOf, imageName, stageName, partsOfPath } from "./on-disk-names.ts";
-import type { ImageLocation } from "../disk-requests.ts";
-import type { ByteString } from "../../core/base/text.ts";
+import { basePathOf, partsOfPath } from "./on-disk-names.ts";
+import type { DirectoryLocation, ImageLocation } from "../disk-requests.ts";
+import { type ByteString, byteStringOfText } from "../../core/base/text.ts";
+import { type Base, locateTree, type Tree, treeOf } from "./trees.ts";
 
 type DirectoryRoutine<T> = (dir: Handle) => StorageRoutine<T>;
 
@@ -57,34 +59,66 @@ function* mayBeMounted(mountPoint: ByteString): StorageRoutine<boolean> {
   return (yield* orElse(true, unless("missing", entered))) === true;
 }
 
-/** Opens the base directory of an image, runs `use` on it, and closes it. */
-export function* usingBase<T>(place: ImageLocation, use: DirectoryRoutine<T>): StorageRoutine<T> {
-  return yield* usingPath(yield* rootOf(place), basePathOf(place.path), use, "cross");
+type BaseRoutine<T> = (base: Base, parents: readonly Handle[]) => StorageRoutine<T>;
+type Roots = { readonly top: Handle; readonly versionsTop: Handle | null };
+
+function* rootsOf(location: DirectoryLocation, top: StorageRoutine<Handle>): StorageRoutine<Roots> {
+  return {
+    top: yield* top,
+    versionsTop: location.versions ? yield* imagesRoot(location.versions.root) : null,
+  };
+}
+
+/** The versions directory mirrors the directories above the images. */
+function openBase<T>(
+  { versions }: DirectoryLocation,
+  { top, versionsTop }: Roots,
+  names: readonly FileName[],
+  missing: "create" | "fail",
+  use: BaseRoutine<T>,
+): StorageRoutine<T> {
+  const inLive: NestedDirectoryRoutine<T> = (live, parents) => {
+    if (versions === undefined || versionsTop === null)
+      return use({ live, hidden: live, linkPrefix: null, isPinning: false }, parents);
+    const parts = [...names.map(() => ".."), byteStringOfText(versions.link), ...names, ""];
+    const layout = { linkPrefix: parts.join("/") as ByteString, isPinning: versions.isPinning === true };
+    return usingPathAndParents(versionsTop, names, "create", (hidden, hiddenParents) =>
+      use({ live, hidden, ...layout }, [...parents, ...hiddenParents, hidden]),
+    );
+  };
+  return usingPathAndParents(top, names, missing, inLive, "cross");
+}
+
+/** Like `usingBase`, for the base directory at `names` below a configured directory. */
+export function* usingBaseAt<T>(
+  location: DirectoryLocation,
+  names: readonly FileName[],
+  missing: "create" | "fail",
+  use: BaseRoutine<T>,
+): StorageRoutine<T> {
+  return yield* openBase(location, yield* rootsOf(location, imagesRoot(location.root)), names, missing, use);
+}
+
+/**
+ * Opens the base directory of an image, runs `use` on it, and closes it. `parents` are the directories that must be
+ * flushed before a hidden tree can become visible.
+ */
+export function* usingBase<T>(place: ImageLocation, use: BaseRoutine<T>): StorageRoutine<T> {
+  return yield* openBase(place, yield* rootsOf(place, rootOf(place)), basePathOf(place.path), "fail", use);
 }
 
 /**
  * Like `usingBase`, but returns null if the base directory, or a name that `use` needs, is missing. A missing
  * configured directory still fails: its file system may not be mounted, so nothing is known about the trees in it.
  */
-export function* usingBaseIfPresent<T>(
-  place: ImageLocation,
-  use: DirectoryRoutine<T>,
-): StorageRoutine<T | null> {
-  const top = yield* rootOf(place);
-  return yield* unless("missing", usingPath(top, basePathOf(place.path), use, "cross"));
+export function* usingBaseIfPresent<T>(place: ImageLocation, use: BaseRoutine<T>): StorageRoutine<T | null> {
+  const roots = yield* rootsOf(place, rootOf(place));
+  return yield* unless("missing", openBase(place, roots, basePathOf(place.path), "fail", use));
 }
 
 /** Like `usingBase`, but first creates any missing directories. The commit makes them durable. */
-export function* usingCreatedBase<T>(place: ImageLocation, use: DirectoryRoutine<T>): StorageRoutine<T> {
-  return yield* usingPathAndParents(yield* rootOf(place), basePathOf(place.path), "create", use, "cross");
-}
-
-/** Like `usingBase`, but also passes the base directory's parents, up to the configured directory. */
-export function* usingBaseAndParents<T>(
-  place: ImageLocation,
-  use: NestedDirectoryRoutine<T>,
-): StorageRoutine<T> {
-  return yield* usingPathAndParents(yield* rootOf(place), basePathOf(place.path), "fail", use, "cross");
+export function* usingCreatedBase<T>(place: ImageLocation, use: BaseRoutine<T>): StorageRoutine<T> {
+  return yield* openBase(place, yield* rootsOf(place, rootOf(place)), basePathOf(place.path), "create", use);
 }
 
 /** Runs `use` on the directory tree of a stage, or on the committed tree if `stage` is null. */
@@ -93,7 +127,16 @@ export function usingTree<T>(
   stage: string | null,
   use: DirectoryRoutine<T>,
 ): StorageRoutine<T> {
-  const name = nameOf(place.path);
-  const tree = stage === null ? imageName(name) : stageName(name, stage);
-  return usingBase(place, (base) => usingPath(base, [tree], use));
+  return usingBase(place, (base) => usingTreePath(base, treeOf(nameOf(place.path), stage), [], use));
+}
+
+/** Runs `use` on the directory at `names` below a tree. */
+export function* usingTreePath<T>(
+  base: Base,
+  tree: Tree,
+  names: readonly FileName[],
+  use: DirectoryRoutine<T>,
+): StorageRoutine<T> {
+  const { dir, entry } = yield* locateTree(base, tree);
+  return yield* usingPath(dir, [entry, ...names], use);
 }

@@ -67,6 +67,7 @@ export function hookPathOf(path: VPath): readonly FileName[] {
   return [component("hooks"), component(keyOf(path)), ...basePathOf(path)];
 }
 
+export const LAYOUTS = "layouts" as FileName;
 export const VOTES = "votes" as FileName;
 
 /** Returns the path from the database root to the voter state of one configured directory (`key`). */
@@ -145,6 +146,29 @@ export function trashName(name: string, tag: string): FileName {
  */
 export function foreignName(name: string, tag: string): FileName {
   return affixName(FOREIGN_PREFIX, byteStringOfText(name), `.${tag}`);
+}
+
+/**
+ * Returns the real name of a tree in a versions directory. It includes the start of the image ID, so that it never names
+ * another image, and has no leading dot, because many programs ignore such directories.
+ */
+export function versionName(name: string, image: string, tag: string): FileName {
+  const suffix = `.${image.slice(0, 12)}.${tag}`;
+  return affixName(name.startsWith(".") ? "_" : "", byteStringOfText(name), suffix);
+}
+
+export function parseVersionName(entry: ByteString): Record<"name" | "image" | "tag", ByteString> | null {
+  const [, name, image, tag] = /^([^./][^/]*)\.([0-9a-f]{12})\.([0-9a-z]+)$/.exec(entry) ?? [];
+  return tag === undefined ? null : ({ name, image, tag } as Record<"name" | "image" | "tag", ByteString>);
+}
+
+export const PIN_PREFIX = ".after.";
+/** The tree that the `after` hook has last received, and the last one for which it has succeeded. */
+export const PIN_KINDS = ["received", "confirmed"] as const;
+
+/** Returns the name of a link in a versions directory that keeps its target from being deleted. */
+export function pinName(name: string, kind: (typeof PIN_KINDS)[number]): FileName {
+  return affixName(PIN_PREFIX, byteStringOfText(name), `.${kind}`);
 }
 
 /** Returns the temporary name under which a file is written before it is renamed into place. */

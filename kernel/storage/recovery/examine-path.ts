@@ -3,7 +3,7 @@
  * deletion only renames it.
  */
 import { nameOf } from "../../core/model/ids.ts";
-import { hasAssignedTime, unusedForeignName } from "../commit/foreign-content.ts";
+import { findForeignTree, hasAssignedTime, unusedForeignName } from "../commit/foreign-content.ts";
 import {
   hasStateOrUploadRecord,
   rejectIfContainsImages,
@@ -12,10 +12,11 @@ import {
 import type { DiskRequest } from "../disk-requests.ts";
 import type { DiskValue } from "../disk-results.ts";
 import { usingBase, usingBaseIfPresent } from "../io/base-directory.ts";
-import { foreignName, imageName } from "../io/on-disk-names.ts";
+import { foreignName } from "../io/on-disk-names.ts";
 import { refuse } from "../io/storage-error.ts";
-import type { FileName, FileStat, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { barrier, rename, statName, sync, unless } from "../io/syscalls.ts";
+import type { RootName, StorageRoutine } from "../io/syscall-types.ts";
+import { barrier, unless } from "../io/syscalls.ts";
+import { type Base, hiddenTree, liveTree, locateTree, moveTree, statTree, syncBase } from "../io/trees.ts";
 
 /**
  * Returns `done` if the path now has no tree of the cluster. Fails with `state_changed` if its tree has a record that is
@@ -27,16 +28,13 @@ export function* examinePath(
 ): StorageRoutine<DiskValue> {
   const name = nameOf(place.path);
   const tag = (deletion?.time ?? 0).toString(16);
-  const find = (entry: FileName): StorageRoutine<FileStat | null> =>
-    unless(
-      "name_too_long",
-      usingBaseIfPresent(place, (base) => statName(base, entry)),
-    );
-  const tree = yield* find(imageName(name));
+  const find = <T>(routine: (base: Base) => StorageRoutine<T>): StorageRoutine<T | null> =>
+    unless("name_too_long", usingBaseIfPresent(place, routine));
+  const tree = yield* find((base) => statTree(base, liveTree(name)));
   if (tree === null) {
-    const foreign = foreignName(name, tag);
-    if (deletion === null || (yield* find(foreign)) === null) return { kind: "done" };
-    yield* usingBase(place, sync); // An earlier attempt may have failed after its rename.
+    const foreign = deletion && (yield* find((base) => findForeignTree(base, name, foreignName(name, tag))));
+    if (foreign === null) return { kind: "done" };
+    yield* usingBase(place, syncBase); // An earlier attempt may have failed after its rename.
     return { kind: "done", foreign };
   }
   // An append that an operator's directory has blocked is in the log too.
@@ -48,11 +46,13 @@ export function* examinePath(
     if (deletion === null || (!deletion.isNew && tree.changedMs > deletion.time))
       return { kind: "unrecorded" };
     yield* barrier(parents); // Startup reports foreign trees only where the database has a directory.
-    return yield* usingBase(place, function* (base): StorageRoutine<DiskValue> {
+    return yield* usingBase(place, function* (base, above): StorageRoutine<DiskValue> {
       const foreign = yield* unusedForeignName(base, name, tag);
-      yield* rename(base, imageName(name), base, foreign, "keep");
-      yield* sync(base);
-      return { kind: "done", foreign };
+      const found = yield* locateTree(base, liveTree(name));
+      if (base.linkPrefix !== null) yield* barrier(above);
+      yield* moveTree(base, liveTree(name), hiddenTree(name, foreign), "keep");
+      yield* syncBase(base);
+      return { kind: "done", foreign: found.isLinked ? found.entry : foreign };
     });
   });
 }

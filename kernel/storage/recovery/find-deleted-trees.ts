@@ -8,12 +8,13 @@ import { loadCachedIndex } from "../database/index-file.ts";
 import type { DiskRequest, LiveTree } from "../disk-requests.ts";
 import { usingBaseIfPresent } from "../io/base-directory.ts";
 import { allNamesIn, rootDirectoryOf } from "../io/index-directories.ts";
-import { imageName, stageName, statePathOf } from "../io/on-disk-names.ts";
+import { statePathOf } from "../io/on-disk-names.ts";
 import { unlessRefused } from "../io/storage-error.ts";
 import type { Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, list, openDirectory, orElse, statName, unless, using } from "../io/syscalls.ts";
+import { checkpoint, list, orElse, using } from "../io/syscalls.ts";
 import { isTreeTouched } from "../commit/foreign-content.ts";
 import { usingDatabase } from "../io/database-directory.ts";
+import { type Base, openTree, statTree, treeOf } from "../io/trees.ts";
 
 const TREES_PER_CHECKPOINT = 64;
 
@@ -25,7 +26,7 @@ export function treeIdOf(path: VPath, stage?: string): VPath {
 /** Returns the deleted trees. A tree that cannot be examined keeps its last result, and is left to the scrub. */
 export function* findDeletedTrees(
   db: RootName,
-  { root: images, trees, changedSince }: DiskRequest<"find_deleted">,
+  { trees, changedSince, ...images }: DiskRequest<"find_deleted">,
 ): StorageRoutine<readonly VPath[]> {
   const deleted: VPath[] = [];
   const byBase = new Map<VPath | null, LiveTree[]>();
@@ -36,7 +37,7 @@ export function* findDeletedTrees(
   }
   let examined = 0;
   for (const siblings of byBase.values()) {
-    const examine = function* (base: Handle): StorageRoutine<true> {
+    const examine = function* (base: Base): StorageRoutine<true> {
       for (const tree of siblings) {
         if (++examined % TREES_PER_CHECKPOINT === 0) yield* checkpoint();
         if (yield* orElse(tree.isMissing === true, isDeleted(db, base, tree, changedSince)))
@@ -45,7 +46,7 @@ export function* findDeletedTrees(
       return true;
     };
     const { path } = siblings[0] as LiveTree;
-    const hasBase = yield* orElse(false, usingBaseIfPresent({ root: images, path }, examine));
+    const hasBase = yield* orElse(false, usingBaseIfPresent({ ...images, path }, examine));
     for (const tree of hasBase === true ? [] : siblings)
       if (hasBase === null || tree.isMissing === true) deleted.push(treeIdOf(tree.path, tree.stage));
   }
@@ -54,17 +55,17 @@ export function* findDeletedTrees(
 
 export function* isDeleted(
   db: RootName,
-  base: Handle,
+  base: Base,
   { path, image, stage, isMissing }: LiveTree,
   changedSince: number | null,
 ): StorageRoutine<boolean> {
-  const tree = stage === undefined ? imageName(nameOf(path)) : stageName(nameOf(path), stage);
-  const status = yield* unless("missing", statName(base, tree));
+  const tree = treeOf(nameOf(path), stage ?? null);
+  const status = yield* statTree(base, tree);
   if (status?.kind !== "directory") return true;
   // Only the ctime reveals every change, because programs such as rsync set the mtime.
   const isRoutine = changedSince !== null && isMissing !== true;
   if (isRoutine && status.changedMs < changedSince) return false;
-  const present = new Set(yield* using(openDirectory(base, tree), list));
+  const present = new Set(yield* using(openTree(base, tree), list));
   if ([...present].some((name) => !name.startsWith("."))) {
     if (stage !== undefined) return false; // a rollback can use a tree that has lost only some files
     // A commit also sets the ctime, and an index is expensive to load.

@@ -6,12 +6,25 @@
  * retry.
  */
 import { nameOf, type VPath } from "../../core/model/ids.ts";
-import type { ByteString } from "../../core/base/text.ts";
+import { type ByteString, textOfByteString } from "../../core/base/text.ts";
 import { type FileName, FsFailure, type Handle, type StorageRoutine } from "../io/syscall-types.ts";
-import { list, openDirectory, orElse, sync, using } from "../io/syscalls.ts";
+import {
+  checkpoint,
+  makeLink,
+  unless,
+  unlink,
+  list,
+  openDirectory,
+  orElse,
+  sync,
+  using,
+} from "../io/syscalls.ts";
 import {
   FOREIGN_PREFIX,
+  foreignName,
   parseTag,
+  parseVersionName,
+  PIN_PREFIX,
   stageName,
   TEMPORARY_PREFIX,
   TRASH_PREFIX,
@@ -20,45 +33,103 @@ import {
 import { childPathOf } from "../database/num-levels-conflicts.ts";
 import { removeTree } from "../io/remove-tree.ts";
 import type { LeftoverTree } from "../disk-results.ts";
+import { claimTree } from "../io/claim-tree.ts";
+import { unlessRefused } from "../io/storage-error.ts";
+import { type Base, hiddenTree, linkTargetOf, locateTree, syncBase } from "../io/trees.ts";
 
-/**
- * Options for deferring deletion in a base directory. Large trees, such as spare trees, are added to `left` and deleted
- * in the background after startup.
- */
-export type DeferredDeletion = {
-  readonly base: VPath;
-  readonly entriesMin: number;
+/** A base directory to sweep. Trees that are large or in use are added to `left`, for the running server to delete. */
+type Sweep = {
+  readonly base: Base;
+  readonly path: VPath;
+  /** The temporary names that a record refers to. */
+  readonly kept: ReadonlySet<FileName>;
+  readonly entriesMin: number | null;
   readonly left: LeftoverTree[];
+  readonly tag: string;
 };
 
 export type UndeletedEntry = { readonly name: FileName; readonly failure: FsFailure };
 
-/** Deletes the temporary names in `dir` that are not in `live`, and returns the names that it could not delete. */
+function isLeftover(name: FileName): boolean {
+  return name.startsWith(TEMPORARY_PREFIX) && !name.startsWith(FOREIGN_PREFIX);
+}
+
+/** Deletes the temporary names in a directory of the database, and returns those that it could not delete. */
 export function* deleteLeftovers(
   dir: Handle,
-  live: ReadonlySet<FileName>,
-  deferral?: DeferredDeletion,
+  kept?: ReadonlySet<FileName>,
 ): StorageRoutine<readonly UndeletedEntry[]> {
-  const isLeftover = (name: FileName): boolean =>
-    name.startsWith(TEMPORARY_PREFIX) && !name.startsWith(FOREIGN_PREFIX) && !live.has(name);
-  const leftovers = (yield* list(dir)).filter(isLeftover);
+  const leftovers = (yield* list(dir)).filter((name) => isLeftover(name) && kept?.has(name) !== true);
+  if (leftovers.length > 0) yield* sync(dir);
+  return yield* removeEach(dir, leftovers);
+}
+
+/** Like `deleteLeftovers`, for a base directory. */
+export function* sweepBase(sweep: Sweep): StorageRoutine<readonly UndeletedEntry[]> {
+  const { base, kept } = sweep;
+  if (base.linkPrefix !== null) yield* linkOrphans(sweep);
+  const leftovers = (yield* list(base.hidden)).filter((name) => isLeftover(name) && !kept.has(name));
   // Sync the directory before deleting, so that any recent rename is durable. Otherwise a power failure could bring a
   // tree back under its previous name with its files deleted.
-  if (leftovers.length > 0) yield* sync(dir);
-  const immediate: FileName[] = [];
-  for (const name of leftovers)
-    if (deferral === undefined || !(yield* tryDeferDeletion(dir, name, live, deferral))) immediate.push(name);
-  return yield* removeEach(dir, immediate);
+  if (leftovers.length > 0) yield* syncBase(base);
+  return yield* removeEach(base.hidden, leftovers, (_, name) => removeLeftover(sweep, name));
+}
+
+/**
+ * Gives a temporary name to each tree in the versions directory that no link leads to, and deletes the links that are of
+ * no use. Any link protects its target, even an operator's, so an unreadable one fails the sweep.
+ */
+function* linkOrphans({ base, tag }: Sweep): StorageRoutine<void> {
+  const targets = new Set<string | undefined>();
+  const names = new Set(yield* list(base.hidden));
+  for (const name of yield* list(base.live)) {
+    for (const part of (yield* linkTargetOf(base.live, name))?.split("/") ?? []) targets.add(part);
+    yield* checkpoint();
+  }
+  const trees: FileName[] = [];
+  for (const name of names) {
+    const target = yield* linkTargetOf(base.hidden, name);
+    const entry = target?.split("/").at(-1) as FileName | undefined;
+    const isDangling = target === `${base.linkPrefix}${entry}` && !names.has(entry as FileName);
+    const isUnused = name.startsWith(PIN_PREFIX)
+      ? !base.isPinning || isDangling
+      : name.startsWith(FOREIGN_PREFIX) && isDangling;
+    if (target === null) trees.push(name);
+    // A link with a real name is left by an interrupted exchange with its tree.
+    else if (isUnused || (entry === name && parseVersionName(name) !== null))
+      yield* unlink(base.hidden, name);
+    else targets.add(entry);
+  }
+  for (const [nth, entry] of trees.entries()) {
+    const parts = targets.has(entry) ? null : parseVersionName(entry);
+    const name = parts && textOfByteString(parts.name);
+    const link = name === null ? null : stageName(name, `${tag.slice(0, 8)}o${nth.toString(36)}`);
+    const target = `${base.linkPrefix}${entry}` as ByteString;
+    if (link !== null) yield* unless("exists", makeLink(base.hidden, link, target));
+  }
+}
+
+/** Returns the names that the operator must delete to get rid of the foreign trees of a base directory. */
+export function* listForeignTrees(base: Base, path: VPath): StorageRoutine<readonly FileName[]> {
+  const found: FileName[] = [];
+  for (const entry of (yield* list(base.hidden)).filter((name) => name.startsWith(FOREIGN_PREFIX))) {
+    const owner = parseTree(path, entry, FOREIGN_PREFIX, foreignName)?.path;
+    found.push(
+      owner === undefined ? entry : (yield* locateTree(base, hiddenTree(nameOf(owner), entry))).entry,
+    );
+  }
+  return found;
 }
 
 export function* removeEach(
   dir: Handle,
   names: readonly FileName[],
+  remove = removeTree,
 ): StorageRoutine<readonly UndeletedEntry[]> {
   const undeleted: UndeletedEntry[] = [];
   for (const name of names) {
     try {
-      yield* removeTree(dir, name);
+      yield* remove(dir, name);
     } catch (failure) {
       if (!(failure instanceof FsFailure)) throw failure;
       undeleted.push({ name, failure });
@@ -67,20 +138,25 @@ export function* removeEach(
   return undeleted;
 }
 
-function* tryDeferDeletion(
-  dir: Handle,
+function* removeLeftover(
+  { base, path, kept, entriesMin, left }: Sweep,
   name: FileName,
-  live: ReadonlySet<FileName>,
-  { base, entriesMin, left }: DeferredDeletion,
-): StorageRoutine<boolean> {
+): StorageRoutine<void> {
   // A name such as `.tmp.old.a.1` is ambiguous: it could be a replaced tree of image `a`, or a stage of image `old.a`.
-  // We assume the former, because cleaning up `a` deletes it either way, without renaming it again.
-  const tree =
-    parseTree(base, name, TRASH_PREFIX, trashName) ?? parseTree(base, name, TEMPORARY_PREFIX, stageName);
-  if (tree === null || live.has(stageName(nameOf(tree.path), tree.stage))) return false;
-  if ((yield* countEntries(dir, name, entriesMin)) < entriesMin) return false;
-  left.push(tree);
-  return true;
+  // We assume the former, because cleaning up `a` deletes it either way, without renaming it again. Trash is never a link.
+  const isLink = base.linkPrefix !== null && (yield* linkTargetOf(base.hidden, name)) !== null;
+  const leftover =
+    (isLink ? null : parseTree(path, name, TRASH_PREFIX, trashName)) ??
+    parseTree(path, name, TEMPORARY_PREFIX, stageName);
+  if (leftover === null || kept.has(stageName(nameOf(leftover.path), leftover.stage))) {
+    yield* removeTree(base.hidden, name);
+    return;
+  }
+  const tree = hiddenTree(nameOf(leftover.path), name);
+  const { dir, entry } = yield* locateTree(base, tree);
+  const isLarge = entriesMin !== null && (yield* countEntries(dir, entry, entriesMin)) >= entriesMin;
+  const remove = (): StorageRoutine<void> => removeTree(base.hidden, name);
+  if (isLarge || (yield* unlessRefused(claimTree(base, tree, false, remove))) === null) left.push(leftover);
 }
 
 function parseTree(

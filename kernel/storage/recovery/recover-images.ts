@@ -7,29 +7,25 @@ import { type VPath, nameOf, parentOf } from "../../core/model/ids.ts";
 import { compareVersions, versionOf } from "../../reconciliation/version.ts";
 import type { Tombstone } from "../../core/wire/files/floor-file.ts";
 import { unlessRefused } from "../io/storage-error.ts";
-import type { FileName, FileStat, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { checkpoint, imagesRoot, statName, sync, unless, usingPath, list, orElse } from "../io/syscalls.ts";
+import type { FileName, FileStat, Handle, StorageRoutine } from "../io/syscall-types.ts";
+import { barrier, statIfPresent, unlessMounted, checkpoint, sync, unless, orElse } from "../io/syscalls.ts";
 import { recordCommit, preserveUnlessImage } from "../commit/commit.ts";
 import { hasRecordedTime } from "../database/replay-protection.ts";
 import { usingIndex } from "../database/index-file.ts";
 import type { StoredUploadRecord } from "../database/state-files.ts";
-import {
-  directoriesBelowRoot,
-  imageName,
-  stageName,
-  stateFile,
-  statePathOf,
-  FOREIGN_PREFIX,
-} from "../io/on-disk-names.ts";
+import { directoriesBelowRoot, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
 import { finishRemoval } from "../commit/remove-image.ts";
-import type { ImageLocation } from "../disk-requests.ts";
+import type { DirectoryLocation, ImageLocation } from "../disk-requests.ts";
 import { isDurableImage } from "../commit/sync-tree.ts";
 import { treeMatchesImage } from "./verify-tree.ts";
-import { type RecoveryContext, attempt, reportUnusable, attemptSweep } from "./recovery-context.ts";
+import { type RecoveryContext, attempt, reportUnusable, reportUndeleted } from "./recovery-context.ts";
 import { type PathRecords, type BaseDirectoryRecords, readRecords } from "./read-path-records.ts";
 import { foreignTreeProblem } from "./startup-checks.ts";
 import { isDeleted } from "./find-deleted-trees.ts";
 import { hasAssignedTime } from "../commit/foreign-content.ts";
+import { usingBaseAt } from "../io/base-directory.ts";
+import { attachTree, type Base, liveTree, locateTree, statTree, syncBase } from "../io/trees.ts";
+import { listForeignTrees, sweepBase } from "./leftover-cleanup.ts";
 
 const DOT_NAME_MESSAGE =
   "this state file has no version and is under a name with a leading dot, which is no longer allowed: the server ignores it, and you can delete it";
@@ -38,7 +34,7 @@ export function* recoverBase(
   recovery: RecoveryContext,
   states: Handle,
   path: VPath,
-  images: RootName,
+  images: DirectoryLocation,
   isInsideImage: boolean,
 ): StorageRoutine<void> {
   const read = yield* readRecords(recovery, states, path);
@@ -48,8 +44,8 @@ export function* recoverBase(
     path,
     unless(
       "missing",
-      inBase(images, path, (base) =>
-        recoverImages(recovery, base, states, { path, root: images }, read, isInsideImage),
+      usingBaseAt(images, directoriesBelowRoot(path), "fail", (base, parents) =>
+        recoverImages(recovery, base, parents, states, { ...images, path }, read, isInsideImage),
       ),
     ),
   );
@@ -68,9 +64,10 @@ export function* recoverBase(
  */
 function* recoverImages(
   recovery: RecoveryContext,
-  base: Handle,
+  base: Base,
+  parents: readonly Handle[],
   states: Handle,
-  { path, root: images }: ImageLocation,
+  { path, root, versions }: ImageLocation,
   { records, unreadable, otherDepthNames }: BaseDirectoryRecords,
   isInsideImage: boolean,
 ): StorageRoutine<true> {
@@ -78,25 +75,37 @@ function* recoverImages(
   const live = new Set(records.map((each) => liveStage(recovery, each)).filter((stage) => stage !== null));
   for (const retained of recovery.records ?? [])
     if (parentOf(retained.path) === path) live.add(stageName(nameOf(retained.path), retained.stage));
-  const { leftovers, leftEntriesMin: entriesMin } = recovery;
-  const deferral = entriesMin === null ? undefined : { base: path, entriesMin, left: leftovers };
-  const directory = { root: images, names: directoriesBelowRoot(path) };
+  if (isInsideImage) return true;
+  if (versions !== undefined) yield* attempt(recovery, path, linkLiveTrees(recovery, base, parents, records));
+  const directory = { root: versions?.root ?? root, names: directoriesBelowRoot(path) };
+  const { leftovers: left, leftEntriesMin: entriesMin, tag } = recovery;
+  const sweep = { base, path, kept: new Set([...live, ...otherDepthNames]), entriesMin, left, tag };
   // Do not delete leftovers if any record was unreadable, because that record could refer to any of the stages in this
   // directory.
-  const preserved = new Set([...live, ...otherDepthNames]);
-  if (!unreadable && !isInsideImage)
-    yield* attemptSweep(recovery, path, directory, base, preserved, deferral);
-  for (const name of isInsideImage ? [] : yield* orElse([], list(base)))
-    if (name.startsWith(FOREIGN_PREFIX)) recovery.checks.push(foreignTreeProblem(images, path, name));
+  const undeleted = unreadable ? null : yield* attempt(recovery, path, sweepBase(sweep));
+  reportUndeleted(recovery, path, directory, undeleted ?? []);
+  for (const name of yield* orElse([], listForeignTrees(base, path)))
+    recovery.checks.push(foreignTreeProblem(directory.root, path, name));
   return true;
 }
 
-function* inBase<T>(
-  images: RootName,
-  path: VPath,
-  use: (base: Handle) => StorageRoutine<T>,
-): StorageRoutine<T> {
-  return yield* usingPath(yield* imagesRoot(images), directoriesBelowRoot(path), use, "cross");
+/** Gives a real path to each live tree that has none. A mount point, or another user's directory, cannot be moved. */
+function* linkLiveTrees(
+  { tag }: RecoveryContext,
+  base: Base,
+  parents: readonly Handle[],
+  records: readonly PathRecords[],
+): StorageRoutine<void> {
+  let hasMoved = false;
+  for (const { path, committed } of records) {
+    const tree = liveTree(nameOf(path));
+    if (committed === null || (yield* statIfPresent(base.live, tree.entry))?.kind !== "directory") continue;
+    if (!hasMoved) yield* barrier(parents);
+    hasMoved = true;
+    yield* unlessMounted(unless("not_permitted", attachTree(base, tree, committed.image, tag)));
+    yield* checkpoint();
+  }
+  if (hasMoved) yield* syncBase(base);
 }
 
 function liveStage(recovery: RecoveryContext, { path, pending }: PathRecords): FileName | null {
@@ -106,7 +115,7 @@ function liveStage(recovery: RecoveryContext, { path, pending }: PathRecords): F
 /** Rolls forward a commit or removal that a crash interrupted, and adds the path to the inventory. */
 export function* recoverImage(
   recovery: RecoveryContext,
-  base: Handle,
+  base: Base,
   states: Handle,
   record: PathRecords,
 ): StorageRoutine<void> {
@@ -137,7 +146,7 @@ export function* recoverImage(
       yield* finishRemoval(base, states, name, floor, recovery.tag);
       record.committed = null;
     }
-    const status = yield* unless("missing", statName(base, imageName(name)));
+    const status = yield* statTree(base, liveTree(name));
     missing = record.committed !== null && status?.kind !== "directory";
     isOther = isOtherTree(record, status);
     // Loading an index is expensive, so only a modified tree or an interrupted repair is examined.
@@ -170,25 +179,25 @@ function isBeingRemoved({ committed, pending }: PathRecords, floor: Tombstone): 
 
 function* isCommitted(
   recovery: RecoveryContext,
-  base: Handle,
+  base: Base,
   record: PathRecords,
   pending: StoredUploadRecord,
 ): StorageRoutine<boolean> {
   const name = nameOf(record.path);
   if (yield* isPreviousTree(base, name, record, record.committed?.image ?? null, pending.state.image))
     return false;
-  const tree = imageName(name);
+  const { dir, entry } = yield* locateTree(base, liveTree(name));
   // Our own commit flushes the tree and the index before the switch, but a first tree may be an operator's copy.
   const isSame =
     record.committed === null
       ? usingIndex(recovery.db, pending.state.image, (index, directories) =>
-          isDurableImage(base, tree, index, directories),
+          isDurableImage(dir, entry, index, directories),
         )
-      : usingIndex(recovery.db, pending.state.image, (index) => treeMatchesImage(base, tree, index));
+      : usingIndex(recovery.db, pending.state.image, (index) => treeMatchesImage(dir, entry, index));
   // If the pending image's index was never stored, that image cannot have been committed.
   if (record.committed?.image !== pending.state.image) return (yield* unlessRefused(isSame)) === true;
   // An unreadable file may be what a repair replaces. It can continue from either tree, once a past exchange is durable.
-  yield* sync(base);
+  yield* syncBase(base);
   return (yield* orElse(false, unlessRefused(isSame))) === true;
 }
 

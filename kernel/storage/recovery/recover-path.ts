@@ -6,14 +6,16 @@ import { nameOf } from "../../core/model/ids.ts";
 import { writeTombstone } from "../database/replay-protection.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { type DiskValue, NO_OLD_TREE } from "../disk-results.ts";
-import { usingBaseAndParents, usingBaseIfPresent } from "../io/base-directory.ts";
+import { usingBase, usingBaseIfPresent } from "../io/base-directory.ts";
 import { usingDatabase } from "../io/database-directory.ts";
-import { foreignName, stageName, statePathOf } from "../io/on-disk-names.ts";
+import { foreignName, statePathOf } from "../io/on-disk-names.ts";
 import type { RootName, StorageRoutine } from "../io/syscall-types.ts";
-import { barrier, stat, statIfPresent, sync } from "../io/syscalls.ts";
+import { barrier, stat, sync } from "../io/syscalls.ts";
 import { readPathRecords } from "./read-path-records.ts";
 import { recoverImage } from "./recover-images.ts";
 import { createRecoveryContext } from "./recovery-context.ts";
+import { findForeignTree } from "../commit/foreign-content.ts";
+import { statTree, treeOf } from "../io/trees.ts";
 
 /** Returns the result of the completed commit or removal, or `unswitched`. Either one survives a power cut. */
 export function* recoverPath(
@@ -21,14 +23,14 @@ export function* recoverPath(
   { place, image, stage }: DiskRequest<"recover_path">,
 ): StorageRoutine<DiskValue> {
   // A removal must wait for a missing directory, because its disk may only be unmounted.
-  if (image !== null && (yield* usingBaseIfPresent(place, stat)) === null)
+  if (image !== null && (yield* usingBaseIfPresent(place, ({ live }) => stat(live))) === null)
     return { kind: "unswitched", isOther: true };
   const name = nameOf(place.path);
   const recovery = createRecoveryContext(db, stage, { kind: "database" });
   return yield* usingDatabase(db, statePathOf(place.path), (states) =>
-    usingBaseAndParents(place, function* (base, parents): StorageRoutine<DiskValue> {
+    usingBase(place, function* (base, parents): StorageRoutine<DiskValue> {
       // The request may have failed between a rename and its flush.
-      yield* barrier([base, ...parents]);
+      yield* barrier([base.live, ...parents]);
       yield* sync(states);
       const records = yield* readPathRecords(states, place.path);
       if (records.committed === null && records.floor?.removing === true)
@@ -36,11 +38,11 @@ export function* recoverPath(
       yield* recoverImage(recovery, base, states, records);
       if (records.pending !== null || (records.committed?.image ?? null) !== image)
         return { kind: "unswitched", isOther: recovery.found.some((each) => each.isOther || each.missing) };
-      const foreign = foreignName(name, stage);
-      if ((yield* statIfPresent(base, foreign)) !== null) return { kind: "done", foreign };
+      const foreign = yield* findForeignTree(base, name, foreignName(name, stage));
+      if (foreign !== null) return { kind: "done", foreign };
       return {
         kind: "done",
-        ...((yield* statIfPresent(base, stageName(name, stage))) === null && NO_OLD_TREE),
+        ...((yield* statTree(base, treeOf(name, stage))) === null && NO_OLD_TREE),
       };
     }),
   );

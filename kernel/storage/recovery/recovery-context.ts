@@ -12,7 +12,7 @@ import {
   type RootName,
   type StorageRoutine,
 } from "../io/syscall-types.ts";
-import { type DeferredDeletion, deleteLeftovers, type UndeletedEntry } from "./leftover-cleanup.ts";
+import { deleteLeftovers, type UndeletedEntry } from "./leftover-cleanup.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
 import type { RetainedTree } from "../disk-requests.ts";
 import { type CheckedProblem, type DirectoryPath, type StartCheck } from "./startup-checks.ts";
@@ -138,9 +138,8 @@ export function* attemptSweep(
   about: string,
   directory: DirectoryPath,
   dir: Handle,
-  live: ReadonlySet<FileName> = new Set(),
-  deferral?: DeferredDeletion,
+  kept?: ReadonlySet<FileName>,
 ): StorageRoutine<void> {
-  const undeleted = yield* attempt(recovery, about, deleteLeftovers(dir, live, deferral));
+  const undeleted = yield* attempt(recovery, about, deleteLeftovers(dir, kept));
   reportUndeleted(recovery, about, directory, undeleted ?? []);
 }

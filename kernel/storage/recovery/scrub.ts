@@ -11,13 +11,14 @@ import { nameOf } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { usingBase } from "../io/base-directory.ts";
 import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
-import { openDirectory, openFile, unlessMounted, using, usingPath, stat } from "../io/syscalls.ts";
+import { openFile, unlessMounted, using, usingPath, stat } from "../io/syscalls.ts";
 import { digestRange, sameHash } from "../io/hash-blocks.ts";
 import { loadIndex } from "../database/index-file.ts";
 import { compareOutsideMounts } from "../io/mount-points.ts";
-import { imageName, partsOfPath } from "../io/on-disk-names.ts";
+import { partsOfPath } from "../io/on-disk-names.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { metadataDifference } from "./verify-tree.ts";
+import { liveTree, openTree } from "../io/trees.ts";
 
 /** A description of the first mismatch with the index, or null if none was found. */
 type ScrubMismatch = string | null;
@@ -52,7 +53,7 @@ function* inImage(
   compare: (tree: Handle) => StorageRoutine<ScrubMismatch>,
 ): StorageRoutine<ScrubMismatch> {
   return yield* usingBase(place, (base) =>
-    catchCorruption(using(openDirectory(base, imageName(nameOf(place.path))), compare)),
+    catchCorruption(using(openTree(base, liveTree(nameOf(place.path))), compare)),
   );
 }
 

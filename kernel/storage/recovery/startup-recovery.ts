@@ -53,7 +53,7 @@ import {
 } from "../io/on-disk-names.ts";
 import { childPathOf, recordedImageOf } from "../database/num-levels-conflicts.ts";
 import { refuse } from "../io/storage-error.ts";
-import type { DiskRequest } from "../disk-requests.ts";
+import type { DirectoryLocation, DiskRequest } from "../disk-requests.ts";
 import { canExchange } from "./run-startup-check.ts";
 import type { StartCheck } from "./startup-checks.ts";
 import { listVotingDirectories } from "../database/vote-files.ts";
@@ -75,6 +75,7 @@ import { loadVerifiedFiles } from "../database/saved-verified-files.ts";
 import type { DirectoryInventory, PreviousRunState } from "../disk-results.ts";
 import { lockDatabase } from "./database-lock.ts";
 import { recoverBase } from "./recover-images.ts";
+import { convertLayout } from "./convert-layout.ts";
 
 type RecoverRequest = DiskRequest<"recover">;
 type AdoptRequest = DiskRequest<"adopt">;
@@ -153,11 +154,9 @@ export function* recoverDirectory(db: RootName, request: AdoptRequest): StorageR
   };
 }
 
-function* recoverKey(
-  recovery: RecoveryContext,
-  db: Handle,
-  { key, root: images, numLevels }: AdoptRequest,
-): StorageRoutine<void> {
+function* recoverKey(recovery: RecoveryContext, db: Handle, request: AdoptRequest): StorageRoutine<void> {
+  const { key, root, versions, numLevels } = request;
+  const images = { root, ...(versions && { versions }) };
   const path = parseVPath(`/${key}`);
   const name = parseFileName(byteStringOfText(key));
   if (path === null || name === null) {
@@ -168,8 +167,10 @@ function* recoverKey(
     recoverLevel(recovery, dir, path, images, numLevels - 1, false),
   );
   recovery.key = key;
-  const configured = { base: path, root: images, numLevels };
+  const configured = { base: path, root, numLevels };
   recovery.failureCheck = { kind: "readable", ...configured };
+  // Recovery would take the trees that are still in the other layout for lost.
+  if ((yield* attempt(recovery, path, convertLayout(db, request))) === null) return;
   const undeleted: UndeletedEntry[] = [];
   recovery.records = yield* attempt(recovery, path, readRetainedRecords(db, key, undeleted));
   reportUndeleted(recovery, path, { root: null, names: retainedRecordsPathOf(key) }, undeleted);
@@ -241,7 +242,7 @@ function* recoverLevel(
   recovery: RecoveryContext,
   dir: Handle,
   path: VPath,
-  images: RootName,
+  images: DirectoryLocation,
   levels: number,
   isInsideImage: boolean,
 ): StorageRoutine<void> {

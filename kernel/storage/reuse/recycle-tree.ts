@@ -18,7 +18,7 @@
  */
 import { nameOf } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
-import { usingTree } from "../io/base-directory.ts";
+import { usingBase } from "../io/base-directory.ts";
 import { openOrCreateDirectory } from "../staging/block-io.ts";
 import {
   type FileName,
@@ -64,10 +64,12 @@ import {
   type IndexSubdirectory,
   rootDirectoryOf,
 } from "../io/index-directories.ts";
-import { stageName } from "../io/on-disk-names.ts";
 import { type PreparedStage, markFileLinked } from "../staging/block-bitmap.ts";
 import { removeTree } from "../io/remove-tree.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
+import { claimTree } from "../io/claim-tree.ts";
+import { unlessRefused } from "../io/storage-error.ts";
+import { type Base, type Tree, treeOf } from "../io/trees.ts";
 
 /** Number of names processed between checkpoints, at which other routines may run. */
 const NAMES_PER_CHECKPOINT = 256;
@@ -108,15 +110,24 @@ export function* trimSpare(
   // Delete the tree's retained-version record before trimming it, or a restart would mistake the trimmed tree for a
   // complete retained version.
   yield* deleteRetainedRecord(db, place.path, spare.stage);
-  yield* usingTree(place, spare.stage, function* (tree) {
-    yield* failOnMounts(tree);
-    yield* trimDirectory(tree, top, comparison);
-  });
+  yield* usingBase(place, (base) =>
+    usingSpare(base, treeOf(nameOf(place.path), spare.stage), (tree) => trimDirectory(tree, top, comparison)),
+  );
   return mergeFingerprints(stamps, comparison.newFingerprints);
 }
 
-function* failOnMounts(tree: Handle): StorageRoutine<void> {
-  if ((yield* listMounts(tree)).length > 0) throw mountPointFailure("list_mounts", null);
+/** Claims a spare tree and opens it. Fails if a program uses it, or if it contains a mount point. */
+function usingSpare(
+  base: Base,
+  tree: Tree,
+  use: (dir: Handle) => StorageRoutine<void>,
+): StorageRoutine<unknown> {
+  return claimTree(base, tree, false, () =>
+    usingPath(base.hidden, [tree.entry], function* (dir) {
+      if ((yield* listMounts(dir)).length > 0) throw mountPointFailure("list_mounts", null);
+      yield* use(dir);
+    }),
+  );
 }
 
 function* trimDirectory(
@@ -182,7 +193,7 @@ export type RecyclingTarget = {
  */
 export function* recycleSpareTree(
   db: RootName,
-  base: Handle,
+  base: Base,
   spare: SpareTree | null,
   { place, dir, index, ages, prepared, usesCache }: RecyclingTarget,
 ): StorageRoutine<InheritedEntries> {
@@ -198,15 +209,14 @@ export function* recycleSpareTree(
     prepared,
     settled,
   };
-  const tree = stageName(nameOf(place.path), spare.stage);
+  const tree = treeOf(nameOf(place.path), spare.stage);
   const isDropped = (yield* orElse(null, deleteRetainedRecord(db, place.path, spare.stage))) !== null;
-  const take = usingPath(base, [tree], function* (from) {
+  const take = usingSpare(base, tree, function* (from) {
     const top = rootDirectoryOf(index);
-    yield* failOnMounts(from);
     if (usesCache) yield* apart(excludeModifiedFiles(from, top, recycling));
     yield* moveDirectoryContents(from, dir, top, recycling);
   });
-  if (isDropped) yield* orElse(undefined, take);
+  if (isDropped) yield* orElse(undefined, unlessRefused(take));
   return { ages, settled, stamps: mergeFingerprints(NOTHING_INHERITED.stamps, recycling.newFingerprints) };
 }
 

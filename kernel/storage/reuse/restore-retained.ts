@@ -6,28 +6,44 @@
  *
  *   same inode as in the current version   keeps its modification time
  *   linked only from hidden trees          gets a later time, because no reader can see it under another name
- *   shared with another visible image      copied, as in any other upload (`commit/file-times.ts`)
+ *   shared with a visible or locked tree   copied, as in any other upload (`commit/file-times.ts`)
  *   cannot be linked                       copied and verified block by block (`reuse-local-files.ts`), e.g. after `chmod -R` or `chown -R`
  */
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { pathOf } from "../../core/index/accessors.ts";
 import type { FileName, FileStat, Handle, StorageRoutine } from "../io/syscall-types.ts";
-import { orElse, statName, usingPath } from "../io/syscalls.ts";
-import { partsOfPath, stageName } from "../io/on-disk-names.ts";
+import { closeAll, orElse, statName, usingPath } from "../io/syscalls.ts";
+import { partsOfPath } from "../io/on-disk-names.ts";
 import type { RestoreSource } from "../disk-requests.ts";
+import { openPreviousTree } from "../commit/file-times.ts";
+import { tryLock } from "../io/claim-tree.ts";
+import { type Base, openTree, treeOf } from "../io/trees.ts";
 
-/**
- * The hidden trees of one path in the directory `base`: the retained tree being restored, and every tree that readers
- * cannot see.
- */
-export type HiddenTrees = {
-  readonly base: Handle;
-  readonly retained: FileName;
-  readonly trees: readonly FileName[];
-};
+/** The open hidden trees of one path: the retained tree being restored, and every tree that no program is using. */
+export type HiddenTrees = { readonly retained: Handle | null; readonly trees: readonly Handle[] };
 
-export function hiddenTreesOf(base: Handle, name: string, { kept, hidden }: RestoreSource): HiddenTrees {
-  return { base, retained: stageName(name, kept), trees: hidden.map((stage) => stageName(name, stage)) };
+/** Locks the hidden trees while `use` runs. A tree that is in use is left out, so its files are copied instead of re-dated. */
+export function* usingHiddenTrees<T>(
+  base: Base,
+  name: string,
+  restore: RestoreSource | null,
+  use: (hidden: HiddenTrees | null) => StorageRoutine<T>,
+): StorageRoutine<T> {
+  if (restore === null) return yield* use(null);
+  const opened: Handle[] = [];
+  try {
+    const retained = yield* openPreviousTree(base, treeOf(name, restore.kept));
+    if (retained !== null) opened.push(retained);
+    const trees: Handle[] = [];
+    for (const stage of restore.hidden) {
+      const tree = yield* orElse(null, openTree(base, treeOf(name, stage)));
+      if (tree !== null) opened.push(tree);
+      if (tree !== null && (yield* orElse(false, tryLock(tree)))) trees.push(tree);
+    }
+    return yield* use({ retained, trees });
+  } finally {
+    yield* closeAll(opened);
+  }
 }
 
 /**
@@ -35,7 +51,7 @@ export function hiddenTreesOf(base: Handle, name: string, { kept, hidden }: Rest
  * reader.
  */
 export function* isLinkedOnlyFromHiddenTrees(
-  { base, trees }: HiddenTrees,
+  { trees }: HiddenTrees,
   index: PackedIndex,
   entry: number,
   { identity, links }: FileStat,
@@ -44,9 +60,7 @@ export function* isLinkedOnlyFromHiddenTrees(
   const [name] = partsOfPath(pathOf(index, entry)).slice(-1);
   let linksFound = 1;
   for (const tree of name === undefined ? [] : trees) {
-    const statInTree = usingPath(base, [tree, ...directories], (directory) =>
-      statName(directory, name as FileName),
-    );
+    const statInTree = usingPath(tree, directories, (directory) => statName(directory, name as FileName));
     if ((yield* orElse(null, statInTree))?.identity === identity) linksFound += 1;
   }
   return linksFound === links;

@@ -29,14 +29,14 @@ import {
   type RootName,
   type StorageRoutine,
 } from "../io/syscall-types.ts";
-import { checkpoint, close, digest, openFile, orElse, read, using, usingPath } from "../io/syscalls.ts";
+import { checkpoint, close, digest, openFile, orElse, read, using } from "../io/syscalls.ts";
 import { copyShiftedTail } from "../deltas/copy-shifted-tail.ts";
 import { sameHash } from "../io/hash-blocks.ts";
 import { loadCachedIndex } from "../database/index-file.ts";
 import { linkUnchangedFiles, mayHaveUnchangedFiles } from "./link-unchanged.ts";
 import { isLinkable, linkOpenFile } from "./link-file.ts";
 import type { VerifiedCacheMode } from "./verified-files.ts";
-import { imageName, partsOfPath } from "../io/on-disk-names.ts";
+import { partsOfPath } from "../io/on-disk-names.ts";
 import { LINKED_NOW } from "../staging/copy-prediction.ts";
 import {
   isStored,
@@ -47,12 +47,14 @@ import {
   setStored,
 } from "../staging/block-bitmap.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
+import { usingTreePath } from "../io/base-directory.ts";
+import { type Base, liveTree, type Tree } from "../io/trees.ts";
 
 /** Number of files, or of blocks in one file, processed between checkpoints, at which other routines may run. */
 const FILES_PER_CHECKPOINT = 64;
 
 export type SourceImage = { readonly path: VPath; readonly image: ImageId };
-export type ReusedImage = { readonly name: FileName; readonly path: VPath; readonly index: PackedIndex };
+export type ReusedImage = { readonly tree: Tree; readonly path: VPath; readonly index: PackedIndex };
 /** A file in an already committed image that may supply data for the stage. */
 type SourceFile = { readonly source: ReusedImage; readonly entry: number };
 
@@ -70,7 +72,7 @@ export function* loadSources(
     try {
       const sourceIndex = yield* loadCachedIndex(db, image);
       if (sourceIndex.hashName === index.hashName && sourceIndex.blockBytes === index.blockBytes) {
-        found.push({ name: imageName(nameOf(path)), path, index: sourceIndex });
+        found.push({ tree: liveTree(nameOf(path)), path, index: sourceIndex });
       }
     } catch (failure) {
       if (!(failure instanceof StorageRefusal) && !(failure instanceof FsFailure)) throw failure;
@@ -82,7 +84,7 @@ export function* loadSources(
 
 /** A stage that is being filled from other trees in its base directory. */
 export type ReuseTarget = {
-  readonly base: Handle;
+  readonly base: Base;
   readonly stage: Handle;
   /** The directory name of the tree that the stage will replace. */
   readonly current: FileName;
@@ -98,10 +100,10 @@ export function* linkSamePaths(
   { base, stage, current, index, prepared, cache, copyCandidates }: ReuseTarget,
   source: ReusedImage,
 ): StorageRoutine<void> {
-  const candidates = source.name === current ? null : copyCandidates;
+  const candidates = source.tree.entry === current ? null : copyCandidates;
   const context = { index, source: source.index, prepared, cache, copyCandidates: candidates };
   if (!mayHaveUnchangedFiles(context)) return;
-  const linking = usingPath(base, [source.name], (from) => linkUnchangedFiles(from, stage, context));
+  const linking = usingTreePath(base, source.tree, [], (from) => linkUnchangedFiles(from, stage, context));
   yield* orElse(undefined, linking);
 }
 
@@ -337,10 +339,10 @@ function matchingBlocks(
   return matches;
 }
 
-function* openCandidate(base: Handle, source: ReusedImage, entry: number): StorageRoutine<Handle> {
-  const parts = [source.name, ...partsOfPath(pathOf(source.index, entry))];
-  const name = parts.at(-1) ?? source.name;
-  return yield* usingPath(base, parts.slice(0, -1), (dir) => openFile(dir, name));
+function* openCandidate(base: Base, source: ReusedImage, entry: number): StorageRoutine<Handle> {
+  const parts = partsOfPath(pathOf(source.index, entry));
+  const name = parts.at(-1) ?? source.tree.entry;
+  return yield* usingTreePath(base, source.tree, parts.slice(0, -1), (dir) => openFile(dir, name));
 }
 
 function usingStageDirectory(

@@ -5,7 +5,7 @@
  * started to sync the stage. A new stage first takes the unchanged parts of a spare tree (`reuse/recycle-tree.ts`). Local files are then
  * linked or copied in (`reuse/reuse-local-files.ts`).
  */
-import { nameOf } from "../../core/model/ids.ts";
+import { type ImageId, nameOf } from "../../core/model/ids.ts";
 import { duplicateBlockRings } from "../../core/index/blocks/duplicate-blocks.ts";
 import { KIND_DIRECTORY, type PackedIndex } from "../../core/index/packed.ts";
 import {
@@ -53,11 +53,11 @@ import {
   rootDirectoryOf,
 } from "../io/index-directories.ts";
 import { probeFileNames } from "./filename-probe.ts";
-import { imageName, stageName, statePathOf } from "../io/on-disk-names.ts";
+import { imageName, parseVersionName, statePathOf } from "../io/on-disk-names.ts";
 import { isStored, type PreparedStage, setStored } from "./block-bitmap.ts";
 import type { RestoreSource, DiskRequest, ImageLocation } from "../disk-requests.ts";
-import { hiddenTreesOf } from "../reuse/restore-retained.ts";
-import { openPreviousDirectory, readSeenTime, timeBoundsOf } from "../commit/file-times.ts";
+import { usingHiddenTrees } from "../reuse/restore-retained.ts";
+import { openPreviousTree, readSeenTime, timeBoundsOf } from "../commit/file-times.ts";
 import { readFloor } from "../database/replay-protection.ts";
 import { hasCandidates, LINKED_EARLIER, predictCopies } from "./copy-prediction.ts";
 import { removeTree } from "../io/remove-tree.ts";
@@ -84,6 +84,8 @@ import { recycleSpareTree } from "../reuse/recycle-tree.ts";
 import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { usingDatabaseIfPresent } from "../io/database-directory.ts";
 import { isWorthWatching } from "../commit/sync-tree.ts";
+import { claimTree, otherLinkTo } from "../io/claim-tree.ts";
+import { attachTree, type Base, liveTree, locateTree, openTree, type Tree, treeOf } from "../io/trees.ts";
 
 /**
  * The mode of a stage directory until its commit, which changes it before the first sync. Linux reports lost writes
@@ -168,27 +170,35 @@ function* loadPredecessor(
   return present === undefined ? null : { present, ages: agesAfter(present.index, ages, index), spare };
 }
 
-function* prepareIn(base: Handle, preparation: Preparation): StorageRoutine<void> {
-  const { place, stage, index, afresh } = preparation;
-  const name = stageName(nameOf(place.path), stage);
-  const top = rootDirectoryOf(index);
-  if (afresh) yield* removeTree(base, name);
-  yield* probeFileNames(base, place, stage, top, preparation.predecessor?.ages ?? null);
-  const isNew = (yield* unless("exists", makeDirectory(base, name))) !== null;
-  if (!isNew && !(yield* isOwnDirectory(base, name))) {
-    yield* removeTree(base, name);
-    yield* makeDirectory(base, name);
+function* prepareIn(base: Base, preparation: Preparation): StorageRoutine<void> {
+  const { place, stage, image, index, afresh } = preparation;
+  const [tree, top] = [treeOf(nameOf(place.path), stage), rootDirectoryOf(index)];
+  const remove = (): StorageRoutine<unknown> =>
+    claimTree(base, tree, true, () => removeTree(base.hidden, tree.entry));
+  if (afresh) yield* remove();
+  yield* probeFileNames(base.hidden, place, stage, top, preparation.predecessor?.ages ?? null);
+  const isNew = (yield* unless("exists", makeDirectory(base.hidden, tree.entry))) !== null;
+  if (!isNew && !(yield* isResumable(base, tree, image))) {
+    yield* remove();
+    yield* makeDirectory(base.hidden, tree.entry);
   }
-  yield* using(openDirectory(base, name), (dir) =>
-    apart(fillStage(base, dir, isNew ? null : top, preparation)),
-  );
+  if (!(yield* locateTree(base, tree)).isLinked) yield* attachTree(base, tree, image, stage);
+  yield* using(openTree(base, tree), (dir) => apart(fillStage(base, dir, isNew ? null : top, preparation)));
+}
+
+/** After a failed commit, the stage's name may lead to the replaced version, whose real path must not show this image. */
+function* isResumable(base: Base, tree: Tree, image: ImageId): StorageRoutine<boolean> {
+  const found = yield* locateTree(base, tree);
+  if (found.isLinked && !image.startsWith(parseVersionName(found.entry)?.image ?? "")) return false;
+  if ((yield* otherLinkTo(base, tree, found)) !== null) return false;
+  return (yield* unless("missing", isOwnDirectory(found.dir, found.entry))) === true;
 }
 
 /**
  * Fills an open stage from local data. `before` is the root of the index for a resumed stage, and null for a new one.
  */
 function* fillStage(
-  base: Handle,
+  base: Base,
   dir: Handle,
   before: IndexDirectory | null,
   preparation: Preparation,
@@ -266,7 +276,7 @@ function* linkSources(target: ReuseTarget, preparation: Preparation): StorageRou
   const { db, place, index, sources, prepared, restore, predecessor } = preparation;
   const retained: ReusedImage[] = [];
   if (restore !== null) {
-    const source = { name: stageName(nameOf(place.path), restore.kept), path: place.path, index };
+    const source = { tree: treeOf(nameOf(place.path), restore.kept), path: place.path, index };
     yield* linkSamePaths(target, source);
     const isComplete = missingBytes(index, prepared.stored) === 0;
     if (isComplete) {
@@ -313,14 +323,15 @@ function* predict(target: ReuseTarget, preparation: Preparation, isNewStage: boo
   const { db, place, restore, wall = Infinity, mtimeStepMs } = preparation;
   const name = nameOf(place.path);
   const floor = yield* usingDatabaseIfPresent(db, statePathOf(place.path), (dir) => readFloor(dir, name));
-  yield* using(openPreviousDirectory(base, target.current), function* (current) {
+  yield* using(openPreviousTree(base, liveTree(name)), function* (current) {
     const seenMs = yield* readSeenTime(floor, current);
     // Skip the prediction for the first version at a path. Its commit only copies linked files whose mtime is in the
     // future, which is too rare to justify examining every link.
     if (seenMs === 0 && isNewStage) return;
-    const hidden = restore === null ? null : hiddenTreesOf(base, name, restore);
     const times = timeBoundsOf(wall, seenMs, mtimeStepMs);
-    yield* predictCopies(stage, current, { index, candidates: copyCandidates, times, hidden, prepared });
+    yield* usingHiddenTrees(base, name, restore, (hidden) =>
+      predictCopies(stage, current, { index, candidates: copyCandidates, times, hidden, prepared }),
+    );
   });
 }
 

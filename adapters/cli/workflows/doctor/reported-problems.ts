@@ -57,6 +57,7 @@ const HARMLESS_KINDS: readonly ProblemKind[] = [
   "versions of PATH",
   "verification of KEY",
   "mount in PATH",
+  "readers of PATH",
 ];
 /** The start of the subject of a start-up problem that concerns a directory on the disk, and not a virtual path. */
 const START_OF_DISK = "start: directory ";

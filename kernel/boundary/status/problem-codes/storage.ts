@@ -242,6 +242,12 @@ export const STORAGE_CODES = {
     ({ place }) =>
       `files that the server did not write or cannot identify were moved to ${place}: copy what you need, then delete it`,
   ),
+  lock_overridden: define(
+    "readers of PATH",
+    ["limit"],
+    ({ limit }) =>
+      `a replaced version was deleted although a program had locked it, because the disk was full or more than ${limit} versions were locked: restart the programs that still use old versions`,
+  ),
   volume_in_path: define(
     "mount in PATH",
     ["places", "count"],

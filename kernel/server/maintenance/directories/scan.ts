@@ -37,6 +37,8 @@ export function scanNextDirectory(node: NodeState): void {
   const directory = due.find(({ key }) => !isBusy(node, key));
   if (directory === undefined) return;
   const { key, root, numLevels } = directory;
+  if (directory.versions === undefined) node.directories.linked.delete(root);
+  else node.directories.linked.set(root, directory);
   const tag = nextUint32(node.runtime.prng).toString(16);
   requestDisk(
     node,

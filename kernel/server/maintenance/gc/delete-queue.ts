@@ -1,4 +1,7 @@
-/** Deletes unwanted trees. A failed deletion is reported as a problem and retried with exponential backoff. */
+/**
+ * Deletes unwanted trees. A failed deletion is reported as a problem and retried with exponential backoff.
+ * A tree that a program still uses is retried in the same way, without a problem.
+ */
 import { problemOf, withFurtherFaults } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
 import { keyOf, type MonoMs, type Now, type VPath } from "../../../core/model/ids.ts";
@@ -14,6 +17,7 @@ import { setProblem } from "../../state/monitoring/problems.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { incompleteScanAt, isRescanning } from "../../state/maintenance/directories.ts";
+import { isInUse, limitLockedTrees, reportOverriddenLock } from "./locked-trees.ts";
 
 const RETRY_INITIAL_MS = 1_000;
 const RETRY_MAX_MS = 60_000; // so a repaired disk is used again within a minute
@@ -44,16 +48,26 @@ export function handleCleanupResult(
   const { failedCleanups } = node.gc;
   refreshMounts(node, path);
   const position = failedCleanups.findIndex((each) => isSameCleanup(each.request, request));
-  if (!result.ok && tries === 0) logDiskFailure(node, what, result, path); // log only the first failure
+  if (result.ok && result.value.kind === "done" && result.value.wasInUse === true)
+    reportOverriddenLock(node, path);
+  if (!result.ok && tries === 0 && !isInUse(result)) logDiskFailure(node, what, result, path); // log only the first failure
   // `stage_incomplete` means that an upload record still refers to the tree, so the tree must stay.
   if (result.ok || result.code === "stage_incomplete" || !isServed(node, request)) {
     if (position < 0) return;
     failedCleanups.splice(position, 1);
   } else {
     const failure = { code: result.code, detail: result.detail };
-    const retry = { what, request, tries: tries + 1, at: nextRetryAt(tries, node.now), failure };
+    // A lock may have been overridden while the request was running.
+    const retry = {
+      what,
+      request: failedCleanups[position]?.request ?? request,
+      tries: tries + 1,
+      at: nextRetryAt(tries, node.now),
+      failure,
+    };
     if (position >= 0) failedCleanups[position] = retry;
     else if (failedCleanups.length < FAILED_CLEANUPS_MAX) failedCleanups.push(retry);
+    if (isInUse(result)) limitLockedTrees(node, path);
   }
   reportCleanups(node, path);
 }
@@ -69,7 +83,7 @@ export function isSameCleanup(a: CleanupRequest, b: CleanupRequest): boolean {
  */
 function reportCleanups(node: NodeState, path: VPath): void {
   const failures = node.gc.failedCleanups
-    .filter(({ request }) => request.place.path === path)
+    .filter(({ request, failure }) => request.place.path === path && !isInUse(failure))
     .map(({ failure }) => failure);
   const [first] = failures;
   if (first === undefined) return setProblem(node, cleanupSubject(path), null);

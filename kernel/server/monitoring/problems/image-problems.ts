@@ -36,7 +36,6 @@ import { invalidateReconciledDirectory } from "../../state/replication/anti-entr
 import { clearExpiringProblem, reportExpiringProblem } from "./expiring-problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { setProblem, type StartFinding, replaceProblems } from "../../state/monitoring/problems.ts";
-import { FOREIGN_PREFIX } from "../../../storage/io/on-disk-names.ts";
 import type { ImageLocation } from "../../../storage/disk-requests.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 
@@ -48,7 +47,7 @@ export function missingImagesSubject(key: string): ProblemSubject {
 export function reportForeignTree(node: NodeState, place: ImageLocation, result: DiskResult): boolean {
   if (!result.ok || result.value.kind !== "done" || result.value.foreign === undefined) return false;
   const { cause, check } = foreignTreeProblem(
-    place.root,
+    node.directories.linked.get(place.root)?.versions?.root ?? place.root,
     parentOf(place.path) ?? place.path,
     result.value.foreign as FileName,
   );
@@ -72,7 +71,7 @@ export function reportStartupFinding(
   problem: Problem,
   check: StartCheck | null = null,
 ): void {
-  const isForeignTree = check?.kind === "removed" && check.name.startsWith(FOREIGN_PREFIX);
+  const isForeignTree = problem.code === "foreign_files_kept";
   const subject: ProblemSubject = isForeignTree ? `cleanup of ${label}` : startupSubject(label);
   const before = node.problems.startFindings.get(subject) ?? [];
   if (before.length >= START_FINDINGS_MAX) return;

@@ -13,7 +13,12 @@ import { retainedAt } from "../../state/releases/history.ts";
 import { joinVPath, nameOf, parentOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { describePath } from "../../../storage/io/syscall-types.ts";
-import { FOREIGN_PREFIX, stageName, TRASH_PREFIX } from "../../../storage/io/on-disk-names.ts";
+import {
+  FOREIGN_PREFIX,
+  parseVersionName,
+  stageName,
+  TRASH_PREFIX,
+} from "../../../storage/io/on-disk-names.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../../../core/base/text.ts";
 import { replaceProblems } from "../../state/monitoring/problems.ts";
 
@@ -23,12 +28,17 @@ const NAMED_MOUNTS_MAX = 3;
 export function reportMounts(node: NodeState, volumes: readonly DiskSpace[]): void {
   const found = new Map<ProblemSubject, string[]>();
   for (const directory of node.config.directories) {
-    for (const mount of volumes.find(({ root }) => root === directory.root)?.mounts ?? []) {
-      const path = imageContaining(node, directory, mount);
-      if (path === null) continue;
-      const subject: ProblemSubject = `${SUBJECT_PREFIX}${path}`;
-      found.set(subject, [...(found.get(subject) ?? []), `${directory.root}${describePath(mount)}`]);
-    }
+    const { mounts = [], versionMounts = [] } = volumes.find(({ root }) => root === directory.root) ?? {};
+    for (const [root, all] of [
+      [directory.root, mounts],
+      [directory.versions?.root, versionMounts],
+    ] as const)
+      for (const mount of root === undefined ? [] : all) {
+        const path = imageContaining(node, directory, mount, root !== directory.root);
+        if (path === null) continue;
+        const subject: ProblemSubject = `${SUBJECT_PREFIX}${path}`;
+        found.set(subject, [...(found.get(subject) ?? []), `${root}${describePath(mount)}`]);
+      }
   }
   const problems = new Map([...found].map(([subject, mounts]) => [subject, mountProblem(mounts)]));
   replaceProblems(node, SUBJECT_PREFIX, problems);
@@ -54,12 +64,15 @@ function imageContaining(
   node: NodeState,
   { key, numLevels }: DirectoryConfig,
   mount: ByteString,
+  isInVersions: boolean,
 ): VPath | null {
   const names = mount.split("/").slice(1, numLevels + 1) as ByteString[];
+  const version = isInVersions ? parseVersionName(names.at(-1) ?? mount) : null;
+  if (version !== null) names.splice(-1, 1, version.name);
   const text = names.length < numLevels ? null : textOfByteString(names.join("/") as ByteString);
   const path = text === null ? null : parseVPath(`/${key}/${text}`);
   if (path === null) return null;
-  if (getEntry(node.catalog, path).committed !== null) return path;
+  if (version !== null || getEntry(node.catalog, path).committed !== null) return path;
   const tree = byteStringOfText(nameOf(path));
   const isTree = (image: VPath, stage: string): boolean =>
     parentOf(image) === parentOf(path) && stageName(nameOf(image), stage) === tree;

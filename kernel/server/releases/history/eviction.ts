@@ -5,7 +5,7 @@
  *                                                                    `-> too little: keep all retained versions
  *
  * Retained versions share most files with the live version, so their size does not indicate how much space deleting
- * them would free. If the estimate fails, they are evicted anyway.
+ * them would free. If the estimate fails, they are evicted anyway. Trees that programs have locked go last.
  */
 import { requestDisk, type NodeState, logDiskFailure } from "../../state/node-state.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
@@ -13,6 +13,7 @@ import { fitsIn, type Space, spaceOf } from "../../../storage/staging/stage-size
 import { evictableVersions, evictOlderHalf, freeUnretained } from "./retained-versions.ts";
 import type { HistoryOperation } from "../../state/releases/history.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { evictLockedTrees, lockedTreesIn } from "../../maintenance/gc/locked-trees.ts";
 
 /**
  * Takes the next step towards freeing `shortfall` for a stage. Returns false if nothing more can be freed.
@@ -21,7 +22,11 @@ import type { DiskResult } from "../../../storage/disk-results.ts";
 export function freeSpaceFor(node: NodeState, stage: string, root: RootName, shortfall: Space): boolean {
   const { estimates } = node.history;
   const isFreeing = freeUnretained(node, root);
-  const versions = evictableVersions(node, root);
+  const locked = lockedTreesIn(node, root).map(({ request }) => ({
+    path: request.place.path,
+    stage: request.stage,
+  }));
+  const versions = [...evictableVersions(node, root), ...locked];
   if (versions.length === 0) return isFreeing;
   // Wait for running deletions before estimating the reclaimable space. Files hard-linked into those trees would not be
   // counted as reclaimable.
@@ -44,7 +49,8 @@ export function freeSpaceFor(node: NodeState, stage: string, root: RootName, sho
     return true;
   }
   return (
-    fitsIn(shortfall, { inodes: Infinity, ...estimate, bytes: estimate.bytes }) && evictOlderHalf(node, root)
+    fitsIn(shortfall, { inodes: Infinity, ...estimate, bytes: estimate.bytes }) &&
+    (evictOlderHalf(node, root) || evictLockedTrees(node, root))
   );
 }
 

@@ -51,6 +51,7 @@ import { findLostRelease } from "../../records/lost-releases.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 import { hookRecordOf, liveHookRecordOf, runningHookRecordOf } from "../../state/releases/hook-record.ts";
 import { identifiedVersionAt } from "../../state/path-state.ts";
+import { evictLockedTrees } from "../../maintenance/gc/locked-trees.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
 export function retainReplaced(node: NodeState, download: Download, oldTree: OldTreeFate): void {
@@ -296,12 +297,12 @@ export function forgetRetainedVersions(node: NodeState, key: string): void {
 
 /**
  * Frees disk space by deleting spare trees, or else trees in their grace period, or else the older half of the retained
- * versions. Returns false if there is nothing to delete.
+ * versions, or else trees that programs have locked. Returns false if there is nothing to delete.
  *
  * @param root Null for the database, which may share a disk with any directory.
  */
 export function freeDiskSpace(node: NodeState, root: RootName | null): boolean {
-  return freeUnretained(node, root) || evictOlderHalf(node, root);
+  return freeUnretained(node, root) || evictOlderHalf(node, root) || evictLockedTrees(node, root);
 }
 
 /**

@@ -10,14 +10,14 @@ export function assertInvariants({ hooks, runtime }: NodeState, work: Outstandin
   const { running, loadStatus, reports } = hooks;
   assert(running.size <= CONCURRENT_HOOKS_MAX, "the running hooks are within their limit");
   assert(
-    running.size === work.operations("hook", "hook_changes").length,
+    running.size === work.operations("hook", "hook_tree", "hook_changes").length,
     "each hook operation belongs to a running hook",
   );
   for (const [path, { job, op }] of running) {
     assert(job.path === path, "a running hook is indexed by its path");
     assert(
       op === null
-        ? work.operations("hook_changes").some((each) => each.job === job)
+        ? work.operations("hook_tree", "hook_changes").some((each) => each.job === job)
         : runtime.operations.waiting.get(op)?.kind === "hook",
       "a running hook waits for its list of changes or for its process",
     );

@@ -1,7 +1,7 @@
 /**
  * The hook queue. It treats all kinds of hook alike, and delegates the specifics to `HANDLERS`.
  *
- *   queued -> changed files are listed -> process runs -> finished
+ *   queued -> its tree is located -> changed files are listed -> process runs -> finished
  *
  * Pending hooks and rejections are persisted, so that a restart reruns interrupted hooks but not finished ones.
  * Receipts for a version are sent only after its hooks have finished.
@@ -130,8 +130,24 @@ function startHook(node: NodeState, job: HookJob): void {
   if (handlerOf(job).tryResolve?.(node, job) === true) return;
   if (hookSettingsAt(node, job.path)[job.kind] === null) return handlerOf(job).onFinish(node, job, null);
   node.hooks.running.set(job.path, { job, op: null, isCancelled: false });
-  const { image, old: before } = target;
+  const { place, stage, image, old: before } = target;
+  if (node.directories.linked.has(place.root))
+    return requestDisk(node, { kind: "hook_tree", job }, { kind: "locate_tree", place, stage });
   requestDisk(node, { kind: "hook_changes", job }, { kind: "list_changes", image, before });
+}
+
+/** If the disk fails, an `after` hook still runs, on the deployed path. */
+export function handleTreeLocated(
+  node: NodeState,
+  { job }: Extract<PendingOperation, { kind: "hook_tree" }>,
+  result: DiskResult,
+): void {
+  const target = hookTargetOf(node, job);
+  if (target === null) return handleChangesListed(node, { kind: "hook_changes", job }, result);
+  if (!result.ok) logDiskFailure(node, "locate_tree", result, job.path);
+  const versionName = result.ok && result.value.kind === "located" ? result.value.entry : null;
+  const request = { kind: "list_changes", image: target.image, before: target.old } as const;
+  requestDisk(node, { kind: "hook_changes", job, ...(versionName !== null && { versionName }) }, request);
 }
 
 /** Returns the location and versions to run the hook on, or null if the hook is no longer needed. */
@@ -143,7 +159,7 @@ function hookTargetOf(node: NodeState, job: HookJob): Omit<HookRun, "event" | "h
 
 export function handleChangesListed(
   node: NodeState,
-  { job }: Extract<PendingOperation, { kind: "hook_changes" }>,
+  { job, versionName }: Extract<PendingOperation, { kind: "hook_changes" }>,
   result: DiskResult,
 ): void {
   const { path, kind: event } = job;
@@ -166,6 +182,7 @@ export function handleChangesListed(
   const version =
     stage === null || download === undefined ? getEntry(node.catalog, path).committed : download.pending;
   const annotations = version && versionAnnotationsOf(node, path, version);
+  const versions = node.directories.linked.get(place.root)?.versions;
   node.effects.push({
     kind: "run_hook",
     op,
@@ -176,6 +193,7 @@ export function handleChangesListed(
     image,
     old,
     changes,
+    ...(versions && versionName !== undefined && { realPath: { root: versions.root, name: versionName } }),
     ...(annotations && { annotations }),
   });
 }

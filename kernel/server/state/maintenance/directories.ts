@@ -5,11 +5,13 @@
  *     |  ^           `-----> partly_read <-> rescanning -> (served)
  *   unusable
  */
-import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { type Digest, type MonoMs, type VPath, keyOf } from "../../../core/model/ids.ts";
 import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
 import type { DirectoryInventory } from "../../../storage/disk-results.ts";
+import type { DiskRequest } from "../../../storage/disk-requests.ts";
+import type { RootName } from "../../../storage/io/syscall-types.ts";
+import { type DirectoryConfig, type ServerSettings, settingsOf } from "../../../boundary/config.ts";
 
 export type DirectoriesState = {
   /** Virtual paths (`/key`) of the configured directories. `digest` is their hash, which peers compare in gossip. */
@@ -23,6 +25,8 @@ export type DirectoriesState = {
   wanted: readonly DirectoryConfig[] | null;
   /** By directory key. */
   readonly states: Map<string, DirectoryState>;
+  /** By root, the directories as they were last scanned, if that was with a versions directory. */
+  readonly linked: Map<RootName, DirectoryConfig>;
   /** True while a disk request is checking whether the cause of a startup problem has been fixed. */
   isChecking: boolean;
 };
@@ -79,6 +83,7 @@ export function createDirectoriesState(directories: readonly DirectoryConfig[]):
     wasClean: null,
     wanted: null,
     states: new Map(directories.map(({ key }) => [key, { kind: "unscanned" }])),
+    linked: new Map(),
     isChecking: false,
   };
 }
@@ -106,4 +111,20 @@ export function scanDueAt(state: DirectoryState | undefined): MonoMs {
 
 export function directoryPathsOf(directories: readonly DirectoryConfig[]): readonly VPath[] {
   return directories.map(({ key }) => `/${key}` as VPath);
+}
+
+/** Adds the versions directory to a request. A directory that is no longer served keeps it, for its last deletions. */
+export function withVersionsDirectory(
+  { linked }: DirectoriesState,
+  settings: ServerSettings,
+  request: DiskRequest,
+): DiskRequest {
+  if (linked.size === 0) return request;
+  const root = "place" in request ? request.place.root : "root" in request ? request.root : null;
+  const directory = root === null ? undefined : linked.get(root);
+  if (directory?.versions === undefined) return request;
+  const hasHook = settingsOf(settings, directory.key).after !== null;
+  const versions = { ...directory.versions, ...(hasHook && { isPinning: true }) };
+  const located = "place" in request ? { place: { ...request.place, versions } } : { versions };
+  return { ...request, ...located } as DiskRequest;
 }

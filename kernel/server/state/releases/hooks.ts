@@ -6,6 +6,7 @@ import type { VersionRef } from "../../../core/wire/files/floor-file.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import { type HookEvent, HOOK_EVENTS } from "../../../core/model/hook-events.ts";
 import type { HookOutcome, HookReport } from "../../../core/model/hook-report.ts";
+import type { ByteString } from "../../../core/base/text.ts";
 
 export type HooksState = {
   /** Queued hooks in execution order. Only one hook runs per path at a time. */
@@ -54,8 +55,11 @@ export type RunningHook = {
 
 export type HooksOperation =
   | { readonly kind: "hook_marks"; readonly key: string }
+  /** Finding the real path that the hook receives in a versions directory. */
+  | { readonly kind: "hook_tree"; readonly job: HookJob }
+  | { readonly kind: "confirm_pin"; readonly path: VPath }
   /** Computing the list of changed files that is passed to the hook. */
-  | { readonly kind: "hook_changes"; readonly job: HookJob }
+  | { readonly kind: "hook_changes"; readonly job: HookJob; readonly versionName?: ByteString }
   | { readonly kind: "hook"; readonly job: HookJob }
   /**
    * Scanning a stage for files that the `check` hook modified. `end` is the hook's outcome, or null if the server

@@ -469,6 +469,11 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
     () => completeDiskRequest(commitImage(), "delete_old"),
     /the disk reported an I\/O error .*; check the kernel.*; the server keeps trying to delete it/,
   ],
+  "readers of PATH": [
+    () =>
+      completeDiskRequest(commitImage(), "delete_old", { ok: true, value: { kind: "done", wasInUse: true } }),
+    /a replaced version was deleted although a program had locked it, .*: restart the programs/,
+  ],
   "mount in PATH": [
     () => {
       const rig = startNode({}, [STORED_IMAGE]);

@@ -44,7 +44,11 @@ test.each<[string, unknown, FsCode | null, boolean]>([
     return perform();
   });
   for (const using of [usingBase, usingBaseIfPresent, usingCreatedBase]) {
-    const run = () => runRoutine(fs, using({ ...place, volume } as ImageLocation, list));
+    const run = () =>
+      runRoutine(
+        fs,
+        using({ ...place, volume } as ImageLocation, ({ live }) => list(live)),
+      );
     if (isUsable) expect(run()).toEqual(["app"]);
     else expect(run).toThrow("the volume of /images was unmounted");
   }
