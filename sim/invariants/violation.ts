@@ -109,6 +109,8 @@ export const INVARIANTS = {
   recording_differs: "replaying a server's recording reproduces its behaviour exactly",
   own_promise: "the protocol's `check` holds after every step",
   own_end: "the protocol's `atEnd` holds one minute after the last fault",
+  link_dangles: "a deployed path that is a link always leads to a version",
+  real_path_changed: "the real path of a version shows that whole version or nothing",
   reader_robbed: "a replaced tree stays intact for a grace period, for applications that have it open",
   problem_unfounded: "a server reports a problem only if it has a cause",
   books_differ: "a server's counters match its state, and nothing waits for an operation that has finished",

@@ -18,11 +18,13 @@ import { reversible } from "./reversible.ts";
 import { scrubbed } from "./scrubbed.ts";
 import { seamless } from "./seamless.ts";
 import { signed } from "./signed.ts";
+import { realPaths } from "./real-paths.ts";
 
 export const GUARANTEES: readonly InvariantFactory[] = [
   signed,
   approved,
   atomic,
+  realPaths,
   monotonic,
   durable,
   gated,

@@ -10,7 +10,7 @@ import { featuresWithout } from "../../../kernel/core/features/feature.ts";
 import { keyedPrng, nextUint32 } from "../../../kernel/core/base/prng.ts";
 import type { Json } from "../../../kernel/server/monitoring/status/status.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
-import { addressOf, DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
+import { addressOf, DB_ROOT, IMAGES_ROOT, SITE_KEY, VERSIONS_ROOT } from "../../world/network/addresses.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { HookRules } from "../../scenarios/script/hook-rules.ts";
 import { SIGNING_KEYS, type SigningKey } from "../../scenarios/script/operator-verbs.ts";
@@ -75,6 +75,8 @@ export function addNode(
     security: scriptedSecurityOf(cluster.securityChanges, name, overrides?.old === true),
   };
   configure(cluster, spec);
+  const { layout } = script.cluster;
+  const layouts = keyedPrng(String(script.seed), "layout", name);
   const host = world.addHost({
     name,
     address: addressOf(name),
@@ -84,6 +86,9 @@ export function addNode(
       const hasCommands = script.lines.some(({ verb }) => verb.kind === "commands");
       const annotate = (page: Json): Json =>
         hasCommands ? withRevocations(cluster.model, name, page) : page;
+      const before = cluster.nodes.get(name) as NodeSpec;
+      const isLinked = layout === "linked" || (layout === "mixed" && nextUint32(layouts) % 3 > 0);
+      if (isLinked !== (before.isLinked ?? false)) configure(cluster, { ...before, isLinked });
       const process = protocol.node(cluster.nodes.get(name) as NodeSpec, start, annotate);
       if (!protocol.speaks) return process;
       cluster.dnsCaches.delete(name);
@@ -96,7 +101,9 @@ export function addNode(
   });
   host.disk.makeRoot(DB_ROOT);
   host.disk.makeRoot(IMAGES_ROOT, IMAGES_DEVICE);
-  if (spec.folds === true) host.disk.setNames(IMAGES_ROOT, CASE_INSENSITIVE_NAMES);
+  if (layout !== undefined) host.disk.makeRoot(VERSIONS_ROOT, IMAGES_DEVICE);
+  for (const root of spec.folds === true ? [IMAGES_ROOT, VERSIONS_ROOT] : [])
+    host.disk.setNames(root, CASE_INSENSITIVE_NAMES);
   for (const { root } of spec.beside ?? []) host.disk.makeRoot(root, IMAGES_DEVICE);
   installDiskErrorHook(cluster, host);
   return host;

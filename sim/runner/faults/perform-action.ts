@@ -5,7 +5,7 @@ import { randomBelow, keyedPrng } from "../../../kernel/core/base/prng.ts";
 import { createStrayFile } from "../../world/disk/content/foreign-files.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { byteStringOfText } from "../../../kernel/core/base/text.ts";
-import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
+import { DB_ROOT, IMAGES_ROOT, VERSIONS_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import { makeByzantine } from "./byzantine-server.ts";
 import { addNode, machineOf, peerFileOf } from "../cluster/create-server.ts";
 import { setKeepList, setPeers } from "../cluster/config-changes.ts";
@@ -347,7 +347,11 @@ function crash(cluster: SimulatedCluster, host: Host, how: string, only?: DiskLo
   const disk =
     only === undefined
       ? whole
-      : withRootReplaced(host.disk.snapshot(), only === "images" ? IMAGES_ROOT : DB_ROOT, whole);
+      : withRootsReplaced(
+          host.disk.snapshot(),
+          only === "images" ? [IMAGES_ROOT, VERSIONS_ROOT] : [DB_ROOT],
+          whole,
+        );
   coverage.hit(how === "empty" || how === "old" ? `disk_${how}` : "disk_copied", host);
   host.crash({ disk, name: how });
   // Copying a file gives it a new change time, by which a server recognises a restored database.
@@ -355,12 +359,18 @@ function crash(cluster: SimulatedCluster, host: Host, how: string, only?: DiskLo
   return true;
 }
 
-/** Returns a copy of the disk contents `current` in which one root directory is taken from `from` instead. */
-function withRootReplaced(current: DiskImage, root: RootName, from: DiskImage | null): DiskImage {
+/** Returns a copy of the disk contents `current` in which some root directories are taken from `from` instead. */
+function withRootsReplaced(
+  current: DiskImage,
+  roots: readonly RootName[],
+  from: DiskImage | null,
+): DiskImage {
   const disk = new Map(current);
-  const other = from?.get(root);
-  if (other === undefined) disk.delete(root);
-  else disk.set(root, other);
+  for (const root of roots) {
+    const other = from?.get(root);
+    if (other === undefined) disk.delete(root);
+    else disk.set(root, other);
+  }
   return disk;
 }
 

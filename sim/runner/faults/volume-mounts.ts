@@ -1,7 +1,7 @@
 /** Implements the verbs `mount` and `unmount`, with which an operator mounts volumes inside a server's trees. */
 import type { ByteString } from "../../../kernel/core/base/text.ts";
 import type { DiskSpace } from "../../../kernel/boundary/event.ts";
-import { IMAGES_ROOT } from "../../world/network/addresses.ts";
+import { IMAGES_ROOT, VERSIONS_ROOT } from "../../world/network/addresses.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
@@ -23,7 +23,7 @@ export function mountVolume(cluster: SimulatedCluster, host: Host, verb: VerbOf<
     return kind !== "link" && tree !== undefined && tree.startsWith(".tmp.") === (verb.tree === "hidden");
   });
   const [path] = candidates[verb.nth % Math.max(1, candidates.length)] ?? [];
-  const isFirst = host.disk.mountPoints(IMAGES_ROOT).length === 0;
+  const isFirst = [IMAGES_ROOT, VERSIONS_ROOT].every((root) => host.disk.mountPoints(root).length === 0);
   const options = { isBind: verb.isBind === true, isReadOnly: verb.isReadOnly === true };
   if (path === undefined || !host.disk.mount(IMAGES_ROOT, path, options)) return false;
   cluster.world.trace.nameFile(path);
@@ -45,6 +45,7 @@ function pollMounts(cluster: SimulatedCluster, host: Host): void {
 /** Sends the server its mount table and the free space that the script has set. Returns false if nothing is mounted. */
 function reportMounts({ nodes }: SimulatedCluster, host: Host): boolean {
   const mounts = host.disk.mountPoints(IMAGES_ROOT) as readonly ByteString[];
+  const versionMounts = host.disk.mountPoints(VERSIONS_ROOT) as readonly ByteString[];
   const { space = [], directories = [] } = nodes.get(host.name) ?? {};
   const root = directories[0]?.root ?? IMAGES_ROOT;
   const images: DiskSpace = space.find((each) => each.root === root) ?? {
@@ -52,8 +53,11 @@ function reportMounts({ nodes }: SimulatedCluster, host: Host): boolean {
     totalBytes: EMPTY_DISK_BYTES,
     freeBytes: EMPTY_DISK_BYTES,
   };
-  const volumes = [...space.filter((each) => each !== images), { ...images, mounts }];
+  const volumes = [
+    ...space.filter((each) => each !== images),
+    { ...images, mounts, ...(versionMounts.length > 0 && { versionMounts }) },
+  ];
   const frozen = host.isFrozen() ? ({ isFrozen: true } as const) : {};
   host.feed({ kind: "space", places: volumes.map((volume) => ({ ...volume, ...frozen })) });
-  return mounts.length > 0;
+  return mounts.length + versionMounts.length > 0;
 }

@@ -44,6 +44,7 @@ import type {
 } from "./protocol-interface.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { OPEN_SECURITY } from "../../../kernel/boundary/security-mode.ts";
+import { VERSIONS_ROOT } from "../../world/network/addresses.ts";
 
 /** The kernel with its default limits, as the protocol under test (the "cast"). */
 export const kernelCast: ProtocolUnderTest = kernelProtocolWith({});
@@ -94,12 +95,15 @@ function configOf(spec: NodeSpec, limits: Limits): Config {
   };
 }
 
+const VERSIONS_DIRECTORY = { root: VERSIONS_ROOT, link: "../site-versions" };
+
 function directoriesOf(spec: NodeSpec): readonly DirectoryConfig[] {
   const otherDirectories = spec.beside ?? [];
   return [...otherDirectories, ...(spec.isServing ? spec.directories : [])].map(({ key, root }, at) =>
     directoryConfig({
       key,
       root,
+      ...(spec.isLinked === true && at >= otherDirectories.length && { versions: VERSIONS_DIRECTORY }),
       appendOnly: spec.append,
       numLevels: spec.levels,
       uploadKeys: at < otherDirectories.length ? [] : [KEY_GROUP],

@@ -60,6 +60,8 @@ export type NodeSpec = {
   readonly isOld?: boolean;
   /** True if the file system that holds the images is case-insensitive. */
   readonly folds?: boolean;
+  /** True if the process that runs now was started with a versions directory. */
+  readonly isLinked?: boolean;
   /** The hooks that run for each version. */
   readonly hooks?: HookRules | null;
   /**

@@ -140,6 +140,7 @@ export function planWorld(seed: number): WorldPlan {
     settings: mergeOptions(
       ...randomSettings(seed),
       randomOf(keyedPrng(seed, "mtime-step")).oneIn(4) ? "mtime-step=1ms" : "",
+      randomOf(keyedPrng(seed, "layout")).oneIn(3) ? "layout=mixed" : "",
       ...enabled.toReversed().map(({ settings }) => settings?.(random) ?? ""),
     ),
     trees:

@@ -78,6 +78,11 @@ export const CLUSTER_GRAMMAR = defineGrammar(
   optionalOption("zones", integerWord(1, NODES_MAX), "assign servers to this many zones, round-robin"),
   optionalOption("versions", integerWord(0, 100), "number of previous versions retained per path"),
   optionalOption(
+    "layout",
+    oneOf(["linked", "mixed"]),
+    "every server has a `versions-directory`, or each turns it on or off at random whenever it starts",
+  ),
+  optionalOption(
     "upload-rate as uploadRate",
     integerWord(1, LIMIT_MAX),
     "limit per server, in bytes per second",

@@ -31,6 +31,7 @@ import {
 } from "./state/inodes.ts";
 import { createSubtreeCache, nodeAt, type Subtree } from "./state/subtree-cache.ts";
 import { withBitFlipped } from "./state/file-bytes.ts";
+import { linkedViewOf, realPathOf } from "./state/linked-view.ts";
 
 export type { FaultHook, FileNameRule } from "./calls/file-system-calls.ts";
 export type { CrashModel, DiskImage } from "./crash/power-loss.ts";
@@ -51,6 +52,8 @@ export type SimDisk = FileSystem &
     /** Lists all entries below a root directory, and whether each would survive a power cut. */
     listDurability(root: RootName): readonly EntryDurability[];
     roots(): readonly RootName[];
+    /** Follows the links into a versions directory, as all methods that take a path do (`state/linked-view.ts`). */
+    realPathOf(root: RootName, path: string): readonly [RootName, string];
     /**
      * Returns the subtree at a path, or null if the path is missing. The same object is returned until the subtree
      * changes.
@@ -128,8 +131,22 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     return top === null || path === "" ? top : nodeAt(top, path);
   }
 
+  /** Returns the directory that has the last name of a path, and that name. */
+  function lookUpParent(root: RootName, path: string): readonly [Inode | null, FileName] {
+    const slash = path.lastIndexOf("/");
+    return [lookUp(root, path.slice(0, Math.max(0, slash))), path.slice(slash + 1) as FileName];
+  }
+
+  function deleteEntry(root: RootName, path: string): boolean {
+    const [[dir, name], node] = [lookUpParent(root, path), lookUp(root, path)];
+    if (dir?.kind !== "directory" || node === null || node === dir) return false;
+    log.applyEdits([{ dir, name, from: node, to: null }]);
+    log.syncNames(dir);
+    return true;
+  }
+
   function filesIn(root: RootName): ReturnType<typeof filesBelow> {
-    const top = roots.get(root);
+    const top = linkedViewOf(roots, root);
     return top === undefined ? [] : filesBelow(top);
   }
 
@@ -181,7 +198,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     },
     kill: closeAllHandles,
     tree(root) {
-      const dir = roots.get(root);
+      const dir = linkedViewOf(roots, root);
       return new Map(
         dir === undefined ? [] : descendants(dir).map(({ path, node }) => [path, entryOf(node)]),
       );
@@ -196,12 +213,15 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       return dir === undefined ? [] : listEntryDurability(dir, log.operations());
     },
     roots: () => [...roots.keys()],
+    realPathOf: (root, path) => realPathOf(roots, root, path),
     subtree(root, path) {
-      const dir = roots.get(root);
-      return dir === undefined ? null : subtreeAt(dir, path);
+      const [realRoot, real] = realPathOf(roots, root, path);
+      const dir = roots.get(realRoot);
+      return dir === undefined ? null : subtreeAt(dir, real);
     },
     names(root, path) {
-      const node = lookUp(root, path);
+      const top = linkedViewOf(roots, root);
+      const node = top === undefined || path === "" ? top : nodeAt(top, path);
       return node?.kind === "directory" ? sortedNames(node) : [];
     },
     makeRoot(root, device = 1) {
@@ -231,18 +251,15 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       return found.path;
     },
     deleteTree(root, path) {
-      const parts = path.split("/") as FileName[];
-      const name = parts.pop() as FileName;
-      const [dir, node] = [lookUp(root, parts.join("/")), lookUp(root, path)];
-      if (dir?.kind !== "directory" || node === null || node === dir) return false;
-      log.applyEdits([{ dir, name, from: node, to: null }]);
-      log.syncNames(dir);
-      return true;
+      const [real, link] = [realPathOf(roots, root, path), lookUp(root, path)];
+      if (link === null || real[0] === root) return deleteEntry(...real);
+      // The operator deletes a link, with or without its tree.
+      if (link.id % 2 === 0) deleteEntry(...real);
+      return deleteEntry(root, path);
     },
     mount(root, path, options) {
-      const slash = path.lastIndexOf("/");
-      const dir = lookUp(root, path.slice(0, Math.max(0, slash)));
-      return dir?.kind === "directory" && mounts.add(dir, path.slice(slash + 1) as FileName, options);
+      const [dir, name] = lookUpParent(...realPathOf(roots, root, path));
+      return dir?.kind === "directory" && mounts.add(dir, name, options);
     },
     unmountAll: () => mounts.clear(),
     mountPoints(root) {

@@ -6,6 +6,7 @@ import { getOrCreate } from "../../invariants/tables.ts";
 export const DB_ROOT = "/var/db" as RootName;
 /** The image directory that every server has. `SITE_KEY` is its name in virtual paths. */
 export const IMAGES_ROOT = "/srv/site" as RootName;
+export const VERSIONS_ROOT = "/srv/site-versions" as RootName;
 export const SITE_KEY = "site";
 /** The DNS name of all servers in a cluster with `dns=yes`. */
 export const CLUSTER_NAME = "cluster.test";

@@ -171,10 +171,11 @@ export function createDiskCalls(
   }
   function checkVolume(call: FsCall): void {
     if (call.call === "rename" && handleState(call.fromDir).node !== handleState(call.toDir).node) {
-      // Whole trees are only renamed within their base directory. Any other rename would move a mount point into a
-      // different version.
+      // Whole trees are only renamed within their base directory, or between it and its versions directory. Any other
+      // rename would move a mount point into a different version.
+      const isWhole = handleState(call.fromDir).under !== handleState(call.toDir).under;
       const moved = directory(call.fromDir).entries.get(call.from);
-      if (moved?.kind === "directory" && mounts.below(moved).length > 0)
+      if (!isWhole && moved?.kind === "directory" && mounts.below(moved).length > 0)
         volumeWrite ??= `rename of ${call.from}, which contains a mount point`;
     }
     const handle = handleModifiedBy(call);

@@ -31,10 +31,11 @@ export function createForeignDirectory(
   host: string,
   path: string,
 ): void {
-  const top = runRoutine(disk, calls.root(root));
+  const [realRoot, real] = disk.realPathOf(root, relativePath);
+  const top = runRoutine(disk, calls.root(realRoot));
   const create = (dir: Handle): StorageRoutine<void> =>
     plantEntry(dir, foreignMarkerName(host, path), FOREIGN_FILE);
-  runRoutine(disk, calls.usingMadePath(top, relativePath.split("/") as FileName[], create));
+  runRoutine(disk, calls.usingMadePath(top, real.split("/") as FileName[], create));
   // Sync twice, because the first sync may report an earlier write-back error of another process, as `sync -f` does.
   runRoutine(disk, calls.orElse(undefined, calls.syncFileSystem(top)));
   runRoutine(disk, calls.syncFileSystem(top));
@@ -51,8 +52,10 @@ export function createStrayFile(disk: SimDisk, root: RootName, db: RootName, nth
     .filter(([name]) => name.startsWith("history/") || name.endsWith(".new.state"))
     .map(([, entry]) => (entry.kind === "file" ? byteString(entry.bytes) : ""));
   // Avoid mounted volumes, because the invariants would blame the server for the write.
-  const mounts = disk.mountPoints(root);
-  const isOnVolume = (path: string): boolean => mounts.some((mount) => `/${path}/`.startsWith(`${mount}/`));
+  const isOnVolume = (path: string): boolean => {
+    const [realRoot, real] = disk.realPathOf(root, path);
+    return disk.mountPoints(realRoot).some((mount) => `/${real}/`.startsWith(`${mount}/`));
+  };
   const directories = [...disk.tree(root)].filter(([path, { kind }]) => {
     const tag = /(?:^|\/)\.tmp\.(?!old\.|foreign\.|probe\.)[^/]+\.([0-9a-z]+)(?:\/|$)/.exec(path)?.[1];
     if (isOnVolume(path)) return false;
@@ -60,9 +63,10 @@ export function createStrayFile(disk: SimDisk, root: RootName, db: RootName, nth
   });
   const [directory] = directories[nth % Math.max(1, directories.length)] ?? [];
   if (directory === undefined) return null;
-  const top = runRoutine(disk, calls.root(root));
+  const [realRoot, real] = disk.realPathOf(root, directory);
+  const top = runRoutine(disk, calls.root(realRoot));
   const create = (dir: Handle): StorageRoutine<void> => plantEntry(dir, STRAY_FILE_NAME, FOREIGN_FILE);
-  const routine = calls.usingPath(top, directory.split("/") as FileName[], create);
+  const routine = calls.usingPath(top, real.split("/") as FileName[], create);
   return runRoutine(disk, calls.orElse(null, routine)) === null ? null : `${directory}/${STRAY_FILE_NAME}`;
 }
 

@@ -1,0 +1,54 @@
+/** Real paths: a deployed link never dangles, and the real path of a version shows that whole version or nothing. */
+import { diskPathOf } from "../../runner/observation/inspect-server.ts";
+import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { VERSIONS_ROOT } from "../../world/network/addresses.ts";
+import type { InvariantFactory } from "../invariant.ts";
+import { getOrCreate } from "../tables.ts";
+import { Violation } from "../violation.ts";
+
+type Published = { readonly image: string; readonly tree: Subtree };
+
+export const realPaths: InvariantFactory = ({ model, world }) => {
+  /** By server and real path, what readers have seen there. */
+  const published = new Map<string, Map<string, Published>>();
+
+  function check({ name, disk }: Host): void {
+    for (const path of model.signatures.keys()) {
+      const [root, real] = disk.realPathOf(...diskPathOf(path));
+      const isDeployed = path.split("/").length === real.split("/").length + 2;
+      // A longer path leads into a version, which need not have it.
+      if (root !== VERSIONS_ROOT || !isDeployed || !/\.[0-9a-f]{12}\.[^/]+$/.test(real)) continue;
+      if (disk.subtree(root, real)?.kind !== "directory")
+        throw new Violation("link_dangles", `${name} has a link at ${path} to ${real}, which is missing`);
+    }
+    for (const [real, seen] of published.get(name) ?? []) {
+      const tree = disk.subtree(VERSIONS_ROOT, real);
+      if (tree?.kind !== "directory" || tree === seen.tree) continue;
+      const lost = [...seen.tree.entries.keys()].find((entry) => !tree.entries.has(entry));
+      if (lost !== undefined)
+        throw new Violation("real_path_changed", `${name} shows ${real} without ${lost}`);
+    }
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind === "disk_replaced") published.delete(fact.host);
+      if (fact.kind !== "tree_changed" && fact.kind !== "started") return;
+      const host = world.host(fact.host);
+      if (host === undefined || !host.disk.roots().includes(VERSIONS_ROOT)) return;
+      if (fact.kind === "started") return check(host);
+      const seen = getOrCreate(published, fact.host, () => new Map<string, Published>());
+      if (fact.by === "fault") seen.clear();
+      const [root, real] = host.disk.realPathOf(...diskPathOf(fact.path));
+      const tree = root === VERSIONS_ROOT ? host.disk.subtree(root, real) : null;
+      if (tree === null || fact.tree.kind !== "image") return;
+      const { image } = fact.tree;
+      if (getOrCreate(seen, real, () => ({ image, tree })).image !== image)
+        throw new Violation("real_path_changed", `${fact.host} shows a second image at ${real}`);
+    },
+    onFsCall(host, { call }) {
+      if ((call === "rename" || call === "unlink") && published.has(host.name)) check(host);
+    },
+  };
+};
