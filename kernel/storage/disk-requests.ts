@@ -73,6 +73,11 @@ export type ExpectedVolume = {
  */
 export type RestoreSource = { readonly kept: string; readonly hidden: readonly string[] };
 
+export function withVersions(request: DiskRequest, versions: VersionsDirectory): DiskRequest {
+  const located = "place" in request ? { place: { ...request.place, versions } } : { versions };
+  return { ...request, ...located } as DiskRequest;
+}
+
 export type DiskRequestKind = keyof DiskRequestFields;
 export type DiskRequest<Kind extends DiskRequestKind = DiskRequestKind> = {
   [Each in Kind]: { readonly kind: Each } & Readonly<DiskRequestFields[Each]>;

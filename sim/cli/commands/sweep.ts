@@ -8,7 +8,12 @@ import { promisify } from "node:util";
 import type { CrashModel } from "../../world/disk/disk.ts";
 import { findSyncMutants } from "../../experiments/crash-points/sync-mutants.ts";
 import { SWEEP_SCENARIOS, type SweepScenario } from "../../experiments/crash-points/scenarios.ts";
-import { type SweepResult, sweepScenario } from "../../experiments/crash-points/sweep.ts";
+import {
+  SWEEP_LAYOUTS,
+  type SweepLayout,
+  type SweepResult,
+  sweepScenario,
+} from "../../experiments/crash-points/sweep.ts";
 import { defineCommand, EXIT, flag, optional, printLine } from "../command-spec.ts";
 import { asOneOf, JOBS_OPTION } from "../options.ts";
 import { forEachInParallel } from "../workers/parallel.ts";
@@ -17,6 +22,8 @@ import { sumBy } from "../../runner/checking/counters.ts";
 const MAIN_ENTRY = fileURLToPath(new URL("../../main.ts", import.meta.url));
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024;
 const CRASH_MODELS: readonly CrashModel[] = ["weak", "ordered"];
+
+const LAYOUTS = Object.keys(SWEEP_LAYOUTS) as SweepLayout[];
 
 export const sweep = defineCommand({
   summary: "Cut the power at every disk call",
@@ -30,12 +37,18 @@ subset of up to 12 unsynced changes, and cuts the power again during recovery.`,
       "only this scenario of sim/experiments/crash-points/scenarios.ts",
     ),
     "--model": optional(CRASH_MODELS.join("|"), asOneOf(CRASH_MODELS), "only this crash model"),
+    "--layout": optional(
+      LAYOUTS.join("|"),
+      asOneOf(LAYOUTS),
+      "use a versions directory, or turn it on or off after the power cut",
+    ),
     "--full": flag("include larger images"),
     "--faults": flag("instead, omit each sync and swap each pair of steps, to show that all are needed"),
     "--json": flag("print one JSON object per line"),
     ...JOBS_OPTION,
   },
-  async run({ story: scenarioName, model, full, faults, json, jobs }) {
+  async run({ story: scenarioName, model, layout: chosen, full, faults, json, jobs }) {
+    const layout = chosen ?? "default";
     const scenarios = SWEEP_SCENARIOS.filter(({ name, isLarge }) =>
       scenarioName === null ? full || !isLarge : name === scenarioName,
     );
@@ -46,7 +59,9 @@ subset of up to 12 unsynced changes, and cuts the power again during recovery.`,
     const results: SweepResult[] = [];
     await forEachInParallel(tasks, jobs, async ({ story, how }) => {
       const result =
-        jobs === 1 || tasks.length === 1 ? sweepScenario(story, how) : await sweepInChildProcess(story, how);
+        jobs === 1 || tasks.length === 1
+          ? sweepScenario(story, how, { layout })
+          : await sweepInChildProcess(story, how, layout);
       results.push(result);
       printLine(json ? JSON.stringify(result) : formatResult(result));
       if (!json) process.stderr.write(`${results.length} of ${tasks.length} scenarios\n`);
@@ -57,8 +72,13 @@ subset of up to 12 unsynced changes, and cuts the power again during recovery.`,
 });
 
 /** Sweeps one scenario in a child process. */
-async function sweepInChildProcess({ name }: SweepScenario, crashModel: CrashModel): Promise<SweepResult> {
-  const args = [...process.execArgv, MAIN_ENTRY, "sweep", "--story", name, "--model", crashModel, "--json"];
+async function sweepInChildProcess(
+  { name }: SweepScenario,
+  crashModel: CrashModel,
+  layout: SweepLayout,
+): Promise<SweepResult> {
+  const options = ["--story", name, "--model", crashModel, "--layout", layout, "--json"];
+  const args = [...process.execArgv, MAIN_ENTRY, "sweep", ...options];
   try {
     const { stdout } = await promisify(execFile)(process.execPath, args, { maxBuffer: OUTPUT_BYTES_MAX });
     return JSON.parse(stdout) as SweepResult;

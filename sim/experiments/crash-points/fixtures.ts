@@ -10,7 +10,7 @@ import {
   NOTHING_INHERITED,
 } from "../../../kernel/storage/reuse/file-generations.ts";
 import { routineFor, type StorageContext } from "../../../kernel/storage/request-table.ts";
-import type { DiskRequest, ImageLocation } from "../../../kernel/storage/disk-requests.ts";
+import { type DiskRequest, type ImageLocation, withVersions } from "../../../kernel/storage/disk-requests.ts";
 import { runRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import { isStored } from "../../../kernel/storage/staging/block-bitmap.ts";
 import { type ByteString, bytesOf } from "../../../kernel/core/base/text.ts";
@@ -41,14 +41,30 @@ export type FixtureImage = {
 
 const crypto = createCrypto(); // caches digests, since thousands of disks share the same data
 
+const VERSIONS = { root: `${IMAGES_ROOT}-versions` as RootName, link: `..${IMAGES_ROOT}-versions` };
+let isLinked = false;
+
+/** Runs `use` with or without a versions directory in every request, so that scenarios and checks need not know of it. */
+export function usingLayout<T>(hasVersionsDirectory: boolean, use: () => T): T {
+  const before = isLinked;
+  isLinked = hasVersionsDirectory;
+  try {
+    return use();
+  } finally {
+    isLinked = before;
+  }
+}
+
 export function createSweepDisk(crashModel: CrashModel): SimDisk {
   const disk = createSimDisk(crashModel, crypto);
-  for (const root of [DB_ROOT, IMAGES_ROOT, SOURCE_ROOT, CLIENT_ROOT]) disk.makeRoot(root);
+  for (const root of [DB_ROOT, IMAGES_ROOT, VERSIONS.root, SOURCE_ROOT, CLIENT_ROOT]) disk.makeRoot(root);
+  if (isLinked) performDiskRequest(disk, recoveryRequests()[1]); // A server records the layout before its first upload.
   return disk;
 }
 
 export function performDiskRequest(disk: FileSystem, request: DiskRequest): DiskResult {
-  return runRoutine(disk, routineFor(request, STORAGE_CONTEXT));
+  const located = isLinked ? withVersions(request, VERSIONS) : request;
+  return runRoutine(disk, routineFor(located, STORAGE_CONTEXT));
 }
 
 export function expectDiskValue<K extends DiskValue["kind"]>(

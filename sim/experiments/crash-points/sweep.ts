@@ -25,6 +25,7 @@ import {
   performDiskRequest,
   recoveryRequests,
   expectDiskValue,
+  usingLayout,
 } from "./fixtures.ts";
 import { handleModifiedBy } from "../../world/disk/state/mounts.ts";
 
@@ -62,7 +63,17 @@ export type SweepOptions = {
   readonly from?: number;
   /** If set, checks only this many random crash states at each point, instead of all of them. */
   readonly draws?: number;
+  readonly layout?: SweepLayout;
 };
+
+/** Whether there is a versions directory during the scenario, and after the power cut. A change converts the trees. */
+export const SWEEP_LAYOUTS = {
+  default: [false, false],
+  linked: [true, true],
+  linking: [false, true],
+  unlinking: [true, false],
+} as const;
+export type SweepLayout = keyof typeof SWEEP_LAYOUTS;
 
 export type FileSystemMutant = (disk: FileSystem) => FileSystem;
 
@@ -94,7 +105,17 @@ export function isModifyingCall(call: FsCall): boolean {
 export function sweepScenario(
   scenario: SweepScenario,
   crashModel: CrashModel,
-  { fault, from = 0, draws: sampleCount }: SweepOptions = {},
+  options: SweepOptions = {},
+): SweepResult {
+  const [during, after] = SWEEP_LAYOUTS[options.layout ?? "default"];
+  return usingLayout(during, () => sweepWithLayout(scenario, crashModel, options, after));
+}
+
+function sweepWithLayout(
+  scenario: SweepScenario,
+  crashModel: CrashModel,
+  { fault, from = 0, draws: sampleCount }: SweepOptions,
+  isLinkedAfter: boolean,
 ): SweepResult {
   const { disk, plot: expected, requests } = scenario.begin(crashModel);
   const seen = new Set<string>();
@@ -153,7 +174,7 @@ export function sweepScenario(
   function checkCrashStates(): void {
     for (const image of crashStatesOf(disk, `${scenario.name} ${crashModel} ${count.points}`)) {
       count.subsets += 1;
-      checkState(image, crashStateKey(image, acknowledged));
+      usingLayout(isLinkedAfter, () => checkState(image, crashStateKey(image, acknowledged)));
     }
   }
 
@@ -221,7 +242,7 @@ export function sweepKills(
 }
 
 function restoreDisk(image: DiskImage, crashModel: CrashModel): SimDisk {
-  const disk = createSweepDisk(crashModel);
+  const disk = usingLayout(false, () => createSweepDisk(crashModel));
   disk.restore(image);
   return disk;
 }

@@ -9,7 +9,7 @@ import { type Digest, type MonoMs, type VPath, keyOf } from "../../../core/model
 import type { StartCheck } from "../../../storage/recovery/startup-checks.ts";
 import { digestOfConfigList } from "../../../core/wire/files/state-file.ts";
 import type { DirectoryInventory } from "../../../storage/disk-results.ts";
-import type { DiskRequest } from "../../../storage/disk-requests.ts";
+import { type DiskRequest, withVersions } from "../../../storage/disk-requests.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
 import { type DirectoryConfig, type ServerSettings, settingsOf } from "../../../boundary/config.ts";
 
@@ -124,7 +124,5 @@ export function withVersionsDirectory(
   const directory = root === null ? undefined : linked.get(root);
   if (directory?.versions === undefined) return request;
   const hasHook = settingsOf(settings, directory.key).after !== null;
-  const versions = { ...directory.versions, ...(hasHook && { isPinning: true }) };
-  const located = "place" in request ? { place: { ...request.place, versions } } : { versions };
-  return { ...request, ...located } as DiskRequest;
+  return withVersions(request, { ...directory.versions, ...(hasHook && { isPinning: true }) });
 }

@@ -115,6 +115,20 @@ describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory
   );
 });
 
+describe.each(["linked", "linking", "unlinking"] as const)(
+  "crash-point sweep with the layout %s",
+  (layout) => {
+    test.each(["upload", "replace", "removal", "foreign tree", "start in a commit"])(
+      "the %s scenario recovers from a power cut at every point",
+      (name) => {
+        const { points, covered, wrong } = sweepScenario(findScenario(name), "weak", { draws: 1, layout });
+        expect(wrong).toEqual([]);
+        expect(covered).toBe(points);
+      },
+    );
+  },
+);
+
 test("a start that sets a damaged file aside survives every power cut", () => {
   expect(sweepScenario(findScenario("start with a damaged file"), "ordered").wrong).toEqual([]);
 });
