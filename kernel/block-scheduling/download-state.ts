@@ -139,6 +139,8 @@ export type Download = {
   deltas: BlockDeltas;
   /** The recipes from which blocks were rebuilt, for peers with the same old version. Null without block deltas. */
   recipes: RecipeTable | null;
+  /** Absent unless this server has missed the version's deployment. */
+  peerTimes?: PeerTimes;
   /** The image's release. Absent until the stage has been prepared, and for an image without a manifest. */
   release?: Release;
   /**
@@ -170,6 +172,16 @@ export type Download = {
   writes: number;
   /** Number of disk errors so far. */
   failures: number;
+};
+
+/** The modification times that a peer has for the first `count` entries (`server/replication/downloads/peer-times.ts`). */
+type PeerTimes = {
+  bytes: Uint8Array | null;
+  count: number;
+  /** The sources that did not supply them. */
+  readonly refused: string[];
+  /** The time until which the commit waits for the outstanding request, or null if there is none. */
+  waitUntil: MonoMs | null;
 };
 
 /** A download that has its index in memory, and a slot for each block to fetch. */

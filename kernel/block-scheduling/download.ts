@@ -231,7 +231,7 @@ export function planDownload(download: Download, view: DownloadContext): void {
     scheduleRequests(download, view);
   } else if (download.early === null && !view.waitsForVoters(download)) {
     endDeltaBatches(download, view);
-    finishStage(download, view);
+    if (view.now >= (download.peerTimes?.waitUntil ?? view.now)) finishStage(download, view);
   }
 }
 

@@ -106,6 +106,7 @@ export const LOG_EVENTS = {
   image_missing: { level: "info", members: ["path", "image"] },
   image_damaged: { level: "info", members: ["path", "image", "what", "detail"] },
   image_removed: { level: "info", members: ["path", "image", "timestamp"], optional: ["cause"] },
+  added_files_removed: { level: "warn", members: ["path", "image", "file", "count"] },
   version_evicted: { level: "warn", members: ["path", "image", "timestamp"] },
   index_dropped: { level: "info", members: ["image"] },
   disk_failed: { level: "warn", members: ["what", "code", "detail"], optional: ["path"] },

@@ -7,6 +7,7 @@ import type { MissingMajority, UnguardedReason } from "../core/model/votes.ts";
 import type { CanaryPlan } from "../core/model/canary-plan.ts";
 import type { HookReport } from "../core/model/hook-report.ts";
 import type { ReportedProblem, SilenceReport } from "./status/server-status.ts";
+import type { AddedFilesReport } from "../core/wire/added-files.ts";
 
 /** An event reported by the uploader. An upload is one source directory sent to one virtual path in one cluster. */
 export type UploaderReport =
@@ -145,6 +146,8 @@ export type UploaderReport =
   | { readonly type: "slow_clock"; readonly behindMs: number; readonly isDoubted?: true }
   /** A server has delayed the commit, because versions arrive faster than its `mtime-step` allows. */
   | ({ readonly type: "delayed"; readonly host: string } & UploadSubject)
+  /** A program had added files to the version that this one has replaced on a server. */
+  | ({ readonly type: "added_files"; readonly host: string } & AddedFilesReport & UploadSubject)
   /** An append succeeds on at most half of the servers, and the others may have another version. */
   | ({ readonly type: "minority"; readonly confirmed: number; readonly total: number } & UploadSubject)
   /** A conditional change proceeds without a reservation, so a concurrent change can erase it, or be erased by it. */

@@ -482,6 +482,8 @@ type StageToFinalise = StagedImage & {
   wall: UnixMs;
   /** The `mtime-step` setting. The default is one second. */
   mtimeStepMs?: number;
+  /** The modification times of the entries on a peer, as `list_times` returns them. Zero stands for an unknown time. */
+  peerTimes?: Uint8Array;
   comeback?: RestoreSource;
   /**
    * For a large image: the value that `prepare_stage` returned, or empty lists. If set, the result includes the file

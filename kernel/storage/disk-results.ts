@@ -24,6 +24,7 @@ import type {
   DataAmount,
   RetainedTree,
 } from "./disk-requests.ts";
+import type { AddedFiles } from "./staging/added-files.ts";
 
 /**
  * The result of a disk request. On failure, `code` is an operating system error (`FsCode`) or a storage error
@@ -128,7 +129,13 @@ export type DiskValue =
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
   | { readonly kind: "difference"; readonly bytes: Uint8Array }
   /** The result of a scrub step. `wrong` describes the first mismatch with the index, or is null if there is none. */
-  | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
+  | {
+      readonly kind: "shape";
+      /** Set if the tree differs, and has a file that other users cannot read. */
+      readonly privateFile?: string;
+      readonly wrong: string | null;
+      readonly index: PackedIndex;
+    }
   | { readonly kind: "scrubbed"; readonly wrong: string | null }
   | { readonly kind: "deleted"; readonly paths: readonly VPath[] }
   /** Weak checksums (`SUM_BYTES` per block), or the section checksums of an index. */
@@ -159,6 +166,8 @@ export type DiskValue =
       readonly replacedBytes?: number;
       /** The number of that image's files that the stage does not have. Absent if there are none. */
       readonly removedFiles?: number;
+      /** The entries that a program has added to the live tree, and that the stage does not have. */
+      readonly addedFiles?: AddedFiles;
       /**
        * The ages and recycled entries to pass to the commit. Set only for a new stage that was prepared with a
        * `heritage`.

@@ -58,6 +58,8 @@ export const LOG_EVENT_MEANINGS: Readonly<Record<LogEvent, string>> = {
     "The version failed on the canary server `machine`. The previous version is restored, if there was one.",
   hook_failed: "A hook failed or rejected the version. `output` is the end of its output.",
   image_missing: "See the problem `images of KEY`.",
+  added_files_removed:
+    "A program had added `count` entries, such as `file`, to the version that `image` has replaced.",
   image_damaged: "A stored image differs from its index.",
   image_removed:
     "The server removed the path. `cause` is `path_deleted` or `path_expired`, or absent for `auto-clean`.",

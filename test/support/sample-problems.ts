@@ -125,6 +125,7 @@ const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields
   cleanup_failed: ["cleanup of /site/a", DENIED],
   foreign_files_kept: ["cleanup of /site/.tmp.foreign.a.1", { place: "/srv/site/.tmp.foreign.a.1" }],
   lock_overridden: ["readers of /site/a", { limit: 16 }],
+  private_file_reset: ["permissions of /site/a", { detail: "privkey.pem" }],
   volume_in_path: ["mount in /site/a", { places: ["/srv/site/a/photos"], count: 1 }],
   version_damaged: ["damage of /site/a", { detail: "/x is missing" }],
   version_deleted: ["damage of /site/a", {}],

@@ -28,6 +28,10 @@ export const WARNING_REASONS = {
     "the server in `host` delayed the version, because the path changes more than once per second",
     "if no HTTP cache serves the directory, set `mtime-step: 1ms` on every server; their file systems must store milliseconds",
   ],
+  added_files_removed: [
+    "a program on the server in `host` had added files to the replaced version, and they are deleted with it",
+    "copy them from the [hidden tree](server.md#image-directories) at once, keep such data elsewhere, and deploy a symbolic link to it",
+  ],
   minority_append: [
     "at most half of the servers confirmed an append, so the others may have a different version at that path",
     "run `ciruela doctor` when all servers are reachable, and use `--confirm majority` for appends",

@@ -164,6 +164,10 @@ export const PROBLEMS = {
     "The server has deleted a replaced version that a program had locked, because the disk was full or too many versions were locked. The problem lasts an hour.",
     "Restart the programs that still use old versions.",
   ],
+  "permissions of PATH": [
+    "A program has made a deployed file private. That counts as damage, so the server has made it readable again. The problem lasts a day.",
+    "Set the mode 0700 or 0750 on the base directory and any versions directory instead.",
+  ],
   "mount in PATH": [
     "A volume is mounted inside the current or a replaced version. The server does not touch its files, but the mount does not move to the next version.",
     "Mount the volume outside the path, and deploy a symbolic link to it.",

@@ -160,6 +160,7 @@ const RELEVANCE: Readonly<Partial<Record<ProblemKind, number>>> = {
   "removal of PATH": 0,
   "cleanup of PATH": 0,
   "readers of PATH": 0,
+  "permissions of PATH": 0,
   "voter majority of KEY": 0,
   "peer ADDRESS": 0,
   certificate: 0,

@@ -246,6 +246,7 @@ function newTransfer(
     supersededAt: null,
     hasHookFailed: false,
     isDelayed: false,
+    hasAddedFiles: false,
     confirmedMachines: new Map(),
     clocks: "alike",
     foundExistingImage: false,

@@ -11,6 +11,7 @@ import { handleBlockAnnouncement, handleSourcesChanged } from "../../block-sched
 import type { ConnId } from "../../core/model/ids.ts";
 import {
   handleSourceResponse,
+  handleTimesResponse,
   handleSourceFailure,
   handlePushedIndex,
   gossipProgress,
@@ -171,6 +172,7 @@ export function routeResponse(node: NodeState, outcome: ResponseOutcome): void {
   else if (tag.kind === "legacy_push") handleLegacyPushResponse(node, conn, tag, outcome.response);
   else if (tag.kind === "vote") handleVoteResponse(node, tag, outcome.response);
   else if (tag.kind === "records") handleRecordsResponse(node, tag.reconciliation, outcome.response);
+  else if (tag.kind === "times") handleTimesResponse(node, tag, outcome.response);
   else handleSourceResponse(node, tag, outcome);
 }
 
@@ -211,5 +213,6 @@ export function handleRequestFailure(node: NodeState, tag: RequestTag, cause: "r
   if (tag.kind === "listing") retryListingRequest(node, tag.key);
   else if (tag.kind === "vote") handleVoteResponse(node, tag, null);
   else if (tag.kind === "records") handleRecordsResponse(node, tag.reconciliation, null);
+  else if (tag.kind === "times") handleTimesResponse(node, tag, null);
   else if (tag.kind !== "legacy_push") handleSourceFailure(node, tag, cause);
 }

@@ -100,6 +100,7 @@ export type RequestTag =
   | LegacyPushTag
   | VoteTag
   | RecordsTag
+  | { readonly kind: "times"; readonly path: VPath; readonly stage: string; readonly holder: string }
   | { readonly kind: "listing"; readonly key: string };
 
 /** The context of an outstanding disk request, signature verification, hash computation or HTTP request. */

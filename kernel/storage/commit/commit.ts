@@ -187,13 +187,14 @@ type FileTimesFactory = (stage: Handle, before: Handle | null) => StorageRoutine
 function* chooseFileTimes(
   floor: FloorFile,
   state: SignedState,
-  { wall, mtimeStepMs }: Pick<CommitRequest, "wall" | "mtimeStepMs">,
+  { wall, mtimeStepMs, peerTimes }: Pick<CommitRequest, "wall" | "mtimeStepMs" | "peerTimes">,
   stage: Handle,
   before: Handle | null,
 ): StorageRoutine<FileTimes> {
   const signed = versionOf(state)?.timestamp ?? wall;
   const seenMs = yield* readSeenTime(floor, before);
-  return computeFileTimes(signed, timeBoundsOf(wall, seenMs, yield* probeStep(stage, mtimeStepMs)));
+  const bounds = timeBoundsOf(wall, seenMs, yield* probeStep(stage, mtimeStepMs));
+  return { ...computeFileTimes(signed, bounds), peerTimes };
 }
 
 function* commitIn(

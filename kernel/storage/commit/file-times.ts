@@ -3,6 +3,7 @@
  * new content by its mtime, so on any one server, different content at a path must always have a later time.
  *
  *   new content at its path    the signature time in milliseconds, but in a later step than any earlier version
+ *   the same, on catching up   the time that a peer has, if that is also later than any earlier version
  *   unchanged file             hard-linked, and keeps its time
  *   file from another path     hard-linked if its time is later than that of every earlier version, otherwise copied
  *
@@ -38,6 +39,7 @@ import {
 } from "../io/syscalls.ts";
 import { refuse } from "../io/storage-error.ts";
 import { type Base, locateTree, type Tree } from "../io/trees.ts";
+import { MTIME_BYTES } from "../../core/index/packed.ts";
 
 /**
  * Maximum time by which a file may be dated ahead of our clock. A client's clock may be wrong, and readers treat
@@ -57,6 +59,8 @@ const SET_BACK_SECONDS_MAX = 600;
 const SECOND_MS = 1_000;
 /** A time that only a file system with a resolution of a millisecond or better can store. */
 const PROBE_TIME_MS = 1_000_000_000_001;
+/** Earlier times are placeholders: those of older releases, and that of an incomplete file. */
+const PEER_TIME_MS_MIN = 100_000_000_000;
 const COPY_BYTES = 1024 * 1024;
 
 /**
@@ -79,10 +83,11 @@ export type FileTimes = {
   /** The latest modification time of any file in the stage so far. */
   latest: number;
   /**
-   * The latest modification time among the stage's hard-linked files, in milliseconds. Their sub-second part comes from
-   * the signing time of an earlier version.
+   * The latest modification time that the stage's files have from hard links or a peer, in milliseconds. Its sub-second
+   * part comes from the signing time of an earlier version.
    */
   linkedMs: number;
+  readonly peerTimes?: Uint8Array | undefined;
 };
 
 /** The parts of a file's status that decide its time in a new version. */
@@ -170,8 +175,25 @@ const NOT_A_DIRECTORY_CODES: readonly string[] = ["missing", "not_a_directory", 
  * Assigns and returns the modification time, in milliseconds, for a file with new content. `before` is the file that it
  * replaces.
  */
-export function assignNewFileTime(times: FileTimes, before: DatedFile | null): number {
-  return msOf(times, recordTime(times, Math.max(times.fresh, timeOf(times, before) + 1)));
+export function assignNewFileTime(times: FileTimes, entry: number, before: DatedFile | null): number {
+  const replaced = timeOf(times, before);
+  return (
+    adoptPeerTime(times, entry, replaced) ??
+    msOf(times, recordTime(times, Math.max(times.fresh, replaced + 1)))
+  );
+}
+
+/** Records and returns a peer's time for an entry, unless it is unknown or breaks a rule of this server. */
+function adoptPeerTime(times: FileTimes, entry: number, replaced: number): number | null {
+  const { peerTimes, stepMs, seen, limit } = times;
+  if (peerTimes === undefined) return null;
+  const view = new DataView(peerTimes.buffer, peerTimes.byteOffset + entry * MTIME_BYTES, MTIME_BYTES);
+  const ms = view.getUint32(0, true) + view.getUint32(4, true) * 2 ** 32;
+  const time = Math.floor(ms / stepMs);
+  if (time <= Math.max(seen, replaced) || time > limit || ms < PEER_TIME_MS_MIN) return null;
+  recordTime(times, time);
+  times.linkedMs = Math.max(times.linkedMs, ms);
+  return ms;
 }
 
 /**
@@ -179,6 +201,7 @@ export function assignNewFileTime(times: FileTimes, before: DatedFile | null): n
  * commit.
  */
 export function rootDirectoryTimeOf(times: FileTimes): number {
+  adoptPeerTime(times, 0, 0); // The next version then starts from the same time as on the peer.
   return Math.max(msOf(times, times.latest), times.linkedMs);
 }
 

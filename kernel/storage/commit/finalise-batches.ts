@@ -69,7 +69,7 @@ function* finaliseBatch(
       fresh.push({
         entry,
         name: batch.names[nth] as FileName,
-        ms: assignNewFileTime(times, old),
+        ms: assignNewFileTime(times, entry, old),
         size: file.size,
       });
     } else if (state.trustsCache && file.links > 1 && file.isVerified && acceptSharedFile(times, file, old)) {

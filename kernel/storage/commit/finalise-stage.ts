@@ -236,7 +236,7 @@ function* finaliseOpenFile(
   }
   if (found.mode !== staged.mode) yield* setMode(file, staged.mode);
   if (times === null) return true;
-  const ms = assignNewFileTime(times, staged.old);
+  const ms = assignNewFileTime(times, staged.at, staged.old);
   yield* setTimes(file, ms);
   if (found.modified === SENTINEL_MTIME_SECONDS) state.written[staged.at] = Math.floor(ms / 1_000);
   if (!isShared) state.bytes += found.size;

@@ -8,10 +8,24 @@
  * the scrub fails.
  */
 import { nameOf } from "../../core/model/ids.ts";
-import type { PackedIndex } from "../../core/index/packed.ts";
-import { usingBase } from "../io/base-directory.ts";
-import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
-import { openFile, unlessMounted, using, usingPath, stat } from "../io/syscalls.ts";
+import { usingBase, usingTree } from "../io/base-directory.ts";
+import {
+  describePath,
+  FsFailure,
+  type Handle,
+  type RootName,
+  type StorageRoutine,
+} from "../io/syscall-types.ts";
+import {
+  checkpoint,
+  orElse,
+  statIfPresent,
+  openFile,
+  unlessMounted,
+  using,
+  usingPath,
+  stat,
+} from "../io/syscalls.ts";
 import { digestRange, sameHash } from "../io/hash-blocks.ts";
 import { loadIndex } from "../database/index-file.ts";
 import { compareOutsideMounts } from "../io/mount-points.ts";
@@ -19,10 +33,20 @@ import { partsOfPath } from "../io/on-disk-names.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { metadataDifference } from "./verify-tree.ts";
 import { liveTree, openTree } from "../io/trees.ts";
+import type { ByteString } from "../../core/base/text.ts";
+import type { DiskValueFields } from "../disk-results.ts";
+import {
+  entryNames,
+  type IndexDirectory,
+  rootDirectoryOf,
+  subdirectoriesIn,
+} from "../io/index-directories.ts";
 
 /** A description of the first mismatch with the index, or null if none was found. */
 type ScrubMismatch = string | null;
 type ScrubBlocksRequest = DiskRequest<"scrub_blocks">;
+
+const WORLD_READABLE = 0o004;
 
 /** Errors which show that the tree differs from the image, as opposed to a failing disk. */
 const MISMATCH_CODES: readonly string[] = [
@@ -36,12 +60,32 @@ const MISMATCH_CODES: readonly string[] = [
 export function* scrubMetadata(
   db: RootName,
   { place, image }: DiskRequest<"scrub_shape">,
-): StorageRoutine<{ readonly wrong: ScrubMismatch; readonly index: PackedIndex }> {
+): StorageRoutine<DiskValueFields<"shape">> {
   const index = yield* loadIndex(db, image);
   const wrong = yield* inImage(place, (tree) =>
     compareOutsideMounts(tree, (mounts) => metadataDifference(tree, index, mounts)),
   );
-  return { wrong, index };
+  const search = usingTree(place, null, (tree) => findPrivateFile(tree, rootDirectoryOf(index)));
+  const privateFile = wrong === null ? null : yield* orElse(null, search);
+  return { wrong, index, ...(privateFile !== null && { privateFile }) };
+}
+
+/** Returns the path of a file that other users cannot read, which a repair would undo. */
+function* findPrivateFile(dir: Handle, directory: IndexDirectory): StorageRoutine<string | null> {
+  for (const name of entryNames(directory)) {
+    const file = yield* statIfPresent(dir, name);
+    if (file?.kind === "file" && (file.mode & WORLD_READABLE) === 0)
+      return describePath(`${directory.prefix}${name}`.slice(1) as ByteString);
+  }
+  for (const inner of subdirectoriesIn(directory)) {
+    yield* checkpoint();
+    const found = yield* orElse(
+      null,
+      usingPath(dir, [inner.name], (handle) => findPrivateFile(handle, inner)),
+    );
+    if (found !== null) return found;
+  }
+  return null;
 }
 
 export function scrubBlocks(request: ScrubBlocksRequest): StorageRoutine<ScrubMismatch> {

@@ -19,7 +19,7 @@ import {
 import { countRemovedFiles } from "../../core/index/trees/removed-files.ts";
 import { runsBetween } from "../database/parsed-index-cache.ts";
 import { equalBytes } from "../../core/base/text.ts";
-import { usingCreatedBase } from "../io/base-directory.ts";
+import { usingCreatedBase, usingTreePath } from "../io/base-directory.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import {
   apart,
@@ -86,6 +86,7 @@ import { usingDatabaseIfPresent } from "../io/database-directory.ts";
 import { isWorthWatching } from "../commit/sync-tree.ts";
 import { claimTree, otherLinkTo } from "../io/claim-tree.ts";
 import { attachTree, type Base, liveTree, locateTree, openTree, type Tree, treeOf } from "../io/trees.ts";
+import { findAddedFiles } from "./added-files.ts";
 
 /**
  * The mode of a stage directory until its commit, which changes it before the first sync. Linux reports lost writes
@@ -281,7 +282,7 @@ function* linkSources(target: ReuseTarget, preparation: Preparation): StorageRou
     const isComplete = missingBytes(index, prepared.stored) === 0;
     if (isComplete) {
       const own = sources.filter(({ path }) => path === place.path);
-      recordRemovedFiles(target, predecessor?.present ?? (yield* loadSources(db, index, own))[0]);
+      yield* recordRemovedFiles(target, predecessor?.present ?? (yield* loadSources(db, index, own))[0]);
       return [];
     }
     retained.push(source);
@@ -297,13 +298,23 @@ function* linkSources(target: ReuseTarget, preparation: Preparation): StorageRou
   }
   const replaced = loaded.find(({ path }) => path === place.path);
   if (replaced !== undefined) prepared.replacedBytes = replaced.index.totalBytes;
-  recordRemovedFiles(target, replaced);
+  yield* recordRemovedFiles(target, replaced);
   return yield* linkByContent(target, [...retained, ...loaded]);
 }
 
-function recordRemovedFiles({ index, prepared }: ReuseTarget, replaced: ReusedImage | undefined): void {
-  const count = replaced ? countRemovedFiles(replaced.index, index, runsBetween(replaced.index, index)) : 0;
+function* recordRemovedFiles(
+  { base, index, prepared }: ReuseTarget,
+  replaced: ReusedImage | undefined,
+): StorageRoutine<void> {
+  // A repair preserves what was added.
+  if (replaced === undefined || replaced.index.image === index.image) return;
+  const count = countRemovedFiles(replaced.index, index, runsBetween(replaced.index, index));
   if (count > 0) prepared.removedFiles = count;
+  const search = usingTreePath(base, replaced.tree, [], (tree) =>
+    findAddedFiles(tree, replaced.index, index),
+  );
+  const added = yield* orElse(null, search);
+  if (added !== null) prepared.addedFiles = added;
 }
 
 /**

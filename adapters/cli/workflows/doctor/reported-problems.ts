@@ -58,6 +58,7 @@ const HARMLESS_KINDS: readonly ProblemKind[] = [
   "verification of KEY",
   "mount in PATH",
   "readers of PATH",
+  "permissions of PATH",
 ];
 /** The start of the subject of a start-up problem that concerns a directory on the disk, and not a virtual path. */
 const START_OF_DISK = "start: directory ";

@@ -15,6 +15,7 @@ const WARNING_TYPES = [
   "slow_clock",
   "clocks",
   "delayed",
+  "added_files",
   "minority",
   "unguarded",
   "voters",
@@ -29,7 +30,8 @@ export function isWarningReport(report: UploaderReport): report is WarningReport
 /** Returns false for a warning that has already been printed. Each rescan, skewed clock and append is a new warning. */
 export function isNewWarning(state: OutputState, report: WarningReport): boolean {
   if (report.type === "rescan" || report.type === "clocks" || report.type === "minority") return true;
-  if (report.type === "delayed") return shouldPrintOnce(state, `delayed ${report.path}`);
+  if (report.type === "delayed" || report.type === "added_files")
+    return shouldPrintOnce(state, `${report.type} ${report.path}`);
   return shouldPrintOnce(state, report.type === "slow_clock" ? report.type : formatVoterWarning(report));
 }
 
@@ -61,6 +63,12 @@ export function warningOf(report: WarningReport): Warning {
       const { cluster, path, image, host } = report;
       const message = `${printable(host)} delayed ${path}, because its file times allow only one version per second; if no HTTP cache serves these files, set \`mtime-step: 1ms\` for the directory in server.yaml`;
       return { reason: "version_delayed", message, cluster, path, image, host };
+    }
+    case "added_files": {
+      const { cluster, path, image, host, file, count } = report;
+      const files = `${quoted(file)}${count > 1 ? ` and ${count - 1} more` : ""}`;
+      const message = `a program had added ${files} to ${printable(path)} on ${printable(host)}, and this deployment removes that: copy what you need from the replaced version within a minute, keep such data outside the path, and deploy a symbolic link to it`;
+      return { reason: "added_files_removed", message, cluster, path, image, host };
     }
     case "minority": {
       const { cluster, path, image, confirmed, total } = report;

@@ -248,6 +248,12 @@ export const STORAGE_CODES = {
     ({ limit }) =>
       `a replaced version was deleted although a program had locked it, because the disk was full or more than ${limit} versions were locked: restart the programs that still use old versions`,
   ),
+  private_file_reset: define(
+    "permissions of PATH",
+    ["detail"],
+    ({ detail }) =>
+      `the mode of ${detail} was changed, and the repair makes it readable by every user again: to keep files private, set the mode 0700 or 0750 on the base directory and any versions directory, and not on the files`,
+  ),
   volume_in_path: define(
     "mount in PATH",
     ["places", "count"],

@@ -361,7 +361,14 @@ function handleReceipt(
   state: UploaderState,
   transfer: UploadTransfer,
   address: Address,
-  { machine, hostname: host, forwarded, hooks, isDelayed }: Extract<Notification, { type: "ReceivedImage" }>,
+  {
+    machine,
+    hostname: host,
+    forwarded,
+    hooks,
+    isDelayed,
+    addedFiles,
+  }: Extract<Notification, { type: "ReceivedImage" }>,
 ): void {
   if (!forwarded) {
     const record = ensureServer(transfer, address);
@@ -373,6 +380,10 @@ function handleReceipt(
   if (isDelayed === true && !transfer.isDelayed) {
     transfer.isDelayed = true;
     emitTransferReport(state, transfer, { type: "delayed", host });
+  }
+  if (addedFiles !== undefined && !transfer.hasAddedFiles) {
+    transfer.hasAddedFiles = true;
+    emitTransferReport(state, transfer, { type: "added_files", host, ...addedFiles });
   }
   transfer.hasHookFailed ||= hooks?.after === "failed";
   if (transfer.receipts.has(machine)) {

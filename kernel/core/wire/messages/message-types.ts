@@ -80,6 +80,7 @@ import {
   RECEIPT_COUNT,
 } from "./vote-types.ts";
 import { WATCH_REQUEST, WATCH_RESPONSE } from "./watch-types.ts";
+import { ADDED_FILES } from "../added-files.ts";
 
 /** Identifies a request. The requester chooses it, and it is unique per connection and direction. */
 export type RequestId = number;
@@ -428,6 +429,8 @@ export const NOTIFICATIONS = messages({
     count: advisory(RECEIPT_COUNT),
     /** Set if `mtime-step` has delayed the commit. Older releases ignore it. */
     isDelayed: keyed("delayed", marker),
+    /** What programs had added to the replaced tree. Older releases ignore it. */
+    addedFiles: keyed("added", advisory(ADDED_FILES)),
     /** Set if the sender has just committed the image, and would confirm it to this client. Requires `multiplex`. */
     isConfirmed: keyed("confirmed", marker),
     /** The number of files that the sender's commit has removed, if any. Older releases ignore it. */

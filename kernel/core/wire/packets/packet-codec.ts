@@ -49,6 +49,7 @@ import {
 import { HOOK_REPORT } from "../hook-report.ts";
 import { RECORD_DIGEST } from "../record-codec.ts";
 import { PACKET_ITEMS_MAX, PACKET_RECEIVE_BYTES_MAX } from "../limits.ts";
+import { ADDED_FILES } from "../added-files.ts";
 
 /**
  * Gossip reports a download's progress as a 16-bit mask. Bits 0 to 14 each mean that one fifteenth of the image is
@@ -104,6 +105,8 @@ const MESSAGES = messages({
     timestamp: advisory(unsigned),
     /** Set if `mtime-step` has delayed the commit. Older releases ignore it. */
     isDelayed: keyed("delayed", marker),
+    /** What programs had added to the replaced tree. Older releases ignore it. */
+    addedFiles: keyed("added", advisory(ADDED_FILES)),
   },
   /**
    * A hook or the disk rejected an image, or a hook failed on one that has since been replaced. Only sent to servers

@@ -34,6 +34,8 @@ import {
 } from "../../state/maintenance/scrub.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 import { pathStateAt } from "../../state/path-state.ts";
+import { reportExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
+import type { DiskValue } from "../../../storage/disk-results.ts";
 
 export type ScrubTask =
   | { readonly kind: "shape"; readonly path: VPath; readonly image: ImageId }
@@ -46,7 +48,7 @@ export type ScrubTask =
     };
 
 export type ScrubReadResult =
-  | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
+  | Extract<DiskValue, { kind: "shape" }>
   | { readonly kind: "blocks"; readonly wrong: string | null }
   | { readonly kind: "no_index"; readonly wrong: string; readonly detail: string }
   /** The read failed, so the image's condition is unknown. */
@@ -64,6 +66,9 @@ const MS_PER_BLOCK = 4;
  * 20,000 small files.
  */
 const SMALL_BLOCKS_PER_BLOCK = 10;
+
+/** The repair takes seconds, so its problem must last until an operator has seen it. */
+const PRIVATE_FILE_PROBLEM_MS = 24 * 3_600_000;
 
 /** Returns the next scrub read, or null if there is nothing to do. */
 export function nextScrubTask(node: NodeState): ScrubTask | null {
@@ -195,13 +200,23 @@ function advanceProgress(
   return index !== null && from < index.blockCount ? { path, image, index, from } : null;
 }
 
-type Damage = { readonly wrong: string; readonly detail?: string; readonly isFromHook?: true };
+type Damage = {
+  readonly wrong: string;
+  readonly detail?: string;
+  readonly isFromHook?: true;
+  readonly privateFile?: string;
+};
 
 /** Records damage in the committed copy. The repair loop (`repairs.ts`) then downloads it again. */
-export function markDamaged(node: NodeState, path: VPath, { wrong, detail = "", isFromHook }: Damage): void {
+export function markDamaged(node: NodeState, path: VPath, damage: Damage): void {
+  const { wrong, detail = "", isFromHook, privateFile } = damage;
   const [{ image }, known] = [copyStatusAt(node, path), node.scrub.damaged.get(path)];
   if (image === null) return;
   if (!known?.isDamaged) logEvent(node, "image_damaged", { path, image, what: wrong, detail });
+  if (privateFile !== undefined) {
+    const problem = problemOf("private_file_reset", { detail: privateFile });
+    reportExpiringProblem(node, `permissions of ${path}`, problem, PRIVATE_FILE_PROBLEM_MS);
+  }
   // Keep the first message, unless this finding names the cause.
   const kept = known?.isDamaged && isFromHook === undefined ? known.problem : null;
   setSuspect(node, path, {

@@ -13,6 +13,7 @@ import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { type VersionHookReport, hasAfterHookFailed, hookReportOf } from "../../state/releases/hooks.ts";
 import { AFTER_FAILED, type HookReport } from "../../../core/model/hook-report.ts";
 import { broadcastGossip, sendGossip } from "../../state/network-effects.ts";
+import { removedFieldsOf } from "../../replication/receipts/removed-files.ts";
 
 /** Maximum length of the hook output in a gossip packet. It leaves space in the packet for a long virtual path. */
 const OUTPUT_LENGTH_MAX = 300;
@@ -50,7 +51,8 @@ export function completeMessageOf(node: NodeState, path: VPath, image: ImageId):
   const { committed } = getEntry(node.catalog, path);
   const hooks = report && { hooks: truncateReport(report) };
   const version = committed && { timestamp: committed.timestamp, ...delayFieldOf(node, path) };
-  return { type: "Complete", path, image, ...hooks, ...version };
+  const { addedFiles } = removedFieldsOf(node, path);
+  return { type: "Complete", path, image, ...hooks, ...version, ...(addedFiles && { addedFiles }) };
 }
 
 /**

@@ -59,6 +59,7 @@ import {
   INDEX_OVER_LIMIT,
   type Request,
   type PushedIndex,
+  type Response,
 } from "../../../core/wire/messages/message-types.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import {
@@ -69,7 +70,7 @@ import {
   withSpaceLimit,
 } from "../../maintenance/space/space-reservations.ts";
 import { recordRecyclingResult, withSpareTree } from "../../maintenance/gc/tree-recycling.ts";
-import { trackRemovedFiles } from "../receipts/removed-files.ts";
+import { logAddedFiles, trackRemovedFiles } from "../receipts/removed-files.ts";
 import { trackCommitDelay, withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
 import { markDamaged } from "../../maintenance/scrub/scrub-scheduler.ts";
@@ -105,6 +106,7 @@ import { startAwaitingSharedIndex } from "../../../block-scheduling/sources/inde
 import { broadcastGossip } from "../../state/network-effects.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { incompleteScanAt } from "../../state/maintenance/directories.ts";
+import { recordPeerTimes, requestPeerTimes, withPeerTimes } from "./peer-times.ts";
 
 export const SWEEP_INTERVAL_MS = 250;
 
@@ -374,8 +376,20 @@ export function handleSourceResponse(
     return runScheduler(node, (view) => {
       if (handleIndexDelta(download, purpose, data, view)) planDownload(download, view);
     });
+  if (purpose.kind === "blocks") requestPeerTimes(node, download); // No source may have been connected before.
   const given = "given" in message ? message.given : null;
   runScheduler(node, (view) => handleDataResponse(download, purpose, data, view, given, compressed));
+}
+
+export function handleTimesResponse(
+  node: NodeState,
+  { path, stage, holder }: Extract<RequestTag, { kind: "times" }>,
+  response: Response | null,
+): void {
+  const download = findDownloadByStage(node.downloads, path, stage);
+  if (download === undefined) return;
+  recordPeerTimes(node, download, holder, response);
+  runScheduler(node, (view) => planDownload(download, view));
 }
 
 export function handleSourceFailure(node: NodeState, tag: DownloadTag, cause: "refused" | "lost"): void {
@@ -425,6 +439,7 @@ function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[
         break;
       case "follow":
         subscribeToNeighbours(node, each.download);
+        requestPeerTimes(node, each.download);
         runScheduler(node, (view) => handleNeighboursChosen(each.download, view));
         break;
       case "progress":
@@ -444,6 +459,7 @@ function applyDownloadActions(node: NodeState, actions: readonly DownloadOutput[
         if (isRunning(node, each.download)) queueCheckHook(node, each.download);
         break;
       case "done":
+        logAddedFiles(node, each.download);
         if (isRunning(node, each.download)) emitDomainEvent(node, { ...each, kind: "committed" });
         break;
       case "aborted":
@@ -462,7 +478,11 @@ function sendDiskRequest(
   const { path, pending } = download;
   const sourced = withSpareTree(node, download, withRetainedTree(node, path, request));
   const cached = withVerifiedCache(node, download, sourced, hookSettingsAt(node, path).check !== null);
-  const limited = withSpaceLimit(node, download, withMtimeStep(node, download, cached));
+  const limited = withSpaceLimit(
+    node,
+    download,
+    withMtimeStep(node, download, withPeerTimes(download, cached)),
+  );
   cacheWrittenBlocks(node.downloads.recent, download, limited);
   requestDisk(node, { kind: "fetch", path, stage: pending.stage, purpose }, limited);
   if (request.kind === "commit") setPathActivity(node.catalog, path, "committing");

@@ -20,7 +20,7 @@ import type { Notification } from "../../../core/wire/messages/message-types.ts"
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { sendNotification } from "../../state/network-effects.ts";
 import type { ImageRemoval } from "../../state/maintenance/retention.ts";
-import { removedFieldOf } from "./removed-files.ts";
+import { removedFieldsOf } from "./removed-files.ts";
 
 type ReceiptNotification = Extract<Notification, { type: "ReceivedImage" | "AbortedImage" }>;
 
@@ -112,7 +112,7 @@ export function sendReceipts(
   const receipt = {
     ...receiptOf(node, path, image),
     ...delayFieldOf(node, path),
-    ...removedFieldOf(node, path),
+    ...removedFieldsOf(node, path),
   };
   for (const conn of receiptRecipients(node.receipts, path, image)) {
     const counted = count !== undefined && connSupports(node.connections, conn, "small-changes") && { count };
@@ -155,7 +155,7 @@ export function gossipedWatchesOf({
 /** The hook results that a peer includes in its `Complete` message. */
 export type PeerHookResults = Pick<
   Extract<GossipMessage, { type: "Complete" }>,
-  "hooks" | "timestamp" | "isDelayed"
+  "hooks" | "timestamp" | "isDelayed" | "addedFiles"
 >;
 
 /**
@@ -167,7 +167,7 @@ export function forwardReceipt(
   peer: Peer,
   path: VPath,
   image: ImageId,
-  { hooks, timestamp, isDelayed }: PeerHookResults,
+  { hooks, timestamp, isDelayed, addedFiles }: PeerHookResults,
 ): boolean {
   const { machine, name: hostname } = peer;
   let isCurrentForAll = true;
@@ -189,6 +189,7 @@ export function forwardReceipt(
       hostname,
       forwarded: true,
       ...(isDelayed && { isDelayed }),
+      ...(addedFiles && { addedFiles }),
     } as const;
     notifyClient(node, conn, { type: "ReceivedImage", ...receipt }, hooks ?? null);
   }

@@ -12,6 +12,15 @@ import type { Address, ConnId, ImageId, MonoMs, Now, VPath } from "../../../core
 import type { PushedIndex } from "../../../core/wire/messages/message-types.ts";
 import { type CompressedCache, createCompressedCache } from "../../../rpc/compressed-cache.ts";
 import { createRateLimiter, type RateLimiter } from "../../../rpc/rate-limiter.ts";
+import type { AddedFilesReport } from "../../../core/wire/added-files.ts";
+
+/** `count` is the number of the previous version's files, and `added` describes those of other programs. */
+type RemovedFiles = {
+  readonly stage: string;
+  timestamp: number;
+  readonly count: number | undefined;
+  readonly added: AddedFilesReport | undefined;
+};
 
 export type DownloadsState = {
   readonly running: Map<VPath, Download>;
@@ -32,8 +41,8 @@ export type DownloadsState = {
   readonly refusals: Map<VPath, DiskRefusal>;
   /** For each path, the timestamp of the last version whose commit had to wait for a later modification time. */
   readonly delayed: Map<VPath, number>;
-  /** For each path, the last version that removes files, and their number. */
-  readonly removedFiles: Map<VPath, { readonly stage: string; timestamp: number; readonly count: number }>;
+  /** For each path, the last version that removes files. */
+  readonly removedFiles: Map<VPath, RemovedFiles>;
   readonly pacing: DownloadPacing;
   /** The last downloads that ended, latest first. */
   readonly lastEnded: { readonly path: VPath; readonly bytes: number | null }[];

@@ -483,6 +483,15 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
     },
     /a volume is mounted at \/srv\/site\/a\/photos; .*: unmount it, mount it outside the path/,
   ],
+  "permissions of PATH": [
+    () => {
+      const rig = startNode({}, [STORED_IMAGE]);
+      advance(rig, DEFAULT_LIMITS.scrubAfterMs / 1_000);
+      const value = { kind: "shape", wrong: "/key differs", privateFile: "key", index: indexOf(IMAGE, 1) };
+      return completeDiskRequest(rig, "scrub_shape", { ok: true, value });
+    },
+    /the mode of key was changed, .*: to keep files private, set the mode 0700 or 0750 on the base directory/,
+  ],
   "damage of PATH": [
     () => {
       const rig = startNode({}, [STORED_IMAGE]);
