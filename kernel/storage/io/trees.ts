@@ -84,7 +84,10 @@ export function* linkTargetOf(dir: Handle, entry: FileName): StorageRoutine<Byte
   try {
     return yield* readLink(dir, entry);
   } catch (failure) {
-    if (failure instanceof FsFailure && ["missing", "unsupported"].includes(failure.code)) return null;
+    if (!(failure instanceof FsFailure)) throw failure;
+    if (failure.code === "missing") return null;
+    // Other errors share the code of EINVAL, and a link that is taken for something else would not protect its tree.
+    if (failure.code === "unsupported" && (yield* statIfPresent(dir, entry))?.kind !== "link") return null;
     throw failure;
   }
 }

@@ -5,7 +5,7 @@
  * started to sync the stage. A new stage first takes the unchanged parts of a spare tree (`reuse/recycle-tree.ts`). Local files are then
  * linked or copied in (`reuse/reuse-local-files.ts`).
  */
-import { type ImageId, nameOf } from "../../core/model/ids.ts";
+import { nameOf } from "../../core/model/ids.ts";
 import { duplicateBlockRings } from "../../core/index/blocks/duplicate-blocks.ts";
 import { KIND_DIRECTORY, type PackedIndex } from "../../core/index/packed.ts";
 import {
@@ -53,7 +53,7 @@ import {
   rootDirectoryOf,
 } from "../io/index-directories.ts";
 import { probeFileNames } from "./filename-probe.ts";
-import { imageName, parseVersionName, statePathOf } from "../io/on-disk-names.ts";
+import { imageName, statePathOf } from "../io/on-disk-names.ts";
 import { isStored, type PreparedStage, setStored } from "./block-bitmap.ts";
 import type { RestoreSource, DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { usingHiddenTrees } from "../reuse/restore-retained.ts";
@@ -84,9 +84,9 @@ import { recycleSpareTree } from "../reuse/recycle-tree.ts";
 import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { usingDatabaseIfPresent } from "../io/database-directory.ts";
 import { isWorthWatching } from "../commit/sync-tree.ts";
-import { claimTree, otherLinkTo } from "../io/claim-tree.ts";
-import { attachTree, type Base, liveTree, locateTree, openTree, type Tree, treeOf } from "../io/trees.ts";
+import { attachTree, type Base, liveTree, locateTree, openTree, treeOf } from "../io/trees.ts";
 import { findAddedFiles } from "./added-files.ts";
+import { isResumable, resetStage } from "./stage-reuse.ts";
 
 /**
  * The mode of a stage directory until its commit, which changes it before the first sync. Linux reports lost writes
@@ -174,25 +174,15 @@ function* loadPredecessor(
 function* prepareIn(base: Base, preparation: Preparation): StorageRoutine<void> {
   const { place, stage, image, index, afresh } = preparation;
   const [tree, top] = [treeOf(nameOf(place.path), stage), rootDirectoryOf(index)];
-  const remove = (): StorageRoutine<unknown> =>
-    claimTree(base, tree, true, () => removeTree(base.hidden, tree.entry));
-  if (afresh) yield* remove();
+  if (afresh) yield* resetStage(base, tree, stage);
   yield* probeFileNames(base.hidden, place, stage, top, preparation.predecessor?.ages ?? null);
   const isNew = (yield* unless("exists", makeDirectory(base.hidden, tree.entry))) !== null;
   if (!isNew && !(yield* isResumable(base, tree, image))) {
-    yield* remove();
+    yield* resetStage(base, tree, stage);
     yield* makeDirectory(base.hidden, tree.entry);
   }
   if (!(yield* locateTree(base, tree)).isLinked) yield* attachTree(base, tree, image, stage);
   yield* using(openTree(base, tree), (dir) => apart(fillStage(base, dir, isNew ? null : top, preparation)));
-}
-
-/** After a failed commit, the stage's name may lead to the replaced version, whose real path must not show this image. */
-function* isResumable(base: Base, tree: Tree, image: ImageId): StorageRoutine<boolean> {
-  const found = yield* locateTree(base, tree);
-  if (found.isLinked && !image.startsWith(parseVersionName(found.entry)?.image ?? "")) return false;
-  if ((yield* otherLinkTo(base, tree, found)) !== null) return false;
-  return (yield* unless("missing", isOwnDirectory(found.dir, found.entry))) === true;
 }
 
 /**

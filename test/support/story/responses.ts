@@ -105,6 +105,8 @@ const DISK_ERROR_CODES: Record<Extract<DiskResult, { ok: false }>["code"], unkno
   ...DISK_ERROR_EXPLANATIONS,
   block_hash_mismatch: null,
   copy_unreserved: null,
+  tree_in_use: null,
+  tree_pinned: null,
   exchange_unsupported: null,
   exists: null,
   ignore_file: null,
@@ -266,6 +268,8 @@ function diskValue(
           : { kind: "committed", descent: generations },
         options,
       );
+    case "delete_old":
+      return applyOptions({ kind: "done", wasInUse: undefined }, options);
     case "read_marks": {
       const marks = [{ path: pathOf("a"), mark: applyOptions(EMPTY_HOOK_STATE, options) }];
       return { kind: "marks", marks: Object.keys(options).length === 0 ? [] : marks };

@@ -52,7 +52,7 @@ const WATCHABLE_FIELDS = {
   keep_version: ["isTakenBack"],
   forget_version: ["stage"],
   count_reclaimable: ["trees"],
-  delete_old: ["stage"],
+  delete_old: ["stage", "isForced"],
   remove: ["stage"],
   abort: ["stage", "isKept"],
   scrub_shape: [],

@@ -311,3 +311,28 @@ test("describeAccessError suggests systemd's ReadWritePaths= for EROFS, and a pe
     /^cannot be used \(EACCES\): give the server's user /,
   );
 });
+
+test.each([
+  ["directories: {a: {versions-directory: BASE/a-versions}}", null],
+  ["directories: {a: {versions-directory: none}}", null],
+  ["versions-directory: BASE/a-versions", /is set for all base directories.*move it to directories/],
+  ["directories: {a: {versions-directory: a-versions}}", /use an absolute path/],
+  [
+    "directories: {a: {versions-directory: BASE/missing}}",
+    /^server.yaml:1:\d+: .* does not exist.*create it/,
+  ],
+  ["directories: {a: {versions-directory: BASE/a/old}}", /is inside the base directory of .a./],
+  ["directories: {a: {versions-directory: BASE/b}}", /is the base directory of .b./],
+  ["directories: {a: {versions-directory: BASE/db/v}}", /is inside the database directory/],
+  ["directories: {a: {versions-directory: /dev}}", /is on another mount/],
+  [
+    "directories: {a: {versions-directory: BASE/a-versions}, b: {versions-directory: BASE/a-versions}}",
+    /is the versions directory of .a./,
+  ],
+])("validates %s", (text, problem) => {
+  for (const name of ["a", "b", "a-versions"]) mkdirSync(join(base, name));
+  for (const key of ["a", "b"])
+    write({ [`configs/${key}.yaml`]: VALID_CONFIG.replace("/srv/a", join(base, key)) });
+  write({ "server.yaml": text.replaceAll("BASE", base) });
+  expect(read().problems).toEqual(problem === null ? [] : [expect.stringMatching(problem)]);
+});

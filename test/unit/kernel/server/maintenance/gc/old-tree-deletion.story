@@ -73,3 +73,44 @@ fail delete_old io "at one"; fail delete_old io "at two"; wait 1s; done delete_o
 done delete_old
 ----
   problem over: cleanup of /site/a
+
+# retries the deletion of a tree that a program uses, without a problem
+displaced; fail delete_old tree_in_use; wait 1s; fail delete_old tree_pinned; wait 2s; done delete_old; wait 2min
+----
+  after 1s: disk delete_old /site/a
+  after 2s: disk delete_old /site/a
+
+# overrides a lock when the disk is full, and reports that
+displaced; watch delete_old=isForced problems; fail delete_old tree_in_use; space freeBytes=1; wait 1s
+done delete_old wasInUse=true
+----
+  after 1s: disk delete_old /site/a isForced=true
+  problem: readers of /site/a
+
+# keeps the tree that the after hook has received even when the disk is full
+displaced; watch delete_old=isForced; fail delete_old tree_pinned; space freeBytes=1; wait 1s
+----
+  after 1s: disk delete_old /site/a (no isForced)
+
+# overrides the oldest lock when a path has more than sixteen locked trees
+start oldTreeGraceMs=1s; repeat 17: put a I%@%
+skip 5s; repeat 16: fail delete_old tree_in_use
+watch delete_old=[stage isForced]; fail delete_old tree_in_use; wait 1s
+----
+  after 1s: disk delete_old /site/a stage=stage-A isForced=true
+  after 1s: disk delete_old /site/a stage=stage-B (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-C (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-D (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-E (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-F (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-G (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-H (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-I (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-J (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-K (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-L (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-M (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-N (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-O (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-P (no isForced)
+  after 1s: disk delete_old /site/a stage=stage-Q (no isForced)

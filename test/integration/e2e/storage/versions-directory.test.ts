@@ -1,0 +1,48 @@
+/** A real server with a versions directory: hooks, a locked version, the warning about added files, and the conversion. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, lstatSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
+import { expect, onTestFinished, test } from "vitest";
+import { build } from "../../../support/ensure-built.ts";
+import { until } from "../../../support/rig/child-processes.ts";
+import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+
+test("hooks and a locking program get real paths that outlive a deployment, and a restart converts the layout", async () => {
+  await build();
+  const rig = await ClusterRig.create("127.66.131");
+  onTestFinished(() => rig.close());
+  rig.configure(1, [1]);
+  const [versions, log, current] = [rig.path("versions"), rig.path("log"), `${rig.rootOf(1)}/current`];
+  mkdirSync(versions);
+  const hook = `[${rig.script(`echo "$CIRUELA_EVENT $CIRUELA_DIR $(cat file)" >> ${log}`)}]`;
+  const settings = `directories: {site: {versions-directory: ${versions}, check: ${hook}, after: ${hook}}}\n`;
+  writeFileSync(`${rig.configOf(1)}/server.yaml`, settings);
+  await rig.start(1, "--keep-replaced", "2s");
+  async function deploy(file: string) {
+    const source = writeFileTree(rig.path("source"), { file });
+    const { status, stderr } = await rig.sync("--replace", `${source}:/site/current`, rig.addressOf(1));
+    expect(status, stderr).toBe(0);
+    return { real: realpathSync(current), stderr };
+  }
+
+  const first = await deploy("1");
+  expect(readFileSync(log, "utf8")).toBe(`check ${first.real} 1\nafter ${first.real} 1\n`);
+  const program = spawn("flock", ["-s", ".", "sh", "-c", "echo locked; read line"], { cwd: current });
+  onTestFinished(() => void program.stdin.end());
+  await once(program.stdout, "data");
+  const second = await deploy("2");
+  writeFileSync(`${current}/photo.jpg`, "");
+  expect((await deploy("3")).stderr).toMatch(
+    /^warning: a program had added .photo\.jpg. to \/site\/current on /m,
+  );
+  await until("the unlocked version is deleted", () => !existsSync(second.real));
+  expect(readFileSync(`${first.real}/file`, "utf8")).toBe("1");
+  program.stdin.end();
+  await until("the released version is deleted", () => !existsSync(first.real));
+
+  await rig.stop(1);
+  writeFileSync(`${rig.configOf(1)}/server.yaml`, "keep-versions: 0\n");
+  await rig.start(1);
+  expect(lstatSync(current).isDirectory()).toBe(true);
+  expect(await rig.page(1)).toMatchObject({ problems: [] });
+});
