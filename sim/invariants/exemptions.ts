@@ -82,6 +82,12 @@ export const EXEMPTIONS = {
     page: "versions.md",
     sentence: "A server has at most eight per path and 1,000 in total.",
   },
+  lock_overridden: {
+    ground: "reported",
+    page: "reference/versions-directory.md",
+    sentence:
+      "The server deletes the oldest locked versions if a path has more than 16, or if the disk is full and it has nothing else to delete.",
+  },
   replaced_version_deleted_early: {
     ground: "rule",
     page: "versions.md",

@@ -91,6 +91,12 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
       if (tree?.by === fact.version.image) tree.isCommitted = true;
     },
     onFsCall(host, { call }) {
+      const breach = host.disk.readerLocks.takeBreach();
+      if (
+        breach !== null &&
+        !model.excuse("lock_overridden", model.isImpairedSince(host.name, 0, "disk_full"))
+      )
+        throw new Violation("reader_robbed", `${host.name} has changed a locked version: ${breach}`);
       const trees = call === "unlink" ? replaced.get(host.name) : undefined;
       for (const tree of trees ?? []) {
         if (tree.until > model.env.now() && isIntact(host, tree)) continue;

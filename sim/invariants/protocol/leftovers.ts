@@ -170,7 +170,11 @@ export const noLeftovers: InvariantFactory = (run) => {
     ];
     for (const base of new Set([...model.signatures.keys()].map(baseOf)))
       for (const entry of disk.names(...diskPathOf(base)))
-        if (entry.startsWith(".tmp.") && !owners.some((each) => entry.endsWith(`.${each.stage}`)))
+        if (
+          entry.startsWith(".tmp.") &&
+          !owners.some((each) => entry.endsWith(`.${each.stage}`)) &&
+          !isPinned(host, `${base}/${entry}`)
+        )
           return ["not_at_rest", `${name} has left ${entry} in ${base}`];
     return null;
   }
@@ -189,3 +193,12 @@ export const noLeftovers: InvariantFactory = (run) => {
     onConverged: ([first]) => void (first && checkStatusPages(run, first)),
   };
 };
+
+/** Returns true if a hidden tree is one of the two that each path may keep for its `after` hook. */
+function isPinned({ disk }: Host, path: string): boolean {
+  const [root, real] = disk.realPathOf(...diskPathOf(path));
+  return [...disk.tree(root)].some(
+    ([name, entry]) =>
+      /(^|\/)\.after\./.test(name) && entry.kind === "link" && entry.target.endsWith(`/${real}`),
+  );
+}

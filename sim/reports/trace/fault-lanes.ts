@@ -25,7 +25,7 @@ const VERBS_BY_LANE: Readonly<Record<string, readonly string[]>> = {
   links: ["link", "rate", "reset", "halve", "stall"],
   processors: ["starve"],
   clocks: ["clock"],
-  disks: ["slow", "fail", "hang", "rot", "edit", "litter", "mount", "unmount", "remove", "save"],
+  disks: ["slow", "fail", "hang", "rot", "edit", "litter", "lock", "mount", "unmount", "remove", "save"],
   members: ["config", "join", "leave", "peers", "dns"],
   lies: ["betray"],
   "lost messages": [],

@@ -25,7 +25,7 @@ import { changeKeys, performOperatorAction } from "./operator-actions.ts";
 import type { Verb, WhenVerb, VerbOf } from "../../scenarios/script/script.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import { configure, secretOf, type SimulatedCluster } from "../cluster/cluster-state.ts";
-import { hasHeldDownload } from "../observation/inspect-server.ts";
+import { diskPathOf, hasHeldDownload } from "../observation/inspect-server.ts";
 
 const HOUR_MICROS = 3_600 * SECOND;
 const YEAR_MICROS = 8_766 * HOUR_MICROS;
@@ -212,6 +212,11 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       return corruptFile(cluster, host, verb);
     case "litter":
       return addStrayFile(cluster, host, verb.nth);
+    case "lock": {
+      const release = host.disk.lockTree(...diskPathOf(verb.path));
+      if (release !== null) world.timeline.after(verb.lasting, release);
+      return release !== null;
+    }
     case "remove":
       return deleteImage(cluster, host, verb.path);
     case "betray":

@@ -582,6 +582,7 @@ export const ACTIONS = {
     hostArg,
     nthFile,
   ),
+  lock: defineGrammar("a program holds a shared lock on the live version", hostArg, path, durationOption),
   remove: defineGrammar("another process deletes an image", hostArg, path),
   betray: defineGrammar(
     "makes the server Byzantine: from now on it sends false data",

@@ -108,6 +108,8 @@ export type SimDisk = FileSystem &
     deleteTree(root: RootName, path: string): boolean;
     /** Mounts a new volume at a path (see `state/mounts.ts`). Returns false if there is no file or directory at the path. */
     mount(root: RootName, path: string, options: MountOptions): boolean;
+    /** Takes a shared lock on a directory for another program. Returns the function that releases it, or null. */
+    lockTree(root: RootName, path: string): (() => void) | null;
     /** Unmounts all volumes. Returns false if none was mounted. */
     unmountAll(): boolean;
     /** Returns the mount points below a root directory, as paths like `/a/b`. */
@@ -260,6 +262,10 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     mount(root, path, options) {
       const [dir, name] = lookUpParent(...realPathOf(roots, root, path));
       return dir?.kind === "directory" && mounts.add(dir, name, options);
+    },
+    lockTree(root, path) {
+      const tree = lookUp(...realPathOf(roots, root, path));
+      return tree?.kind === "directory" ? calls.readerLocks.hold(tree) : null;
     },
     unmountAll: () => mounts.clear(),
     mountPoints(root) {

@@ -179,6 +179,10 @@ export const FAULTS = {
     ],
   ],
   litter: [1, ({ server, below }) => [`litter ${server} nth=${below(12)}`]],
+  lock: [
+    1,
+    ({ server, path, next, pick }) => [`lock ${server} ${path} for=${pick("3s", "20s", "100s")}`, next()],
+  ],
   mount: [
     1,
     ({ server, pick, below, duration }) => [

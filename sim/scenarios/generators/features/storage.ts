@@ -121,7 +121,7 @@ export const STORAGE_FEATURES: FeatureTable = {
   recycling: {
     weight: 5,
     likes: ["versions", "hooks"],
-    faults: ["crash_weak", "restart", "io", "edit", "rot", "litter", "mount", "space"],
+    faults: ["crash_weak", "restart", "io", "edit", "rot", "litter", "lock", "mount", "space"],
     phases: ["preparing", "cleaning"],
     nodes: [1, 1, 1, 2],
     trees: smallChanges,
@@ -131,7 +131,7 @@ export const STORAGE_FEATURES: FeatureTable = {
     operations: [
       ({ next, pick }) => repeated(2, () => [next(), pick(1_000, 2_600)]),
       (step) => [
-        ...fault(step.pick("litter", "edit", "mount", "restart"), step),
+        ...fault(step.pick("litter", "lock", "edit", "mount", "restart"), step),
         ...repeated(2, () => [1_000, step.next()]),
       ],
     ],

@@ -27,6 +27,7 @@ import {
 } from "../state/inodes.ts";
 import { sumBlocks } from "./weak-checksums.ts";
 import { withSize, sliceOf, withWrite } from "../state/file-bytes.ts";
+import { createReaderLocks, type ReaderLocks } from "../state/reader-locks.ts";
 
 const LINKS_MAX = 65_000; // hard link limit of ext4
 const PAGE_BYTES = 4096;
@@ -96,6 +97,7 @@ export type DiskCalls = {
   readonly loseWrites: (isErrorConsumed: boolean) => void;
   /** Returns true if the last write stored the same bytes that the file already had. */
   readonly hasRewritten: () => boolean;
+  readonly readerLocks: ReaderLocks;
   readonly callCount: () => number;
   /** Describes the first call that tried to modify a mounted volume, or returns null. */
   readonly volumeWrite: () => string | null;
@@ -123,6 +125,7 @@ export function createDiskCalls(
   const rootHandles = new Map<string, Handle>();
   const handles = new Map<Handle, OpenHandle>();
   const locks = new Map<Inode, Handle>();
+  const readerLocks = createReaderLocks();
   const watches = new Map<Inode, Handle>();
   const verified = createSimVerifiedFiles(perform);
   let hook: FaultHook | null = null;
@@ -230,6 +233,10 @@ export function createDiskCalls(
       return fail(fault);
     }
     if (!mounts.isEmpty()) checkVolume(call);
+    if (call.call === "unlink" || call.call === "remove_directory")
+      readerLocks.observe(call, directory(call.dir));
+    if (call.call === "rename") readerLocks.observe(call, directory(call.fromDir));
+    if (call.call === "set_times") readerLocks.observe(call, handleState(call.handle).node);
     switch (call.call) {
       case "root": {
         const root = originalRootName(call.root);
@@ -407,7 +414,7 @@ export function createDiskCalls(
       case "lock": {
         const { node } = handleState(call.handle);
         const holder = locks.get(node);
-        if (holder !== undefined && holder !== call.handle) return fail("busy");
+        if ((holder !== undefined && holder !== call.handle) || readerLocks.isHeld(node)) return fail("busy");
         locks.set(node, call.handle);
         return undefined;
       }
@@ -558,6 +565,7 @@ export function createDiskCalls(
         log.markErrorReported(device);
       }
     },
+    readerLocks,
     callCount: () => calls,
     volumeWrite: () => volumeWrite,
   };
