@@ -24,7 +24,6 @@ import type {
   DataAmount,
   RetainedTree,
 } from "./disk-requests.ts";
-import type { AddedFiles } from "./staging/added-files.ts";
 
 /**
  * The result of a disk request. On failure, `code` is an operating system error (`FsCode`) or a storage error
@@ -83,6 +82,9 @@ export function oldTreeFateOf(value: DiskValue): OldTreeFate {
   if ((value.kind !== "done" && value.kind !== "committed") || value.hadNoTree === true) return "none";
   return value.foreign === undefined ? "hidden" : "preserved";
 }
+
+/** The entries that programs have added to a tree. An added directory counts as one. */
+export type AddedFiles = { readonly first: ByteString; readonly count: number };
 
 /** The fields of one kind of result, as a routine returns them. */
 export type DiskValueFields<Kind extends DiskValue["kind"]> = Omit<

@@ -22,7 +22,7 @@ import { versionOf, type UploadMode } from "../../reconciliation/version.ts";
 import type { FloorFile, VersionRef } from "../../core/wire/files/floor-file.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
 import { usingBase } from "../io/base-directory.ts";
-import { discardTree } from "../io/atomic-file.ts";
+import { discardTree } from "../io/discard-tree.ts";
 import {
   FsFailure,
   type Handle,

@@ -8,7 +8,7 @@ import { type VPath, nameOf } from "../../core/model/ids.ts";
 import { compareVersions, versionOf, type UploadMode } from "../../reconciliation/version.ts";
 import type { SignedState } from "../../core/wire/signed-state.ts";
 import { decodeStateFile, encodeState, type StateFile } from "../../core/wire/files/state-file.ts";
-import { discardTree, readBoundedFile, replaceFile, putFile } from "../io/atomic-file.ts";
+import { readBoundedFile, replaceFile, putFile } from "../io/atomic-file.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import { raiseFloor } from "./replay-protection.ts";
 import {
@@ -41,6 +41,7 @@ import { equalBytes } from "../../core/base/text.ts";
 import { memoiseByContent } from "../../core/base/memoise.ts";
 import { usingCreatedDatabase, usingDatabaseIfPresent } from "../io/database-directory.ts";
 import { liveTree, statTree, syncBase } from "../io/trees.ts";
+import { discardTree } from "../io/discard-tree.ts";
 
 /**
  * Size limit for a state file. It is generous because 0.6.12 appends about 80 bytes per upload and never trims the

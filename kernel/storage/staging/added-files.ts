@@ -17,9 +17,7 @@ import {
 import { leadsToMount, type MountPoints } from "../io/mount-points.ts";
 import { BATCH_FILES_MAX, type Handle, type StorageRoutine } from "../io/syscall-types.ts";
 import { checkpoint, list, listMounts, orElse, stat, usingPath } from "../io/syscalls.ts";
-
-/** An added directory counts as one entry. */
-export type AddedFiles = { readonly first: ByteString; readonly count: number };
+import type { AddedFiles } from "../disk-results.ts";
 
 type Search = {
   readonly tree: Handle;

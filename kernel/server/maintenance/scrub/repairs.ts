@@ -45,7 +45,6 @@ import type { DiskResult } from "../../../storage/disk-results.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 import { pathStateAt } from "../../state/path-state.ts";
-import { awaitedVersionFilter } from "../../replication/anti-entropy/catch-up.ts";
 import { isRescanning } from "../../state/maintenance/directories.ts";
 
 /** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
@@ -157,12 +156,14 @@ function* repairCandidates(node: NodeState, urgent: readonly VPath[]): Generator
 
 /** After a restore of the database, a tree may be newer than its record. A repair would switch back until a peer's version arrives. */
 function newerThanRecordFilter(node: NodeState): (path: VPath) => boolean {
-  let isAwaited: ((path: VPath) => boolean) | undefined;
+  const { catchUp, backlog } = node.antiEntropy;
+  let offered: ReadonlySet<VPath> | undefined;
   return (path) => {
     // A tree counts as missing if it lacks a top-level entry of its record, which another version may well do.
     if (sparseMetadataAt(node.catalog.sparse, path).tree !== "unidentified") return false;
-    isAwaited ??= awaitedVersionFilter(node);
-    return isAwaited(path);
+    if (node.now.mono < (catchUp.comparedAt ?? Infinity)) return true;
+    offered ??= new Set(backlog.flatMap((offer) => (offer.isSignatureOnly ? [] : offer.path)));
+    return offered.has(path);
   };
 }
 

@@ -89,16 +89,6 @@ function noteReport({ antiEntropy, now }: NodeState): void {
   antiEntropy.catchUp.comparedAt ??= (now.mono + COMPARISON_MS) as MonoMs;
 }
 
-/** Returns a filter for the paths of which a peer may have a newer version that this server has yet to request. */
-export function awaitedVersionFilter(node: NodeState): (path: VPath) => boolean {
-  const { catchUp, backlog } = node.antiEntropy;
-  const hasPeers =
-    !node.auth.isPeerListResolved || [...addressesOfServers(node)].some(({ isDelisted }) => !isDelisted);
-  if (hasPeers && node.now.mono < (catchUp.comparedAt ?? Infinity)) return () => true;
-  const offered = new Set(backlog.flatMap(({ path, isSignatureOnly }) => (isSignatureOnly ? [] : path)));
-  return (path) => offered.has(path);
-}
-
 function recordDigests(
   node: NodeState,
   address: Address,
@@ -169,6 +159,9 @@ export function recordComparedListing(
 export function updateCatchUp(node: NodeState): void {
   const { catchUp, reconciled, inFlight } = node.antiEntropy;
   const { listed } = node.gossip.view;
+  if (catchUp.comparedAt === null && node.auth.isPeerListResolved)
+    if ([...addressesOfServers(node)].every(({ isDelisted }) => isDelisted))
+      catchUp.comparedAt = node.now.mono;
   // A package starts the server before the operator has listed its peers, so an empty server starts again when they appear.
   if (catchUp.isDone && node.catalog.committed === 0 && listed.size > catchUp.listedCount) {
     catchUp.isDone = false;

@@ -24,7 +24,7 @@ export type CatchUpState = {
   awaited: ReadonlySet<VPath> | null;
   /** When we began to wait for the peers that have not reported. Null before the first gossip round. */
   waitingSince: MonoMs | null;
-  /** When the first peer's listings count as compared. Null until a peer has reported its digests, even if the catch-up has ended. */
+  /** When the first peer's listings count as compared. Null while there are peers and none has reported, even after the catch-up. */
   comparedAt: MonoMs | null;
   /** The size of the peer list when the catch-up ended. */
   listedCount: number;
