@@ -23,12 +23,13 @@ import type { Storage } from "../../runtime/ports.ts";
 import { findPatternMistake, type PatternMistake } from "../input/exclude-pattern.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { type Reporter, printWarning } from "../report/reporter.ts";
-import { printable, quoted, textOfPath } from "../report/text-formatting.ts";
+import { printable, quoted, shellQuote, textOfPath } from "../report/text-formatting.ts";
 import { PROJECT_FILE_NAME } from "../project/target.ts";
 import type { UploadSettings } from "../settings.ts";
 import type { WARNING_REASONS } from "../report/warning-codes.ts";
 import { findDanglingLinks } from "./dangling-links.ts";
 import { baseDirectoryOf, createPatternCorrector } from "./ineffective-patterns.ts";
+import { type EntryTable, findRewrittenFiles, tableOfTree } from "./rewritten-files.ts";
 import {
   findSensitiveEntries,
   type SourceEntry,
@@ -50,6 +51,7 @@ export type ExclusionReport = AppliedExclusions & {
   readonly listing: SourceListing;
   /** The included entries that may be sensitive. */
   readonly suspects: Iterable<SourceEntry>;
+  readonly table: EntryTable;
   readonly hasFiles: boolean;
 };
 
@@ -142,8 +144,8 @@ export function excludingStorage(
         if (result.ok && result.value.kind === "tree" && result.value.exclusions !== undefined) {
           const { tree, exclusions } = result.value;
           applied?.set(source, exclusions.rules);
-          const [listing, suspects] = [listingOf(tree), suspectEntriesOf(tree)];
-          report({ source, prefix: "", ...exclusions, listing, suspects, hasFiles: fileCount(tree) > 0 });
+          const [listing, suspects, table] = [listingOf(tree), suspectEntriesOf(tree), tableOfTree(tree)];
+          report({ source, prefix: "", ...exclusions, listing, suspects, table, hasFiles: fileCount(tree) > 0 });
         }
         done(result);
       });
@@ -186,6 +188,17 @@ export function createExclusionReporter(
         `${verb} symbolic links without their targets: ${names}; replace each link with a copy, or add the pattern !NAME if the servers have its target`,
       );
     }
+    const { bytecode, databases } = findRewrittenFiles(source, report.table, rules);
+    if (bytecode[0] !== undefined)
+      warn(
+        "python_bytecode",
+        `${verb} Python bytecode that depends on file times, such as ${quoted(localPath(bytecode[0]))}; the servers have other times, so Python ignores it, or overwrites it and damages the version; run \`python3 -m compileall -f --invalidation-mode checked-hash ${shellQuote(source)}\`, or exclude __pycache__`,
+      );
+    if (databases.length > 0)
+      warn(
+        "sqlite_wal",
+        `${verb} a SQLite database in WAL mode: ${summariseNames(databases, (path) => quoted(localPath(path)))}; its readers must create files beside it, which fails or damages the version; run \`sqlite3 FILE 'PRAGMA journal_mode=DELETE'\`, or add the pattern !NAME if they open it with immutable=1`,
+      );
     const unused =
       project === undefined && existsSync(PROJECT_FILE_NAME)
         ? ` (the exclusions in ${PROJECT_FILE_NAME} apply only if you use --target instead of a host)`

@@ -140,6 +140,14 @@ export const WARNING_REASONS = {
     "a symbolic link leaves the source, or points to an excluded path",
     "replace it with a copy, or name it in a negated pattern such as `!uploads` if the servers have its target",
   ],
+  python_bytecode: [
+    "the source has Python bytecode that depends on file times, which are not deployed",
+    "run `python3 -m compileall -f --invalidation-mode checked-hash DIR`, or exclude `__pycache__`",
+  ],
+  sqlite_wal: [
+    "the source has a SQLite database in WAL mode, whose readers must create files beside it",
+    "run `PRAGMA journal_mode=DELETE` on it, or name it in a negated pattern if its readers use `immutable=1`",
+  ],
   ignore_pattern: [
     "an exclusion pattern probably does not match what was intended",
     "follow the advice in the message, and check the result with `--dry-run`",

@@ -12,6 +12,7 @@ import { imageLinkTarget } from "../../../disk/portable/local-paths.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import { quoted } from "../../../client/report/text-formatting.ts";
 import { precompose } from "../../../client/local/precompose.ts";
+import { tableOfEntries } from "../../../client/local/rewritten-files.ts";
 import type { SourceEntry } from "../../../client/local/sensitive-files.ts";
 import {
   createExclusionReporter,
@@ -96,6 +97,7 @@ export function createTreeFilters(options: ExclusionOptions, reporter: Reporter)
           excluded,
           listing,
           suspects,
+          table: tableOfEntries(suspects),
           hasFiles,
         });
       },

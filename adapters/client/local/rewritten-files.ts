@@ -1,0 +1,106 @@
+/**
+ * Finds files of a source that their readers rewrite or write beside, which fails or damages a deployed version: Python
+ * bytecode that depends on file times, and SQLite databases in WAL mode.
+ *
+ * This is a heuristic behind a warning. Both are recognised by their headers, but only a sample of the plausible files is
+ * read, so that a large source does not become slower to deploy.
+ */
+import { constants } from "node:fs";
+import { type ByteString, bytesOf } from "../../../kernel/core/base/text.ts";
+import { pathOf, sizeOf } from "../../../kernel/core/index/accessors.ts";
+import type { IndexBody } from "../../../kernel/core/index/builder.ts";
+import type { ExclusionRules } from "../../../kernel/storage/source/exclusions.ts";
+import { readHead } from "../../process/io/open-file.ts";
+import { tryOr } from "../../process/io/os-error.ts";
+import { createConsentTest } from "./named-entries.ts";
+import type { SourceEntry } from "./sensitive-files.ts";
+
+/** The entries of a source by number, so that a path is built only for a file that is read. Only files have a size above 0. */
+export type EntryTable = {
+  readonly count: number;
+  readonly sizeAt: (at: number) => number;
+  readonly nameAt: (at: number) => string;
+  readonly pathAt: (at: number) => ByteString;
+};
+
+export type RewrittenFiles = {
+  readonly bytecode: readonly ByteString[];
+  readonly databases: readonly ByteString[];
+};
+
+/** Applies separately to bytecode, to files that are named like databases, and to other files. */
+const READS_MAX = 100;
+const HEADER_BYTES = 20;
+const BYTECODE_PATH = /\/__pycache__\/[^/]+$/;
+/** A magic number that ends in CR LF, and then 32 bits of flags, which are 0 unless the file is hash-based (PEP 552). */
+const TIMED_BYTECODE = { offset: 2, bytes: "\r\n\0\0\0\0" };
+const SQLITE_MAGIC = "SQLite format 3\0";
+/** The file format's write and read versions. */
+const WAL_MODE = { offset: 18, bytes: "\x02\x02" };
+/** A database consists of whole pages, whose size is a multiple of this. */
+const SQLITE_PAGE_BYTES_MIN = 512;
+const LIKELY_DATABASE_NAME = /db3?$|sqlite/i;
+
+export function tableOfTree(tree: IndexBody): EntryTable {
+  const { names: bytes, nameStarts } = tree;
+  const names = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
+  return {
+    count: tree.entryCount,
+    sizeAt: (at) => sizeOf(tree, at),
+    nameAt: (at) => names.slice(nameStarts[at], nameStarts[at + 1]),
+    pathAt: (at) => pathOf(tree, at),
+  };
+}
+
+export function tableOfEntries(entries: readonly SourceEntry[]): EntryTable {
+  const pathAt = (at: number): ByteString => entries[at]?.path ?? ("" as ByteString);
+  return {
+    count: entries.length,
+    sizeAt: (at) => entries[at]?.size ?? 0,
+    nameAt: (at) => pathAt(at).slice(pathAt(at).lastIndexOf("/") + 1),
+    pathAt,
+  };
+}
+
+/** A file that a negated pattern names is intended, and is not returned. For bytecode, it may also name the directory. */
+export function findRewrittenFiles(source: string, table: EntryTable, rules: ExclusionRules): RewrittenFiles {
+  const [compiled, likely, possible]: [number[], number[], number[]] = [[], [], []];
+  for (let at = 0; at < table.count; at++) {
+    const size = table.sizeAt(at);
+    if (size === 0) continue;
+    const name = table.nameAt(at);
+    if (name.endsWith(".pyc")) compiled.push(at);
+    else if (size % SQLITE_PAGE_BYTES_MIN === 0) (LIKELY_DATABASE_NAME.test(name) ? likely : possible).push(at);
+  }
+  const isIntended = createConsentTest(rules);
+  const bytecode = sample(compiled)
+    .map(table.pathAt)
+    .filter((path) => BYTECODE_PATH.test(path) && isTimedBytecode(readHeader(source, path)))
+    .filter((path) => !isIntended(path, false))
+    .filter((path) => !isIntended(path.slice(0, path.lastIndexOf("/")) as ByteString, true));
+  const databases = [...sample(likely), ...sample(possible)]
+    .map(table.pathAt)
+    .filter((path) => isWalDatabase(readHeader(source, path)) && !isIntended(path, false));
+  return { bytecode, databases };
+}
+
+/** Spreads the reads evenly, because neighbouring files usually come from the same tool. */
+function sample(entries: readonly number[]): readonly number[] {
+  const stride = Math.ceil(entries.length / READS_MAX);
+  return entries.filter((_, nth) => nth % stride === 0);
+}
+
+function readHeader(source: string, path: ByteString): string {
+  const file = Buffer.concat([Buffer.from(source), bytesOf(path)]);
+  const flags = constants.O_RDONLY | constants.O_NONBLOCK;
+  // The scan reports an unreadable file.
+  return tryOr("", () => readHead(file, HEADER_BYTES, flags).toString("latin1"));
+}
+
+function isTimedBytecode(header: string): boolean {
+  return header.startsWith(TIMED_BYTECODE.bytes, TIMED_BYTECODE.offset);
+}
+
+function isWalDatabase(header: string): boolean {
+  return header.startsWith(SQLITE_MAGIC) && header.startsWith(WAL_MODE.bytes, WAL_MODE.offset);
+}
