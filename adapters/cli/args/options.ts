@@ -396,7 +396,7 @@ export const RETAIN_OPTIONS = {
 };
 export const ALLOW_EMPTY_OPTION = flag(
   "--allow-empty",
-  "allow a source with no files to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",
+  "allow a source with no files, or only dangling links, to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",
 );
 /**
  * `--no-cache` is needed for sources written through memory maps, because such writes may not update file timestamps.

@@ -195,7 +195,7 @@ export interface DeployOptions extends DryRunOptions, WriteOptions, ExpiryOption
   readonly retainForMs?: number | undefined;
   /** Removes all retained files, and deploys in one step. */
   readonly dropRetained?: boolean | undefined;
-  /** Allows a source without files to replace a version that has files. */
+  /** Allows a source without files, or with only dangling links, to replace a version that has files. */
   readonly allowEmpty?: boolean | undefined;
   /** Set it to false to read every file of `directory`, even if its size and timestamps are unchanged. */
   readonly cache?: boolean | undefined;

@@ -20,6 +20,7 @@ import type { Call } from "./call.ts";
 import type * as api from "./declarations.d.ts";
 import { CiruelaError, unwrap } from "./error.ts";
 import { changesOf } from "./reads.ts";
+import { describePredictedEmptying } from "../deployment/empty-messages.ts";
 
 /** Returns the result of a call that has deployed nothing. */
 export function unchanged(path: VPath, image: string): api.Deployment {
@@ -112,7 +113,7 @@ async function previewUpload(
 ): Promise<api.Deployment> {
   const [{ path, oldImage }, [cluster]] = [upload, command.clusters];
   assert(cluster !== undefined, "a call has one cluster");
-  const { hasResponded, failure, needsAllowEmpty, old, index, changes } = await previewDeployment(
+  const { hasResponded, failure, emptying, old, index, changes } = await previewDeployment(
     command,
     { path, cluster, upload },
     build,
@@ -125,7 +126,8 @@ async function previewUpload(
   }
   const wouldFail = (code: string, cause: string): CiruelaError =>
     new CiruelaError(code, `${path}: the upload would fail: ${cause}`);
-  if (needsAllowEmpty)
+  if (emptying === "dangling_links") throw wouldFail(SOURCE_EMPTY, describePredictedEmptying(emptying));
+  if (emptying !== null)
     throw wouldFail(SOURCE_EMPTY, "the source has no files, but the current version does: add --allow-empty");
   if (oldImage !== null && old !== null && old.image !== oldImage)
     throw wouldFail("superseded", `the current version is ${old.image}, but --old-image expects ${oldImage}`);

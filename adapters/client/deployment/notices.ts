@@ -36,6 +36,7 @@ import type { PlaceContext } from "./command.ts";
 import { labelOfBuild, nameOfBuild, reportUndo, warnAboutAmbiguity } from "./rollback-messages.ts";
 import { printReplacementNotice } from "./replacement-messages.ts";
 import { announceRollout, formatCanarySteps } from "./rollout-messages.ts";
+import { EMPTINESS_PHRASES } from "./empty-messages.ts";
 
 export const SKIP_CAUSES: Readonly<Record<SkipCause | "faulty" | "rolled_back", string>> = {
   deleted: "it was deleted before the path was used again",
@@ -184,7 +185,7 @@ export function describeFinding(
 ): readonly [ClientErrorCode | "excluded_file", string] {
   switch (finding.guard) {
     case "empty":
-      return [SOURCE_EMPTY, `${displayId(reporter, finding.source)} has no files, so it empties the path`];
+      return [SOURCE_EMPTY, `${displayId(reporter, finding.source)} ${EMPTINESS_PHRASES[finding.emptiness]}, so it empties the path`];
     case "excluded": {
       const effect =
         GUARDS[command.intent].excluded === "omit"

@@ -1,11 +1,11 @@
 /** Works out what a deployment would do, for the dry runs of the command line and the library. It signs nothing. */
 import type { DirectoryUpload, DeploymentOptions } from "../../../kernel/client/deployment/request.ts";
-import { filesOf } from "../../../kernel/client/deployment/retain/retain-plan.ts";
+import { emptiesPath, type Emptiness, emptinessOf } from "../../../kernel/client/deployment/empty-tree.ts";
 import { checkCommitOrder, findLiveVersion } from "../../../kernel/client/deployment/replaced-version.ts";
 import { previewBuild } from "../../../kernel/client/deployment/run.ts";
 import { okResult, type Result } from "../../../kernel/core/base/result.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/core/index/packed.ts";
-import { fileCount, kindOf, pathOf, sizeOf } from "../../../kernel/core/index/accessors.ts";
+import { kindOf, pathOf, sizeOf } from "../../../kernel/core/index/accessors.ts";
 import { readManifest } from "../../../kernel/core/index/retain-manifest.ts";
 import { describeRefusal } from "./refusals.ts";
 import type { DeploymentSession } from "./session.ts";
@@ -40,7 +40,8 @@ export type DeploymentPreview = {
   readonly index: PackedIndex;
   /** Null if the current version is unknown. */
   readonly changes: readonly EntryChange[] | null;
-  readonly needsAllowEmpty: boolean;
+  /** Why the upload needs `--allow-empty`, or null if it does not. */
+  readonly emptying: Emptiness | null;
   /** Why the servers would keep their current version. It is also a `conflict`, unless the mode accepts that. */
   readonly obstacle: string | null;
   readonly conflict: PredictedFailure | null;
@@ -76,12 +77,8 @@ export async function previewDeployment(
       checkCommitOrder({ request, host }, target, findLiveVersion(servers), index.image),
     );
   const uploadName = formatUploadName({ cluster: cluster.name, path });
-  const needsAllowEmpty =
-    mode === "replace" &&
-    !command.allowEmpty &&
-    filesOf(build).length === 0 &&
-    old !== null &&
-    fileCount(old) > 0;
+  const emptiness = mode === "replace" && !command.allowEmpty ? emptinessOf(build) : null;
+  const emptying = emptiness !== null && old !== null && emptiesPath(emptiness, old) ? emptiness : null;
   // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
   const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
   const isKnown = currentRead.ok || isAbsent(currentRead);
@@ -104,7 +101,7 @@ export async function previewDeployment(
     old,
     index,
     changes,
-    needsAllowEmpty,
+    emptying,
     obstacle,
     conflict,
     failure,

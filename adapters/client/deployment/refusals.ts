@@ -30,6 +30,7 @@ import { describeHolders, HALT_REMEDY } from "./halt-messages.ts";
 import { reportSigner, describeFinding, SKIP_CAUSES } from "./notices.ts";
 import { describeChange, nameOf } from "./rollback-messages.ts";
 import { explainUnmatchedName } from "./rollout-messages.ts";
+import { COPY_LINKS_ADVICE, EMPTINESS_PHRASES } from "./empty-messages.ts";
 
 /** A lower `--confirm` would succeed, but a server that returns with the faulty version would still spread it. */
 const SILENT_SERVER_REMEDY =
@@ -204,11 +205,14 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
 
 function describeGuard(context: PlaceContext, finding: Finding): Refused {
   const [{ intent }, { path }] = [context.command, context.where];
-  if (finding.guard === "empty")
+  if (finding.guard === "empty") {
+    const command = intent === "deploy" ? "" : " with `ciruela sync`";
+    const advice = finding.emptiness === "dangling_links" ? `${COPY_LINKS_ADVICE}${command}; ` : "";
     return errorResult(
       SOURCE_EMPTY,
-      `${describeFileLoss(context, finding)}: nothing was uploaded; to upload it anyway, add --allow-empty`,
+      `${describeFileLoss(context, finding)}: nothing was uploaded; ${advice}to upload it anyway, add --allow-empty`,
     );
+  }
   const [code, cause] = describeFinding(context, finding) as readonly [ClientErrorCode, string];
   if (!("version" in finding)) return errorResult(code, `${printable(path)}: ${cause}`);
   const { image } = finding.version;
@@ -227,13 +231,13 @@ function describeGuard(context: PlaceContext, finding: Finding): Refused {
 
 export function describeFileLoss(
   { settings, where }: PlaceContext,
-  { source, current }: FindingOf<"empty">,
+  { source, emptiness, current }: FindingOf<"empty">,
 ): string {
   const loss =
     current?.ok === false
       ? `the client could not read the version that it would replace: ${formatReadError(formatUploadName(where), current, settings.access.diagnostics)}`
       : `${formatUploadName(where)} has ${current ? pluralise(filesOf(current.index).length, "file") : "files"}`;
-  return `${quoted(source)} has no files, but ${loss}`;
+  return `${quoted(source)} ${EMPTINESS_PHRASES[emptiness]}, but ${loss}`;
 }
 
 /**

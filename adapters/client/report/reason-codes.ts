@@ -228,8 +228,8 @@ export const SOURCE_REASONS = {
     "yes",
   ],
   source_empty: [
-    "the source has no files, so deploying it would remove every file at the path",
-    "if that is intended, add `--allow-empty`",
+    "the source has no files, or only dangling links, so deploying it would remove every file at the path",
+    "if that is intended, add `--allow-empty`; to deploy the targets of links, add `--copy-outside-links`",
   ],
   ignore_file: ["a `.ciruelaignore` file cannot be used", "fix the problem described in the message"],
   index_not_text: [

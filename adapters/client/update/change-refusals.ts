@@ -16,7 +16,11 @@ export async function describeChangeRefusal(path: string, refusal: ChangeRefusal
     : describeRefusedBase(path, refusal.base);
 }
 
-export function describeEmptiedTree(subject: string, path: string, { before, hidden }: EmptiedTree): string {
-  const state = hidden === 0 ? "has no files left" : `has only ${pluralise(hidden, "hidden file")} left`;
+export function describeEmptiedTree(subject: string, path: string, { before, hidden, dangling }: EmptiedTree): string {
+  const left = [
+    ...(dangling === undefined ? [] : [pluralise(dangling, "dangling symbolic link")]),
+    ...(hidden === 0 ? [] : [pluralise(hidden, "hidden file")]),
+  ];
+  const state = left.length === 0 ? "has no files left" : `has only ${left.join(" and ")} left`;
   return `${subject} ${state}, but ${printable(path)} has ${pluralise(before, "file")}`;
 }

@@ -8,6 +8,7 @@ import { selectEntries } from "../../core/index/trees/select.ts";
 import type { ReadResult } from "../read/state.ts";
 import { type UpdateRoutine, remainingTime, runTask, outsideDeadline } from "../update/routine.ts";
 import type { UploadMode, UploadJob } from "../upload/state.ts";
+import { emptiesPath, type Emptiness } from "./empty-tree.ts";
 import { type Finding, type Intent, judgeFindings, GUARDS, findVersionFaults } from "./guards.ts";
 import { type SignedImage, type HistoryVersion, UNKNOWN_SIGNER } from "./history.ts";
 import type { DeploymentRefusal, PathView, Place } from "./outcome.ts";
@@ -56,10 +57,11 @@ export function* checkEmpty(
   run: DeploymentRun,
   place: Place,
   source: string,
+  emptiness: Emptiness,
 ): UpdateRoutine<DeploymentRefusal | null> {
   const current = yield* readCurrent(run, place);
-  if (current.ok ? filesOf(current.index).length === 0 : current.code === "nothing_there") return null;
-  const finding = { guard: "empty", source, current } as const;
+  if (current.ok ? !emptiesPath(emptiness, current.index) : current.code === "nothing_there") return null;
+  const finding = { guard: "empty", source, emptiness, current } as const;
   return (yield* outsideDeadline(run, run.host.confirm(place, finding)))
     ? null
     : checkFindings(run, place, [finding]);

@@ -10,11 +10,12 @@ import type { ReadResult } from "../read/state.ts";
 import type { ListedVersion } from "../survey/history-page.ts";
 import { latestDeletionOf, isHistoryIncomplete } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/state.ts";
+import type { Emptiness } from "./empty-tree.ts";
 import type { SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
 
 export type Finding =
-  /** The content has no files. `current` is the version that it replaces, which has some or cannot be read. */
-  | { readonly guard: "empty"; readonly source: string; readonly current: ReadResult | null }
+  /** The content has nothing to read. `current` is the version that it replaces, which has files or cannot be read. */
+  | { readonly guard: "empty"; readonly source: string; readonly emptiness: Emptiness; readonly current: ReadResult | null }
   | { readonly guard: "excluded"; readonly files: readonly ByteString[] }
   | {
       readonly guard: "deleted" | "revoked" | "unverified";

@@ -8,7 +8,6 @@
  * nothing until every path has passed its guards. A plain `sync` observes nothing, and is a single upload.
  */
 import { assert } from "../../core/base/assert.ts";
-import { fileCount } from "../../core/index/accessors.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { readManifest, ownTreeOf } from "../../core/index/retain-manifest.ts";
 import { isSameTree } from "../../core/index/trees/same-tree.ts";
@@ -35,6 +34,7 @@ import {
   checkStoredFiles,
   readCurrent,
 } from "./checks.ts";
+import { emptinessOf } from "./empty-tree.ts";
 import {
   atPlace,
   observePaths,
@@ -62,7 +62,7 @@ import {
 } from "./request.ts";
 import { planRetainedImages } from "./retain/retain-base.ts";
 import { readMissingBase, readVerifiedBase } from "./retain/missing-base.ts";
-import { preparedTreeOf, filesOf } from "./retain/retain-plan.ts";
+import { preparedTreeOf } from "./retain/retain-plan.ts";
 import { deployWithRetention } from "./retain/two-steps.ts";
 import { runRelease } from "./release/run-release.ts";
 import { undoFailedDeployment } from "./release/undo-failure.ts";
@@ -127,10 +127,10 @@ function* deployDirectories(
         : awaitTask(scan);
     const result = yield* isScanOnly ? outsideDeadline(run, uploading) : uploading;
     const { transfers } = result;
-    const empty = transfers.find(
-      ({ job, source }) =>
-        job.mustHaveFiles === true && source.index !== null && fileCount(source.index) === 0,
-    );
+    const [empty] = transfers.flatMap(({ job, source: { index } }) => {
+      const emptiness = job.mustHaveFiles === true && index !== null ? emptinessOf(index) : null;
+      return emptiness === null ? [] : { source: job.source, emptiness };
+    });
     if (empty === undefined) {
       const builds = transfers.flatMap(({ source }) => source.index ?? []);
       const isScanned = isScanOnly && !result.sourceFailed && builds.length === targets.length;
@@ -145,11 +145,11 @@ function* deployDirectories(
       if (!isUndone) yield* reportReplacements(run, outcome, planned.views);
       return { ...outcome, kind: "uploaded", ...(isUndone && { isUndone }) };
     }
-    const { source } = empty.job;
+    const { source, emptiness } = empty;
     for (const target of targets.filter(
       ({ upload }) => upload.source === source && upload.mode === "replace",
     )) {
-      const refusal = yield* atPlace(target, checkEmpty(run, target, source));
+      const refusal = yield* atPlace(target, checkEmpty(run, target, source, emptiness));
       if (refusal !== null) return refuse(target, refusal);
     }
     guarded.delete(source);
@@ -300,8 +300,8 @@ function* promote(
   const build = (yield* checkStoredFiles(run, from, version, read)) ?? read.index;
   if (request.dryRun === true) return { kind: "build_planned", build };
 
-  const isEmpty = mode === "replace" && request.allowEmpty !== true && filesOf(build).length === 0;
-  const loss = isEmpty ? yield* atPlace(place, checkEmpty(run, place, from.path)) : null;
+  const emptiness = mode === "replace" && request.allowEmpty !== true ? emptinessOf(build) : null;
+  const loss = emptiness && (yield* atPlace(place, checkEmpty(run, place, from.path, emptiness)));
   if (loss !== null) return refuse(place, loss);
   const targets = [
     { ...place, upload: { source: yield* host.open(from, version, read), path, mode, oldImage: null } },

@@ -12,6 +12,8 @@ import { pathOf } from "../../core/index/accessors.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { KIND_DIRECTORY } from "../../core/index/packed.ts";
 import type { VPath } from "../../core/model/ids.ts";
+import type { TreeLookup } from "../../storage/source/link-resolution.ts";
+import { hasRegularFile, isDanglingLink } from "../deployment/empty-tree.ts";
 import { type ChangeIntent, findVersionFaults, GUARDS } from "../deployment/guards.ts";
 import {
   isAuthorUnknown,
@@ -26,7 +28,12 @@ import { runTask, type UpdateRoutine, notify } from "./routine.ts";
 import type { BuildRef } from "../../core/model/origin.ts";
 
 /** The number of files that a version had `before`, and of the `hidden` ones that remain, as after `rm -rf ./site/*`. */
-export type EmptiedTree = { readonly before: number; readonly hidden: number };
+export type EmptiedTree = {
+  readonly before: number;
+  readonly hidden: number;
+  /** The number of dangling links, if any remain. */
+  readonly dangling?: number;
+};
 
 export type RefusedBase = {
   readonly guard: "revoked" | "unverified" | "deleted" | "stale";
@@ -46,6 +53,8 @@ export function screeningOf(intent: ChangeIntent): Screening {
 export type ChangedFiles = {
   /** Returns the paths of all files and links after the change. */
   readonly remaining: () => Iterable<ByteString>;
+  /** Finds an entry after the change. Without it, every remaining link counts as a file. */
+  readonly lookup?: TreeLookup;
   /** True if the command has applied `screeningOf` while it collected the files. */
   readonly isScreened?: boolean;
   /** Examines the files that the change adds or rewrites. */
@@ -58,7 +67,7 @@ export function* checkChangedFiles(
   files: ChangedFiles,
   allowEmpty = false,
 ): UpdateRoutine<ChangeRefusal | null> {
-  const emptied = allowEmpty ? null : findRefusedEmptying(intent, before, files.remaining);
+  const emptied = allowEmpty ? null : findRefusedEmptying(intent, before, files.remaining, files.lookup);
   if (emptied !== null) return { guard: "empty", ...emptied };
   if (files.isScreened === true) return null;
   const { omitsExcluded, warnsAboutSecrets } = screeningOf(intent);
@@ -80,20 +89,23 @@ export function findRefusedEmptying(
   intent: ChangeIntent,
   tree: IndexBody,
   remaining: ChangedFiles["remaining"],
+  lookup?: TreeLookup,
 ): EmptiedTree | null {
   if (GUARDS[intent].empty === "allow") return null;
-  let hidden = 0;
+  let [hidden, dangling] = [0, 0];
   for (const path of remaining()) {
-    if (!isHidden(path)) return null;
-    hidden += 1;
+    if (isHidden(path)) hidden += 1;
+    else if (lookup !== undefined && isDanglingLink(path, lookup)) dangling += 1;
+    else return null;
   }
   const before = [...filePathsOf(tree)];
+  if (dangling > 0) return hasRegularFile(tree, isHidden) ? { before: before.length, hidden, dangling } : null;
   return before.length === 0 || (hidden > 0 && before.every(isHidden))
     ? null
     : { before: before.length, hidden };
 }
 
-function isHidden(path: ByteString): boolean {
+function isHidden(path: string): boolean {
   return path.includes("/.");
 }
 

@@ -34,6 +34,7 @@ import {
 import { SURVEY_TIMEOUT_MS } from "./unguarded-race.ts";
 import { notify, runTask, sleep, type UpdateRoutine, currentTime, remainingTime } from "./routine.ts";
 import type { BuildRef } from "../../core/model/origin.ts";
+import { lookupIn } from "../../storage/source/link-resolution.ts";
 import { listedRootOf } from "../survey/history-page.ts";
 
 /** An earlier commit of the same mount whose outcome is not known. */
@@ -156,7 +157,7 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
   cluster: CommitCluster<Sealed, Failure>,
 ): UpdateRoutine<MountCommitResult<Failure>> {
   const { mounted, changed, warnAboutSecrets } = changes;
-  const files = { remaining: () => filePathsOf(changed.tree), warnAboutSecrets };
+  const files = { remaining: () => filePathsOf(changed.tree), lookup: lookupIn(changed.tree), warnAboutSecrets };
   const refusal = yield* checkChangedFiles("mount", mounted, files, allowEmpty);
   if (refusal !== null) return { kind: "refused", refusal };
   const log = changes.beginLog();

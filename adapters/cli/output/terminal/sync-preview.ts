@@ -8,6 +8,8 @@ import { alignColumns, compareNames, groupBy } from "../../../client/report/form
 import { createServerNames } from "../../../client/report/server-names.ts";
 import type { SurveyedServer } from "../../../client/report/server-state.ts";
 import { describeDenial } from "../../../client/connection/diagnostics.ts";
+import type { Emptiness } from "../../../../kernel/client/deployment/empty-tree.ts";
+import { COPY_LINKS_ADVICE, EMPTINESS_PHRASES } from "../../../client/deployment/empty-messages.ts";
 
 export type SyncPreview = {
   readonly source: string;
@@ -19,8 +21,8 @@ export type SyncPreview = {
   readonly bytes: number;
   /** The total size of the blocks that the current version does not have. */
   readonly newBytes: number;
-  /** True if the upload would fail because an empty source would replace a version that has files. */
-  readonly needsAllowEmpty: boolean;
+  /** Set if the upload would fail because an empty source would replace a version that has files. */
+  readonly emptying: Emptiness | null;
   /** Why the servers would keep their current version, or null. */
   readonly obstacle: string | null;
   /** One line for each entry that would change. */
@@ -31,15 +33,16 @@ export type SyncPreview = {
 };
 
 export function renderSyncPreview(preview: SyncPreview): readonly string[] {
-  const { source, label, image, files, bytes, newBytes, needsAllowEmpty, servers } = preview;
+  const { source, label, image, files, bytes, newBytes, emptying, servers } = preview;
   const { obstacle, changeLines, totals } = preview;
   const names = createServerNames(servers);
   const rows = [...groupBy(servers, (server) => stateOf(server, preview))]
     .map(([state, group]) => [names.list(group), state])
     .toSorted(([a = ""], [b = ""]) => compareNames(a, b));
   const upload = newBytes === 0 ? "nothing new to upload" : `${formatBytes(newBytes)} to upload`;
-  const outcome = needsAllowEmpty
-    ? `deploying ${shortId(image)} would delete every file in ${label}, which requires --allow-empty`
+  const links = emptying === "dangling_links" ? `; the source ${EMPTINESS_PHRASES[emptying]}: ${COPY_LINKS_ADVICE}` : "";
+  const outcome = emptying !== null
+    ? `deploying ${shortId(image)} would delete every file in ${label}, which requires --allow-empty${links}`
     : obstacle === null
       ? `would deploy ${shortId(image)} to ${label}${totals === null ? "" : `: ${totals}`}`
       : `would not deploy ${shortId(image)} to ${label}, because ${obstacle}`;

@@ -36,6 +36,7 @@ import { formatUploadName } from "../../../client/report/notices/upload-messages
 import { describeDenial } from "../../../client/connection/diagnostics.ts";
 import type { ClusterOptions } from "../../args/options.ts";
 import { previewDeployment } from "../../../client/deployment/preview.ts";
+import { describePredictedEmptying } from "../../../client/deployment/empty-messages.ts";
 
 type PreviewSettings = ClusterOptions & DeploymentOptions;
 type SyncCommand = PreviewSettings &
@@ -135,7 +136,7 @@ async function previewUpload(
     old,
     index,
     changes,
-    needsAllowEmpty,
+    emptying,
     obstacle,
     conflict,
     failure,
@@ -173,7 +174,7 @@ async function previewUpload(
       label,
       image: buildIdOf(builds, index.image),
       builds,
-      needsAllowEmpty,
+      emptying,
       servers,
     };
     if (hasResponded)
@@ -182,8 +183,8 @@ async function previewUpload(
       );
     return hasResponded;
   }
-  const refusal = needsAllowEmpty
-    ? "; the source has no files but the current version does, so the upload needs --allow-empty"
+  const refusal = emptying !== null
+    ? `; ${describePredictedEmptying(emptying)}`
     : failure === null
       ? ""
       : `; ${failureText}`;
@@ -196,7 +197,7 @@ async function previewUpload(
     mode,
     image: index.image,
     ...counts,
-    ...(needsAllowEmpty ? { reason: SOURCE_EMPTY } : {}),
+    ...(emptying !== null ? { reason: SOURCE_EMPTY } : {}),
     bytes: build.totalBytes,
     new_bytes: newBytes,
     present: old?.image ?? null,

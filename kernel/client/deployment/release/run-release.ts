@@ -15,7 +15,8 @@ import {
   runTask,
   awaitTask,
 } from "../../update/routine.ts";
-import { checkFindings, checkSigner, checkStoredFiles, checkRollout } from "../checks.ts";
+import { checkFindings, checkSigner, checkStoredFiles, checkRollout, readCurrent } from "../checks.ts";
+import { emptiesPath, emptinessOf } from "../empty-tree.ts";
 import { examineVersion } from "../guards.ts";
 import { filterTrustedVersions, type HistoryRefusal, type VersionHistory } from "../history.ts";
 import { observeHistory, findPrecedingTimestamp, knownServersOf } from "../observe.ts";
@@ -31,7 +32,6 @@ import { planRelease } from "../plan.ts";
 import { awaitPrefetched, prefetchPreviousIndex } from "../prefetch.ts";
 import { type DeploymentRun, wallTime } from "../request.ts";
 import { classifyRestore, planRetainedRollback } from "../retain/retain-base.ts";
-import { filesOf } from "../retain/retain-plan.ts";
 import { ROLLBACK_WAIT_MS } from "../retain/step-io.ts";
 import { deployWithRetention } from "../retain/two-steps.ts";
 import { uploadJobs, concludeSteps } from "../upload-steps.ts";
@@ -118,11 +118,13 @@ function* attemptRelease(
     prefetched ??
     (target.sources.length === 0 ? null : yield* runTask("index", { version: target, deadlineMs }));
   const tree = kept && (yield* checkStoredFiles(run, place, target, kept));
-  const isEmpty = tree !== null && !target.isPresent && filesOf(ownTreeOf(tree)).length === 0;
+  const emptiness = tree !== null && !target.isPresent ? emptinessOf(ownTreeOf(tree)) : null;
+  const replaced = emptiness === "dangling_links" ? yield* readCurrent(run, place) : null;
+  const isEmpty = emptiness !== null && (replaced?.ok !== true || emptiesPath(emptiness, replaced.index));
   const loss = checkFindings(
     run,
     place,
-    isEmpty ? [{ guard: "empty", source: target.image, current: null }] : [],
+    isEmpty ? [{ guard: "empty", source: target.image, emptiness, current: null }] : [],
   );
   if (loss !== null) return refuse(place, loss);
   for (const warning of warnings)

@@ -17,6 +17,7 @@ import { composeRanges } from "../../../core/index/trees/common-ranges.ts";
 import { fileCount } from "../../../core/index/accessors.ts";
 import type { Digest } from "../../../core/model/ids.ts";
 import { ORDER_GAP_MS } from "../../../reconciliation/version-role.ts";
+import { emptinessOf } from "../../deployment/empty-tree.ts";
 import { finishScanStep, planScan, scanProgress } from "../../../storage/source/source-scan.ts";
 import { type ByteString, textOfByteString, fromHex } from "../../../core/base/text.ts";
 import { chooseSigningTime } from "./query-latest-signature.ts";
@@ -155,7 +156,7 @@ export function handleIndexSealed(
       ...(privileged.length === 0 ? {} : { privileged: namesOf(privileged) }),
       ...counts,
     });
-  const isRefusedAsEmpty = fileCount(index) === 0 && jobs.some((job) => job.mustHaveFiles === true);
+  const isRefusedAsEmpty = jobs.some((job) => job.mustHaveFiles === true) && emptinessOf(index) !== null;
   return isRefusedAsEmpty ? { code: SOURCE_EMPTY, detail: "not a regular file or symbolic link" } : null;
 }
 
