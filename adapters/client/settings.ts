@@ -27,6 +27,8 @@ export type UploadSettings = CommonSettings &
     readonly diskThreads: number;
     /** If true, reuse the block hashes that the previous upload of this source directory cached, and cache the new hashes. */
     readonly cache?: boolean;
+    /** If true, deploy the targets of relative links that leave a source. It is absent if the command has no such option. */
+    readonly copyOutsideLinks?: boolean;
     /** If true, a conditional change proceeds without the guarantee when no majority of the voters is available. */
     readonly withoutMajority?: boolean;
     /** The record of each upload that has none of its own. */

@@ -380,6 +380,10 @@ export const EXECUTABLE_OPTION = repeated(
   "treat the local files that match PATTERN (gitignore syntax) as executable, or with !PATTERN as not executable; on Windows, other files keep the bit of the current version",
   parsePattern,
 );
+export const COPY_OUTSIDE_LINKS_OPTION = flag(
+  "--copy-outside-links",
+  "treat each relative symbolic link that leaves the local directory as a copy of its target",
+);
 export const RETAIN_OPTION = repeated(
   "--retain <PATTERN>",
   "serve the new files that match PATTERN (gitignore syntax) on every server before any server switches, and keep the old ones, so that no page loses its assets",
@@ -409,6 +413,7 @@ const CACHE_OPTION = flag(
 export const SOURCE_OPTIONS = {
   exclude: EXCLUDE_OPTION,
   executable: EXECUTABLE_OPTION,
+  copyOutsideLinks: COPY_OUTSIDE_LINKS_OPTION,
   allowEmpty: ALLOW_EMPTY_OPTION,
   cache: CACHE_OPTION,
 };

@@ -43,6 +43,7 @@ import { combineResults, parseDirOption } from "../args/path-arguments.ts";
 import { parseEntryPoints, parseClusters } from "../args/hosts.ts";
 import {
   DIR_OPTION,
+  COPY_OUTSIDE_LINKS_OPTION,
   EXCLUDE_OPTION,
   EXECUTABLE_OPTION,
   flag,
@@ -98,6 +99,7 @@ const OPTIONS = {
   local: optional("--local <DIR>", "expect the contents of this local directory"),
   exclude: EXCLUDE_OPTION,
   executable: EXECUTABLE_OPTION,
+  copyOutsideLinks: COPY_OUTSIDE_LINKS_OPTION,
   index: optional("--index <FILE>", "expect the index in this file, such as one saved by --remember"),
   remember: optional(
     "--remember <FILE>",
@@ -243,7 +245,9 @@ async function scanLocalDirectory(
   command: AuditCommand,
   reporter: Reporter,
 ): ReturnType<typeof scanDirectoryIndex> {
-  const scanned = await scanDirectoryIndex(source, reporter, excludingStorage(command, reporter, false));
+  const scanned = await scanDirectoryIndex(source, reporter, excludingStorage(command, reporter, false), {
+    copyOutsideLinks: command.copyOutsideLinks,
+  });
   if (!scanned.ok) return scanned;
   const marker = await planExecutables(
     [{ source, path: command.path }],

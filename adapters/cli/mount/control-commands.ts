@@ -295,7 +295,12 @@ async function confirmEmptyCommit(
   if (json || !isInteractive()) return false;
   const files = draft.entries.filter(({ kind }) => kind !== "directory");
   const entries = new Map(draft.entries.map((entry) => [entry.path as string, entry]));
-  const loss = findRefusedEmptying("mount", index, () => files.map(({ path }) => path), (path) => entries.get(path) ?? null);
+  const loss = findRefusedEmptying(
+    "mount",
+    index,
+    () => files.map(({ path }) => path),
+    (path) => entries.get(path) ?? null,
+  );
   if (loss === null) return false;
   return promptYesNo(`${describeEmptiedTree(quoted(directory), record.path, loss)}. Upload it anyway?`);
 }

@@ -111,6 +111,7 @@ const RULES = {
     exclude: TEXTS,
     executable: TEXTS,
     allowEmpty: BOOLEAN,
+    copyOutsideLinks: BOOLEAN,
     cache: BOOLEAN,
     git: BOOLEAN,
     rollbackOnFailure: BOOLEAN,

@@ -197,6 +197,8 @@ export interface DeployOptions extends DryRunOptions, WriteOptions, ExpiryOption
   readonly dropRetained?: boolean | undefined;
   /** Allows a source without files, or with only dangling links, to replace a version that has files. */
   readonly allowEmpty?: boolean | undefined;
+  /** Deploys the targets of the relative symbolic links that leave `directory`, in place of those links. */
+  readonly copyOutsideLinks?: boolean | undefined;
   /** Set it to false to read every file of `directory`, even if its size and timestamps are unchanged. */
   readonly cache?: boolean | undefined;
   /**

@@ -51,7 +51,10 @@ export async function previewSource(
   const marker = unwrap(await planUploadExecutables([upload], command, reporter));
   const session = new DeploymentSession(command, keys, reporter);
   const scanned = unwrap(
-    await scanDirectoryIndex(upload.source, reporter, session.storage, command.access.signal),
+    await scanDirectoryIndex(upload.source, reporter, session.storage, {
+      signal: command.access.signal,
+      copyOutsideLinks: command.copyOutsideLinks,
+    }),
   );
   return previewUpload(
     call,

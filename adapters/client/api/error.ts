@@ -11,6 +11,7 @@ const OPTION_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ["--canary", "canary"],
   ["--cluster", "cluster"],
   ["--confirm", "confirm"],
+  ["--copy-outside-links", "copyOutsideLinks"],
   ["--deadline", "timeoutMs"],
   ["--dir", "path"],
   ["--drop-retained", "dropRetained"],

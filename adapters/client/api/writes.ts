@@ -49,6 +49,7 @@ export async function deploySource(
     isStaged,
     rollbackOnFailure: options.rollbackOnFailure === true,
     cache: cache && !isStaged,
+    copyOutsideLinks: options.copyOutsideLinks === true,
     exclude: patternsArgument(options.exclude),
     executable: [...(project?.executable ?? []), ...patternsArgument(options.executable)],
   };

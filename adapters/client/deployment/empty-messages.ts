@@ -7,7 +7,8 @@ export const EMPTINESS_PHRASES: Readonly<Record<Emptiness, string>> = {
   dangling_links: "has only dangling symbolic links",
 };
 
-export const COPY_LINKS_ADVICE = "to deploy the targets of links that leave the source, use --copy-outside-links";
+export const COPY_LINKS_ADVICE =
+  "to deploy the targets of links that leave the source, use --copy-outside-links";
 
 /** Explains why a dry run's upload would be refused. */
 export function describePredictedEmptying(emptiness: Emptiness): string {

@@ -185,7 +185,10 @@ export function describeFinding(
 ): readonly [ClientErrorCode | "excluded_file", string] {
   switch (finding.guard) {
     case "empty":
-      return [SOURCE_EMPTY, `${displayId(reporter, finding.source)} ${EMPTINESS_PHRASES[finding.emptiness]}, so it empties the path`];
+      return [
+        SOURCE_EMPTY,
+        `${displayId(reporter, finding.source)} ${EMPTINESS_PHRASES[finding.emptiness]}, so it empties the path`,
+      ];
     case "excluded": {
       const effect =
         GUARDS[command.intent].excluded === "omit"

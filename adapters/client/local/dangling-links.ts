@@ -11,6 +11,8 @@ import { absolutePathsOf } from "./absolute-paths.ts";
 import { createConsentTest } from "./named-entries.ts";
 import type { SourceListing } from "./source-listing.ts";
 
+export const LEAVES_SOURCE = "leaves the source";
+
 /** `cause` completes "the link ...". */
 export type DanglingLink = { readonly path: ByteString; readonly cause: string };
 
@@ -34,7 +36,7 @@ export function findDanglingLinks(
   };
   const causeOf = (path: ByteString): string | null => {
     const end = resolveLink(prefix + path, lookupInVersion);
-    if (end.kind === "outside") return "leaves the source";
+    if (end.kind === "outside") return LEAVES_SOURCE;
     if (end.kind === "missing" && excludedPaths.has(end.path)) return "points to an excluded path";
     if (end.kind === "absolute" && localRoots.some((root) => `${end.target}/`.startsWith(root)))
       return "points to the source by its absolute path";

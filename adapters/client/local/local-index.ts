@@ -23,20 +23,25 @@ import { quoted } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { formatSourceError } from "../report/notices/upload-messages.ts";
 
+type ScanOptions = {
+  readonly signal?: AbortSignal | undefined;
+  readonly copyOutsideLinks?: boolean | undefined;
+};
+
 /**
  * Scans a local directory and returns its index.
  *
  * @param reporter receives a warning for each rescan; omit it for a private temporary directory
  * @param wrap wraps the storage port, to apply exclusions
- * @param signal makes the scan reject
+ * @param options.signal makes the scan reject
  */
 export async function scanDirectoryIndex(
   directory: string,
   reporter?: Reporter,
   wrap = (disk: Storage): Storage => disk,
-  signal?: AbortSignal,
+  { signal, copyOutsideLinks }: ScanOptions = {},
 ): Promise<Result<PackedIndex, "source">> {
-  const disk = await (await import("./source-storage.ts")).createSourceStorage(1);
+  const disk = await (await import("./source-storage.ts")).createSourceStorage(1, false, copyOutsideLinks);
   return runScan(directory, wrap(disk), reporter, signal).finally(() => disk.close());
 }
 

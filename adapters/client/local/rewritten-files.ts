@@ -9,6 +9,7 @@ import { constants } from "node:fs";
 import { type ByteString, bytesOf } from "../../../kernel/core/base/text.ts";
 import { pathOf, sizeOf } from "../../../kernel/core/index/accessors.ts";
 import type { IndexBody } from "../../../kernel/core/index/builder.ts";
+import { KIND_LINK } from "../../../kernel/core/index/packed.ts";
 import type { ExclusionRules } from "../../../kernel/storage/source/exclusions.ts";
 import { readHead } from "../../process/io/open-file.ts";
 import { tryOr } from "../../process/io/os-error.ts";
@@ -46,7 +47,7 @@ export function tableOfTree(tree: IndexBody): EntryTable {
   const names = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
   return {
     count: tree.entryCount,
-    sizeAt: (at) => sizeOf(tree, at),
+    sizeAt: (at) => (tree.kinds[at] === KIND_LINK ? 0 : sizeOf(tree, at)),
     nameAt: (at) => names.slice(nameStarts[at], nameStarts[at + 1]),
     pathAt: (at) => pathOf(tree, at),
   };
@@ -70,7 +71,8 @@ export function findRewrittenFiles(source: string, table: EntryTable, rules: Exc
     if (size === 0) continue;
     const name = table.nameAt(at);
     if (name.endsWith(".pyc")) compiled.push(at);
-    else if (size % SQLITE_PAGE_BYTES_MIN === 0) (LIKELY_DATABASE_NAME.test(name) ? likely : possible).push(at);
+    else if (size % SQLITE_PAGE_BYTES_MIN === 0)
+      (LIKELY_DATABASE_NAME.test(name) ? likely : possible).push(at);
   }
   const isIntended = createConsentTest(rules);
   const bytecode = sample(compiled)

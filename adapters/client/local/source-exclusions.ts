@@ -27,7 +27,7 @@ import { printable, quoted, shellQuote, textOfPath } from "../report/text-format
 import { PROJECT_FILE_NAME } from "../project/target.ts";
 import type { UploadSettings } from "../settings.ts";
 import type { WARNING_REASONS } from "../report/warning-codes.ts";
-import { findDanglingLinks } from "./dangling-links.ts";
+import { findDanglingLinks, LEAVES_SOURCE } from "./dangling-links.ts";
 import { baseDirectoryOf, createPatternCorrector } from "./ineffective-patterns.ts";
 import { type EntryTable, findRewrittenFiles, tableOfTree } from "./rewritten-files.ts";
 import {
@@ -38,7 +38,7 @@ import {
 } from "./sensitive-files.ts";
 import { listedEntryOf, listingOf, type SourceListing } from "./source-listing.ts";
 
-export type ExclusionOptions = Pick<UploadSettings, "project"> & {
+export type ExclusionOptions = Pick<UploadSettings, "project" | "copyOutsideLinks"> & {
   readonly exclude: readonly string[];
   readonly dryRun?: boolean;
 };
@@ -145,7 +145,15 @@ export function excludingStorage(
           const { tree, exclusions } = result.value;
           applied?.set(source, exclusions.rules);
           const [listing, suspects, table] = [listingOf(tree), suspectEntriesOf(tree), tableOfTree(tree)];
-          report({ source, prefix: "", ...exclusions, listing, suspects, table, hasFiles: fileCount(tree) > 0 });
+          report({
+            source,
+            prefix: "",
+            ...exclusions,
+            listing,
+            suspects,
+            table,
+            hasFiles: fileCount(tree) > 0,
+          });
         }
         done(result);
       });
@@ -155,7 +163,7 @@ export function excludingStorage(
 
 /** Returns a function that prints warnings and, in a dry run, the excluded entries. A rescan repeats nothing. */
 export function createExclusionReporter(
-  { dryRun = false, project }: ExclusionOptions,
+  { dryRun = false, project, copyOutsideLinks }: ExclusionOptions,
   reporter: Reporter,
   publishes = true,
 ): (report: ExclusionReport) => void {
@@ -183,9 +191,15 @@ export function createExclusionReporter(
     const links = findDanglingLinks(source, listing, report, prefix);
     if (links.length > 0) {
       const names = summariseNames(links, ({ path, cause }) => `${quoted(localPath(path))} ${cause}`);
+      const fix =
+        !links.some(({ cause }) => cause === LEAVES_SOURCE) || copyOutsideLinks === undefined
+          ? "replace each link with a copy"
+          : copyOutsideLinks
+            ? "create the missing targets, which cannot be copied"
+            : "use --copy-outside-links, replace each link with a copy";
       warn(
         "dangling_link",
-        `${verb} symbolic links without their targets: ${names}; replace each link with a copy, or add the pattern !NAME if the servers have its target`,
+        `${verb} symbolic links without their targets: ${names}; ${fix}, or add the pattern !NAME if the servers have its target`,
       );
     }
     const { bytecode, databases } = findRewrittenFiles(source, report.table, rules);

@@ -47,10 +47,18 @@ type RunningRoutine = {
  *
  * @param threads the number of hashing threads including the main one; 0 and 1 both mean no workers
  * @param usesCache if true, block hashes are cached for the next upload of the same directory
+ * @param copiesOutsideLinks if true, the targets of links that leave a source are read in their place. Only the portable
+ * file system can do that, and workers do not use it.
  */
-export async function createSourceStorage(threads: number, usesCache = false): Promise<SourceStorage> {
-  const fs = await selectFileSystem();
-  const workerCount = Math.max(0, threads - 1);
+export async function createSourceStorage(
+  threads: number,
+  usesCache = false,
+  copiesOutsideLinks = false,
+): Promise<SourceStorage> {
+  const fs = copiesOutsideLinks
+    ? await (await import("../../disk/portable/file-system.ts")).createPortableFileSystem(undefined, true)
+    : await selectFileSystem();
+  const workerCount = copiesOutsideLinks ? 0 : Math.max(0, threads - 1);
   let running: RunningRoutine[] = [];
   let isScheduled = false;
   let isClosed = false;

@@ -236,6 +236,10 @@ export const SOURCE_REASONS = {
     "a file name is not valid UTF-8, which crashes 0.6.12 servers",
     "rename the file, or upgrade those servers first",
   ],
+  too_many_links: [
+    "a symbolic link leads to a directory that contains it, so `--copy-outside-links` cannot copy its target",
+    "exclude the link",
+  ],
   name_too_long: ["a path in the source is too long", "shorten it"],
   unsupported: ["the source has more entries than an index can hold", "split it into several directories"],
   index_too_large: [

@@ -138,7 +138,7 @@ export const WARNING_REASONS = {
   ],
   dangling_link: [
     "a symbolic link leaves the source, or points to an excluded path",
-    "replace it with a copy, or name it in a negated pattern such as `!uploads` if the servers have its target",
+    "add `--copy-outside-links`, replace it with a copy, or name it in a negated pattern such as `!uploads` if the servers have its target",
   ],
   python_bytecode: [
     "the source has Python bytecode that depends on file times, which are not deployed",

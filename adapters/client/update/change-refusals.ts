@@ -16,7 +16,11 @@ export async function describeChangeRefusal(path: string, refusal: ChangeRefusal
     : describeRefusedBase(path, refusal.base);
 }
 
-export function describeEmptiedTree(subject: string, path: string, { before, hidden, dangling }: EmptiedTree): string {
+export function describeEmptiedTree(
+  subject: string,
+  path: string,
+  { before, hidden, dangling }: EmptiedTree,
+): string {
   const left = [
     ...(dangling === undefined ? [] : [pluralise(dangling, "dangling symbolic link")]),
     ...(hidden === 0 ? [] : [pluralise(hidden, "hidden file")]),

@@ -129,6 +129,7 @@ async function runUploader(
   const disk = await createSourceStorage(
     Math.min(options.diskThreads, availableParallelism()),
     options.cache,
+    options.copyOutsideLinks,
   );
   const paths = uploads.map(({ path }) => path);
   let sourceFailed = false;

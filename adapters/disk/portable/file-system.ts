@@ -27,17 +27,22 @@ import { createContentCallHandler, isContentCall, READ_BUFFER_BYTES } from "../p
 import type { RealFileSystem } from "../port/file-system.ts";
 import * as entries from "./entry-calls.ts";
 import { childPath, fsPath, newChildPath, renamedPath } from "./local-paths.ts";
+import { checkNoCycle, followOutsideLink } from "./outside-links.ts";
 import { BIGINT, createStatView, fileStatOf, timestampTrustAt } from "./stat.ts";
 
 /** A file's handle is its descriptor. Directory handles are numbered from here, above any descriptor. */
 const FIRST_DIRECTORY_HANDLE = 2 ** 30;
 
 /** An open file or directory. Its `PathNode` is the location that error messages show. */
-type OpenEntry = PathNode & { path: ByteString };
+type OpenEntry = { readonly parent: OpenEntry | null; readonly name: ByteString; path: ByteString };
 
-/** @param onRead  called with the buffer that each `read` allocates */
+/**
+ * @param onRead  called with the buffer that each `read` allocates
+ * @param copiesOutsideLinks  if true, calls that only read see the targets of links that leave their root
+ */
 export async function createPortableFileSystem(
   onRead: (buffer: ArrayBuffer) => void = () => {},
+  copiesOutsideLinks = false,
 ): Promise<RealFileSystem> {
   const blake2b = await createBlake2b();
   const opened = new Map<number, OpenEntry>();
@@ -50,9 +55,9 @@ export async function createPortableFileSystem(
   const performContentCall = createContentCallHandler(blake2b, buffer, onRead);
   const performBatchCall = createBatchCallHandler(blake2b, buffer, {
     lastStat: createStatView(() => latest),
-    loadStatAt: (dir, name) => void (latest = fs.lstatSync(fsPath(pathAt(dir, name)), BIGINT)),
+    loadStatAt: (dir, name) => void (latest = fs.lstatSync(fsPath(readPathAt(dir, name)), BIGINT)),
     loadStatByFd: (handle) => void (latest = stat(handle)),
-    open: (dir, name) => entries.openFile(pathAt(dir, name), fs.constants.O_RDONLY),
+    open: (dir, name) => entries.openFile(readPathAt(dir, name), fs.constants.O_RDONLY),
     hasCrossedMount: () => false,
     timestampTrust(dir, device) {
       if (IS_WINDOWS) return timestampTrustAt(entryOf(dir).path);
@@ -70,6 +75,8 @@ export async function createPortableFileSystem(
 
   const isDirectory = (handle: number): boolean => handle >= FIRST_DIRECTORY_HANDLE;
   const pathAt = (dir: number, name: string): ByteString => childPath(entryOf(dir).path, name);
+  const readPathAt = (dir: number, name: string): ByteString =>
+    copiesOutsideLinks ? followOutsideLink(entryOf(dir), name) : pathAt(dir, name);
   const newPathAt = (dir: number, name: string): ByteString => newChildPath(entryOf(dir).path, name);
 
   function stat(handle: number): fs.BigIntStats {
@@ -81,8 +88,9 @@ export async function createPortableFileSystem(
   function register(
     handle: number,
     { dir, name }: { readonly dir: Handle; readonly name: FileName },
+    path = pathAt(dir, name),
   ): Handle {
-    opened.set(handle, { parent: entryOf(dir), name, path: pathAt(dir, name) });
+    opened.set(handle, { parent: entryOf(dir), name, path });
     return handle as Handle;
   }
 
@@ -121,11 +129,14 @@ export async function createPortableFileSystem(
     switch (call.call) {
       case "root":
         return openRoot(call.root, !call.isPinned || call.repins === true);
-      case "open_directory":
-        entries.checkDirectory(pathAt(call.dir, call.name));
-        return register(nextDirectory++, call);
+      case "open_directory": {
+        const path = readPathAt(call.dir, call.name);
+        entries.checkDirectory(path);
+        if (path !== pathAt(call.dir, call.name)) checkNoCycle(entryOf(call.dir), path);
+        return register(nextDirectory++, call, path);
+      }
       case "open_file":
-        return register(entries.openFile(pathAt(call.dir, call.name), fs.constants.O_RDONLY), call);
+        return register(entries.openFile(readPathAt(call.dir, call.name), fs.constants.O_RDONLY), call);
       case "open_for_write":
         return register(entries.openFile(pathAt(call.dir, call.name), fs.constants.O_RDWR), call);
       case "create_file":
@@ -136,7 +147,7 @@ export async function createPortableFileSystem(
       case "stat":
         return fileStatOf(stat(call.handle));
       case "stat_name":
-        return fileStatOf(fs.lstatSync(fsPath(pathAt(call.dir, call.name)), BIGINT));
+        return fileStatOf(fs.lstatSync(fsPath(readPathAt(call.dir, call.name)), BIGINT));
       case "list":
         return (fs.readdirSync(fsPath(entryOf(call.dir).path), "latin1") as FileName[]).toSorted((a, b) =>
           a < b ? -1 : 1,

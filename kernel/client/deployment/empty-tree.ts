@@ -28,7 +28,9 @@ export function emptinessOf(tree: IndexBody): Emptiness | null {
 
 /** Returns true if a tree that is empty in this way loses something by replacing `current`. */
 export function emptiesPath(emptiness: Emptiness, current: IndexBody): boolean {
-  return emptiness === "no_files" ? emptinessOf(current) !== "no_files" : hasRegularFile(current, isInManifest);
+  return emptiness === "no_files"
+    ? emptinessOf(current) !== "no_files"
+    : hasRegularFile(current, isInManifest);
 }
 
 export function hasRegularFile(tree: IndexBody, isIgnored: (path: string) => boolean): boolean {

@@ -15,7 +15,12 @@ import type { SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
 
 export type Finding =
   /** The content has nothing to read. `current` is the version that it replaces, which has files or cannot be read. */
-  | { readonly guard: "empty"; readonly source: string; readonly emptiness: Emptiness; readonly current: ReadResult | null }
+  | {
+      readonly guard: "empty";
+      readonly source: string;
+      readonly emptiness: Emptiness;
+      readonly current: ReadResult | null;
+    }
   | { readonly guard: "excluded"; readonly files: readonly ByteString[] }
   | {
       readonly guard: "deleted" | "revoked" | "unverified";

@@ -99,7 +99,8 @@ export function findRefusedEmptying(
     else return null;
   }
   const before = [...filePathsOf(tree)];
-  if (dangling > 0) return hasRegularFile(tree, isHidden) ? { before: before.length, hidden, dangling } : null;
+  if (dangling > 0)
+    return hasRegularFile(tree, isHidden) ? { before: before.length, hidden, dangling } : null;
   return before.length === 0 || (hidden > 0 && before.every(isHidden))
     ? null
     : { before: before.length, hidden };

@@ -157,7 +157,11 @@ export function* commitMountChanges<Sealed extends SealedTree, Failure>(
   cluster: CommitCluster<Sealed, Failure>,
 ): UpdateRoutine<MountCommitResult<Failure>> {
   const { mounted, changed, warnAboutSecrets } = changes;
-  const files = { remaining: () => filePathsOf(changed.tree), lookup: lookupIn(changed.tree), warnAboutSecrets };
+  const files = {
+    remaining: () => filePathsOf(changed.tree),
+    lookup: lookupIn(changed.tree),
+    warnAboutSecrets,
+  };
   const refusal = yield* checkChangedFiles("mount", mounted, files, allowEmpty);
   if (refusal !== null) return { kind: "refused", refusal };
   const log = changes.beginLog();

@@ -40,12 +40,14 @@ export function renderSyncPreview(preview: SyncPreview): readonly string[] {
     .map(([state, group]) => [names.list(group), state])
     .toSorted(([a = ""], [b = ""]) => compareNames(a, b));
   const upload = newBytes === 0 ? "nothing new to upload" : `${formatBytes(newBytes)} to upload`;
-  const links = emptying === "dangling_links" ? `; the source ${EMPTINESS_PHRASES[emptying]}: ${COPY_LINKS_ADVICE}` : "";
-  const outcome = emptying !== null
-    ? `deploying ${shortId(image)} would delete every file in ${label}, which requires --allow-empty${links}`
-    : obstacle === null
-      ? `would deploy ${shortId(image)} to ${label}${totals === null ? "" : `: ${totals}`}`
-      : `would not deploy ${shortId(image)} to ${label}, because ${obstacle}`;
+  const links =
+    emptying === "dangling_links" ? `; the source ${EMPTINESS_PHRASES[emptying]}: ${COPY_LINKS_ADVICE}` : "";
+  const outcome =
+    emptying !== null
+      ? `deploying ${shortId(image)} would delete every file in ${label}, which requires --allow-empty${links}`
+      : obstacle === null
+        ? `would deploy ${shortId(image)} to ${label}${totals === null ? "" : `: ${totals}`}`
+        : `would not deploy ${shortId(image)} to ${label}, because ${obstacle}`;
   return [
     `Scanned ${shellQuote(source)}: ${pluralise(files, "file")}, ${formatBytes(bytes)} (${upload}).`,
     ...alignColumns(rows).map((row) => `  ${row}`),

@@ -61,7 +61,9 @@ export async function previewSync(command: SyncCommand, reporter: Reporter): Pro
   for (const job of command.uploads) {
     let sourceIndex = indexes.get(job.source);
     if (sourceIndex === undefined) {
-      const scanned = await scanDirectoryIndex(job.source, reporter, session.storage);
+      const scanned = await scanDirectoryIndex(job.source, reporter, session.storage, {
+        copyOutsideLinks: command.copyOutsideLinks,
+      });
       if (!scanned.ok) return reporter.fail("source", scanned.detail, EXIT.destination);
       sourceIndex = await markIndex(marker.value, job.source, scanned.value);
       indexes.set(job.source, sourceIndex);
@@ -130,18 +132,8 @@ async function previewUpload(
     { keys, session },
     reporter,
   );
-  const {
-    servers,
-    hasResponded,
-    old,
-    index,
-    changes,
-    emptying,
-    obstacle,
-    conflict,
-    failure,
-    requiredKeys,
-  } = planned;
+  const { servers, hasResponded, old, index, changes, emptying, obstacle, conflict, failure, requiredKeys } =
+    planned;
   const counts = countEntries(build);
   const newBytes = countNewBytes(index, old);
   const changed = old === null ? null : changesBetween(old, index).length;
@@ -183,11 +175,12 @@ async function previewUpload(
       );
     return hasResponded;
   }
-  const refusal = emptying !== null
-    ? `; ${describePredictedEmptying(emptying)}`
-    : failure === null
-      ? ""
-      : `; ${failureText}`;
+  const refusal =
+    emptying !== null
+      ? `; ${describePredictedEmptying(emptying)}`
+      : failure === null
+        ? ""
+        : `; ${failureText}`;
   const files = `${pluralise(counts.files, "file")}, ${formatBytes(build.totalBytes)}, ${formatBytes(newBytes)} of it new${refusal}`;
   const line = `${uploadName}: would ${mode === "replace" ? "replace the current version with" : "deploy"} ${quoted(source)}: ${files}`;
   const object = jsonObject("dry_run of sync", {

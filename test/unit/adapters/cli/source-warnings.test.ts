@@ -1,7 +1,16 @@
 /**
  * Tests the safety checks on a source before it replaces a version: an empty source, setuid programs and private files.
  */
-import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
 import { collectOutput, until } from "../../../support/rig/child-processes.ts";
@@ -68,6 +77,32 @@ test("`sync` uploads an empty directory to a new path, but fails when it cannot 
     status: 3,
     stderr: expect.stringContaining("the client could not read the version that it would replace"),
   });
+});
+
+test("refuses to replace files with dangling links, and deploys their targets with --copy-outside-links", async () => {
+  await uploadFiles("model");
+  const blob = rig.path("blob");
+  writeFileSync(blob, "weights");
+  symlinkSync("../blob", `${source}/model.bin`);
+  const args = ["--replace", `${source}:/site/model`, host];
+  const refused = await rig.sync(...args);
+  expect(refused).toMatchObject({ status: 1 });
+  expect(refused.stderr).toContain("leaves the source; use --copy-outside-links, replace each link");
+  expect(refused.stderr).toContain(
+    `error: "${source}" has only dangling symbolic links, but ${host}:/site/model has 2 files: nothing was uploaded; to deploy the targets of links that leave the source, use --copy-outside-links; to upload it anyway, add --allow-empty`,
+  );
+  expect((await rig.sync("--dry-run", ...args)).stdout).toContain("only dangling symbolic links");
+  expect((await rig.sync("--dry-run", "--copy-outside-links", ...args)).stdout).toContain("1 file, 7 B");
+  expect(deployedNames("model")).toEqual(["a", "b"]);
+
+  expect(await rig.sync("--copy-outside-links", ...args)).toMatchObject({ status: 0 });
+  expect(readFileSync(`${rig.rootOf(1)}/model/model.bin`, "utf8")).toBe("weights");
+  const audit = ["audit", "-d", "/site/model", "--local", source, "--copy-outside-links", host];
+  expect(await rig.client(audit)).toMatchObject({ status: 0 });
+
+  expect(await rig.sync("--allow-empty", ...args)).toMatchObject({ status: 0 });
+  symlinkSync("../other", `${source}/other.bin`);
+  expect(await rig.sync(...args)).toMatchObject({ status: 0 });
 });
 
 test("prompts at a terminal before replacing files with an empty source", async () => {

@@ -194,6 +194,7 @@ describe("client options", () => {
         "--retain-for",
         "--drop-retained",
         "--allow-empty",
+        "--copy-outside-links",
         "--no-cache",
         "--redo",
         "--old-image",
