@@ -110,6 +110,8 @@ class Example {
       fs.cpSync(join(files, "ciruela"), config, { recursive: true });
       for (const file of fs.readdirSync(join(config, "configs")))
         fs.mkdirSync(this.pathOn(server, basename(file, ".yaml")));
+      const settings = fs.readFileSync(join(config, "server.yaml"), "utf8");
+      for (const [, versions] of settings.matchAll(/versions-directory: (.*)/g)) fs.mkdirSync(versions);
     }
     console.log("Starting three servers: web1, web2 and web3 stand for 127.0.0.1, 127.0.0.2 and 127.0.0.3.");
     const started = Promise.all(SERVERS.map((server) => this.#cluster.start(server)));
@@ -183,17 +185,27 @@ class Example {
     if (status !== 0) throw new Error(`\`${command}\` exited with status ${status}:\n${output}`);
   }
 
-  /** Starts a program that serves `http://webN`, and waits until it responds. It gets its address in HOST and PORT. */
+  /** Starts a shell command on `server` that runs until the example ends. */
+  runInBackground(server, command) {
+    this.#spawn(command, server, "ignore");
+  }
+
+  /**
+   * Starts a program that serves `http://webN`, waits until it responds, and returns its process ID. It gets its address
+   * in HOST and PORT.
+   */
   async serve(server, command) {
     const address = `HOST=${this.#cluster.addressOf(server)} PORT=${this.#webPort}`;
     let ended;
-    this.#collect(this.#spawn(`${address} exec ${command}`, server, "pipe")).then(
+    const child = this.#spawn(`${address} exec ${command}`, server, "pipe");
+    this.#collect(child).then(
       (result) => (ended = result),
       () => {}, // The example was interrupted.
     );
     await this.waitFor(`http://web${server}/`, () => {
       if (ended !== undefined) throw new Error(`\`${command}\` exited:\n${ended.output}`);
     });
+    return child.pid;
   }
 
   /** Starts nginx on each server, without root, and with the example's `nginx.conf` as its only site. */

@@ -1,0 +1,3 @@
+directory: /srv/ciruela/app
+append-only: false
+num-levels: 1

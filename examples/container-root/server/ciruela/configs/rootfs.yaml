@@ -1,0 +1,3 @@
+directory: /srv/ciruela/rootfs
+append-only: false
+num-levels: 1

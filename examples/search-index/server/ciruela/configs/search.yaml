@@ -1,0 +1,3 @@
+directory: /srv/ciruela/search
+append-only: false
+num-levels: 1
