@@ -59,11 +59,11 @@ jobs:
           curl --fail --silent --show-error --output /opt/node.exe "https://nodejs.org/dist/$(node --version)/win-x64/node.exe"
           echo CIRUELA_WINDOWS_NODE=/opt/node.exe >> "$GITHUB_ENV"
       # Debian has none of these programs.
-      - if: ${{ contains(fromJSON('["packaging/helm-chart", "packaging/kubernetes", "packaging/release"]'), matrix.name) }}
+      - if: ${{ contains(fromJSON('["packaging/helm-chart", "packaging/kubernetes", "packaging/release", "recipes/traefik"]'), matrix.name) }}
         uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: tools
-          create-args: --channel conda-forge actionlint etcd kubernetes-client kubernetes-helm kubernetes-server
+          create-args: --channel conda-forge actionlint etcd kubernetes-client kubernetes-helm kubernetes-server traefik
           init-shell: none
           micromamba-root-path: /opt/mamba
       - run: echo /opt/mamba/envs/tools/bin >> "$GITHUB_PATH"

@@ -78,6 +78,7 @@ const NSPAWN_NETWORK = [
   debian("openssh-client", "ssh"),
 ];
 const BOOTED_SYSTEM = [...NAMESPACES, SYSTEMD, debian("adduser"), debian("debconf")];
+const CONTAINER = [debian("bubblewrap", "bwrap"), debian("busybox-static", "/usr/share/doc/busybox-static")];
 const IMAGE_BUILD = [...NAMESPACES, debian("mmdebstrap"), debian("podman")];
 
 /** A part has the requirements of every key that its name starts with. */
@@ -95,6 +96,8 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   "consistency/conditional-changes": [...NAMESPACES, NFTABLES],
   "degraded-environment": [ROOT, debian("mount", "losetup"), debian("util-linux", "nsenter"), STRACE],
   doctor: [...NAMESPACES, NFTABLES],
+  "examples/application": [debian("curl")],
+  "examples/container-root": [debian("curl"), ...CONTAINER],
   "examples/currency-rates": [SYSTEMD],
   "examples/debian-repository": [
     NGINX,
@@ -103,6 +106,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
     ...["gpg", "gpg-agent", "jq"].map((name) => debian(name)),
   ],
   "examples/feature-flags": [debian("curl"), debian("python3")],
+  "examples/search-index": [debian("sqlite3")],
   "examples/static-site": [debian("curl"), NGINX],
   "faults/": [...LOOP_DISKS, STRACE],
   "fleet-lifecycle": NAMESPACES,
@@ -154,6 +158,15 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   "power-cut/": [...LOOP_DISKS, STRACE, GCC],
   "reader-examples": [GO, debian("php-cli", "php")],
   "readers-during-deploys": [debian("python3")],
+  "recipes/": [ROOT, debian("util-linux", "setpriv")],
+  "recipes/certificates": [NGINX, debian("openssl")],
+  "recipes/container-root": CONTAINER,
+  "recipes/model": [debian("fasttext")],
+  "recipes/php": [NGINX, debian("php-fpm", "/usr/share/doc/php-fpm")],
+  "recipes/prometheus": [debian("prometheus")],
+  "recipes/python": [debian("gunicorn")],
+  "recipes/sqlite": [debian("sqlite3")],
+  "recipes/traefik": [program("traefik")],
   "record-compatibility": [HISTORY],
   "script-compatibility": [HISTORY],
   "stored-data": [HISTORY],

@@ -1,0 +1,222 @@
+/**
+ * The scenario of every recipe in `docs/recipes.md`. One server is set up as the page says, and the real program is under
+ * load throughout:
+ *
+ *   five deployments -> a rejected build -> five deployments -> a rollback -> the clean-up of old versions
+ *
+ * Versions are numbers. A recipe builds the number into its files, and its `request` returns the numbers that it saw.
+ */
+import { existsSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { expect, onTestFinished } from "vitest";
+import { parse, stringify } from "yaml";
+import { build } from "../../support/ensure-built.ts";
+import { pause, type RunningProcess, until } from "../../support/rig/child-processes.ts";
+import { ClusterRig, writeFileTree } from "../../support/rig/cluster-rig.ts";
+import { WAIT_TIMEOUT_MS } from "../../support/time-limits.ts";
+import { Machine } from "./machine.ts";
+import { RecipeSection } from "./recipe-page.ts";
+
+export const REJECTED_VERSION = 666;
+const SERVER_FILE = "/etc/ciruela/server.yaml";
+const CLIENTS = 2;
+const REQUEST_INTERVAL_MS = 40;
+/** The server may take a minute to retry a version that was locked. */
+const CLEAN_UP_TIMEOUT_MS = 60_000 + WAIT_TIMEOUT_MS;
+/** The `check` hook of a recipe that prints none. */
+const DEFAULT_CHECK = ["test", "!", "-e", "{}/rejected"];
+
+export type RecipeContext = { readonly machine: Machine; readonly page: RecipeSection };
+
+export type Recipe = {
+  readonly heading: string;
+  /** The name of the base directory. */
+  readonly name: string;
+  /** Runs before the server starts. */
+  prepare?(context: RecipeContext): Promise<void>;
+  /** Creates the project's `build` directory. If the recipe prints a `check` hook, it must reject `REJECTED_VERSION`. */
+  build(context: RecipeContext, version: number): Promise<void> | void;
+  /** Starts the program, once version 1 is live. */
+  start?(context: RecipeContext): Promise<void> | void;
+  /** Makes one request, and returns the version of each part of the response, separated by spaces. */
+  request(context: RecipeContext): Promise<string>;
+  /** True if the recipe reloads the program with `ciruela watch`. */
+  readonly isReloaded?: boolean;
+  /** True if the program locks the version that it runs. The scenario then continues without reloads. */
+  readonly locksLiveVersion?: boolean;
+  /** True if a program keeps version 1 locked until `finish`. */
+  readonly locksFirstVersion?: boolean;
+  /** Makes further assertions, after the load has stopped. */
+  finish?(context: RecipeContext): Promise<void>;
+};
+
+export type LoadResult = { readonly requests: number; readonly failures: readonly string[] };
+
+type ServerFile = { directories: Record<string, Record<string, unknown>> };
+
+/** Replaces the project's `build` directory. */
+export function writeBuild(machine: Machine, files: Readonly<Record<string, string>>): void {
+  rmSync(machine.inProject("build"), { recursive: true, force: true });
+  writeFileTree(machine.inProject("build"), files);
+}
+
+/** @param net The test file's loopback subnet. */
+export async function runRecipe(
+  net: string,
+  recipe: Recipe,
+  hasVersionsDirectory = true,
+): Promise<LoadResult> {
+  await build();
+  const rig = await ClusterRig.create(net);
+  const machine = new Machine(rig);
+  const scenario = new Scenario(rig, machine, recipe, hasVersionsDirectory);
+  onTestFinished(async ({ task }) => {
+    await scenario.load.stop();
+    if (task.result?.state === "fail") console.error(machine.logs(), scenario.load.failures.slice(0, 5));
+    await machine.close();
+    await rig.close();
+  });
+  await scenario.run();
+  const { requests, failures } = scenario.load;
+  console.log(`${recipe.heading}: ${failures.length} of ${requests} requests failed`);
+  return { requests, failures };
+}
+
+/** Clients that record every error, every mixture of versions and every sight of the rejected build as a failure. */
+class Load {
+  requests = 0;
+  readonly failures: string[] = [];
+  /** The version in each client's last valid response. */
+  readonly #versions: number[] = Array.from({ length: CLIENTS }, () => 0);
+  #clients: readonly Promise<void>[] = [];
+  #isStopped = false;
+
+  start(request: () => Promise<string>): void {
+    this.#clients = this.#versions.map(async (_, client) => {
+      while (!this.#isStopped) {
+        const response = await request().catch(String);
+        const version = Number(/^(\d+)(?: \1)*$/.exec(response)?.[1]);
+        this.requests++;
+        if (Number.isNaN(version) || version === REJECTED_VERSION) this.failures.push(response);
+        else this.#versions[client] = version;
+        await pause(REQUEST_INTERVAL_MS);
+      }
+    });
+  }
+
+  /** Waits for some further requests, and until every client receives `version`. */
+  async waitFor(version: number): Promise<void> {
+    const enough = this.requests + 3 * CLIENTS;
+    await until(
+      `the program serves version ${version}`,
+      () => this.requests >= enough && this.#versions.every((each) => each === version),
+    );
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await Promise.all(this.#clients);
+  }
+}
+
+class Scenario {
+  readonly load = new Load();
+  readonly #rig: ClusterRig;
+  readonly #recipe: Recipe;
+  readonly #context: RecipeContext;
+  readonly #setUp: RecipeSection;
+  readonly #hasVersionsDirectory: boolean;
+  /** The real path of each version that went live, oldest first. */
+  readonly #realPaths: string[] = [];
+
+  constructor(rig: ClusterRig, machine: Machine, recipe: Recipe, hasVersionsDirectory: boolean) {
+    this.#rig = rig;
+    this.#recipe = recipe;
+    this.#context = { machine, page: new RecipeSection(recipe.heading) };
+    this.#setUp = new RecipeSection("Set up", (text) => text.replaceAll(/\bapp\b/g, recipe.name));
+    this.#hasVersionsDirectory = hasVersionsDirectory;
+  }
+
+  async run(): Promise<void> {
+    const [recipe, context, load] = [this.#recipe, this.#context, this.load];
+    const { machine, page } = context;
+    await this.#startServer();
+    await this.#deploy(1);
+    await recipe.start?.(context);
+    await until("the program responds", async () => (await recipe.request(context).catch(String))[0] === "1");
+    const watcher = recipe.isReloaded === true ? machine.start(page.command("ciruela watch")) : null;
+    load.start(() => recipe.request(context));
+
+    for (let version = 2; version <= 11; version++) {
+      await this.#deploy(version);
+      await load.waitFor(version);
+      if (version !== 6) continue;
+      await this.#deployRejectedBuild();
+      await load.waitFor(version);
+    }
+    await machine.outputOf(`ciruela rollback -d /${recipe.name}/current web1`);
+    this.#recordRealPath();
+    await load.waitFor(10);
+    await this.#waitForCleanUp(this.#realPaths.slice(recipe.locksFirstVersion === true ? 1 : 0, -2));
+    await load.waitFor(10);
+    if (recipe.locksLiveVersion === true) await this.#deployWithoutReloads(watcher);
+    await load.stop();
+
+    await recipe.finish?.(context);
+    if (recipe.locksFirstVersion === true) await this.#waitForCleanUp(this.#realPaths.slice(0, 1));
+    expect([...this.#setUp.unusedCommands, ...page.unusedCommands]).toEqual([]);
+    expect(await this.#rig.page(1)).toMatchObject({ problems: [] });
+  }
+
+  async #startServer(): Promise<void> {
+    const { machine, page } = this.#context;
+    const { name } = this.#recipe;
+    this.#rig.configure(1, [1]);
+    machine.install(
+      "/etc/ciruela/configs/site.yaml",
+      readFileSync("packaging/etc/configs/site.yaml", "utf8"),
+    );
+    await machine.outputOf(this.#setUp.command("install"));
+    const settings: Record<string, unknown> = { check: DEFAULT_CHECK };
+    for (const [path, text] of [...this.#setUp.files, ...page.files])
+      if (path === SERVER_FILE) Object.assign(settings, (parse(text) as ServerFile).directories[name]);
+      else machine.install(path, text);
+    if (!this.#hasVersionsDirectory) delete settings["versions-directory"];
+    // The rollback needs one kept version. With more, the clean-up would start later.
+    machine.install(SERVER_FILE, stringify({ "keep-versions": 1, directories: { [name]: settings } }));
+    await this.#recipe.prepare?.(this.#context);
+    await this.#rig.start(1);
+  }
+
+  async #deploy(version: number): Promise<void> {
+    await this.#recipe.build(this.#context, version);
+    await this.#context.machine.outputOf(this.#setUp.command("ciruela sync"));
+    this.#recordRealPath();
+  }
+
+  #recordRealPath(): void {
+    this.#realPaths.push(realpathSync(`${this.#rig.rootOf(1, this.#recipe.name)}/current`));
+  }
+
+  async #deployRejectedBuild(): Promise<void> {
+    const { machine } = this.#context;
+    await this.#recipe.build(this.#context, REJECTED_VERSION);
+    writeFileSync(machine.inProject("build/rejected"), "");
+    const { status, stderr } = await machine.run(this.#setUp.command("ciruela sync"));
+    expect(stderr).toContain("the check hook failed");
+    expect(status).toBe(3);
+  }
+
+  async #waitForCleanUp(paths: readonly string[]): Promise<void> {
+    if (!this.#hasVersionsDirectory) return;
+    const isClean = (): boolean => !paths.some((path) => existsSync(path));
+    await until("the server has deleted the old versions", isClean, CLEAN_UP_TIMEOUT_MS);
+  }
+
+  /** Deploys until the server has deleted a version that is newer than the program's, which only a lock can have saved. */
+  async #deployWithoutReloads(watcher: RunningProcess | null): Promise<void> {
+    await watcher?.stop("SIGTERM");
+    for (const version of [12, 13, 14]) await this.#deploy(version);
+    await this.#waitForCleanUp(this.#realPaths.slice(-3, -2));
+    await this.load.waitFor(10);
+  }
+}
