@@ -126,7 +126,9 @@ function checkOptions(words: readonly string[], { options }: CommandModel): stri
       : options.some(
           (option) => option.short === word.slice(0, 2) && (word.length === 2 || takesValue(option)),
         );
-  const unknown = words.find((word) => /^-{1,2}[a-zA-Z]/.test(word) && !isKnown(word));
+  // The words after `--` belong to another program, such as the command of `watch`.
+  const own = words.includes("--") ? words.slice(0, words.indexOf("--")) : words;
+  const unknown = own.find((word) => /^-{1,2}[a-zA-Z]/.test(word) && !isKnown(word));
   return unknown === undefined ? null : `no option ${unknown}`;
 }
 

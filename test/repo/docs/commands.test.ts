@@ -110,6 +110,7 @@ test.each([
   "ciruela-server -c /etc/ciruela keygen --add cluster.key",
   "npm run X -- --option",
   "ciruela sync --replace=./build:/site/x -m host  # --wrong",
+  "ciruela watch -d /srv/site -- other --wrong",
   "echo 'ciruela --wrong'",
   "npm ci && npm start",
 ])("the docs checker accepts a valid Ciruela command or a command of another program: %s", (command) => {
