@@ -84,9 +84,9 @@ import { recycleSpareTree } from "../reuse/recycle-tree.ts";
 import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { usingDatabaseIfPresent } from "../io/database-directory.ts";
 import { isWorthWatching } from "../commit/sync-tree.ts";
-import { attachTree, type Base, liveTree, locateTree, openTree, treeOf } from "../io/trees.ts";
+import { attachTree, type Base, liveTree, openTree, treeOf } from "../io/trees.ts";
 import { findAddedFiles } from "./added-files.ts";
-import { isResumable, resetStage } from "./stage-reuse.ts";
+import { isResumable, renameRealPath, resetStage } from "./stage-reuse.ts";
 
 /**
  * The mode of a stage directory until its commit, which changes it before the first sync. Linux reports lost writes
@@ -181,7 +181,8 @@ function* prepareIn(base: Base, preparation: Preparation): StorageRoutine<void> 
     yield* resetStage(base, tree, stage);
     yield* makeDirectory(base.hidden, tree.entry);
   }
-  if (!(yield* locateTree(base, tree)).isLinked) yield* attachTree(base, tree, image, stage);
+  if (base.linkPrefix !== null)
+    yield* isNew ? attachTree(base, tree, image, stage) : renameRealPath(base, tree, image, stage);
   yield* using(openTree(base, tree), (dir) => apart(fillStage(base, dir, isNew ? null : top, preparation)));
 }
 

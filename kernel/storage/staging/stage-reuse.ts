@@ -8,8 +8,8 @@ import { parseVersionName } from "../io/on-disk-names.ts";
 import { removeTree } from "../io/remove-tree.ts";
 import { unlessRefused } from "../io/storage-error.ts";
 import type { StorageRoutine } from "../io/syscall-types.ts";
-import { statIfPresent, unless, using } from "../io/syscalls.ts";
-import { type Base, locateTree, moveTree, type Tree, treeOf } from "../io/trees.ts";
+import { statIfPresent, statName, sync, unless, using } from "../io/syscalls.ts";
+import { attachTree, type Base, detachTree, locateTree, moveTree, type Tree, treeOf } from "../io/trees.ts";
 
 export function* isResumable(base: Base, tree: Tree, image: ImageId): StorageRoutine<boolean> {
   const found = yield* locateTree(base, tree);
@@ -20,6 +20,15 @@ export function* isResumable(base: Base, tree: Tree, image: ImageId): StorageRou
   return yield* using(openForLock(found), function* (dir) {
     return dir === null || (yield* tryLock(dir));
   });
+}
+
+/** Gives a resumed stage a new real path, because a switch that a power failure undid may have published the old one. */
+export function* renameRealPath(base: Base, tree: Tree, image: ImageId, stage: string): StorageRoutine<void> {
+  const found = yield* locateTree(base, tree);
+  if (found.isLinked) yield* detachTree(base, tree, found.entry);
+  const { changedMs } = yield* statName(base.hidden, tree.entry);
+  yield* attachTree(base, tree, image, `${stage}r${Math.floor(changedMs).toString(36)}`);
+  yield* sync(base.hidden);
 }
 
 /** Frees the stage's name. A tree that is in use gets another temporary name, under which the next start finds it. */
