@@ -27,7 +27,11 @@ import {
 } from "./server-file.ts";
 import { listSortedNames, readTextFile, skipDamagedLines } from "../../config/text-file.ts";
 import { misnamedFileWarnings, misnamedKeyWarnings } from "./warnings/misnamed-files.ts";
-import { type ReservedDirectory, withVersionsDirectories } from "./versions-directory.ts";
+import {
+  exposesPrivateFiles,
+  type ReservedDirectory,
+  withVersionsDirectories,
+} from "./versions-directory.ts";
 
 export type LoadedConfig = {
   /** Base directories, sorted by key. */
@@ -98,20 +102,24 @@ export function loadConfigDirectory(path: string, db: string): ConfigLoadResult 
   const { peers } = readPeersFile(path, collector, collector.warnings);
   const { settings, security, warnings: serverWarnings, locate } = readServerFile(path, collector);
   locators.set(join(path, "server.yaml"), locate);
-  const directories = withVersionsDirectories(
-    configs.directories,
-    settings,
-    reserved,
-    (key, what, remedy) => {
-      const position = locateOption(locators, join(path, "server.yaml"), [
-        "directories",
-        key,
-        "versions-directory",
-      ]);
-      collector.problems.push({ ...position, what, remedy });
-    },
+  const versionsProblem = (key: string, what: string, remedy: string): ConfigProblem => ({
+    ...locateOption(locators, join(path, "server.yaml"), ["directories", key, "versions-directory"]),
+    what,
+    remedy,
+  });
+  const directories = withVersionsDirectories(configs.directories, settings, reserved, (...problem) =>
+    collector.problems.push(versionsProblem(...problem)),
   );
-  const optionWarnings = [...configs.optionWarnings, ...serverWarnings];
+  const exposed = directories
+    .filter(exposesPrivateFiles)
+    .map(({ key }) =>
+      versionsProblem(
+        key,
+        `the base directory of ${quoteForMessage(key)} is private, but its versions-directory is not`,
+        "give both the same mode, and reload",
+      ),
+    );
+  const optionWarnings = [...configs.optionWarnings, ...serverWarnings, ...exposed];
   collector.warnings.push(
     ...downloadKeyWarnings(path, { settings, directories, keys, locators }, invalidKeys),
   );

@@ -1,11 +1,11 @@
 /** Validates `versions-directory` against the other directories, and derives the relative path that deployed links use. */
-import { closeSync, constants, fstatSync, openSync } from "node:fs";
+import { accessSync, closeSync, constants, fstatSync, openSync, statSync } from "node:fs";
 import { relative } from "node:path";
 import { type DirectoryConfig, type ServerSettings, settingsOf } from "../../../kernel/boundary/config.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { quoteForMessage } from "../../config/config-problem.ts";
 import { mountIdOf } from "../../disk/linux/mount-table.ts";
-import { errnoOf } from "../../process/io/os-error.ts";
+import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import { overlapOf, resolveRealPath } from "./warnings/directory-overlap.ts";
 
 /** A directory that no versions directory may overlap. */
@@ -64,11 +64,26 @@ function describeMountFault(base: string, versions: string): readonly [what: str
       found.error === "ENOENT" ? "does not exist" : `cannot be opened (${found.error})`,
       "create it as a directory, with the owner and mode of the base directory",
     ];
-  if (found.mount === expected.mount) return null;
+  if (found.mount === expected.mount)
+    return isWritable(base) && !isWritable(versions)
+      ? ["is not writable by the server's user", "give it the owner and mode of the base directory"]
+      : null;
   return [
     "is on another mount than the base directory, so versions cannot be switched",
     "put both below one mount point, and name their common parent in a container's volume or in ReadWritePaths=",
   ];
+}
+
+function isWritable(path: string): boolean {
+  return tryOr(false, () => accessSync(path, constants.W_OK | constants.X_OK) === undefined);
+}
+
+/** Returns true if the versions directory lets in the group or other users, but its base directory does not. */
+export function exposesPrivateFiles({ root, versions }: DirectoryConfig): boolean {
+  return (
+    versions !== undefined &&
+    tryOr(false, () => (statSync(versions.root).mode & ~statSync(root).mode & 0o011) !== 0)
+  );
 }
 
 function mountOf(path: string): { readonly mount: string } | { readonly error: string } {

@@ -14,7 +14,14 @@ import { text, unsigned } from "../../core/wire/cbor/value-codecs.ts";
 import type { DiskRequest, VersionsDirectory } from "../disk-requests.ts";
 import { readBoundedFile, replaceFile } from "../io/atomic-file.ts";
 import { usingBaseAt } from "../io/base-directory.ts";
-import { LAYOUTS, PIN_PREFIX, parseVersionName, SIGNATURES, TEMPORARY_PREFIX } from "../io/on-disk-names.ts";
+import {
+  FOREIGN_PREFIX,
+  LAYOUTS,
+  PIN_PREFIX,
+  parseVersionName,
+  SIGNATURES,
+  TEMPORARY_PREFIX,
+} from "../io/on-disk-names.ts";
 import type { FileName, Handle, RootName, StorageRoutine } from "../io/syscall-types.ts";
 import {
   barrier,
@@ -61,8 +68,10 @@ export function* convertLayout(db: Handle, request: DiskRequest<"adopt">): Stora
   );
   for (const names of bases ?? []) {
     // Recovery reports a base directory that it cannot open, and continues with the others.
-    const moving = usingBaseAt(request, names, "fail", hideTemporaryNames);
-    yield* unless("missing", unless("not_a_directory", unless("not_permitted", moving)));
+    const opening = usingBaseAt(request, names, "fail", ({ live }) => list(live));
+    const entries = yield* unless("missing", unless("not_a_directory", unless("not_permitted", opening)));
+    const hidden = (entries ?? []).filter((name) => name.startsWith(TEMPORARY_PREFIX));
+    if (hidden.length > 0) yield* usingBaseAt(request, names, "fail", hideNames.bind(null, hidden));
   }
   return true;
 }
@@ -86,18 +95,21 @@ function* listBases(dir: Handle, depth: number): StorageRoutine<readonly (readon
   return bases;
 }
 
-function* hideTemporaryNames(base: Base, parents: readonly Handle[]): StorageRoutine<void> {
-  const names = (yield* list(base.live)).filter((name) => name.startsWith(TEMPORARY_PREFIX));
-  if (names.length === 0) return;
+function* hideNames(
+  names: readonly FileName[],
+  base: Base,
+  parents: readonly Handle[],
+): StorageRoutine<void> {
   yield* barrier(parents);
   yield* moveAll(names, base.live, base.hidden);
   yield* barrier([base.live, base.hidden]);
 }
 
-/** A name that is taken, is a mount point or is another user's directory stays where it is. */
+/** A name that is taken, is a mount point or is another user's foreign tree stays where it is. */
 function* moveAll(names: readonly FileName[], from: Handle, to: Handle): StorageRoutine<void> {
   for (const name of names) {
-    yield* unless("exists", unless("busy", unless("not_permitted", rename(from, name, to, name, "keep"))));
+    const moving = unless("exists", unless("busy", rename(from, name, to, name, "keep")));
+    yield* name.startsWith(FOREIGN_PREFIX) ? unless("not_permitted", moving) : moving;
     yield* checkpoint();
   }
 }

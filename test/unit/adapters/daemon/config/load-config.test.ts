@@ -336,3 +336,17 @@ test.each([
   write({ "server.yaml": text.replaceAll("BASE", base) });
   expect(read().problems).toEqual(problem === null ? [] : [expect.stringMatching(problem)]);
 });
+
+test.each([
+  [0o700, 0],
+  [0o755, 1],
+])("warns if the versions directory of a private base directory has the mode %d", (mode, count) => {
+  mkdirSync(join(base, "a"), { mode: 0o700 });
+  mkdirSync(join(base, "v"), { mode });
+  write({
+    "configs/a.yaml": VALID_CONFIG.replace("/srv/a", join(base, "a")),
+    "server.yaml": `directories: {a: {versions-directory: ${base}/v}}`,
+  });
+  const { optionWarnings } = loadConfigDirectory(directory, join(base, "db")).config;
+  expect(optionWarnings.filter(({ what }) => what.includes("is private"))).toHaveLength(count);
+});

@@ -17,6 +17,7 @@ import {
   uploadTree,
   uploadUntilCommit,
   useFreshWorld,
+  withFailingCalls,
 } from "../storage-fixtures.ts";
 
 const world = useFreshWorld(createRealWorld);
@@ -88,6 +89,31 @@ test("converts live and replaced trees in both directions without changing their
     expect(fs.readdirSync(base())).toEqual(isLinked ? ["app"] : [".tmp.app.s3", "app"]);
     expect(fs.readdirSync(`${versionsRoot()}/group`)).toHaveLength(isLinked ? 2 : 0);
   }
+});
+
+test("keeps a kept version if the conversion cannot write to the versions directory", () => {
+  deploy(1, false);
+  const state = start(false).found[0].committed;
+  deploy(2, false);
+  mustRun(world, "done", {
+    kind: "keep_version",
+    place: placeOf(false),
+    stage: "s2",
+    state,
+    isTakenBack: false,
+  });
+  const isMove = (call) => call.call === "rename" && call.from === ".tmp.app.s2";
+  const failing = withFailingCalls(world, isMove, "not_permitted");
+  expect(mustRun(failing, "adopted", { ...adoptRequest(world), ...layoutOf(true) }).unread).toHaveLength(1);
+  expect(start().kept).toMatchObject([{ stage: "s2" }]);
+});
+
+test("resumes a stage under a new real path, because the old one may have been published", () => {
+  const upload = { sealed: sealTree(world, { file: "v1" }), place: placeOf() };
+  uploadUntilCommit(world, upload);
+  const before = fs.realpathSync(`${versionsRoot()}/group/.tmp.app.s1`);
+  expect(runUpload(world, upload).blocks).toBe(0);
+  expect([read(live()), fs.existsSync(before)]).toEqual(["v1", false]);
 });
 
 test("start-up deletes an unreferenced tree, but neither other names nor the target of an operator's link", () => {
