@@ -45,3 +45,8 @@ export const CHECK_REFUSED = "check_refused";
 export const CHECK_CHANGED = "check_changed";
 /** Reason code for abandoning a version because the `check` hook did not finish. This failure may be temporary. */
 export const CHECK_FAILED = "check_failed";
+
+/** Returns a hook's output without the random tags in the names of trees, so that equal outputs of servers compare equal. */
+export function comparableOutputOf(output: string): string {
+  return output.replace(/(\.[0-9a-f]{12}|\.tmp\.[^/\s]+)\.[0-9a-z]+/g, "$1");
+}

@@ -50,6 +50,7 @@ import {
 import type { ReportOf } from "../../../client/report/report-types.ts";
 import { describeApproval } from "../../../client/report/notices/record-messages.ts";
 import { EXIT } from "../../session/exit-status.ts";
+import { comparableOutputOf } from "../../../../kernel/core/model/hook-report.ts";
 
 export type LineReporterOptions = ReporterOptions & {
   readonly stderr: Output;
@@ -82,7 +83,11 @@ export function createLineReporter(options: LineReporterOptions): Reporter {
 
   function printHookFailure(report: ReportOf<"received" | "aborted">): void {
     const lines = formatHookFailure(report);
-    if (lines.length > 0 && isNewCause(report, report.hooks?.how, report.hooks?.output)) print(...lines);
+    if (
+      lines.length > 0 &&
+      isNewCause(report, report.hooks?.how, comparableOutputOf(report.hooks?.output ?? ""))
+    )
+      print(...lines);
   }
 
   return withFail({

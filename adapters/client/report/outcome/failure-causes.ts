@@ -14,6 +14,7 @@ import { printable } from "../text-formatting.ts";
 import { compareNames, groupBy } from "../format.ts";
 import type { ServerNames } from "../server-names.ts";
 import { describeApproval } from "../notices/record-messages.ts";
+import { comparableOutputOf } from "../../../../kernel/core/model/hook-report.ts";
 
 /**
  * Maximum number of distinct hook outputs to print. Output often contains a host name or time, so it can differ on
@@ -88,11 +89,11 @@ function describeHookFailures(upload: UploadStatus, names: ServerNames): readonl
     const outputs = [
       ...groupBy(
         group.filter(({ how }) => how !== null),
-        ({ output }) => output,
+        ({ output }) => comparableOutputOf(output),
       ),
     ];
-    const body = outputs.slice(0, HOOK_OUTPUTS_MAX).flatMap(([output, same]) => {
-      const lines = output.split("\n").filter((line) => line.trim() !== "");
+    const body = outputs.slice(0, HOOK_OUTPUTS_MAX).flatMap(([, same]) => {
+      const lines = (same[0]?.output ?? "").split("\n").filter((line) => line.trim() !== "");
       const label = outputs.length > 1 && lines.length > 0 ? [`  Output on ${listOf(same)}:`] : [];
       return [...label, ...lines.map((line) => INDENT + printable(line.replaceAll("\t", INDENT)))];
     });
