@@ -19,6 +19,7 @@ export function startLoadBalancer(
   directory: string,
   host: string,
   origins: readonly string[],
+  directives = "",
 ): Promise<string> {
   const servers = origins.map((origin) => `server ${new URL(origin).host};`).join(" ");
   return startNginx(
@@ -34,6 +35,7 @@ export function startLoadBalancer(
           proxy_set_header Connection "";
           proxy_next_upstream off; # A retry would hide an error.
           add_header X-Upstream $upstream_addr always;
+          ${directives}
         }
       }`,
   );

@@ -158,6 +158,11 @@ def inspect_disk(database, images, key):
             wrong.append("%s is no directory" % path)
         elif name != "lost+found":
             own("/%s/%s" % (key, name))["tree"] = tree_id(os.fsencode(path))
+    versions = os.path.join(os.path.dirname(images), "versions")
+    if os.path.isdir(versions):
+        entries = [os.path.join(each, name) for each in (images, versions) for name in os.listdir(each)]
+        targets = {os.path.basename(os.readlink(entry)) for entry in entries if os.path.islink(entry)}
+        left.extend(name for name in sorted(os.listdir(versions)) if name not in targets)
     return {"paths": paths, "wrong": wrong, "left": left}
 
 

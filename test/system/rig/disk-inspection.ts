@@ -1,5 +1,5 @@
 /** Inspects a server's disk with the independent checker `check.py`, and waits for a disk to become idle. */
-import { lstatSync, readdirSync } from "node:fs";
+import { existsSync, lstatSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../../support/rig/child-processes.ts";
 import { runPython } from "./loopback-disk.ts";
@@ -94,7 +94,7 @@ export async function waitForIdleDisk(root: string, stop: () => boolean = () => 
 /** Returns each entry's name, inode, ctime and size. If a directory vanishes during the scan, the result is unique. */
 function fingerprintDisk(root: string): string {
   const lines: string[] = [];
-  for (const part of ["db", "site"]) {
+  for (const part of ["db", "site", "versions"].filter((each) => existsSync(join(root, each)))) {
     for (const name of namesIn(join(root, part))) {
       const stat = lstatSync(join(root, part, name), { throwIfNoEntry: false });
       lines.push(`${part}/${name} ${stat?.ino} ${stat?.ctimeMs} ${stat?.size}`);

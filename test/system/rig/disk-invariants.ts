@@ -114,7 +114,7 @@ function isLower(last: PathInspection["floor"], first: PathInspection["floor"]):
 
 /** Checks that nothing outside the server's own directories was created or modified. */
 export function findOutsideChanges(root: string): readonly string[] {
-  const names = readdirSync(root).filter((name) => name !== "lost+found");
+  const names = readdirSync(root).filter((name) => name !== "lost+found" && name !== "versions");
   const out =
     names.toSorted().join(" ") === "canary db site" ? [] : [`unexpected entries: ${names.join(" ")}`];
   return readFileSync(join(root, "canary/file"), "utf8") === SENTINEL_CONTENT

@@ -14,7 +14,7 @@ import { uploadAndWait, type CrashScenario, CRASH_SCENARIOS, selectScenarios } f
 
 /** The half-finished disks, each with the scenario to run and the system call before which the server is killed. */
 const INTERRUPTED_DISKS: readonly (readonly [InitialDisk, story: CrashScenario["name"], last: RegExp])[] = [
-  ["half_uploaded", "replace", /^renameat2 site\/.* exchange$/],
+  ["half_uploaded", "replace", /^renameat2 \S+ site\/current exchange$/],
   ["half_replaced", "replace", /^renameat .*\/current\.new\.state .*\/current\.state/],
   ["half_removed", "removal", /^unlinkat .*\/current\.state/],
 ];
@@ -40,6 +40,7 @@ async function makeBaseDisk(fixture: CrashFixture): Promise<void> {
   makeDiskImage(file);
   const disk = mountDiskImage(file, join(fixture.directory, "base"));
   for (const each of ["db", "site", "canary"]) mkdirSync(join(disk.root, each));
+  if (process.env["LAYOUT"] === "linked") mkdirSync(join(disk.root, "versions"));
   writeFileSync(join(disk.root, "canary/file"), SENTINEL_CONTENT);
   const server = fixture.server(disk, join(fixture.directory, "base-config"), 250, "", null);
   if (!(await server.listens())) throw new Error(server.log());

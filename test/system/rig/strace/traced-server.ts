@@ -3,7 +3,7 @@
  * call.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import {
   waitUntilListening,
@@ -60,6 +60,9 @@ export class TracedServer {
     const config = join(directory, "config");
     const directories = { site: { directory: join(root, "site"), more: yaml } };
     writeConfig(config, { masterKeys: [publicKey], peers: [], directories });
+    const versions = join(root, "versions");
+    if (existsSync(versions))
+      writeFileSync(join(config, "server.yaml"), `directories: {site: {versions-directory: ${versions}}}`);
     // With -D, strace runs detached, so that the process we spawn is the server itself.
     const strace =
       straceOptions?.from === "start" ? ["strace", "-D", "-f", ...straceArguments(straceOptions, root)] : [];
