@@ -75,7 +75,7 @@ export type RestoreSource = { readonly kept: string; readonly hidden: readonly s
 
 export function withVersions(request: DiskRequest, versions: VersionsDirectory): DiskRequest {
   const located = "place" in request ? { place: { ...request.place, versions } } : { versions };
-  return { ...request, ...located } as DiskRequest;
+  return { ...request, ...located };
 }
 
 export type DiskRequestKind = keyof DiskRequestFields;

@@ -429,7 +429,7 @@ export const NOTIFICATIONS = messages({
     count: advisory(RECEIPT_COUNT),
     /** Set if `mtime-step` has delayed the commit. Older releases ignore it. */
     isDelayed: keyed("delayed", marker),
-    /** What programs had added to the replaced tree. Older releases ignore it. */
+    /** The files that programs had added to the replaced tree. Older releases ignore it. */
     addedFiles: keyed("added", advisory(ADDED_FILES)),
     /** Set if the sender has just committed the image, and would confirm it to this client. Requires `multiplex`. */
     isConfirmed: keyed("confirmed", marker),

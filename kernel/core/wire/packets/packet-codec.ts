@@ -105,7 +105,7 @@ const MESSAGES = messages({
     timestamp: advisory(unsigned),
     /** Set if `mtime-step` has delayed the commit. Older releases ignore it. */
     isDelayed: keyed("delayed", marker),
-    /** What programs had added to the replaced tree. Older releases ignore it. */
+    /** The files that programs had added to the replaced tree. Older releases ignore it. */
     addedFiles: keyed("added", advisory(ADDED_FILES)),
   },
   /**

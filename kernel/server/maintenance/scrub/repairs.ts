@@ -159,7 +159,7 @@ function newerThanRecordFilter(node: NodeState): (path: VPath) => boolean {
   const { catchUp, backlog } = node.antiEntropy;
   let offered: ReadonlySet<VPath> | undefined;
   return (path) => {
-    // A tree counts as missing if it lacks a top-level entry of its record, which another version may well do.
+    // A tree counts as missing if a top-level entry of its record is absent, as it may well be in another version.
     if (sparseMetadataAt(node.catalog.sparse, path).tree !== "unidentified") return false;
     if (node.now.mono < (catchUp.comparedAt ?? Infinity)) return true;
     offered ??= new Set(backlog.flatMap((offer) => (offer.isSignatureOnly ? [] : offer.path)));
