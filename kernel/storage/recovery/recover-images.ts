@@ -164,11 +164,15 @@ export function* recoverImage(
 
 /**
  * Returns true if the image's directory seems to have been replaced, because its mtime differs from the one that the
- * last commit recorded.
+ * last commit recorded, or because that commit raised the floor for another image and did not reach the state file.
  */
 function isOtherTree(record: PathRecords, status: FileStat | null): boolean {
-  const { committed, treeTime } = record;
-  return committed !== null && treeTime !== null && status !== null && !hasRecordedTime(record, status);
+  const { committed, published, treeTime } = record;
+  if (committed === null || treeTime === null || status === null) return false;
+  if (!hasRecordedTime(record, status)) return true;
+  const version = versionOf(committed);
+  if (published === null || version === null) return false;
+  return published.image !== version.image && compareVersions(published, version) > 0;
 }
 
 /** Returns true if a removal was interrupted after it wrote the tombstone but before it deleted the state file. */

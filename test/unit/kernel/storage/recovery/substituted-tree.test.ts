@@ -53,6 +53,15 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(isSubstituted()).toBe(false);
   });
 
+  test("startup reports the tree as substituted if the floor records the commit of a newer image", () => {
+    inDirectory(world, world.roots.db, "signatures/key/group", function* (states) {
+      const floor = yield* readFloor(states, "app");
+      const published = { image: "f".repeat(64), timestamp: floor.published.timestamp + 1 };
+      yield* putFloor(states, "app", { ...floor, published });
+    });
+    expect(isSubstituted()).toBe(true);
+  });
+
   test("startup distinguishes two trees of one second, but accepts a backup that has dropped the milliseconds", () => {
     runUpload(world, { sealed, stage: "s2", mode: "replace", timestamp: 9_020, mtimeStepMs: 1 });
     simulateRestore(9_010);
