@@ -7,6 +7,7 @@ export const INVARIANTS = {
   image_changed: "the content, mode and mtime of a published file never change",
   folder_changed: "a directory that was once published at a path never holds different content",
   time_not_later: "a file with new content has a later mtime, and no mtime is far in the future",
+  time_not_adopted: "a server that joins gives the files that it writes the mtimes of its source",
   stray_entry: "a base directory contains only images",
   foreign_deleted: "a server never deletes a directory that another program created at an image's path",
   outside_modified: "a server never modifies or moves a volume that is mounted inside one of its trees",

@@ -7,6 +7,7 @@ import { durableDatabase } from "./database.ts";
 import { noLeftovers } from "./leftovers.ts";
 import { foundedErrors } from "./logged-errors.ts";
 import { correctMessages } from "./messages.ts";
+import { adoptedTimes } from "./peer-times.ts";
 import { watchModifiedFiles } from "./preconditions.ts";
 import { immutableFiles } from "./published-files.ts";
 import { limitedTraffic } from "./traffic-limits.ts";
@@ -24,6 +25,7 @@ export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   foundedErrors,
   correctMessages,
   immutableFiles,
+  adoptedTimes,
   limitedTraffic,
   minimalTransfers,
   consistentReports,

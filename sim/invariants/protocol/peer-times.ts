@@ -1,0 +1,75 @@
+/**
+ * A server that joins gives the files that it writes the modification times of its source, if that responds in time. This covers the
+ * first tree at each path, for which only the server's clock can rule out a time.
+ */
+import { subtreeAt } from "../../runner/observation/inspect-server.ts";
+import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
+import { cborFieldOf, hexFieldOf } from "../frame-decoder.ts";
+import { type InvariantFactory, perProcess } from "../invariant.ts";
+import { getOrCreate } from "../tables.ts";
+import { Violation } from "../violation.ts";
+
+type TimesRequest = { readonly path: string; readonly image: string | null; readonly at: number };
+
+const PROMPT_MICROSECONDS = 1_000_000;
+const AHEAD_MS_MAX = 60_000;
+
+export const adoptedTimes: InvariantFactory = ({ model, world }) => {
+  /** The requests that a process has sent or received, by direction, connection and ID. */
+  const requests = perProcess(() => new Map<string, TimesRequest>());
+  /** By path, the image for which a process has received a prompt response, and when it had asked. */
+  const answered = perProcess(() => new Map<string, TimesRequest>());
+  /** By path and image, the trees whose times a server has sent. */
+  const offered = new Map<string, Subtree[]>();
+  /** By server, the paths that have had a tree, and the inodes of those trees. */
+  const earlier = new Map<string, { paths: Set<string>; inodes: Set<number> }>();
+
+  return {
+    onStep(host, { sent, received }) {
+      for (const frame of received?.type === "GetTimes" ? [received, ...sent] : sent) {
+        if (frame.type !== "GetTimes") continue;
+        const isOurs = (frame === received) === (frame.kind === "response");
+        const key = `${isOurs} ${frame.conn} ${frame.id}`;
+        const path = cborFieldOf(frame.body, "path");
+        if (typeof path === "string")
+          requests(host).set(key, { path, image: hexFieldOf(frame.body, "image"), at: model.env.now() });
+        const request = requests(host).get(key);
+        if (request === undefined || cborFieldOf(frame.body, "data") === null) continue;
+        const tree = isOurs ? null : subtreeAt(host, request.path);
+        if (tree !== null) getOrCreate(offered, `${request.path} ${request.image}`, () => []).push(tree);
+        if (isOurs && model.env.now() - request.at < PROMPT_MICROSECONDS)
+          answered(host).set(request.path, request);
+      }
+    },
+    onFact(fact) {
+      if (fact.kind !== "tree_changed") return;
+      const host = world.host(fact.host);
+      const tree = host === undefined ? null : subtreeAt(host, fact.path);
+      if (host === undefined || tree === null) return;
+      const { paths, inodes } = getOrCreate(earlier, fact.host, () => ({
+        paths: new Set<string>(),
+        inodes: new Set<number>(),
+      }));
+      const request =
+        fact.by === "server" && !paths.has(fact.path) ? answered(host).get(fact.path) : undefined;
+      const isAnswered = fact.tree.kind === "image" && request?.image === fact.tree.image;
+      const sources = isAnswered ? (offered.get(`${fact.path} ${request.image}`) ?? []) : [];
+      const limit = model.wallRangeSince(fact.host, request?.at ?? 0)[0] + AHEAD_MS_MAX;
+      for (const [name, file] of tree.entries) {
+        if (file.kind !== "file" || inodes.has(file.inode)) continue;
+        const times = sources.flatMap(({ entries }) => {
+          const entry = entries.get(name);
+          return entry?.kind === "file" ? [Math.round(entry.modified * 1_000)] : [];
+        });
+        const time = Math.round(file.modified * 1_000);
+        if (times.length > 0 && !times.includes(time) && Math.max(...times) <= limit)
+          throw new Violation(
+            "time_not_adopted",
+            `${fact.host} gave ${fact.path}/${name} the mtime ${time}, but its source has ${times.join(" or ")}`,
+          );
+        inodes.add(file.inode);
+      }
+      paths.add(fact.path);
+    },
+  };
+};
