@@ -29,7 +29,6 @@ import {
   imagesRoot,
   list,
   rename,
-  statIfPresent,
   statName,
   sync,
   unless,
@@ -77,9 +76,9 @@ export function* convertLayout(db: Handle, request: DiskRequest<"adopt">): Stora
 }
 
 function* readLayout(db: Handle, key: FileName): StorageRoutine<Layout | null> {
-  if ((yield* statIfPresent(db, LAYOUTS)) === null) return null;
-  const contents = yield* usingPath(db, [LAYOUTS], (dir) => readBoundedFile(dir, key, RECORD_BYTES_MAX));
-  const record = contents.kind === "bytes" ? decodeFile(RECORD, contents.bytes) : null;
+  const reading = usingPath(db, [LAYOUTS], (dir) => readBoundedFile(dir, key, RECORD_BYTES_MAX));
+  const contents = yield* unless("missing", reading);
+  const record = contents?.kind === "bytes" ? decodeFile(RECORD, contents.bytes) : null;
   return record && { ...record, root: record.root as RootName };
 }
 

@@ -6,13 +6,13 @@ import { diskPathOf } from "../../runner/observation/inspect-server.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { VERSIONS_ROOT } from "../../world/network/addresses.ts";
-import type { InvariantFactory } from "../invariant.ts";
+import type { CheckedRun, Invariant } from "../invariant.ts";
 import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
 type Published = { readonly image: string; readonly tree: Subtree };
 
-export const realPaths: InvariantFactory = ({ model, world }) => {
+export function realPaths({ model, world }: CheckedRun): Invariant {
   /** By server and real path, what readers have seen there. */
   const published = new Map<string, Map<string, Published>>();
 
@@ -81,4 +81,4 @@ export const realPaths: InvariantFactory = ({ model, world }) => {
       if ((call === "rename" || call === "unlink") && published.has(host.name)) check(host);
     },
   };
-};
+}

@@ -27,6 +27,7 @@ test("`sync` uses the same defaults as 0.6.12 when no options are given", async 
     retain: [],
     retainForMs: null,
     dropRetained: false,
+    copyOutsideLinks: false,
     retention: null,
     message: null,
     meta: [],
