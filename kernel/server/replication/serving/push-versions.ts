@@ -134,8 +134,8 @@ function flush(node: NodeState, conn: ConnId, session: WatchSession, added: read
     directories.set(key, directory);
     const { report } = directory;
     const held = report.kind === "served" ? heldVersionAt(node, path) : null;
-    // Each retry clears the problem for a moment, but not its log entry. A stalled rollout may have displaced the download
-    // of a version that other servers have.
+    // Each retry clears the problem for a moment, but not its log entry. A stalled rollout may have cancelled the download
+    // of a version that the peers already serve.
     const isStuck =
       report.kind === "served" &&
       (node.problems.log.logged.has(`download ${path}`) ||
