@@ -1,6 +1,6 @@
 /**
  * A server that joins gives the files that it writes the modification times of its source, if that responds in time. This covers the
- * first tree at each path, for which only the server's clock can rule out a time.
+ * first tree at each path, for which a time need only be plausible by the server's clock.
  */
 import { subtreeAt } from "../../runner/observation/inspect-server.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
@@ -13,6 +13,8 @@ type TimesRequest = { readonly path: string; readonly image: string | null; read
 
 const PROMPT_MICROSECONDS = 1_000_000;
 const AHEAD_MS_MAX = 60_000;
+/** An earlier time is a placeholder, such as the date 1970 of older releases. */
+const TIME_MS_MIN = 100_000_000_000;
 
 export const adoptedTimes: InvariantFactory = ({ model, world }) => {
   /** The requests that a process has sent or received, by direction, connection and ID. */
@@ -62,7 +64,11 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
           return entry?.kind === "file" ? [Math.round(entry.modified * 1_000)] : [];
         });
         const time = Math.round(file.modified * 1_000);
-        if (times.length > 0 && !times.includes(time) && Math.max(...times) <= limit)
+        if (
+          times.length > 0 &&
+          !times.includes(time) &&
+          times.every((each) => each >= TIME_MS_MIN && each <= limit)
+        )
           throw new Violation(
             "time_not_adopted",
             `${fact.host} gave ${fact.path}/${name} the mtime ${time}, but its source has ${times.join(" or ")}`,
