@@ -3,7 +3,7 @@
  * `adapters/process/start.ts` runs with V8's code cache. The only dependency that users install is the native one, which the client can do without.
  */
 import { createHash } from "node:crypto";
-import { existsSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { cp, mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join, relative, sep } from "node:path";
 import { build, type Plugin } from "esbuild";
@@ -33,7 +33,13 @@ const LIBRARY = { "adapters/client/api/index": "library" } as const;
 const LOCAL_CLUSTER = { "adapters/demo/local-cluster": "local-cluster" } as const;
 const NATIVE = ["koffi"];
 /** The files that `ciruela setup` sends to a server. */
-const RESOURCES = ["adapters/cli/setup/remote.sh", "packaging/ciruela-server.service"];
+const RESOURCES = [
+  ...readdirSync(join(ROOT, "adapters/cli/setup"))
+    .filter((name) => name.endsWith(".sh"))
+    .map((name) => `adapters/cli/setup/${name}`),
+  "packaging/ciruela-server.service",
+  "packaging/prometheus/alerts.yml",
+];
 
 /**
  * Banner of each bundle. It defines the base URL that replaces `import.meta.url`. That is a function, because the library never needs it,

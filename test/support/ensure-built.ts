@@ -45,7 +45,7 @@ function lastBuildTime(): number {
 
 function newestSourceTime(directory: string): number {
   const times = readdirSync(directory, { recursive: true, encoding: "utf8" })
-    .filter((name) => /\.(ts|css)$/.test(name))
+    .filter((name) => /\.(ts|css|sh)$/.test(name))
     .map((name) => statSync(`${directory}/${name}`, { throwIfNoEntry: false })?.mtimeMs ?? 0);
   return Math.max(...times);
 }
