@@ -1,6 +1,7 @@
 /**
  * Runs the operator's hook commands, without a shell and as the server's user. Each command gets its own process group,
- * so that a timeout also kills its child processes.
+ * so that a timeout also kills its child processes. The services of `restart` and `reload` are the first steps of the
+ * `after` hook, so the kernel sees one hook with one outcome.
  */
 import { delimiter, isAbsolute, join } from "node:path";
 import type { HookRun } from "../../kernel/boundary/effect.ts";
@@ -53,25 +54,64 @@ export function createHookRunner(killGraceMs = KILL_GRACE_MS): ClosableHookRunne
 
 /** Runs one hook to completion. Aborting `stop` kills it early, and the abort reason is reported as the cause. */
 async function runHook(run: HookRun, stop: AbortController, killGraceMs: number): Promise<HookOutcome> {
-  const { command, timeoutMs, directory } = run.hook;
-  const imageDirectory = imageDirectoryOf(run);
-  const argv = command.map((word) => word.replaceAll(PLACEHOLDER, imageDirectory));
+  const { timeoutMs } = run.hook;
   const timer = setTimeout(() => stop.abort(`timed out after ${timeoutMs / 1_000} s`), timeoutMs);
-  const options = {
+  let end: HookOutcome = { kind: "ok", how: "", output: "" };
+  for (const step of stepsOf(run)) {
+    end = await runStep(step, stop.signal, killGraceMs);
+    if (end.kind === "ok") continue;
+    end = { ...end, how: step.failurePrefix + end.how };
+    break;
+  }
+  clearTimeout(timer);
+  return end;
+}
+
+/** One process of a hook. */
+type HookStep = {
+  readonly argv: readonly string[];
+  readonly cwd: string;
+  readonly env: NodeJS.ProcessEnv;
+  readonly input: Uint8Array;
+  readonly failurePrefix: string;
+};
+
+function* stepsOf(run: HookRun): Generator<HookStep> {
+  const { command, units = [], directory } = run.hook;
+  for (const { verb, unit } of units)
+    yield {
+      argv: ["systemctl", "--no-ask-password", verb, unit],
+      cwd: "/",
+      env: process.env,
+      input: new Uint8Array(),
+      failurePrefix: `${verb} of ${unit}: `,
+    };
+  if (command.length === 0) return;
+  const imageDirectory = imageDirectoryOf(run);
+  yield {
+    argv: command.map((word) => word.replaceAll(PLACEHOLDER, imageDirectory)),
     cwd: directory ?? imageDirectory,
     env: {
       ...process.env,
       ...(directory === undefined ? absolutePathsFirst() : {}),
       ...environmentOf(run, imageDirectory),
     },
-    detached: true, // Starts a new process group.
+    input: run.changes,
+    failurePrefix: "",
   };
-  const started = await startProgramWithRetry(argv, options, stop.signal);
-  const end: HookOutcome = started.ok
-    ? await awaitExit(started.value, run.changes, stop.signal, killGraceMs)
+}
+
+async function runStep(
+  { argv, cwd, env, input }: HookStep,
+  stop: AbortSignal,
+  killGraceMs: number,
+): Promise<HookOutcome> {
+  if (stop.aborted) return { kind: "failed", how: String(stop.reason), output: "" };
+  // `detached` starts a new process group.
+  const started = await startProgramWithRetry(argv, { cwd, env, detached: true }, stop);
+  return started.ok
+    ? await awaitExit(started.value, input, stop, killGraceMs)
     : { kind: "failed", how: `${argv[0]} ${started.detail}`, output: "" };
-  clearTimeout(timer);
-  return end;
 }
 
 function awaitExit(

@@ -134,9 +134,17 @@ export type DirectorySettings = ByHookEvent<Hook | null> & {
   readonly voterCount?: number;
 };
 
+/** The operations on systemd services, in the order in which they run. Each is also an option in `server.yaml`. */
+export const UNIT_VERBS = ["restart", "reload"] as const;
+export type UnitVerb = (typeof UNIT_VERBS)[number];
+export type UnitAction = { readonly verb: UnitVerb; readonly unit: string };
+
 /** A hook: a command configured by the operator, given as a list of arguments. */
 export type Hook = {
+  /** Empty if the hook consists only of `units`. */
   readonly command: readonly string[];
+  /** The services to restart or reload before the command. They share its timeout and its outcome. */
+  readonly units?: readonly UnitAction[];
   readonly timeoutMs: number;
   /** Absolute path of the hook's working directory. Defaults to the directory of the version. */
   readonly directory?: string;

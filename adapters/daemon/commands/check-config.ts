@@ -146,16 +146,20 @@ function describeHooksAndHistory(key: string, settings: ServerSettings): readonl
   const { keepVersions, voters, voterCount, forceVoters, requiredSignatures = 1, environment } = own;
   const describeHook = (event: HookEvent): readonly string[] => {
     if (own[event] === null) return [];
-    const { command, timeoutMs, directory } = own[event];
+    const { command, units = [], timeoutMs, directory } = own[event];
     const { when } = hookEventLabels(event);
     const where = directory === undefined ? "" : ` in ${directory}`;
-    return [
-      `/${key}: ${when}, \`${command.join(" ")}\` runs${where} with a timeout of ${formatDuration(timeoutMs)}`,
+    const steps = [
+      ...units.map(({ verb, unit }) => `systemd ${verb}s ${unit}`),
+      ...(command.length === 0 ? [] : [`\`${command.join(" ")}\` runs${where}`]),
     ];
+    return [`/${key}: ${when}, ${steps.join(", then ")} with a timeout of ${formatDuration(timeoutMs)}`];
   };
   return [
     ...HOOK_EVENTS.flatMap(describeHook),
-    ...(HOOK_EVENTS.some((event) => own[event] !== null && own[event].directory === undefined)
+    ...(HOOK_EVENTS.some(
+      (event) => own[event] !== null && own[event].command.length > 0 && own[event].directory === undefined,
+    )
       ? [
           `/${key}: hooks run inside the deployed files: if a hook loads code from there, anyone who can deploy gains the server's privileges (see hook-directory)`,
         ]

@@ -1,7 +1,13 @@
 /** Parses the per-image settings of `server.yaml`: hooks, the number of replaced versions to retain, file times, voters and policies. */
 import { isAbsolute, resolve } from "node:path";
 import { isMap, isScalar, type Node } from "yaml";
-import type { DirectorySettings, Hook, ServerSettings } from "../../../kernel/boundary/config.ts";
+import {
+  type DirectorySettings,
+  type Hook,
+  type ServerSettings,
+  UNIT_VERBS,
+  type UnitAction,
+} from "../../../kernel/boundary/config.ts";
 import {
   type ByHookEvent,
   byHookEvent,
@@ -20,10 +26,12 @@ import {
 } from "../../config/yaml-options.ts";
 import { quoteForMessage } from "../../config/config-problem.ts";
 import { readRecordSettings, RECORD_OPTIONS, type RecordSettings } from "./record-settings.ts";
+import { readUnitActions } from "./unit-settings.ts";
 import { readVoterSettings, VOTER_OPTIONS, type VoterSettings } from "./voter-settings.ts";
 
 export const IMAGE_OPTIONS = [
   ...HOOK_EVENTS,
+  ...UNIT_VERBS,
   "hook-timeout",
   "hook-directory",
   "keep-versions",
@@ -50,6 +58,7 @@ export type ImageSettings = Pick<ServerSettings, "everywhere" | "directories">;
  */
 type RawImageSettings = {
   readonly commands: ByHookEvent<readonly string[] | null>;
+  readonly units: readonly UnitAction[];
   readonly timeoutMs: number;
   readonly directory: string | null;
   readonly keepVersions: number;
@@ -59,6 +68,7 @@ type RawImageSettings = {
 };
 const DEFAULT_RAW_SETTINGS: RawImageSettings = {
   commands: byHookEvent(() => null),
+  units: [],
   timeoutMs: DEFAULT_HOOK_TIMEOUT_MS,
   directory: null,
   keepVersions: 0,
@@ -110,11 +120,12 @@ export function readImageSettings<Other extends string>(
 }
 
 function resolveSettings(raw: RawImageSettings): DirectorySettings {
-  const { commands, timeoutMs, directory, keepVersions, mtimeStepMs, voting, records } = raw;
+  const { commands, units, timeoutMs, directory, keepVersions, mtimeStepMs, voting, records } = raw;
   const hookOf = (command: readonly string[] | null): Hook | null =>
     command === null ? null : { command, timeoutMs, ...(directory === null ? {} : { directory }) };
   return {
     ...byHookEvent((event) => hookOf(commands[event])),
+    ...(units.length > 0 && { after: { command: [], timeoutMs, ...hookOf(commands.after), units } }),
     keepVersions,
     ...(mtimeStepMs !== null && { mtimeStepMs }),
     ...voting,
@@ -160,6 +171,7 @@ function readRawSettings<Other extends string>(
     warnIfMeantToDisable(values, "hook-directory", "directory", warn, "to disable it, set it to none");
   return {
     commands: byHookEvent(commandAt),
+    units: readUnitActions(values, report, inherited.units),
     timeoutMs: number("hook-timeout", parseTimeout) ?? inherited.timeoutMs,
     directory:
       directory === null

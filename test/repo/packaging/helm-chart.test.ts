@@ -5,6 +5,7 @@ import { parse } from "yaml";
 import { DIRECTORY_OPTIONS } from "../../../adapters/daemon/config/directory-file.ts";
 import { IMAGE_OPTIONS } from "../../../adapters/daemon/config/image-settings.ts";
 import { SERVER_OPTIONS } from "../../../adapters/daemon/config/server-file.ts";
+import { UNIT_VERBS } from "../../../kernel/boundary/config.ts";
 import { loadDaemonSet } from "./kubernetes-manifests.ts";
 
 type Schema = {
@@ -25,8 +26,12 @@ test("the chart and the manifest have the version of the package", () => {
 test("the chart's schema accepts exactly the server's configuration keys", () => {
   const schema = JSON.parse(readFileSync("packaging/helm/ciruela/values.schema.json", "utf8")) as Schema;
   const { server, directories } = schema.properties ?? {};
-  expect(keysOf(server)).toEqual(new Set(SERVER_OPTIONS));
-  expect(keysOf(server?.properties?.["directories"]?.additionalProperties)).toEqual(new Set(IMAGE_OPTIONS));
+  const withoutSystemd = (options: readonly string[]) =>
+    new Set(options.filter((each) => !UNIT_VERBS.some((verb) => verb === each)));
+  expect(keysOf(server)).toEqual(withoutSystemd(SERVER_OPTIONS));
+  expect(keysOf(server?.properties?.["directories"]?.additionalProperties)).toEqual(
+    withoutSystemd(IMAGE_OPTIONS),
+  );
   expect(keysOf(directories?.additionalProperties)).toEqual(
     new Set(DIRECTORY_OPTIONS.filter((each) => each !== "directory")),
   );

@@ -32,6 +32,10 @@ export function hookWarnings(
       warnings.set(`${position.line}:${what}`, { ...position, what, remedy });
     };
     const { command, directory = null } = hook;
+    const unitError = checkSystemctl(hook);
+    if (unitError !== null)
+      warn(unitError, "without systemd, use an after hook instead", hook.units?.[0]?.verb);
+    if (command.length === 0) return;
     const directoryError = directory === null ? null : checkWorkingDirectory(directory);
     if (directoryError !== null) {
       const what = `hook-directory ${quoteForMessage(directory ?? "")}: ${directoryError}`;
@@ -60,6 +64,12 @@ export function hookWarnings(
   return [...warnings.values()];
 }
 
+function checkSystemctl({ units: [first] = [] }: Hook): string | null {
+  if (first === undefined) return null;
+  const error = checkExecutable("systemctl", "/");
+  return error === null ? null : `${first.verb} needs systemctl, which cannot be started: ${error}`;
+}
+
 /** `option` names the faulty option in `server.yaml`. */
 export type HookError = { readonly option: HookEvent | "hook-directory"; readonly what: string };
 
@@ -76,7 +86,10 @@ export function findHookErrors(
   return HOOK_EVENTS.flatMap((event): readonly HookError[] => {
     const hook = settingsOf(settings, key)[event];
     if (hook === null) return [];
-    const [program = ""] = hook.command;
+    const unitError = checkSystemctl(hook);
+    if (unitError !== null) return [{ option: event, what: unitError }];
+    const [program] = hook.command;
+    if (program === undefined) return [];
     const directory = isDeployed(hook.directory ?? "") ? null : (hook.directory ?? null);
     const directoryError = directory === null ? null : checkWorkingDirectory(directory);
     if (directoryError !== null)

@@ -199,3 +199,41 @@ test("a hook runs in the uploaded tree by default, and still receives that tree'
   expect(await lines({})).toEqual([version, `${version} ${version}`]);
   expect(await lines({ directory: pathOf("empty") })).toEqual([pathOf("empty"), `${version} ${version}`]);
 });
+
+/** Runs a hook with two services, and a stand-in for `systemctl` that ends with `script`. Lists the programs that ran. */
+async function runWithUnits(script: string, hasCommand: boolean, overrides: Partial<Hook> = {}) {
+  const log = pathOf("units.log");
+  writeFileSync(log, "");
+  writeScript("systemctl", `echo "$PWD $*" >> ${log}\n${script}`);
+  vi.stubEnv("PATH", `${root}:${process.env["PATH"]}`);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const units = [
+    { verb: "restart", unit: "app.service" },
+    { verb: "reload", unit: "web.service" },
+  ] as const;
+  const outcome = await run(hasCommand ? ["sh", "-c", `echo command >> ${log}`] : [], {
+    units,
+    ...overrides,
+  });
+  return { outcome, calls: readFileSync(log, "utf8").split("\n").slice(0, -1) };
+}
+
+const UNIT_CALLS = ["/ --no-ask-password restart app.service", "/ --no-ask-password reload web.service"];
+
+test("restarts and reloads services before the command, or without one", async () => {
+  expect(await runWithUnits("", true)).toEqual({ outcome: OK, calls: [...UNIT_CALLS, "command"] });
+  expect(await runWithUnits("", false)).toEqual({ outcome: OK, calls: UNIT_CALLS });
+});
+
+test("fails the hook at the first service that fails", async () => {
+  expect(await runWithUnits("echo Job failed >&2; exit 1", true)).toEqual({
+    outcome: { kind: "refused", how: "restart of app.service: exit code 1", output: "Job failed\n" },
+    calls: UNIT_CALLS.slice(0, 1),
+  });
+});
+
+test("applies the hook's timeout to a service that hangs", async () => {
+  const { outcome, calls } = await runWithUnits("exec sleep 600", true, { timeoutMs: 100 });
+  expect(outcome).toMatchObject({ kind: "failed", how: "restart of app.service: timed out after 0.1 s" });
+  expect(calls).not.toContain("command");
+});

@@ -365,3 +365,12 @@ test.each([
     expect(runCheckConfig().text).toMatch(expected);
   },
 );
+
+test("--check-config lists services in the order in which they run", () => {
+  write("server.yaml", "reload: [web.service]\nrestart: [app.service]\n");
+  const { text } = runCheckConfig();
+  expect(text).toContain(
+    "/site: after a version goes live, systemd restarts app.service, then systemd reloads web.service with a timeout of 1 min",
+  );
+  expect(text).not.toContain("hooks run inside the deployed files");
+});
