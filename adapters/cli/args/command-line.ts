@@ -57,7 +57,7 @@ const CONNECTION_OPTIONS = {
   ),
   proxy: optional(
     "--proxy <URL>",
-    "connect through this HTTP proxy, such as http://proxy:3128, or directly if URL is empty (default: $CIRUELA_PROXY)",
+    "connect through this proxy, such as ssh://admin@bastion or http://proxy:3128, or directly if URL is empty (default: $CIRUELA_PROXY)",
   ),
 };
 

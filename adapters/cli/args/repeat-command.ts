@@ -1,4 +1,5 @@
 /** Formats the user's own command line with further options, as a suggestion. */
+import { proxyWithoutCredentials } from "../../net/proxy/proxy-url.ts";
 import { shellQuote } from "../../client/report/text-formatting.ts";
 
 /**
@@ -8,7 +9,8 @@ import { shellQuote } from "../../client/report/text-formatting.ts";
  */
 export function formatCommandWith(args: readonly string[], options: readonly string[]): string {
   const words = args.map((word, at) =>
-    word.startsWith("--proxy=") || args[at - 1] === "--proxy"
+    (word.startsWith("--proxy=") || args[at - 1] === "--proxy") &&
+    proxyWithoutCredentials(word.replace(/^--proxy=/, "")) === undefined
       ? word.replace(/^((?:--proxy=)?(?:\w+:\/\/)?).*@/s, "$1USER:PASSWORD@")
       : word,
   );

@@ -37,7 +37,10 @@ const OPTIONS = {
     "servers that must confirm a deployment (default: auto for two hosts in a new file, otherwise majority)",
     parseConfirmCount,
   ),
-  proxy: optional("--proxy <URL>", "HTTP proxy through which to connect, without credentials"),
+  proxy: optional(
+    "--proxy <URL>",
+    "proxy through which to connect: ssh://[USER@]HOST, or an HTTP URL without credentials",
+  ),
   json: flag("--json", "print one JSON object per line on stdout; the last one has the type `result`"),
 };
 

@@ -171,7 +171,9 @@ async function setUpAccess(
   const isClusterFromProject = project !== undefined && project.cluster !== null;
   const options = { files, variables, cluster, isClusterFromProject, proxy, port, isOneCluster, keys, warn };
   const opened = command.access.configure({ ...options, notify }, process.env);
-  return opened.ok ? null : reporter.fail(opened.code, opened.detail, exits[opened.code]);
+  if (!opened.ok) return reporter.fail(opened.code, opened.detail, exits[opened.code]);
+  await command.access.logInToProxy();
+  return null;
 }
 
 let hasAnnounced = false;

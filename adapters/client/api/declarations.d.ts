@@ -34,7 +34,7 @@ export interface ConnectOptions {
   readonly trustedKeys?: string | undefined;
   /** The port for hosts that are given without one. The default is 24783. */
   readonly port?: number | undefined;
-  /** The URL of an HTTP proxy, or `""` for none. The default is `$CIRUELA_PROXY`. */
+  /** The URL of an HTTP proxy, `ssh://[USER@]HOST[:PORT]`, or `""` for none. The default is `$CIRUELA_PROXY`. */
   readonly proxy?: string | undefined;
   /** Receives the warnings that the command line would print. */
   readonly onWarning?: ((warning: Warning) => void) | undefined;

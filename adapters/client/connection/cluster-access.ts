@@ -85,6 +85,7 @@ export class ClusterAccess {
   /** The host name that led to each address. */
   readonly #hosts = new Map<Address, string>();
   #resolver: NameResolver | null = null;
+  #mayProxyPrompt = false;
   #promptEndedAt = 0;
   #promptFinished: Promise<unknown> = Promise.resolve();
 
@@ -181,6 +182,15 @@ export class ClusterAccess {
     return okResult(null);
   }
 
+  /** Lets an SSH proxy prompt the user, and logs in before any deadline runs. The first tunnel reports a failure. */
+  async logInToProxy(): Promise<void> {
+    const { proxy } = this;
+    if (proxy?.kind !== "ssh") return;
+    this.#mayProxyPrompt = true;
+    const { CAN_SHARE_LOGIN, sharedLogin } = await import("../../net/proxy/ssh-login.ts");
+    if (CAN_SHARE_LOGIN) await sharedLogin(proxy, true).catch(() => {});
+  }
+
   async #loadKeys(
     options: ClusterAccessOptions,
     environment: Environment,
@@ -200,7 +210,7 @@ export class ClusterAccess {
   async #openTunnel(address: Address, proxy: Proxy): ReturnType<Tunnel> {
     this.diagnostics.recordTunnelStart(address, proxy.label);
     try {
-      const socket = await openTunnel(address, proxy, this.signal);
+      const socket = await openTunnel(address, proxy, this.signal, this.#mayProxyPrompt);
       this.diagnostics.recordTunnelAttempt(address, null);
       return socket;
     } catch (error) {

@@ -1,8 +1,27 @@
-/** Parses the URL of an HTTP proxy. The URL may contain a password, so no message quotes it. */
+/** Parses the URL of an HTTP or SSH proxy. The URL may contain a password, so no message quotes it. */
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { type ByteString, byteStringOfText } from "../../../kernel/core/base/text.ts";
 
-export type Proxy = {
+export type Proxy = HttpProxy | SshProxy;
+
+export type SshHost = {
+  /** `[USER@]HOST`. It keeps its case, because the aliases of an SSH configuration are case-sensitive. */
+  readonly destination: string;
+  /** Null leaves the port to the SSH configuration. */
+  readonly port: number | null;
+  readonly label: string;
+};
+
+export type SshProxy = {
+  readonly kind: "ssh";
+  /** Alternatives, in order of preference. */
+  readonly hosts: readonly SshHost[];
+  readonly credentials: null;
+  readonly label: string;
+};
+
+export type HttpProxy = {
+  readonly kind: "http";
   /** True if the connection to the proxy itself uses TLS. */
   readonly isSecure: boolean;
   readonly host: string;
@@ -13,8 +32,14 @@ export type Proxy = {
   readonly label: string;
 };
 
+/** The URL may come from a cloned repository, and `ssh` substitutes the user and host into shell commands (`ProxyCommand`). */
+const SSH_URL =
+  /^ssh:\/\/(\w[\w.@-]{0,252}@)?(?:(\w[\w.-]{0,252})|\[([\da-f]*:[\da-f:.]{1,44})\])(?::([1-9]\d{0,4}))?\/?$/i;
+const PORT_MAX = 65_535;
+
 /** As in curl, a URL without a scheme means `http://`. The `detail` of an error completes "the proxy ...". */
 export function parseProxyUrl(text: string): Result<Proxy, "proxy"> {
+  if (/(?:^|\s)ssh:\/\//i.test(text)) return parseSshUrls(text);
   const [scheme = ""] = /^\s*[a-z][a-z0-9+.-]*:\/\//i.exec(text) ?? [];
   // `URL` would percent-encode some characters of the credentials, and read a backslash as the start of the path.
   const at = text.lastIndexOf("@");
@@ -25,15 +50,13 @@ export function parseProxyUrl(text: string): Result<Proxy, "proxy"> {
   if (!URL.canParse(url)) return errorResult("proxy", "is not a URL");
   const { protocol, hostname, port, pathname, search, hash, origin } = new URL(url);
   if (protocol !== "http:" && protocol !== "https:")
-    return errorResult(
-      "proxy",
-      "must start with http:// or https://, because only HTTP CONNECT is supported",
-    );
+    return errorResult("proxy", "must start with http://, https:// or ssh://");
   if (pathname !== "/" || search !== "" || hash !== "") return errorResult("proxy", "must not have a path");
   if (port === "0") return errorResult("proxy", "has the port 0");
   const isSecure = protocol === "https:";
   const defaultPort = isSecure ? 443 : 80;
   return okResult({
+    kind: "http",
     isSecure,
     host: hostname.replace(/^\[|\]$/g, ""),
     port: port === "" ? defaultPort : Number(port),
@@ -42,9 +65,29 @@ export function parseProxyUrl(text: string): Result<Proxy, "proxy"> {
   });
 }
 
+function parseSshUrls(text: string): Result<SshProxy, "proxy"> {
+  const hosts: SshHost[] = [];
+  for (const label of new Set(text.trim().split(/ +/))) {
+    const [, user = "", name, ip, port] = SSH_URL.exec(label) ?? [];
+    const host = name ?? ip;
+    if (host === undefined || Number(port) > PORT_MAX)
+      return errorResult(
+        "proxy",
+        "must be ssh://[USER@]HOST[:PORT], or several such URLs separated by spaces, with only letters, digits, dots, hyphens and underscores in names",
+      );
+    hosts.push({ destination: user + host, port: port === undefined ? null : Number(port), label });
+  }
+  return okResult({
+    kind: "ssh",
+    hosts,
+    credentials: null,
+    label: hosts.map(({ label }) => label).join(" "),
+  });
+}
+
 /** Returns the URL if it is safe to print or store, and otherwise undefined. */
 export function proxyWithoutCredentials(url: string | undefined): string | undefined {
-  return url?.includes("@") === true ? undefined : url;
+  return url?.includes("@") === true && !parseSshUrls(url).ok ? undefined : url;
 }
 
 /** As in curl, each valid escape is one byte, everything else is literal, and a missing password is empty. */

@@ -1,5 +1,5 @@
 /**
- * Opens TCP connections through an HTTP proxy with the CONNECT method (RFC 9110, section 9.3.6).
+ * Opens TCP connections through an HTTP proxy with the CONNECT method (RFC 9110, section 9.3.6), or through SSH.
  *
  * The proxy resolves host names, because a machine behind one often has no DNS for the outside, and because proxies
  * grant access by name. TLS to a closed cluster runs inside the tunnel, so the proxy sees only ciphertext.
@@ -13,7 +13,7 @@ import { formatAddress, isMalformedIPv4, normaliseDnsName, splitAddress } from "
 import { splitHostPort } from "../dns/host-lookup.ts";
 import { startTimeout } from "../pause-aware-timeout.ts";
 import { destroyOnAbort } from "../abort.ts";
-import type { Proxy } from "./proxy-url.ts";
+import type { HttpProxy, Proxy } from "./proxy-url.ts";
 
 /**
  * Time limit for reaching the proxy, for its checks and name lookups, and for its own connection to the server. A caller
@@ -47,7 +47,18 @@ export function openTcpConnection(address: Address, proxy: Proxy | null): Promis
   });
 }
 
-export async function openTunnel(address: Address, proxy: Proxy, signal?: AbortSignal): Promise<Socket> {
+/** @param mayPrompt lets `ssh` ask for a password or about a host key */
+export async function openTunnel(
+  address: Address,
+  proxy: Proxy,
+  signal?: AbortSignal,
+  mayPrompt = true,
+): Promise<Socket> {
+  if (proxy.kind === "http") return openHttpTunnel(address, proxy, signal);
+  return (await import("./ssh-tunnel.ts")).openSshTunnel(address, proxy, mayPrompt, signal);
+}
+
+async function openHttpTunnel(address: Address, proxy: HttpProxy, signal?: AbortSignal): Promise<Socket> {
   const { host, port, credentials, label } = proxy;
   const send = proxy.isSecure ? (await import("node:https")).request : requestInPlaintext;
   const authorisation = credentials === null ? null : `Basic ${btoa(credentials)}`;

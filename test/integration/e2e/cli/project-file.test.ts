@@ -136,7 +136,7 @@ test("a failed connection names the proxy's reason, or the option if HTTPS_PROXY
     expect.stringContaining(`the proxy http://${proxy.address} rejected the credentials (HTTP 407)`),
     expect.stringContaining("forbids connections to server1.invalid:1 (HTTP 403)"),
     expect.stringContaining('add --proxy "$HTTPS_PROXY"'),
-    expect.stringContaining("only HTTP CONNECT is supported"),
+    expect.stringContaining("must start with http://, https:// or ssh://"),
   ]);
   expect(JSON.stringify(results)).not.toMatch(/wrong|p%40ss|p@ss/);
 });

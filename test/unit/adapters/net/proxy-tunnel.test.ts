@@ -32,7 +32,14 @@ async function startProxy() {
   });
   const { port } = server.address() as AddressInfo;
   const credentials = "ci:p\xe9ss" as ByteString;
-  const proxy: Proxy = { isSecure: false, host: "127.0.0.1", port, credentials, label: "http://proxy" };
+  const proxy: Proxy = {
+    kind: "http",
+    isSecure: false,
+    host: "127.0.0.1",
+    port,
+    credentials,
+    label: "http://proxy",
+  };
   const dialler = {
     tunnel: (to: Address) => openTunnel(to, proxy),
     wantsTls: () => false,

@@ -1,0 +1,87 @@
+/** Runs the user's `ssh` for a proxy. Callers decide from its exit status, and only quote its messages. */
+import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+import { dirname } from "node:path";
+import { errnoOf } from "../../process/io/os-error.ts";
+import type { SshHost } from "./proxy-url.ts";
+
+export type SshResult = { readonly ok: boolean; readonly stderr: string };
+
+/** A project file can name the host, so it gets nothing that the user's configuration grants to interactive sessions. */
+const SETTINGS = [
+  "ForwardAgent=no",
+  "ForwardX11=no",
+  "ClearAllForwardings=yes",
+  "Tunnel=no",
+  "PermitLocalCommand=no",
+  "RemoteCommand=none",
+  "ServerAliveInterval=5",
+];
+const STDERR_LENGTH_MAX = 4_096;
+const LINES_SHOWN_MAX = 3;
+/** How long to wait for the rest of an error message. A `ProxyCommand` can keep the pipe open after `ssh` has exited. */
+const STDERR_WAIT_MS = 200;
+
+const cleanups = new Set<() => void>();
+process.once("exit", () => cleanups.forEach((cleanup) => cleanup()));
+
+/** Runs `cleanup` once: when the returned function is called, or when this process exits. */
+export function cleanUpByExit(cleanup: () => void): () => void {
+  cleanups.add(cleanup);
+  return () => void (cleanups.delete(cleanup) && cleanup());
+}
+
+export function sshArguments({ destination, port }: SshHost, options: readonly string[]): string[] {
+  const settings = SETTINGS.flatMap((setting) => ["-o", setting]);
+  return [...options, ...settings, ...(port === null ? [] : ["-p", `${port}`]), "--", destination];
+}
+
+/** @param mayPrompt keeps the terminal. Otherwise Ctrl+C spares `ssh`, so that a command can still finish cleanly. */
+export function spawnSsh(
+  host: SshHost,
+  options: readonly string[],
+  mayPrompt = false,
+): ChildProcessWithoutNullStreams {
+  const ssh = spawn("ssh", sshArguments(host, mayPrompt ? options : [...options, "-o", "BatchMode=yes"]), {
+    // Windows searches the working directory for programs, and on Linux it would keep a mount busy.
+    cwd: process.platform === "win32" ? dirname(process.execPath) : "/",
+    detached: !mayPrompt && process.platform !== "win32",
+    windowsHide: true,
+  });
+  const kill = cleanUpByExit(() => stopSsh(ssh));
+  ssh.on("error", kill).on("exit", kill);
+  ssh.stdin.on("error", () => {}); // The exit status reports the failure.
+  return ssh;
+}
+
+export function stopSsh(ssh: ChildProcessWithoutNullStreams): void {
+  if (ssh.pid !== undefined) ssh.kill();
+}
+
+/** Gives `ssh` no input, and waits for it to exit. `signal` stops it. */
+export async function resultOf(
+  ssh: ChildProcessWithoutNullStreams,
+  signal?: AbortSignal,
+): Promise<SshResult> {
+  let stderr = "";
+  const stop = (): void => stopSsh(ssh);
+  if (signal?.aborted === true) stop();
+  signal?.addEventListener("abort", stop);
+  ssh.stdin.end();
+  ssh.stdout.resume();
+  ssh.stderr.on("data", (text: Buffer) => (stderr = (stderr + text.toString()).slice(-STDERR_LENGTH_MAX)));
+  await new Promise<unknown>((done) => {
+    ssh.on("error", (error) => done((stderr = `cannot run ssh: ${errnoOf(error)}, so install OpenSSH`)));
+    ssh.on("exit", (status) => (status === 0 ? done(null) : setTimeout(done, STDERR_WAIT_MS).unref()));
+    ssh.on("close", done);
+  });
+  signal?.removeEventListener("abort", stop);
+  ssh.stdout.destroy();
+  ssh.stderr.destroy();
+  return { ok: ssh.exitCode === 0 && !ssh.killed, stderr };
+}
+
+/** Returns the last messages as one line. It has no semicolon, which separates a proxy's failure from the remedy. */
+export function summariseMessages(text: string): string {
+  const lines = text.split("\n").flatMap((line) => line.trim().replace(/^channel \d+: |\.$/g, "") || []);
+  return [...new Set(lines)].slice(-LINES_SHOWN_MAX).join(", ").replaceAll(";", ",") || "no message";
+}

@@ -1,0 +1,103 @@
+/**
+ * Opens TCP connections with the user's own `ssh -W`.
+ *
+ * `ssh` does not report that a tunnel is open, and a server never sends first. So a second `ssh -W` without input probes
+ * the same address at the same time. The server closes that connection, and the exit status shows whether it was reached.
+ */
+import type { Socket } from "node:net";
+import type { Address } from "../../../kernel/core/model/ids.ts";
+import { destroyOnAbort } from "../abort.ts";
+import { startTimeout } from "../pause-aware-timeout.ts";
+import type { SshProxy } from "./proxy-url.ts";
+import { createSocketPair } from "./socket-pair.ts";
+import { CAN_SHARE_LOGIN, configuredLogin, isLoggedIn, sharedLogin, type SshLogin } from "./ssh-login.ts";
+import { resultOf, spawnSsh, stopSsh, summariseMessages } from "./ssh-process.ts";
+import { raceStaggered } from "./staggered-race.ts";
+
+/** Without a shared login, the limit includes logging in. */
+const OPEN_TIMEOUT_MS = CAN_SHARE_LOGIN ? 5_000 : 15_000;
+/** Servers report addresses, and `ssh -W` would also accept the path of a Unix socket. */
+const TCP_ADDRESS = /^(?:\w[\w.-]*|\[[\da-f:.]+\]):\d+$/i;
+
+/** Without a shared login, four tunnels open at a time. By default, sshd drops logins once ten are in progress. */
+const lanes: Promise<unknown>[] = Array.from({ length: 4 }, () => Promise.resolve());
+
+export async function openSshTunnel(
+  address: Address,
+  proxy: SshProxy,
+  mayPrompt: boolean,
+  signal?: AbortSignal,
+): Promise<Socket> {
+  signal?.throwIfAborted();
+  if (!TCP_ADDRESS.test(address))
+    throw new Error(
+      `the proxy ${proxy.label} cannot forward to ${address}; use a host name or an IP address`,
+    );
+  if (!CAN_SHARE_LOGIN) return openUnshared(address, proxy, signal);
+  const current = sharedLogin(proxy, mayPrompt);
+  const login = await current;
+  try {
+    return await forward(address, login, signal);
+  } catch (error) {
+    if (signal?.aborted === true || (await isLoggedIn(login))) throw error;
+    login.close();
+    return forward(address, await sharedLogin(proxy, mayPrompt, current), signal);
+  }
+}
+
+function openUnshared(address: Address, { hosts }: SshProxy, signal?: AbortSignal): Promise<Socket> {
+  const opening = Promise.resolve(lanes.shift()).then(() =>
+    raceStaggered(hosts, (host, lost) => forward(address, configuredLogin(host), signal, lost)),
+  );
+  lanes.push(opening.catch(() => {}));
+  return opening;
+}
+
+async function forward(
+  address: Address,
+  login: SshLogin,
+  signal?: AbortSignal,
+  lost?: AbortSignal,
+): Promise<Socket> {
+  signal?.throwIfAborted();
+  const options = [...login.options, "-W", address];
+  const logStart = login.readLog().length;
+  const socket = await connectToSsh(login, options);
+  const probe = spawnSsh(login.host, options);
+  const cancel = (): void => (stopSsh(probe), void socket.destroy());
+  const cancelTimeout = startTimeout(OPEN_TIMEOUT_MS, cancel);
+  if (lost?.aborted === true) cancel();
+  lost?.addEventListener("abort", cancel);
+  destroyOnAbort(socket, signal);
+  const { ok, stderr } = await resultOf(probe, signal);
+  cancelTimeout();
+  if (ok && socket.writable) return socket;
+  socket.destroy();
+  const cause = probe.killed
+    ? `no response within ${OPEN_TIMEOUT_MS / 1_000} s`
+    : summariseMessages(login.readLog().slice(logStart) || stderr || "the connection was closed");
+  const obstacle = probe.killed
+    ? "no firewall blocks the proxy"
+    : "sshd allows it (AllowTcpForwarding, PermitOpen)";
+  throw new Error(
+    `the proxy ${login.host.label} cannot reach ${address} (${cause}); check that ciruela-server is running there, and that ${obstacle}`,
+  );
+}
+
+/** Returns a socket for the input and output of a new `ssh`. Each ends with the other. */
+async function connectToSsh({ host }: SshLogin, options: readonly string[]): Promise<Socket> {
+  const [near, far] = await createSocketPair();
+  const ssh = spawnSsh(host, options);
+  const pipes = [ssh.stdin, ssh.stdout, ssh.stderr.resume(), far] as Socket[];
+  far.pipe(ssh.stdin);
+  ssh.stdout.pipe(far);
+  for (const each of [near, far, ssh.stdout]) each.on("error", () => near.destroy());
+  // Only the caller's socket decides whether the tunnel keeps this process alive.
+  for (const each of [ssh, ...pipes]) each.unref();
+  far.once("finish", () => far.unpipe().resume()); // Unread data would keep the caller's socket from closing.
+  near.once("close", () => {
+    stopSsh(ssh);
+    for (const each of pipes) each.destroy();
+  });
+  return near;
+}
