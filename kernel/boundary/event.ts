@@ -2,6 +2,7 @@
  * Events: all the inputs to the kernel, for both servers and clients. The current time is passed separately, as an
  * argument of `step`.
  */
+import type { AppliedConfig } from "../core/model/applied-config.ts";
 import type { Problem } from "./status/problem-codes/catalog.ts";
 import type { DirectoryConfig, KeyRing, ServerSettings } from "./config.ts";
 import type { Address, ConnId, Digest, OpId, UnixMs } from "../core/model/ids.ts";
@@ -78,6 +79,8 @@ export type Event =
     })
   | { readonly kind: "hook_done"; readonly op: OpId; readonly end: HookOutcome }
   | { readonly kind: "keys_changed"; readonly keys: KeyRing }
+  /** `ciruela setup` has applied a configuration. Null, as at the start, if the server has no record of one. */
+  | { readonly kind: "applied_changed"; readonly applied: AppliedConfig | null }
   /** This server's cluster keys or security mode have changed. */
   | { readonly kind: "security_changed"; readonly security: Security }
   /** The configuration was reloaded. Contains all directories, sorted by key. Never delivered before `ready`. */

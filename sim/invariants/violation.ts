@@ -96,6 +96,7 @@ export const INVARIANTS = {
   kept_too_long: "an image or index that no rule retains is eventually removed",
   index_lost: "an index is kept while an image or a pending upload needs it",
   problem_untold: "damage and failed writes are reported, and each problem is logged once",
+  drift_misreported: "a server reports a missed configuration if a peer has one, and only then",
   wrong_page: "every status endpoint renders, agrees with the others and lists only signed images",
   deceived:
     "a server with a cluster key trusts only authenticated datagrams sent since it started, and each only once",

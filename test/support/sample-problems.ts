@@ -14,6 +14,7 @@ const APPROVE = "ciruela approve -d /site/a";
 /** For each code, a subject and the values of its fields. */
 const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields: FieldsOf<Code>] } = {
   config_file: ["keys", { detail: "master.key:1:1: not a key: remove the line" }],
+  config_missed: ["applied configuration", { generation: 3, peer_generation: 4 }],
   modes_differ: ["modes", { mode: "closed", peer_mode: "mixed", servers: ["web2"], count: 3 }],
   key_file_missing: ["upload-keys of site", { directory: "site", names: ["ci"] }],
   key_name_has_extension: ["upload-keys of site", { directory: "site", names: ["ci.key"] }],

@@ -16,6 +16,10 @@ export const PROBLEMS = {
     "A reload (SIGHUP) found an invalid file or no configuration directory, so the previous configuration stays active. Also reported for a file name or option that is probably a mistake.",
     "Fix the file that the message names, then send SIGHUP.",
   ],
+  "applied configuration": [
+    "For 20 seconds, a peer has had a configuration that `ciruela setup` did not apply to this server, which may therefore still accept a revoked key.",
+    "Run `ciruela setup` in the project that has the cluster's directory.",
+  ],
   keys: [
     "A deploy key file is invalid. Its previous keys stay active, including keys that you have removed from it.",
     "Fix the line that the message names.",

@@ -75,6 +75,9 @@ const FIELDS = {
   free: number,
   levels: number,
   peer_levels: number,
+  /** The number of a configuration that `ciruela setup` has applied, or 0 for none. */
+  generation: number,
+  peer_generation: number,
   seconds: number,
   pause_s: number,
   /** Times in RFC 3339. */

@@ -46,6 +46,7 @@ import {
   parentOf,
 } from "../../core/model/ids.ts";
 import { recordPresence } from "../cluster/membership/departures.ts";
+import { recordPeerConfig } from "../cluster/membership/missed-config.ts";
 import { imageFor } from "../state/copy-status.ts";
 import { hookReportOf } from "../state/releases/hooks.ts";
 import { mayBeAwaited, clientsServing } from "../state/replication/receipts.ts";
@@ -131,6 +132,7 @@ export function gossipPayloadOf(node: NodeState): LocalGossipState {
     }),
     complete,
     ...logDigestFieldOf(node),
+    ...(node.membership.applied.own && { applied: node.membership.applied.own }),
     configs: node.directories.paths,
     features: node.config.features,
     zone: node.config.settings.zone,
@@ -228,6 +230,7 @@ function handleGossipMessage(
     case "BaseDirs": {
       recordGossipedDigests(node, from, message.baseDirs);
       handlePeerLogDigest(node, from, message.log);
+      if (peer !== null) recordPeerConfig(node, peer.machine, message.applied);
       // Fast path for an idle cluster: the message is identical to the last one that matched our own state, so there is
       // nothing to do.
       if (peer !== null && message === node.gossip.lastMatchingMessage && hasNoGossipState(peer)) return;

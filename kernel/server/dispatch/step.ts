@@ -115,6 +115,7 @@ import { createReceiptsState } from "../state/replication/receipts.ts";
 import { processListing, readBaseDirsPage } from "../replication/anti-entropy/anti-entropy.ts";
 import { createConnectionTable, handleConnOpened } from "../../rpc/connections.ts";
 import { recordPeerClock } from "../cluster/membership/clock-skew.ts";
+import { setAppliedConfig } from "../cluster/membership/missed-config.ts";
 import { handleDecompressed } from "../../rpc/compression.ts";
 import { handleCompressed } from "../replication/serving/send-response.ts";
 import { markFrameSent } from "../../rpc/flow-control.ts";
@@ -330,6 +331,8 @@ function handle(node: NodeState, event: Event): void {
       return handleUndecryptableDatagram(node, event.from);
     case "security_changed":
       return applySecurityChange(node, event.security);
+    case "applied_changed":
+      return setAppliedConfig(node, event.applied);
     case "keep_list":
       return handleKeepListChange(node, event.place, event.file);
     case "keys_changed":

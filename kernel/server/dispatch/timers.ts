@@ -50,6 +50,7 @@ import { nextUint32 } from "../../core/base/prng.ts";
 import { evictCompressed } from "../../rpc/compressed-cache.ts";
 import { expireRpcRequests, hasOutstandingRequests } from "../../rpc/connections.ts";
 import { checkPeerClocks } from "../cluster/membership/clock-skew.ts";
+import { reportMissedConfig } from "../cluster/membership/missed-config.ts";
 import { retryCleanups } from "../maintenance/gc/delete-queue.ts";
 import { recheckStartupProblems } from "../maintenance/directories/clear-startup-problems.ts";
 import { discoverClusterMode } from "../cluster/auth/mode-discovery.ts";
@@ -153,6 +154,7 @@ function updateClusterView(node: NodeState): void {
   checkPeerModes(node);
   discoverClusterMode(node);
   checkPeerClocks(node);
+  reportMissedConfig(node);
   retryAfterBackoff(node);
   expireDeleted(node.gossip, node.now);
   updateLegacyDownloads(node);

@@ -7,6 +7,7 @@ import { durableDatabase } from "./database.ts";
 import { noLeftovers } from "./leftovers.ts";
 import { foundedErrors } from "./logged-errors.ts";
 import { correctMessages } from "./messages.ts";
+import { reportedDrift } from "./missed-config.ts";
 import { adoptedTimes } from "./peer-times.ts";
 import { watchModifiedFiles } from "./preconditions.ts";
 import { immutableFiles } from "./published-files.ts";
@@ -33,5 +34,6 @@ export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   durableVotes,
   faithfulWatchers,
   currentClientKeys,
+  reportedDrift,
   balancedBooks,
 ];

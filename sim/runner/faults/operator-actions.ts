@@ -15,7 +15,7 @@ import { installDiskErrorHook } from "./disk-errors.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { movedRootName } from "../../world/disk/calls/file-system-calls.ts";
 import { createForeignDirectory } from "../../world/disk/content/foreign-files.ts";
-import type { Address } from "../../../kernel/core/model/ids.ts";
+import type { Address, Digest } from "../../../kernel/core/model/ids.ts";
 import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { keepListEvents } from "../../scenarios/script/keep-lists.ts";
 import type { OperatorVerb } from "../../scenarios/script/operator-verbs.ts";
@@ -70,6 +70,14 @@ export function performOperatorAction(cluster: SimulatedCluster, host: Host, ver
     case "keys": {
       const keys = withKeyRule(spec.keys, verb.key, ruleOf(cluster, verb));
       return applyConfig(cluster, host, { ...spec, keys });
+    }
+    case "applied": {
+      if (spec.isOld === true) return false;
+      const digest = (verb.isForked === true ? "f" : "a").repeat(64) as Digest;
+      const applied = verb.generation === 0 ? null : { generation: verb.generation, digest };
+      configure(cluster, { ...spec, applied });
+      host.feed({ kind: "applied_changed", applied });
+      return true;
     }
     case "put":
       return putForeignDirectory(cluster, host, verb.path);

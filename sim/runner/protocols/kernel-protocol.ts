@@ -164,6 +164,7 @@ function nodeProcess(
       { kind: "keys_changed", keys: keysOf(spec) },
       ...(spec.space.length === 0 ? [] : [{ kind: "space" as const, places: spec.space }]),
       ...keepListEvents(spec),
+      ...(spec.applied ? [{ kind: "applied_changed" as const, applied: spec.applied }] : []),
       { kind: "peers_resolved", peers: spec.peers },
     ],
     page: servePage,

@@ -3,6 +3,7 @@
  *
  * The field names are part of the `--cast` API, and are frozen.
  */
+import type { AppliedConfig } from "../../../kernel/core/model/applied-config.ts";
 import type { RollbackPlan } from "../../../kernel/client/survey/release-plan.ts";
 import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import type { Json } from "../../../kernel/server/monitoring/status/status.ts";
@@ -44,6 +45,8 @@ export type NodeSpec = {
   readonly clean: AutoCleanRules | null;
   /** Current text of the keep list, or null if the file is unreadable. */
   readonly keepList: string | null;
+  /** The content of `.applied`. */
+  readonly applied?: AppliedConfig | null;
   /** The servers in this server's peer file. */
   readonly peers: readonly { readonly name: string; readonly address: Address }[];
   /** True if the peer file is one DNS name for this server and its peers. */

@@ -52,6 +52,7 @@ export const FIELD_RANGES: Readonly<Record<string, fc.Arbitrary<number>>> = {
   "clock.drift": between(-1_000, 1_000),
   "slow.factor": between(1, 200),
   "starve.factor": between(0, 200),
+  "applied.generation": between(0, 2),
   "space.free": between(0, 600),
   "when.nth": between(1, 2),
   "when.delay": between(0, 500),

@@ -161,6 +161,7 @@ function writeScript(seed: number, plan: WorldPlan): Script {
       lines.push(...linesOf(incidentMs, random.pick(...WATCHER_INCIDENTS)(step)));
     }
   }
+  if (plan.isSetUp === true) lines.push(...linesOf(FIRST_UPLOAD_MS, setupRuns(servers, randomFor("setup"))));
   return {
     seed,
     cluster: {
@@ -173,6 +174,20 @@ function writeScript(seed: number, plan: WorldPlan): Script {
       .toSorted((a, b) => a.at - b.at)
       .filter(({ verb }, at) => verb.kind !== "run" || at === lines.length - 1),
   };
+}
+
+/** Runs `ciruela setup` once or twice. A run may miss servers, or write something else to them. */
+function setupRuns(servers: readonly string[], { pick, below, oneIn }: Random): Sequence {
+  return pick([1], [1, 2]).flatMap((generation) => [
+    ...servers.flatMap((name) => {
+      const line = `applied ${name} generation=${generation}`;
+      return [
+        oneIn(3) ? pick("", "", `${line} forked=yes`, `applied ${name} generation=0`) : line,
+        below(500),
+      ];
+    }),
+    pick(1_000, 25_000),
+  ]);
 }
 
 function linesOf(startMs: number, sequence: Sequence): readonly Line[] {

@@ -35,6 +35,8 @@ export type WorldPlan = {
   readonly faults: readonly string[];
   /** True if CPU time is scarce from the first upload until the faults end. */
   readonly isStarved?: boolean;
+  /** True if `ciruela setup` applies configurations. */
+  readonly isSetUp?: boolean;
   readonly isWatched?: boolean;
   /** True if the watcher must outlive one of the `WATCHER_INCIDENTS`. */
   readonly hasWatcherIncident?: boolean;
@@ -67,6 +69,8 @@ export const WORLD_FEATURES: FeatureTable = {
 const LARGE_WORLD_INTERVAL = 19;
 /** One in this many seeds has servers with scarce CPU time. The number is prime for the same reason. */
 const STARVED_WORLD_INTERVAL = 23;
+/** One in this many seeds has applied configurations. The number is prime too. */
+const SET_UP_WORLD_INTERVAL = 47;
 /** One in this many seeds has a watching client. The number is prime too. */
 const WATCHED_WORLD_INTERVAL = 7;
 const LARGE_WORLD_MIN = { nodes: 5, lines: 30 };
@@ -137,6 +141,7 @@ export function planWorld(seed: number): WorldPlan {
     hasWatcherIncident: isWatcherSeed || seed % 2 === 0,
     isWatched: isWatcherSeed || seed % WATCHED_WORLD_INTERVAL === WATCHED_WORLD_INTERVAL - 1,
     isStarved: seed % STARVED_WORLD_INTERVAL === STARVED_WORLD_INTERVAL - 1,
+    isSetUp: seed % SET_UP_WORLD_INTERVAL === SET_UP_WORLD_INTERVAL - 1,
     settings: mergeOptions(
       ...randomSettings(seed),
       randomOf(keyedPrng(seed, "mtime-step")).oneIn(4) ? "mtime-step=1ms" : "",

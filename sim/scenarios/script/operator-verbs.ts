@@ -124,6 +124,12 @@ export const OPERATOR_VERBS = {
     hostOrAllArg,
     keyValidityArg,
   ),
+  applied: defineGrammar(
+    "`ciruela setup` records a configuration on the server; generation 0 deletes the record",
+    hostArg,
+    requiredOption("generation", integerWord(0, 9)),
+    flagOption("forked as isForked", "the configuration has another digest"),
+  ),
   put: defineGrammar(
     "another program creates a directory at an image's path",
     hostArg,

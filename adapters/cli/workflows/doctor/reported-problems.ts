@@ -38,7 +38,7 @@ const ASSIGNMENTS: readonly (readonly [readonly ProblemKind[], CheckName, readon
   [["disk of PLACE", "images of KEY", "frozen disk PLACE"], "disk", []],
   [["voters of KEY"], "config", ["tcp", "udp", "config", "voters"]],
   [["machine id", "num-levels of KEY"], "config", ["config"]],
-  [["configuration", "keys", "peers"], "config", []],
+  [["configuration", "applied configuration", "keys", "peers"], "config", []],
   [["upload-keys of KEY", "policy of KEY", "keep list of KEY", "directory KEY"], "config", []],
 ];
 /** Problems that do not stop the next deployment. */

@@ -9,6 +9,19 @@ export const CLUSTER_CODES = {
     ["detail"],
     ({ detail }) => detail,
   ),
+  config_missed: define("applied configuration", ["generation", "peer_generation"], (fields) => {
+    const { generation, peer_generation } = fields;
+    const own =
+      generation === 0
+        ? "none"
+        : generation === peer_generation
+          ? "another with that number"
+          : `number ${generation}`;
+    return withRemedy(
+      `this server has missed configuration number ${peer_generation} (it has ${own}), so it may still accept revoked keys`,
+      "run `ciruela setup` in the project that has the cluster's directory",
+    );
+  }),
   modes_differ: define("modes", ["mode", "peer_mode", "servers", "count"], describeModes),
   key_file_missing: define("upload-keys of KEY", ["directory", "names"], ({ directory, names }) =>
     withRemedy(

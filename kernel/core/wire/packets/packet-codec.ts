@@ -9,6 +9,7 @@ import { parseFeaturesHeader, formatFeaturesHeader } from "../../features/handsh
 import { type VPath, compareVPath } from "../../model/ids.ts";
 import { type Result, okResult, errorResult } from "../../base/result.ts";
 import { CHECK_REFUSED } from "../../model/hook-report.ts";
+import { isGeneration } from "../../model/applied-config.ts";
 import { isZone } from "../../model/zone.ts";
 import { decodeCbor, encodeCbor } from "../cbor/codec.ts";
 import {
@@ -93,6 +94,8 @@ const MESSAGES = messages({
     complete: byPath(image),
     /** The digest of all logs of the sender. Absent if they are empty, or without the `records` feature. */
     log: advisory(RECORD_DIGEST),
+    /** The configuration that `ciruela setup` last applied to the sender, if any. Older releases ignore it. */
+    applied: advisory(tuple({ generation: where(unsigned, isGeneration), digest })),
   },
   Downloading: { path, image, mask, source: flag, watches: omitWhen(({ length }) => length === 0, machines) },
   Reconcile: { path, digest: keyed("hash", digest), watches: omitWhen(({ size }) => size === 0, watches) },

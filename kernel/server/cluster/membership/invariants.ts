@@ -5,6 +5,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import type { OutstandingWork } from "../../state/outstanding-work.ts";
 import { PEERS_MAX } from "./clock-skew.ts";
 import { TRACKED_MAX } from "./legacy-downloads.ts";
+import { CLAIMS_MAX } from "./missed-config.ts";
 
 export function assertInvariants({ membership, gossip, config }: NodeState, work: OutstandingWork): void {
   const { listed, identityRequests } = gossip.view;
@@ -48,6 +49,7 @@ export function assertInvariants({ membership, gossip, config }: NodeState, work
     ),
     "a config list that is being fetched has a request",
   );
+  assert(membership.applied.claims.size <= CLAIMS_MAX, "the missed configurations are within their limit");
   assert(membership.clocks.samples.size <= PEERS_MAX, "the clock samples are within their limit");
   assert(
     membership.legacyDownloads.size <= TRACKED_MAX,

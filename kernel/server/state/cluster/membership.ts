@@ -1,6 +1,7 @@
 /**
  * The state of the membership module: the results of this server's TCP probes of its peers, which complement gossip.
  */
+import type { AppliedConfig } from "../../../core/model/applied-config.ts";
 import type { VersionRank } from "../../../reconciliation/version.ts";
 import type { Address, Digest, ImageId, MachineId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 
@@ -15,6 +16,7 @@ export type MembershipState = {
   /** For each listed address whose machine ID we had to verify, the incarnation last seen on its status page. */
   readonly incarnations: Map<Address, PeerIncarnation>;
   readonly clocks: PeerClocks;
+  readonly applied: AppliedConfigs;
   /** Whether each peer runs 0.6.12. Peers are probed only when an image has a file name that is not UTF-8. */
   readonly peerVersions: Map<Address, PeerVersion>;
   /**
@@ -105,6 +107,15 @@ export type PeerVersion = {
   invalidatedAt: MonoMs;
 };
 
+/** The configurations that `ciruela setup` has applied to this server and to its peers. */
+type AppliedConfigs = {
+  own: AppliedConfig | null;
+  /** The configurations that this server has missed, by the peer that gossiped them, oldest first. */
+  readonly claims: Map<MachineId, AppliedConfig & { readonly at: MonoMs }>;
+  /** When `claims` was last empty. */
+  behindSince: MonoMs;
+};
+
 /** Clock samples from a few peers, for detecting skew. */
 export type PeerClocks = {
   /** For each sampled peer, the offset of its wall clock from our monotonic clock, and when the sample was taken. */
@@ -138,6 +149,7 @@ export function createMembershipState(now: Now, incarnationId: string): Membersh
       probeAt: (now.mono + FIRST_CLOCK_PROBE_MS) as MonoMs,
       reportedSkewMs: null,
     },
+    applied: { own: null, claims: new Map(), behindSince: now.mono },
     peerVersions: new Map(),
     unknownConfigs: new Map(),
     probesInFlight: 0,

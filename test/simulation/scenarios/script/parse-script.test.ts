@@ -71,6 +71,7 @@ secure * closed keys=K1
 at 21s secure n1 mixed keys=K2,K1
 at 21s secure n2 open
 at 21s deceive n1 for=5s
+at 21s applied n1 generation=2 forked=yes
 at 21s reload n1 broken=yes
 at 21s space n1 indexes free=10
 run until 60s
@@ -188,7 +189,7 @@ test("generateScript is deterministic for each seed, and uses every script comma
   for (let seed = 0; seed < 1_000; seed++)
     for (const { verb } of generateScript(seed).lines) kinds.add(verb.kind).add(actionOfVerb(verb).kind);
   const all =
-    "approve betray change clock config crash cut deceive delete deploy disable dns edit fail flap freeze halve hang heal join keep keys leave link litter lock look lose mount names pause peers put rate read";
+    "applied approve betray change clock config crash cut deceive delete deploy disable dns edit fail flap freeze halve hang heal join keep keys leave link litter lock look lose mount names pause peers put rate read";
   expect([...kinds].toSorted((a, b) => (a < b ? -1 : 1))).toEqual([
     ...all.split(" "),
     ..."record reload remove reset restart resume rot run save secure slow space speak split stall start starve stop unmount upload voters watch when".split(

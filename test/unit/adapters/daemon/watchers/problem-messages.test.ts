@@ -189,6 +189,17 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
     () => changeConfigFile("configs/site.yaml", "directory: [\n", "reload"),
     /site\.yaml:\d+:\d+: .*the previous configuration stays active.*: fix the file, then send SIGHUP/,
   ],
+  "applied configuration": [
+    () => {
+      const rig = startNode();
+      for (const ms of [20_000, 1_000]) {
+        rig.gossip(1, { ...EMPTY_GOSSIP, applied: { generation: 4, digest: "ab".repeat(32) as Digest } });
+        rig.wait(ms);
+      }
+      return rig;
+    },
+    /has missed configuration number 4 \(it has none\).*: run `ciruela setup` in the project/,
+  ],
   keys: [
     () => changeConfigFile("master.key", "no key\n"),
     /master\.key:1:1: .*the previous keys of an invalid file stay active/,
