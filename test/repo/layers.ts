@@ -154,6 +154,7 @@ const KERNEL_INTERFACE = [
   "server/recording/recording.ts",
   "signatures/payload.ts",
   "signatures/public-key.ts",
+  "signatures/small-order.ts",
   "storage/",
 ].map((prefix) => `kernel/${prefix}`);
 

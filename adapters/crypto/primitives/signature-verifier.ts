@@ -4,6 +4,7 @@
  */
 import { createHash, createPublicKey, type KeyObject, verify } from "node:crypto";
 import type { SignatureCheck } from "../../../kernel/signatures/payload.ts";
+import { startsWithSmallOrderPoint } from "../../../kernel/signatures/small-order.ts";
 import { BoundedMap } from "../../process/bounded-map.ts";
 import type { Verifier } from "../../runtime/ports.ts";
 import { tryOr } from "../../process/io/os-error.ts";
@@ -24,7 +25,7 @@ export function createVerifier(): Verifier {
     const x = Buffer.from(bytes).toString("base64url");
     const cached = keys.get(x);
     if (cached !== undefined) return cached;
-    const key = loadKey(x);
+    const key = startsWithSmallOrderPoint(bytes) ? null : loadKey(x);
     keys.set(x, key);
     return key;
   }
@@ -39,7 +40,7 @@ export function createVerifier(): Verifier {
     const cached = results.get(cacheKey);
     if (cached !== undefined) return done(cached);
     const key = keyOf(item.publicKey);
-    if (key === null) return done(false);
+    if (key === null || startsWithSmallOrderPoint(item.signature)) return done(false);
     const finish = (valid: boolean): void => {
       results.set(cacheKey, valid);
       done(valid);
@@ -68,10 +69,7 @@ export function createVerifier(): Verifier {
   };
 }
 
-/**
- * Imports a public key, or returns null if it is not a point on the curve. Weak keys were already rejected when the key
- * files were read.
- */
+/** Imports a public key, or returns null if it is not a point on the curve. */
 function loadKey(x: string): KeyObject | null {
   return tryOr(null, () => createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" }));
 }

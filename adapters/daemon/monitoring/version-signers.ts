@@ -6,6 +6,7 @@ import { createPublicKey, verify } from "node:crypto";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { HISTORY_ROUTE, LOG_ROUTE } from "../../../kernel/boundary/status/status-page-parser.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
+import { startsWithSmallOrderPoint } from "../../../kernel/signatures/small-order.ts";
 import {
   type HistoryPage,
   type HistoryRow,
@@ -133,5 +134,6 @@ function mainSignerOf(signatures: readonly DescribedSignature[]): DescribedSigna
 function verifiesSignature(key: PublicKey, payload: Uint8Array, signature: string): boolean {
   const x = Buffer.from(key, "hex").toString("base64url");
   const publicKey = createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
-  return verify(null, payload, publicKey, Buffer.from(signature.split(" ")[1] ?? "", "base64"));
+  const bytes = Buffer.from(signature.split(" ")[1] ?? "", "base64");
+  return !startsWithSmallOrderPoint(bytes) && verify(null, payload, publicKey, bytes);
 }

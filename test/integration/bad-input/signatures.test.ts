@@ -3,11 +3,13 @@
  * invalid ones, and signatures that only a lax Ed25519 verifier accepts.
  */
 import { readFileSync } from "node:fs";
+import { Point } from "@noble/ed25519";
 import { expect, test } from "vitest";
 import { type PublicKey, parsePublicKey } from "../../../kernel/signatures/public-key.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { createVerifier } from "../../../adapters/crypto/primitives/signature-verifier.ts";
 import { uploadPayload } from "../../../kernel/signatures/payload.ts";
+import { startsWithSmallOrderPoint } from "../../../kernel/signatures/small-order.ts";
 import { publicKeyOf, signWithSeed, verifySignature } from "../../../kernel/signatures/verify.ts";
 import { toHex } from "../../../kernel/core/base/text.ts";
 import { createRig, imageOf, pathOf, sentFrames, START_WALL_MS } from "../../unit/kernel/node-rig.ts";
@@ -127,6 +129,18 @@ test.each(edges.cases)(
     );
   },
 );
+
+test("recognises every encoding of the eight points of small order, and no point of mixed order", () => {
+  const generator = Point.fromHex(edges.cases[0]?.public ?? "");
+  const points = Array.from({ length: 8 }, (_, at) => generator.multiply(BigInt(at + 1)));
+  expect(new Set(points.map((point) => point.toHex())).size).toBe(8);
+  const nonCanonical = ["ed", "ee"].map((first) => bytesOf(first + "ff".repeat(31)));
+  for (const bytes of [...points.map((point) => point.toBytes()), ...nonCanonical]) {
+    const point = Point.fromBytes(bytes, true);
+    expect([point.isSmallOrder(), startsWithSmallOrderPoint(bytes)]).toEqual([true, true]);
+    expect(startsWithSmallOrderPoint(point.add(Point.BASE).toBytes())).toBe(false);
+  }
+});
 
 type WycheproofVectors = {
   readonly publicKey: string;
