@@ -89,6 +89,16 @@ test("the client waits for keys, changes files and file content from named pipes
     expect(readFileSync(`${rig.rootOf(1)}/current/${name}`, "utf8")).toBe(`${name}\n`);
 });
 
+test("SIGUSR1 neither opens Node's debugger nor ends the client", async () => {
+  const pipe = newPipe("usr1.pipe");
+  const client = rig.spawnClient(["ls", "-i", pipe, ...directoryArgs, host]);
+  const ended = collectOutput(client);
+  await until("the client opens the pipe", () => hasPipeOpen(client, pipe));
+  client.kill("SIGUSR1");
+  writeFileSync(pipe, readFileSync(rig.keyFile));
+  expect(await ended).toMatchObject({ status: 0, stderr: expect.not.stringMatching(/debugger|inspector/i) });
+});
+
 test.each([
   ["put-file -s", (pipe: string) => rig.signed("put-file", ...directoryArgs, "-s", pipe, "-f", "/x", host)],
   ["patch --put", (pipe: string) => rig.signed("patch", ...directoryArgs, "--put", `${pipe}:/x`, host)],
