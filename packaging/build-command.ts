@@ -1,14 +1,19 @@
 /** The command line that the builders of packages with a bundled Node.js share: one optional output directory. */
 import { mkdirSync } from "node:fs";
+import { parseArgs } from "node:util";
 import { nodeEndOfLifeWarning } from "./deb/node-end.ts";
 
-/** Runs `build` and prints the path that it returns, or prints `help` if the argument is an option. */
-export function runBuildCommand(help: string, build: (directory: string) => string): void {
-  const [directory = "."] = process.argv.slice(2);
-  if (directory.startsWith("-")) return void process.stdout.write(help);
+type Build = (directory: string, values: Readonly<Record<string, string | undefined>>) => string;
+
+/** Runs `build` and prints the path that it returns. `names` are the builder's own options, which each take a value. */
+export function runBuildCommand(help: string, build: Build, names: readonly string[] = []): void {
+  if (process.argv.some((arg) => arg === "--help" || arg === "-h")) return void process.stdout.write(help);
   try {
+    const options = Object.fromEntries(names.map((name) => [name, { type: "string" } as const]));
+    const { values, positionals } = parseArgs({ options, allowPositionals: true });
+    const [directory = "."] = positionals;
     mkdirSync(directory, { recursive: true });
-    process.stdout.write(`${build(directory)}\n`);
+    process.stdout.write(`${build(directory, values)}\n`);
     const warning = nodeEndOfLifeWarning(process.versions.node, new Date());
     if (warning !== null) process.stderr.write(`${warning}\n`);
   } catch (error) {

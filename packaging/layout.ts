@@ -10,6 +10,7 @@ import { execFileSync } from "node:child_process";
 import { chmodSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, extname, join } from "node:path";
 import { addNodeToSbom } from "./contents.ts";
+import { neededLibrariesOf } from "./elf.ts";
 
 export const INSTALL_DIRECTORY = "/usr/lib/ciruela";
 const PROGRAMS = { ciruela: "dist/adapters/cli/main.js", "ciruela-server": "dist/adapters/daemon/main.js" };
@@ -25,6 +26,8 @@ const SYSTEM_LIBRARIES: Readonly<Record<string, string>> = {
   "libstdc++.so.6": "libstdc++6",
   "libgcc_s.so.1": "libgcc-s1",
   "libatomic.so.1": "libatomic1",
+  "ld-linux-x86-64.so.2": "libc6",
+  "ld-linux-aarch64.so.1": "libc6",
   "libc.so.6": "libc6",
   "libm.so.6": "libc6",
   "libdl.so.2": "libc6",
@@ -33,9 +36,7 @@ const SYSTEM_LIBRARIES: Readonly<Record<string, string>> = {
 
 /** Returns the Debian packages that provide an executable's shared libraries. */
 export function librariesOf(program: string): readonly string[] {
-  const listed = execFileSync("ldd", [program], { encoding: "utf8" });
-  const names = Array.from(listed.matchAll(/^\s+(\S+) => /gm), ([, name = ""]) => name);
-  const packages = names.map((name) => {
+  const packages = neededLibrariesOf(readFileSync(program)).map((name) => {
     const found = SYSTEM_LIBRARIES[name];
     if (found === undefined)
       throw new Error(
@@ -86,6 +87,8 @@ export function licences(node: string): string {
     ["Ciruela", "LICENSE"],
     ["Packages in its programs", "dist/LICENCES"],
     ["koffi", "node_modules/koffi/LICENSE.txt"],
+    ["node-addon-api, in koffi", "node_modules/koffi/vendor/node-addon-api/LICENSE.md"],
+    ["node-api-headers, in koffi", "node_modules/koffi/vendor/node-api-headers/LICENSE"],
     ["Node.js", licenceOf(node)],
   ] as const;
   return files

@@ -1,5 +1,5 @@
 /**
- * Builds `ciruela-VERSION-linux-ARCH`, a single executable application of the Node.js that runs this script. It embeds
+ * Builds `ciruela-VERSION-linux-ARCH`, a single executable application of Node.js. It embeds
  * `dist/`, koffi's addon and V8's compiled code, which `adapters/process/executable/launcher.ts` runs.
  *
  * V8 accepts compiled code only under the flags that produced it, so run this script with an empty NODE_OPTIONS.
@@ -13,30 +13,31 @@ import { ASSETS, type BundleName } from "../../adapters/process/executable/asset
 import { readVersion } from "../../adapters/process/package-version.ts";
 import { compileEagerly, wrapBundle } from "../../adapters/process/start.ts";
 import { limitServerHeapGrowth, tuneV8 } from "../../adapters/process/v8-flags.ts";
-import { isDistributed, librariesOf } from "../layout.ts";
+import { isDistributed, librariesOf, licences } from "../layout.ts";
 import { runBuildCommand } from "../build-command.ts";
-import { appendNote } from "./elf-note.ts";
+import { appendNote } from "../elf.ts";
+import { readAddon, readTarget, type Target } from "./target.ts";
 
 const NOTE_NAME = "NODE_SEA_BLOB";
 /** Node.js runs the embedded application if the digit after this string in its binary is 1. */
 const FUSE = "NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2:";
-const HELP = `npm run executable [-- DIRECTORY]
+const HELP = `npm run executable [-- [--node FILE] [DIRECTORY]]
 
 Builds one executable in DIRECTORY (by default, the current directory). It contains Ciruela and the Node.js that runs this command.
 It is the server if it is invoked as ciruela-server, and otherwise the client.
+
+  --node FILE   embed this Node.js for Linux instead, to build for another CPU or on macOS. FILE is bin/node in an
+                unpacked release, of the same version as the Node.js that runs this command.
 `;
 
-function collectAssets(): ReadonlyMap<string, Uint8Array> {
+function collectAssets(target: Target): ReadonlyMap<string, Uint8Array> {
   const assets = new Map<string, Uint8Array>();
   for (const name of readdirSync("dist", { recursive: true, encoding: "utf8" }).toSorted()) {
     const file = join("dist", name);
     if (isDistributed(file) && statSync(file).isFile()) assets.set(file, readFileSync(file));
   }
-  const { arch } = process;
-  assets.set(
-    ASSETS.addon,
-    readFileSync(`node_modules/@koromix/koffi-linux-${arch}/linux_${arch}/koffi.node`),
-  );
+  assets.set(ASSETS.addon, readAddon(target.arch));
+  assets.set(ASSETS.licences, Buffer.from(licences(target.file)));
   const { outputFiles } = buildSync({
     entryPoints: ["adapters/process/executable/launcher.ts"],
     bundle: true,
@@ -47,8 +48,9 @@ function collectAssets(): ReadonlyMap<string, Uint8Array> {
   for (const { contents } of outputFiles) assets.set(ASSETS.launcher, contents);
   const compile = (bundle: BundleName): void => {
     const file = ASSETS.bundle(bundle);
-    const script = compileEagerly(wrapBundle(readFileSync(file)), file);
-    assets.set(ASSETS.compiledCode(bundle), script.createCachedData());
+    // Compiled code is not portable, and V8 does not detect every mismatch.
+    const script = target.isNative ? compileEagerly(wrapBundle(readFileSync(file)), file) : null;
+    assets.set(ASSETS.compiledCode(bundle), script?.createCachedData() ?? new Uint8Array());
   };
   tuneV8();
   compile("client");
@@ -71,6 +73,8 @@ function buildBlob(assets: ReadonlyMap<string, Uint8Array>): Buffer {
       main: ASSETS.launcher,
       output: "blob",
       disableExperimentalSEAWarning: true,
+      // Ignores NODE_OPTIONS, with which a project would run its own code in the process that holds the deploy key.
+      execArgvExtension: "none",
       assets: Object.fromEntries(Array.from(assets.keys(), (name) => [name, name])),
     };
     writeFileSync(join(cwd, "config.json"), JSON.stringify(config));
@@ -81,7 +85,7 @@ function buildBlob(assets: ReadonlyMap<string, Uint8Array>): Buffer {
   }
 }
 
-/** Throws unless the server starts and loads its addon. On arm64, a release runs no other test. */
+/** Throws unless the server starts and loads its addon. */
 function checkExecutable(file: string): void {
   const args = [
     "--check-config",
@@ -96,19 +100,28 @@ function checkExecutable(file: string): void {
   if (status !== 0) throw new Error(`${file} does not work: ${error?.message ?? stderr}`);
 }
 
-function buildExecutable(directory: string): string {
-  if (process.platform !== "linux") throw new Error("the executable can be built only on Linux");
-  librariesOf(process.execPath); // Throws unless this Node.js is self-contained.
-  const node = readFileSync(process.execPath);
-  const fuse = node.indexOf(`${FUSE}0`);
-  if (fuse < 0) throw new Error(`${process.execPath} does not support single executable applications`);
-  node.write("1", fuse + FUSE.length);
-  const executable = appendNote(node, NOTE_NAME, buildBlob(collectAssets()));
-  const file = join(directory, `ciruela-${readVersion()}-linux-${process.arch}`);
+function buildExecutable(directory: string, nodeFile: string): string {
+  if (process.platform === "win32") throw new Error("the executable cannot be built on Windows: use WSL");
+  const target = readTarget(nodeFile);
+  const { binary, arch } = target;
+  const libraries = librariesOf(nodeFile); // Throws unless this Node.js is self-contained.
+  const fuse = binary.indexOf(`${FUSE}0`);
+  if (fuse < 0) throw new Error(`${nodeFile} does not support single executable applications`);
+  binary.write("1", fuse + FUSE.length);
+  const executable = appendNote(binary, NOTE_NAME, buildBlob(collectAssets(target)));
+  const file = join(directory, `ciruela-${readVersion()}-linux-${arch}`);
   rmSync(file, { force: true }); // A running executable cannot be overwritten.
   writeFileSync(file, executable, { mode: 0o755 });
-  checkExecutable(resolve(file));
+  if (target.isNative) checkExecutable(resolve(file));
+  if (libraries.includes("libatomic1")) warn("needs libatomic.so.1, which minimal systems do not have");
+  if (!binary.includes("execArgvExtension")) warn("obeys NODE_OPTIONS, and runs any code that it names");
   return file;
 }
 
-runBuildCommand(HELP, buildExecutable);
+function warn(problem: string): void {
+  process.stderr.write(
+    `warning: with Node.js ${process.versions.node}, the executable ${problem}: build it with the latest Node.js 24\n`,
+  );
+}
+
+runBuildCommand(HELP, (directory, { node = process.execPath }) => buildExecutable(directory, node), ["node"]);

@@ -10,9 +10,10 @@ import { getAsset } from "node:sea";
 import { debuglog } from "node:util";
 import { Script } from "node:vm";
 import { isMainThread } from "node:worker_threads";
+import { errnoOf } from "../io/os-error.ts";
 import { prepareProcess, runBundle, wrapBundle } from "../start.ts";
 import { limitYoungGeneration } from "../v8-flags.ts";
-import { ASSETS, type BundleName } from "./assets.ts";
+import { ASSETS, type BundleName, LICENCES_OPTION } from "./assets.ts";
 import { mountEmbeddedFiles, readAsset, pathOfAsset } from "./embedded-files.ts";
 import { loadAddon } from "./native-addon.ts";
 import { setLauncherSource } from "./runtime.ts";
@@ -29,15 +30,20 @@ function requireEmbedded(name: string): unknown {
 
 function launch(bundle: BundleName): void {
   const filename = pathOfAsset(ASSETS.bundle(bundle));
-  const cachedData = readAsset(ASSETS.compiledCode(bundle));
-  const script = new Script(wrapBundle(readAsset(ASSETS.bundle(bundle))), { filename, cachedData });
-  // V8 flags in NODE_OPTIONS make V8 reject the compiled code, which only slows the start.
-  debuglog("ciruela")("%s: compiled code %s", bundle, script.cachedDataRejected ? "rejected" : "accepted");
+  const compiled = readAsset(ASSETS.compiledCode(bundle));
+  // An executable that was built on another system or CPU has no compiled code, which only slows the start.
+  const options = compiled.length === 0 ? { filename } : { filename, cachedData: compiled };
+  const script = new Script(wrapBundle(readAsset(ASSETS.bundle(bundle))), options);
+  const verdict = script.cachedDataRejected === false ? "accepted" : "missing or rejected";
+  debuglog("ciruela")("%s: compiled code %s", bundle, verdict);
   runBundle(script, filename, requireEmbedded);
 }
 
 mountEmbeddedFiles();
-if (isMainThread) {
+if (isMainThread && process.argv[2] === LICENCES_OPTION) {
+  process.stdout.on("error", (error) => process.exit(errnoOf(error) === "EPIPE" ? 0 : 1));
+  process.stdout.write(readAsset(ASSETS.licences));
+} else if (isMainThread) {
   setLauncherSource(getAsset(ASSETS.launcher, "utf8"));
   prepareProcess(requireEmbedded);
   // Unlike `execPath`, `argv0` is the name by which the caller invoked us, before any symbolic link is resolved.

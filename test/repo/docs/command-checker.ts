@@ -1,4 +1,5 @@
 /** Finds command lines in the documentation that refer to a nonexistent npm script, command, option or file. */
+import { LICENCES_OPTION } from "../../../adapters/process/executable/assets.ts";
 import type { OptionModel, CommandModel } from "../../../adapters/cli/args/help-model.ts";
 import type { MarkdownCode, MarkdownPage } from "./markdown-parser.ts";
 
@@ -74,6 +75,7 @@ export function findUnknownOptions(
   };
   return pages.flatMap(({ path, code }) =>
     code.flatMap(({ line, text, language }) => {
+      if (text === LICENCES_OPTION) return [];
       const words = text.split(/\s+/);
       const [first = "", ...rest] = words;
       const command = commands.get(first);

@@ -48,6 +48,15 @@ test("is the server only when it is invoked as ciruela-server", () => {
   expect(machine.run("env ciruela-server --help")).toContain("--check-config");
 });
 
+test("prints the licences of everything that it contains", () => {
+  const text = machine.run("ciruela --licences");
+  for (const name of ["commander", "koffi", "node-addon-api", "Node.js"]) expect(text).toContain(`\n${name}`);
+});
+
+test.skipIf(Number.parseInt(process.versions.node) < 24)("ignores NODE_OPTIONS", () => {
+  expect(machine.run("NODE_OPTIONS='--require missing' ciruela --version")).toBe(`${readVersion()}\n`);
+});
+
 test("deploys to itself under the hardened unit, and serves the embedded dashboard", () => {
   machine.run(`${SYNC}; diff -r /root/source /srv/ciruela/site/current; systemctl reload ciruela-server`);
   const page = machine.run(
