@@ -28,7 +28,7 @@ server:
 
 # The name of a Secret with the entry cluster.key, from ciruela-server keygen. Its other entries, such as a
 # tls-certificate, appear in the configuration directory too. Required with helm template and Argo CD.
-# If empty, the chart generates a Secret with the name of the release, which outlives upgrades and the release itself.
+# If empty, the chart generates a Secret with the name of the DaemonSet, which outlives upgrades and the release itself.
 existingSecret: ""
 
 # The lines of page-tokens.txt, which holds no secrets. ciruela-server token --add NAME -c . writes the file.
@@ -40,12 +40,25 @@ resources:
     cpu: 100m
     memory: 256Mi
 
+# The name of the DaemonSet, the Service and the other objects. Defaults to the name of the release, and in a subchart
+# to RELEASE-ciruela, or RELEASE-ALIAS. A change replaces all pods at once.
+fullnameOverride: ""
+
+# The directories on each node: data (default: /srv/ciruela) and database (default: /var/lib/ciruela). A second release
+# on the same nodes needs its own. A change moves no files, and the paths inside the pods stay the same.
+hostPaths: {}
+
+# Further options of ciruela-server, such as --keep-replaced=10m. The probes and the Service need the default port.
+extraArgs: []
+
 # Gives the servers the addresses of their nodes, so that clients outside Kubernetes can deploy.
 hostNetwork: false
 clusterDomain: cluster.local
 nodeSelector: {}
+affinity: {}
 tolerations: []
 priorityClassName: ""
+podLabels: {}
 podAnnotations: {}
 # Where SELinux is enforced, hostPath volumes need { type: spc_t }.
 seLinuxOptions: {}

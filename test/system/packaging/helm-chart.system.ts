@@ -1,6 +1,9 @@
 /** Renders the Helm chart without a cluster. `kubernetes.system.ts` installs it. */
 import { spawnSync } from "node:child_process";
-import { expect, test } from "vitest";
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import { newKeyPair } from "../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
 import { parseDirectoryFile } from "../../../adapters/daemon/config/directory-file.ts";
@@ -53,6 +56,7 @@ test("passes the settings of the pods through", () => {
   const fields = {
     hostNetwork: true,
     nodeSelector: { role: "web" },
+    affinity: { podAntiAffinity: {} },
     tolerations: [{ operator: "Exists" }],
     priorityClassName: "high",
   };
@@ -64,6 +68,9 @@ test("passes the settings of the pods through", () => {
     seLinuxOptions,
     resources,
     podAnnotations: { a: "b" },
+    podLabels: { team: "web" },
+    extraArgs: ["--keep-replaced=10m"],
+    hostPaths: { data: "/mnt/data" },
     existingSecret: "own",
   };
   const spec = {
@@ -71,11 +78,39 @@ test("passes the settings of the pods through", () => {
     dnsPolicy: "ClusterFirstWithHostNet",
     imagePullSecrets: [{ name: "registry" }],
     securityContext: { seLinuxOptions },
-    containers: [{ image: "localhost:5000/ciruela:2", resources }],
+    containers: [
+      {
+        image: "localhost:5000/ciruela:2",
+        resources,
+        args: ["--override-hostname", "$(NODE)", "--keep-replaced=10m"],
+      },
+    ],
+    volumes: expect.arrayContaining([
+      { name: "images", hostPath: { path: "/mnt/data", type: "DirectoryOrCreate" } },
+      { name: "database", hostPath: { path: "/var/lib/ciruela", type: "DirectoryOrCreate" } },
+    ]),
   };
   const set = render(values, "DaemonSet");
-  expect(set).toMatchObject({ spec: { template: { metadata: { annotations: { a: "b" } }, spec } } });
+  const metadata = { annotations: { a: "b" }, labels: { app: "ciruela", team: "web" } };
+  expect(set).toMatchObject({ spec: { template: { metadata, spec } } });
   expect(JSON.stringify(set)).toContain('{"secret":{"name":"own"}}');
+});
+
+test.each([
+  ["", "shop-ciruela"],
+  ["files", "files"],
+])("a subchart with fullnameOverride %j uses the name %s throughout", (fullnameOverride, name) => {
+  const parent = mkdtempSync(join(tmpdir(), "ciruela-parent-"));
+  onTestFinished(() => rmSync(parent, { recursive: true }));
+  writeFileSync(join(parent, "Chart.yaml"), "{ apiVersion: v2, name: shop, version: 1.0.0 }");
+  cpSync(CHART, join(parent, "charts/ciruela"), { recursive: true });
+  const input = JSON.stringify({ ciruela: { ...VALID, fullnameOverride } });
+  const { stdout } = spawnSync("helm", ["template", "shop", parent, "--values", "-"], {
+    encoding: "utf8",
+    input,
+  });
+  expect(stdout).toContain(`app: "${name}"`);
+  expect(stdout.replace(/^#.*/gm, "").replaceAll(name, "")).not.toContain("shop");
 });
 
 test("renders files that the server accepts", () => {
@@ -86,7 +121,7 @@ test("renders files that the server accepts", () => {
     server: {
       "upload-rate": 10_000_000,
       "voter-count": "off",
-      directories: { builds: { "keep-versions": 0 } },
+      directories: { builds: { "keep-versions": 0, "voter-count": false } },
     },
   };
   const { "builds.yaml": builds = "", ...others } =
@@ -96,6 +131,7 @@ test("renders files that the server accepts", () => {
     directory: { root: "/srv/ciruela/builds", appendOnly: true, numLevels: 2, uploadKeys: ["ci"] },
   });
   const server = render(values, "ConfigMap")?.data?.["server.yaml"] ?? "";
+  expect(server.match(/voter-count: "off"/g)).toHaveLength(2);
   expect(parseServerFile("server.yaml", Buffer.from(server))).toMatchObject({ security: { mode: "closed" } });
   expect(render(values, "ConfigMap", "ciruela-retired-keys")?.data).toEqual({ "master.key": retired });
 });
@@ -122,8 +158,10 @@ test.each<[mistake: string, values: object, message: RegExp]>([
   ["no base directory", { directories: { site: null } }, /directories/],
   ["a misspelt value", { directory: {} }, /directory.* not allowed/],
   ["a misspelt setting", { server: { keepVersions: 1 } }, /keepVersions.* not allowed/],
+  ["the selector as a label", { podLabels: { app: "web" } }, /podLabels.app/],
+  ["a relative path", { hostPaths: { data: "data" } }, /hostPaths.data/],
   ["open mode", { server: { mode: "open" } }, /server.mode.*closed.*mixed/],
-  ["a generated key that could not be kept", { existingSecret: "" }, /set existingSecret/],
+  ["a generated key that could not be kept", { existingSecret: "" }, /--dry-run=server.*set existingSecret/],
 ])("refuses %s, and prints no secret", (_, values, message) => {
   const { status, stderr } = runTemplate(values);
   expect({ status, stderr }).toEqual({ status: 1, stderr: expect.stringMatching(message) });

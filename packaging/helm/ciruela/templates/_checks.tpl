@@ -7,6 +7,9 @@
   {{- if not (or $keys.master $keys.named) -}}
     {{- fail "no deploy key is configured: set deployKeys.master to a public key, such as the line in ~/.ssh/id_ciruela.pub" -}}
   {{- end -}}
+  {{- if hasKey (.Values.podLabels | default dict) "app" -}}
+    {{- fail "podLabels.app would replace the label that selects the servers: use another name" -}}
+  {{- end -}}
 
   {{- $key := `(^|\s)ssh-ed25519\s+AAAAC3NzaC1lZDI1NTE5[A-Za-z0-9+/]{48}(\s|$)` -}}
   {{- $remedy := "is not an Ed25519 public key: copy the line from the .pub file" -}}

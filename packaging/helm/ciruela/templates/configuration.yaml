@@ -1,22 +1,24 @@
 {{- /* One ConfigMap for each directory of /etc/ciruela, because the name of an entry cannot contain a slash. */ -}}
+{{- $fullname := include "ciruela.fullname" . -}}
 {{- include "ciruela.checkValues" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $fullname }}
   namespace: {{ .Release.Namespace | quote }}
 data:
   peers.txt: |
-    {{ .Release.Name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+    {{ $fullname }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
   master.key: {{ .Values.deployKeys.master | default "" | quote }}
   page-tokens.txt: {{ .Values.pageTokens | default "" | quote }}
   server.yaml: |
-    {{- toYaml .Values.server | nindent 4 }}
+    {{- /* Helm reads an unquoted off as false. */}}
+    {{- regexReplaceAll `(?m)^( *voter-count:) false$` (toYaml .Values.server) `$1 "off"` | nindent 4 }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}-configs
+  name: {{ $fullname }}-configs
   namespace: {{ .Release.Namespace | quote }}
 data:
   {{- range $name, $settings := .Values.directories }}
@@ -29,7 +31,7 @@ data:
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $.Release.Name }}-{{ $directory }}
+  name: {{ $fullname }}-{{ $directory }}
   namespace: {{ $.Release.Namespace | quote }}
 {{- with $files }}
 data:

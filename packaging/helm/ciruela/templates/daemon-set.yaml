@@ -1,14 +1,16 @@
 {{- /* A test compares this pod with the one in packaging/kubernetes/ciruela.yaml, so change both. */ -}}
+{{- $fullname := include "ciruela.fullname" . -}}
 {{- $image := print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) -}}
+{{- $paths := include "ciruela.hostPaths" . | fromJson -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $fullname }}
   namespace: {{ .Release.Namespace | quote }}
 spec:
   selector:
     matchLabels:
-      app: {{ .Release.Name | quote }}
+      app: {{ $fullname | quote }}
   # Replacing a voter takes about 15 seconds after the new pod has caught up. Pause as long when you replace nodes.
   minReadySeconds: 30
   updateStrategy:
@@ -17,7 +19,10 @@ spec:
   template:
     metadata:
       labels:
-        app: {{ .Release.Name | quote }}
+        app: {{ $fullname | quote }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
         # The servers read these settings only when they start. They reload keys and tokens by themselves.
         checksum/settings: {{ list .Values.server .Values.directories | toJson | sha256sum | quote }}
@@ -29,7 +34,7 @@ spec:
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       {{- end }}
-      {{- range $field, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" }}
+      {{- range $field, $value := pick .Values "nodeSelector" "affinity" "tolerations" "priorityClassName" }}
       {{- if $value }}
       {{ $field }}: {{ toJson $value }}
       {{- end }}
@@ -80,7 +85,7 @@ spec:
       containers:
         - name: server
           image: {{ quote $image }}
-          args: [--override-hostname, $(NODE)]
+          args: [--override-hostname, $(NODE){{ range .Values.extraArgs }}, {{ quote . }}{{ end }}]
           env:
             - name: NODE
               valueFrom:
@@ -127,20 +132,20 @@ spec:
             - { name: machine-id, mountPath: /etc/machine-id, readOnly: true }
       volumes:
         - name: images
-          hostPath: { path: /srv/ciruela, type: DirectoryOrCreate }
+          hostPath: { path: {{ quote $paths.data }}, type: DirectoryOrCreate }
         - name: database
-          hostPath: { path: /var/lib/ciruela, type: DirectoryOrCreate }
+          hostPath: { path: {{ quote $paths.database }}, type: DirectoryOrCreate }
         - name: machine-id
           hostPath: { path: /etc/machine-id, type: File }
         - name: configuration
           projected:
             defaultMode: 0440
             sources:
-              - configMap: { name: {{ .Release.Name }} }
-              - secret: { name: {{ .Values.existingSecret | default .Release.Name | quote }} }
+              - configMap: { name: {{ $fullname }} }
+              - secret: { name: {{ .Values.existingSecret | default $fullname | quote }} }
         - name: configs
-          configMap: { name: {{ .Release.Name }}-configs }
+          configMap: { name: {{ $fullname }}-configs }
         - name: keys
-          configMap: { name: {{ .Release.Name }}-keys }
+          configMap: { name: {{ $fullname }}-keys }
         - name: retired-keys
-          configMap: { name: {{ .Release.Name }}-retired-keys }
+          configMap: { name: {{ $fullname }}-retired-keys }
