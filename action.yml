@@ -9,9 +9,9 @@ inputs:
   cluster:
     description: The fingerprint of the cluster key. Defaults to the one in ciruela.yaml.
   message:
-    description: The reason for the deployment, which `ciruela history` shows.
+    description: The reason for the deployment, which `ciruela history` shows. It is shortened to about 4,096 bytes.
   arguments:
-    description: Further arguments of `ciruela sync`, one per line, without quotes.
+    description: Further arguments of `ciruela sync`, one per line, without quotes. A long option may share a line with its value, as in `--confirm all`.
   working-directory:
     description: The directory in which to run `ciruela sync`.
     default: .

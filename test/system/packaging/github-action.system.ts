@@ -106,6 +106,18 @@ test("downloads the release of its own repository and deploys, passing every inp
   expect(stdout).toContain('"two words"');
 });
 
+test("shortens a long message between characters, and accepts an option and its value on one line", async () => {
+  const result = await runAction("long", {
+    message: "€".repeat(2_000),
+    arguments: "--confirm all\n--meta a=b c",
+  });
+  expect(result.status, result.stderr).toBe(0);
+  expect(result.stdout).toContain("::warning::the message is too long");
+  const { stdout } = await rig.client(["history", "--json", "-d", "/site/current", rig.addressOf(1)]);
+  expect(stdout).toMatch(/"€{1300,}\.{3}"/);
+  expect(stdout).toContain('"b c"');
+});
+
 test("needs no input but the key", async () => {
   const result = await runAction("two", {});
   expect(result.status, result.stderr).toBe(0);
