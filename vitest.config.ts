@@ -5,6 +5,8 @@ import { TEST_TIMEOUT_MS, WAIT_TIMEOUT_MS } from "./test/support/time-limits.ts"
 
 // Every child process would load these certificates at start-up, which takes longer than most tests. No test needs them.
 delete process.env["NODE_EXTRA_CA_CERTS"];
+// Tests isolate the client by replacing HOME, which this variable would override.
+delete process.env["XDG_CONFIG_HOME"];
 
 /** The tests of `npm run test:long`: real clusters, simulator searches, and others that start many processes or generate many cases. */
 const LONG = [

@@ -5,6 +5,8 @@ import { TEST_TIMEOUT_MS, WAIT_TIMEOUT_MS } from "../support/time-limits.ts";
 // them.
 process.env["NPM_EXTRA_CA_CERTS"] = process.env["NODE_EXTRA_CA_CERTS"] ?? "";
 delete process.env["NODE_EXTRA_CA_CERTS"];
+// Tests isolate the client by replacing HOME, which this variable would override.
+delete process.env["XDG_CONFIG_HOME"];
 
 /** System tests are slow or need more than Node. */
 export default defineConfig({
