@@ -10,6 +10,10 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        node: [20, 24] # The oldest supported version, and the one that releases contain.
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
@@ -18,9 +22,12 @@ jobs:
           fetch-depth: 0 # The compatibility tests build earlier releases from the history.
       - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: ${{ matrix.node }}
+          check-latest: true
           cache: npm
       - run: .ci/run
+      - if: matrix.node == 24
+        run: packaging/release/smoke-test.sh "$(npm run --silent executable -- "$RUNNER_TEMP")"
   # Servers need Linux with glibc, so these jobs build the package and run only the client's own tests.
   client:
     strategy:

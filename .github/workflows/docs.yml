@@ -2,7 +2,8 @@
 #
 # To deploy it with Ciruela to /site/docs, set the repository variables DOCS_HOSTS (servers, separated by spaces) and CIRUELA_CLUSTER
 # (the cluster key's fingerprint), and the secret CIRUELA_KEY of the environment `docs`. Without DOCS_HOSTS, the site goes to GitHub
-# Pages, whose source must be set to "GitHub Actions". The variable DOCS_BASE overrides the site's URL path, as a custom domain requires.
+# Pages, once you have enabled that with the source "GitHub Actions".
+# The variable DOCS_BASE overrides the site's URL path, as a custom domain requires.
 name: Documentation
 on:
   push:
@@ -62,7 +63,7 @@ jobs:
           CIRUELA_CLUSTER: ${{ vars.CIRUELA_CLUSTER }}
           CIRUELA_KEY: ${{ secrets.CIRUELA_KEY }}
   pages:
-    if: github.event_name == 'push' && vars.DOCS_HOSTS == ''
+    if: github.event_name == 'push' && vars.DOCS_HOSTS == '' && github.event.repository.has_pages
     needs: build
     runs-on: ubuntu-24.04
     timeout-minutes: 15

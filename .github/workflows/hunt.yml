@@ -14,6 +14,8 @@ concurrency:
   group: hunt
 jobs:
   hunt:
+    # A private repository pays for its runners, so it must opt in to the schedule.
+    if: github.event_name != 'schedule' || !github.event.repository.private || vars.SCHEDULED_TESTS == 'true'
     runs-on: ubuntu-24.04
     timeout-minutes: 345
     steps:

@@ -11,6 +11,8 @@ concurrency:
   group: nightly
 jobs:
   list:
+    # A private repository pays for its runners, so it must opt in to the schedule.
+    if: github.event_name != 'schedule' || !github.event.repository.private || vars.SCHEDULED_TESTS == 'true'
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     outputs:
@@ -39,8 +41,10 @@ jobs:
     timeout-minutes: 120
     # The system tests need root and Debian's packages, and create namespaces, loop devices and mounts.
     container:
-      image: node:20-bookworm
-      options: --privileged --init --shm-size 2g --volume /dev:/dev
+      # The tests of the executable use the Node.js that releases contain.
+      image: node:${{ contains(fromJSON('["packaging/executable", "packaging/github-action"]'), matrix.name) && 24 || 20 }}-bookworm
+      # Podman's store cannot be on the container's own overlayfs, and a private cgroup namespace delegates no controllers.
+      options: --privileged --init --shm-size 2g --volume /dev:/dev --volume /tmp --cgroupns=host
     env:
       DEBIAN_FRONTEND: noninteractive
     steps:
@@ -59,7 +63,7 @@ jobs:
           curl --fail --silent --show-error --output /opt/node.exe "https://nodejs.org/dist/$(node --version)/win-x64/node.exe"
           echo CIRUELA_WINDOWS_NODE=/opt/node.exe >> "$GITHUB_ENV"
       # Debian has none of these programs.
-      - if: ${{ contains(fromJSON('["packaging/helm-chart", "packaging/kubernetes", "packaging/release", "recipes/traefik"]'), matrix.name) }}
+      - if: ${{ contains(fromJSON('["packaging/helm-chart", "packaging/helm-upgrade", "packaging/kubernetes", "packaging/release", "recipes/traefik"]'), matrix.name) }}
         uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: tools

@@ -1,5 +1,5 @@
 # Builds and publishes a release from the tag vVERSION. Every address derives from the repository that runs this workflow.
-# Set the repository variable IMAGE_REGISTRY to the host name of GitHub's container registry, which accepts this workflow's token.
+# It needs no settings. CONTRIBUTING.md lists the optional repository variables.
 name: Release
 on:
   push:
@@ -8,7 +8,9 @@ permissions:
   contents: read
 env:
   IMAGE_REGISTRY: ${{ vars.IMAGE_REGISTRY }}
-  IMAGE: ${{ vars.IMAGE_REGISTRY }}/${{ github.repository }}
+  IMAGE: ${{ vars.IMAGE_REGISTRY && format('{0}/{1}', vars.IMAGE_REGISTRY, github.repository) || '' }}
+  # Only Enterprise Cloud has attestations for private repositories.
+  ATTEST: ${{ !github.event.repository.private || vars.ATTEST == 'true' }}
 defaults:
   run:
     shell: bash # Naming the shell enables pipefail.
@@ -23,7 +25,6 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
-      - run: ': "${IMAGE_REGISTRY:?set this repository variable, as release.yml describes}"'
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
@@ -38,6 +39,8 @@ jobs:
         env:
           DEBFULLNAME: ${{ vars.DEBFULLNAME }}
           DEBEMAIL: ${{ vars.DEBEMAIL }}
+      - run: packaging/release/smoke-test.sh "$RUNNER_TEMP"/release/ciruela-*-linux-*
+      - run: packaging/release/smoke-test.sh "$RUNNER_TEMP"/release/ciruela-*-image-*.tar
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.arch }}
@@ -60,9 +63,11 @@ jobs:
           path: ${{ runner.temp }}/built
       - run: packaging/release/merge.sh release "$RUNNER_TEMP"/built/*
       - uses: actions/attest-build-provenance@v3
+        if: env.ATTEST == 'true'
         with:
           subject-checksums: release/SHA256SUMS
       - id: image
+        if: env.IMAGE != ''
         run: |
           podman login --username "$GITHUB_ACTOR" --password-stdin "$IMAGE_REGISTRY" <<<"$GH_TOKEN"
           digest=$(packaging/release/push-image.sh release "docker://${IMAGE,,}:${GITHUB_REF_NAME#v}")
@@ -70,6 +75,7 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
       - uses: actions/attest-build-provenance@v3
+        if: env.ATTEST == 'true' && env.IMAGE != ''
         with:
           subject-name: ${{ steps.image.outputs.name }}
           subject-digest: ${{ steps.image.outputs.digest }}

@@ -3,7 +3,7 @@
  * requirement, and a system test that is run directly fails with the same explanation. Nothing is ever installed.
  */
 import { spawnSync } from "node:child_process";
-import { existsSync, statfsSync } from "node:fs";
+import { existsSync, readFileSync, statfsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, resolve } from "node:path";
 
@@ -15,6 +15,8 @@ type Requirement = {
 };
 
 const LARGE_DISK_BYTES = 12e9;
+const OVERLAYFS_SUPER_MAGIC = 0x794c7630;
+const CGROUP_CONTROLLERS = "/sys/fs/cgroup/cgroup.subtree_control";
 
 /** Returns true if an absolute path exists, or a program is on `PATH`. */
 function isInstalled(file: string): boolean {
@@ -58,6 +60,17 @@ const LARGE_DISK: Requirement = {
     return bavail * bsize >= LARGE_DISK_BYTES;
   },
 };
+const IMAGE_STORE: Requirement = {
+  name: "a temporary directory that is not on overlayfs",
+  isMet: () => statfsSync(tmpdir()).type !== OVERLAYFS_SUPER_MAGIC,
+};
+const MEMORY_CGROUP: Requirement = {
+  name: "the memory controller for new cgroups",
+  isMet: () =>
+    existsSync(CGROUP_CONTROLLERS)
+      ? readFileSync(CGROUP_CONTROLLERS, "utf8").includes("memory")
+      : existsSync("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
+};
 const WINDOWS_NODE: Requirement = {
   name: "the path of node.exe in CIRUELA_WINDOWS_NODE",
   isMet: () => existsSync(process.env["CIRUELA_WINDOWS_NODE"] ?? ""),
@@ -79,7 +92,7 @@ const NSPAWN_NETWORK = [
 ];
 const BOOTED_SYSTEM = [...NAMESPACES, SYSTEMD, debian("adduser"), debian("debconf")];
 const CONTAINER = [debian("bubblewrap", "bwrap"), debian("busybox-static", "/usr/share/doc/busybox-static")];
-const IMAGE_BUILD = [...NAMESPACES, debian("mmdebstrap"), debian("podman")];
+const IMAGE_BUILD = [...NAMESPACES, debian("mmdebstrap"), debian("podman"), IMAGE_STORE];
 
 /** A part has the requirements of every key that its name starts with. */
 export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
@@ -117,6 +130,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   "hostile/": [ROOT],
   "hostile/abusive-connections": [GCC],
   "hostile/closed-cluster": [debian("tcpdump")],
+  "hostile/memory-cgroup": [MEMORY_CGROUP],
   "hunt-workflow": [debian("git")],
   "large-rollback": [LARGE_DISK],
   "mutation-score": [debian("git")],
@@ -132,6 +146,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   "packaging/executable": [...BOOTED_SYSTEM, ...FUSE, debian("curl")],
   "packaging/github-action": [debian("curl")],
   "packaging/helm-": [program("helm")],
+  "packaging/helm-upgrade": [...NAMESPACES, ...["etcd", "kubectl", "kube-apiserver"].map(program)],
   "packaging/kubernetes": [
     ...IMAGE_BUILD,
     ...["catatonit", "containerd", "openssl", "runc"].map((name) => debian(name)),
@@ -149,7 +164,14 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   ],
   "packaging/podman": [...IMAGE_BUILD, SYSTEMD, debian("crun")],
   "packaging/prometheus-": [debian("prometheus")],
-  "packaging/release": [...IMAGE_BUILD, program("helm"), program("actionlint")],
+  "packaging/release": [
+    ...IMAGE_BUILD,
+    program("helm"),
+    program("actionlint"),
+    debian("crun"),
+    debian("curl"),
+    debian("openssh-client", "ssh-keygen"),
+  ],
   "packaging/setup": [...NSPAWN_NETWORK, HISTORY, STRACE],
   "packaging/systemd-unit-hardening": [SYSTEMD],
   "packaging/tutorial": NSPAWN_NETWORK,

@@ -2,7 +2,7 @@
  * Runs the release workflow's steps up to the point of publishing, with stand-ins for the container's base images. The
  * image is pushed to a directory. Requires root, podman, mmdebstrap, helm, actionlint and a package registry.
  */
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -48,6 +48,11 @@ test("each package has this version and the programs", async () => {
   expect(await shell(`${files}/ciruela-${VERSION}-linux-* --version`)).toBe(`${VERSION}\n`);
   expect(await shell(`dpkg-deb --field ${files}/${DEB} Version`)).toBe(`${VERSION.replace("-", "~")}\n`);
   expect(await shell(`tar -tf ${files}/ciruela-${VERSION}.tgz`)).toContain("package/dist/code/server.js\n");
+});
+
+test.for(["linux", "image"])("the smoke test deploys with the %s file", async (kind, { skip }) => {
+  skip(kind === "image" && existsSync("/sys/fs/cgroup/unified"), "crun does not support hybrid cgroups");
+  await shell(`packaging/release/smoke-test.sh ${files}/ciruela-${VERSION}-${kind}-*`);
 });
 
 test("the chart runs the image that the workflow pushes", async () => {
