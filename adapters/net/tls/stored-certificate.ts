@@ -12,8 +12,10 @@ import {
 } from "../../crypto/auth/self-signed-certificate.ts";
 import type { ClusterKey } from "../../crypto/auth/cluster-key.ts";
 import { tryOr } from "../../process/io/os-error.ts";
+import { authorityPemOf } from "./cluster-authority.ts";
 
 const FILE_NAME = "certificate.pem";
+const AUTHORITY_FILE_NAME = "authority.pem";
 /** The certificate is renewed this long before it expires, in case a browser's clock is ahead. */
 const RENEW_EARLY_MS = 3_600_000;
 /**
@@ -27,6 +29,8 @@ export type CertificateStore = {
   certificateFor(key: ClusterKey): Promise<TlsCertificate>;
   /** Returns the PEM text of the certificate that `certificateFor` last returned, or null if there is none yet. */
   currentPem(): string | null;
+  /** Writes the authorities of the keys to a file for the operator to copy. The server never reads it, so this ignores errors. */
+  saveAuthorities(keys: readonly ClusterKey[]): Promise<void>;
 };
 
 type DatedCertificate = {
@@ -74,6 +78,14 @@ export function createCertificateStore(db: string | null, wall: () => number): C
       return certificate;
     },
     currentPem: () => currentPem,
+    async saveAuthorities(keys) {
+      if (db === null) return;
+      saving = saving
+        .then(() => Promise.all(keys.map(authorityPemOf)))
+        .then((authorities) => replaceDatabaseFile(db, AUTHORITY_FILE_NAME, authorities.join("")))
+        .catch(() => {});
+      await saving;
+    },
   };
 }
 

@@ -1,12 +1,13 @@
 /**
- * Accepts TLS sessions. A caller that requests a cluster key by its SNI name gets that key's certificate. Others, such
- * as browsers, get the operator's certificate if there is one, and the first key's otherwise. Key changes apply to new
- * sessions.
+ * Accepts TLS sessions. A caller that requests a cluster key by its SNI name gets that key's certificate. Prometheus
+ * requests one from the cluster's authority. Others, such as browsers, get the operator's certificate if there is one,
+ * and the first key's otherwise. Key changes apply to new sessions.
  */
 import type { Socket } from "node:net";
-import { createSecureContext, createServer, type Server, type TLSSocket } from "node:tls";
+import { createSecureContext, createServer, type SecureContext, type Server, type TLSSocket } from "node:tls";
 import { rawSocketOf } from "../tcp/raw-socket.ts";
 import { type TlsCertificate, generateCertificate } from "../../crypto/auth/self-signed-certificate.ts";
+import { AUTHORITY_SERVER_NAME, issueServerCertificate } from "./cluster-authority.ts";
 import { NO_AUTHORITIES, TLS_CIPHERS, TLS_VERSION } from "./connect.ts";
 import type { CertificateStore } from "./stored-certificate.ts";
 import type { Keyring, ServerCredentials } from "../../crypto/auth/keyring.ts";
@@ -35,6 +36,7 @@ export function createTlsServer(
     const [key] = trusted.keys;
     if (key === undefined) return null;
     const first = await store.certificateFor(key);
+    if (last?.trusted !== trusted) void store.saveAuthorities(trusted.keys);
     if (last?.trusted !== trusted || last.first !== first)
       last = { trusted, first, server: buildServer(trusted, first, opened) };
     return await last.server;
@@ -65,14 +67,19 @@ async function buildServer(
     ]),
   );
   const [firstContext] = contexts.values();
+  let issued: Promise<SecureContext> | undefined; // Generated on first use, so that it does not delay the start.
   // This server never listens on a port. We pass connections to it directly.
   const server = createServer(
     {
       ...tlsOptionsOf(certificate ?? first),
       handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
-      // If the requested key is unknown, present our first key, which the caller may also know.
-      SNICallback: (name, done) =>
-        done(null, isKeyName(name) ? (contexts.get(name) ?? firstContext) : undefined),
+      SNICallback(name, done) {
+        // If the requested key is unknown, present our first key, which the caller may also know.
+        if (isKeyName(name)) return done(null, contexts.get(name) ?? firstContext);
+        if (name !== AUTHORITY_SERVER_NAME) return done(null, undefined);
+        issued ??= issueServerCertificate(keys).then((each) => createSecureContext(tlsOptionsOf(each)));
+        issued.then((context) => done(null, context), done);
+      },
     },
     opened,
   );

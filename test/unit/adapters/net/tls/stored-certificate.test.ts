@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { securityMetrics } from "../../../../../adapters/daemon/monitoring/security-metrics.ts";
 import { generateCertificate } from "../../../../../adapters/crypto/auth/self-signed-certificate.ts";
+import { authorityPemOf } from "../../../../../adapters/net/tls/cluster-authority.ts";
 import { createCertificateStore } from "../../../../../adapters/net/tls/stored-certificate.ts";
 import { until } from "../../../../support/poll-until.ts";
 import { makeCertificate } from "./test-certificates.ts";
@@ -120,4 +121,13 @@ test("the expiry metric reports the earliest expiry in the chain that browsers r
     [{ labels: { source: "cluster_key" }, value: expiryOf(generated) }],
   ]);
   expect(samplesOf({ mode: "open", keys: [], certificate: null }, null)[1]).toEqual([]);
+});
+
+test("authority.pem follows the cluster keys", async () => {
+  const store = createCertificateStore(db, () => wall);
+  for (const keys of [[CLUSTER_KEY_ONE, CLUSTER_KEY_TWO], [CLUSTER_KEY_TWO]]) {
+    await store.saveAuthorities(keys);
+    const authorities = await Promise.all(keys.map(authorityPemOf));
+    expect(readFileSync(join(db, "authority.pem"), "utf8")).toBe(authorities.join(""));
+  }
 });
