@@ -162,7 +162,6 @@ class Example {
     return local
       .replaceAll("/srv/ciruela", this.pathOn(server))
       .replaceAll("/etc/ciruela", this.pathOn(server, "config"))
-      .replaceAll("/usr/local/bin", this.pathOn(server, "files"))
       .replaceAll("http://localhost", `http://${webAddress(server)}`)
       .replaceAll("listen 80", `listen ${webAddress(server)}`);
   }

@@ -19,7 +19,6 @@ test("nginx serves every renewed certificate, and other users cannot read its ke
   const { failures } = await runRecipe("127.0.224", {
     heading: "Private certificates",
     name: "certs",
-    isReloaded: true,
     async prepare({ machine, page }) {
       await machine.outputOf(page.command("chmod"));
     },

@@ -54,7 +54,6 @@ export class Machine {
       .replaceAll(MOVED_PATHS, (path) => rig.path("root", path))
       .replaceAll("/srv/ciruela", dirname(rig.rootOf(1)))
       .replaceAll("/etc/ciruela", rig.configOf(1))
-      .replaceAll("-o ciruela -g ciruela", "-o root -g root")
       .replaceAll(/\bweb1\b/g, `${rig.addressOf(1)}:${rig.port}`)
       .replaceAll(/(?<=listen )(?:80|443)|(?<=")(?::80|127\.0\.0\.1:8000)(?=")/g, this.address);
   }
@@ -92,7 +91,7 @@ export class Machine {
   /** Starts the service that `systemctl` sends SIGHUP to, as the units of all these programs do at a reload. */
   startService(name: string, command: string, user = "root"): void {
     const { pid } = this.start(command, user);
-    const script = `case "$*" in "reload ${name}" | "kill --signal=HUP ${name}") kill -HUP ${pid} ;; *) exit 1 ;; esac`;
+    const script = `[ "$*" = "--no-ask-password reload ${name}.service" ] && kill -HUP ${pid}`;
     this.install("/usr/local/bin/systemctl", `#!/bin/sh\n${script}\n`);
   }
 

@@ -20,7 +20,6 @@ test("Node.js fails no request, and keeps its version if it is not reloaded", as
   const { failures } = await runRecipe("127.0.221", {
     heading: "Node.js",
     name: "app",
-    isReloaded: true,
     locksLiveVersion: true,
     build: ({ machine }, version) =>
       writeBuild(machine, {

@@ -8,7 +8,6 @@ test("Prometheus follows the targets and rules of every deployment, and promtool
   const { failures } = await runRecipe("127.0.223", {
     heading: "Prometheus",
     name: "monitoring",
-    isReloaded: true,
     build({ machine }, version) {
       const rule = { record: `version_${version}`, expr: version === REJECTED_VERSION ? "sum(" : "up" };
       writeBuild(machine, {

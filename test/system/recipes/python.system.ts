@@ -18,7 +18,6 @@ test("gunicorn fails no request, and its workers keep their version if they are 
   const { failures } = await runRecipe("127.0.220", {
     heading: "Python",
     name: "app",
-    isReloaded: true,
     locksLiveVersion: true,
     async build({ machine, page }, version) {
       writeBuild(machine, {

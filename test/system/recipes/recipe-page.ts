@@ -4,10 +4,10 @@ import { parseMarkdown } from "../../repo/docs/markdown-parser.ts";
 
 const PAGE = "docs/recipes.md";
 /** A comment that names the block's file, in its first line or after `#!`. */
-const FILE_COMMENT = /^(?:#!.*\n)?# (\/\S+)\n/;
+const FILE_COMMENT = /^(?:#!.*\n)?# ((?:ciruela-clusters)?\/\S+)\n/;
 
 export class RecipeSection {
-  /** The content of each file that the section prints, by its path. */
+  /** The content of each file that the section prints, by its path on a server. */
   readonly files = new Map<string, string>();
   readonly #commands: string[] = [];
   readonly #used = new Set<string>();
@@ -21,7 +21,7 @@ export class RecipeSection {
       if (language === null) continue;
       const path = FILE_COMMENT.exec(text)?.[1];
       if (path === undefined) this.#commands.push(text);
-      else this.files.set(path, `${text}\n`);
+      else this.files.set(path.replace("ciruela-clusters/NAME", "/etc/ciruela"), `${text}\n`);
     }
   }
 

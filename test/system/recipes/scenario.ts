@@ -6,11 +6,11 @@
  *
  * Versions are numbers. A recipe builds the number into its files, and its `request` returns the numbers that it saw.
  */
-import { existsSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished } from "vitest";
 import { parse, stringify } from "yaml";
 import { build } from "../../support/ensure-built.ts";
-import { pause, type RunningProcess, until } from "../../support/rig/child-processes.ts";
+import { pause, until } from "../../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../../support/rig/cluster-rig.ts";
 import { WAIT_TIMEOUT_MS } from "../../support/time-limits.ts";
 import { Machine } from "./machine.ts";
@@ -39,8 +39,6 @@ export type Recipe = {
   start?(context: RecipeContext): Promise<void> | void;
   /** Makes one request, and returns the version of each part of the response, separated by spaces. */
   request(context: RecipeContext): Promise<string>;
-  /** True if the recipe reloads the program with `ciruela watch`. */
-  readonly isReloaded?: boolean;
   /** True if the program locks the version that it runs. The scenario then continues without reloads. */
   readonly locksLiveVersion?: boolean;
   /** True if a program keeps version 1 locked until `finish`. */
@@ -125,6 +123,8 @@ class Scenario {
   readonly #context: RecipeContext;
   readonly #setUp: RecipeSection;
   readonly #hasVersionsDirectory: boolean;
+  /** The base directory's entry in `server.yaml`. */
+  readonly #settings: Record<string, unknown> = { check: DEFAULT_CHECK };
   /** The real path of each version that went live, oldest first. */
   readonly #realPaths: string[] = [];
 
@@ -143,7 +143,7 @@ class Scenario {
     await this.#deploy(1);
     await recipe.start?.(context);
     await until("the program responds", async () => (await recipe.request(context).catch(String))[0] === "1");
-    const watcher = recipe.isReloaded === true ? machine.start(page.command("ciruela watch")) : null;
+    await this.#setReloads(true);
     load.start(() => recipe.request(context));
 
     for (let version = 2; version <= 11; version++) {
@@ -158,7 +158,7 @@ class Scenario {
     await load.waitFor(10);
     await this.#waitForCleanUp(this.#realPaths.slice(recipe.locksFirstVersion === true ? 1 : 0, -2));
     await load.waitFor(10);
-    if (recipe.locksLiveVersion === true) await this.#deployWithoutReloads(watcher);
+    if (recipe.locksLiveVersion === true) await this.#deployWithoutReloads();
     await load.stop();
 
     await recipe.finish?.(context);
@@ -171,20 +171,36 @@ class Scenario {
     const { machine, page } = this.#context;
     const { name } = this.#recipe;
     this.#rig.configure(1, [1]);
-    machine.install(
-      "/etc/ciruela/configs/site.yaml",
-      readFileSync("packaging/etc/configs/site.yaml", "utf8"),
+    await machine.outputOf(
+      `install -d /srv/ciruela/${name} /srv/ciruela/${name}-versions /etc/ciruela/empty`,
     );
-    await machine.outputOf(this.#setUp.command("install"));
-    const settings: Record<string, unknown> = { check: DEFAULT_CHECK };
+    const settings = this.#settings;
     for (const [path, text] of [...this.#setUp.files, ...page.files])
       if (path === SERVER_FILE) Object.assign(settings, (parse(text) as ServerFile).directories[name]);
-      else machine.install(path, text);
+      else if (!path.endsWith("/cluster.yaml")) machine.install(path, text);
     if (!this.#hasVersionsDirectory) delete settings["versions-directory"];
-    // The rollback needs one kept version. With more, the clean-up would start later.
-    machine.install(SERVER_FILE, stringify({ "keep-versions": 1, directories: { [name]: settings } }));
+    this.#writeSettings(false);
     await this.#recipe.prepare?.(this.#context);
-    await this.#rig.start(1);
+    await this.#rig.startUnder(
+      ["env", `PATH=${machine.localise("/usr/local/bin")}:${process.env["PATH"]}`],
+      1,
+    );
+  }
+
+  #writeSettings(reloads: boolean): void {
+    const directories = { [this.#recipe.name]: { ...this.#settings, ...(!reloads && { reload: [] }) } };
+    // The rollback needs one kept version. With more, the clean-up would start later.
+    this.#context.machine.install(SERVER_FILE, stringify({ "keep-versions": 1, directories }));
+  }
+
+  /** Turns the recipe's `reload` on or off, if it has one. */
+  async #setReloads(reloads: boolean): Promise<void> {
+    if (!("reload" in this.#settings)) return;
+    const countLoads = (): number => this.#rig.logOf(1).split('"event":"config_changed"').length;
+    const before = countLoads();
+    this.#writeSettings(reloads);
+    this.#rig.processesOf(1).at(-1)?.signal("SIGHUP");
+    await until("the server has loaded its configuration", () => countLoads() > before);
   }
 
   async #deploy(version: number): Promise<void> {
@@ -213,8 +229,8 @@ class Scenario {
   }
 
   /** Deploys until the server has deleted a version that is newer than the program's, which only a lock can have saved. */
-  async #deployWithoutReloads(watcher: RunningProcess | null): Promise<void> {
-    await watcher?.stop("SIGTERM");
+  async #deployWithoutReloads(): Promise<void> {
+    await this.#setReloads(false);
     for (const version of [12, 13, 14]) await this.#deploy(version);
     await this.#waitForCleanUp(this.#realPaths.slice(-3, -2));
     await this.load.waitFor(10);

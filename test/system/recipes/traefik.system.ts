@@ -17,7 +17,6 @@ test("Traefik follows every deployment, and never serves a removed or rejected r
   const { failures } = await runRecipe("127.0.222", {
     heading: "Traefik",
     name: "routes",
-    isReloaded: true,
     build({ machine }, version) {
       // A route of a later version would win over the live one, also after the rollback.
       const router = {

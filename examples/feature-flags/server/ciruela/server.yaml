@@ -2,4 +2,4 @@ directories:
   flags:
     keep-versions: 20
     hook-directory: /etc/ciruela/empty
-    check: [/usr/local/bin/check-flags]
+    check: [/etc/ciruela/hooks/check-flags]

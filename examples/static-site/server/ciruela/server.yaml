@@ -2,5 +2,5 @@ directories:
   site:
     keep-versions: 5
     hook-directory: /etc/ciruela/empty
-    check: [/usr/local/bin/check-site]
-    after: [/usr/local/bin/smoke-test, "http://localhost"]
+    check: [/etc/ciruela/hooks/check-site]
+    after: [/etc/ciruela/hooks/smoke-test, "http://localhost"]
