@@ -1,8 +1,8 @@
 /**
  * Keeps a running server in step with its configuration directory.
  *
- * - Keys, peers and keep lists are polled every few seconds. `configs/` and `server.yaml` are read only on an explicit
- *   reload, because several files may have to change together.
+ * - Keys, peers and keep lists are polled every few seconds. `configs/` and `server.yaml` take effect only on an explicit
+ *   reload, because several files may have to change together. A poll merely reports their errors.
  * - An invalid file changes nothing: its previous content stays active, and the error is reported.
  * - After a failed reload, new keys and peers are also held back, since the operator meant them as one change. They
  *   take effect once the directory is valid again, while `configs/` waits for the next reload. Revoking a key is never
@@ -14,8 +14,11 @@
  */
 import { statSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import type { DirectoryConfig } from "../../../kernel/boundary/config.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
+import type { AppliedConfig } from "../../../kernel/core/model/applied-config.ts";
+import { readAppliedConfig } from "../config/applied-file.ts";
 import {
   type LoadedConfig,
   type ConfigLoadResult,
@@ -42,6 +45,7 @@ import { errnoOf } from "../../process/io/os-error.ts";
 import { createFileErrorTracker, createLastKnownGood } from "./last-known-good.ts";
 import { createLiveKeys } from "./live-keys.ts";
 import type { LiveSecurity } from "./live-security.ts";
+import { createRestartCheck } from "./restart-check.ts";
 
 export type LiveConfig = {
   /**
@@ -92,6 +96,8 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
   /** True if a reload has failed and its changes are not yet active. */
   let isReloadPending = false;
   let active = start;
+  let applied: AppliedConfig | null = null;
+  const checkRestart = createRestartCheck(path, db, security);
   let memoisedKeyWarnings = memoiseLast<readonly ConfigProblem[]>();
   /** Returns warnings about ignored files and suspicious options. */
   const currentWarnings = (): readonly ConfigProblem[] => [
@@ -151,8 +157,18 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
     return read.ok;
   }
 
+  function pollApplied(): readonly Event[] {
+    const before = applied;
+    applied = readAppliedConfig(path);
+    return isDeepStrictEqual(applied, before) ? [] : [{ kind: "applied_changed", applied }];
+  }
+
   function poll(log: Log): ConfigChanges {
-    const listEvents = [...security.poll(log), ...lists.flatMap((each) => pollKeepList(each, log))];
+    const listEvents = [
+      ...security.poll(log),
+      ...pollApplied(),
+      ...lists.flatMap((each) => pollKeepList(each, log)),
+    ];
     const isHeldBack = isReloadPending && !recheckAfterFailedReload(log);
     const { ring, problems, warnings, lingering } = keys.poll(!isHeldBack);
     if (ring !== null)
@@ -166,7 +182,7 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
       const problemEvents = [configuration, keyErrors].flatMap((each) => each.takeEvents());
       return { events: [...keyEvents, ...listEvents, ...problemEvents], peers: null };
     }
-    if (!isReloadPending) configuration.update([], log, currentWarnings());
+    if (!isReloadPending) configuration.update([], log, [...checkRestart(), ...currentWarnings()]);
     const found = readPeers(path);
     const lost = checkDirectoryExists();
     const unreachable =

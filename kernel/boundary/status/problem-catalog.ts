@@ -13,7 +13,7 @@ import { keyOf, type VPath } from "../../core/model/ids.ts";
  */
 export const PROBLEMS = {
   configuration: [
-    "A reload (SIGHUP) found an invalid file or no configuration directory, so the previous configuration stays active. Also reported for a file name or option that is probably a mistake.",
+    "A reload (SIGHUP) found an invalid file or no configuration directory, so the previous configuration stays active. Also reported, without a reload, if `server.yaml` or `configs/` would prevent the next start, and for a file name or option that is probably a mistake.",
     "Fix the file that the message names, then send SIGHUP.",
   ],
   "applied configuration": [

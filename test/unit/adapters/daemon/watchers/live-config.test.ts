@@ -5,7 +5,7 @@
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { loadConfigDirectory } from "../../../../../adapters/daemon/config/load-config.ts";
 import { newKeyPair } from "../../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
 import { parsePublicKeys } from "../../../../../adapters/crypto/ssh-keys/public-keys.ts";
@@ -63,6 +63,43 @@ function summarise({ events, peers }: ConfigChanges): readonly string[] {
 function expectedStaleKeyErrors(file: string): readonly unknown[] {
   return file.endsWith(".key") ? [expect.stringMatching(/^keys: .* only because of this error: "test"/)] : [];
 }
+
+test.each([
+  ["server.yaml", "keep-versions: 5\nkeep-versions: 50\n"],
+  ["server.yaml", "mode: closed\n"],
+  ["configs/blog.yaml", "directory: [\n"],
+])("a poll reports that %s would prevent a start with %j, and still applies keys", (file, text) => {
+  // Let the change detector trust its fingerprints.
+  const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 60_000);
+  expect(summarise(live.poll(log))).toEqual([]);
+  clock.mockRestore();
+  write(file, text);
+  write("master.key", newKeyLine());
+  expect(summarise(live.poll(log))).toEqual([
+    "keys_changed",
+    expect.stringMatching(/^configuration: .*: the server would not start again: /),
+  ]);
+  expect(summarise(live.poll(log))).toEqual([]);
+  rmSync(join(configDirectory, file));
+  expect(summarise(live.poll(log))).toEqual(["configuration: sound"]);
+});
+
+const DIGEST = "ab".repeat(32);
+
+test.each([
+  [`2147483647 ${DIGEST.toUpperCase()} more\nlines\n`, { generation: 2 ** 31 - 1, digest: DIGEST }],
+  [`2147483648 ${DIGEST}\n`, null],
+  [`0 ${DIGEST}\n`, null],
+  [`2 ${DIGEST}0\n`, null],
+  ["", null],
+])("a poll reports once that .applied has changed to %j", (text, applied) => {
+  write(".applied", `1 ${DIGEST}`);
+  expect(summarise(live.poll(log))).toEqual(["applied_changed"]);
+  write(".applied", text);
+  expect(live.poll(log).events).toEqual([{ kind: "applied_changed", applied }]);
+  expect(live.poll(log).events).toEqual([]);
+  rmSync(join(configDirectory, ".applied"));
+});
 
 test("a reload applies base directories, keys and peers together", () => {
   write("configs/site.yaml", yaml(2));
