@@ -27,7 +27,7 @@ import {
 } from "../../client/report/notices/server-descriptions.ts";
 import { describeMissedRemovals } from "../../client/report/notices/missed-removals.ts";
 import { findStalledDownloads } from "../output/notices/stalled-downloads.ts";
-import { renderStatus, signerKey } from "../output/terminal/status-table.ts";
+import { type Drift, renderStatus, signerKey } from "../output/terminal/status-table.ts";
 import { formatUntrustedSigner } from "../../client/report/notices/version-origin.ts";
 import { printable, shortId } from "../../client/report/text-formatting.ts";
 import { type Reporter, printWarning } from "../../client/report/reporter.ts";
@@ -78,6 +78,7 @@ export default defineCommand({
   remarks: [
     "The client queries every server of the cluster, and reports which version each server has, the state of that version and when the version was last signed. In a terminal, the output is a table with one row for each version. When piped or with --plain, the output has one line for each server and path, with full image IDs, and a warning on stderr reports each live version that was signed by a revoked key. The client looks up the signer, the commit and the message of the 500 newest versions; use --dir for an older one.",
     "The state `verifying` means that the server has yet to read the files of that version, as after the restore of a backup, so they may belong to another one. The state `unknown` means that the server lists no version, but may have files.",
+    "The client also reports servers that replicate without being listed, and deploy keys that differ between servers. It compares the keys of up to 100 servers; `doctor` compares all. Neither finding changes the exit status.",
     "For each base directory that has voters, the client also names them, and warns if conditional changes are blocked or one more failure would block them. In the plain format, these lines go to stderr.",
   ],
   statuses: { ...DEFAULT_STATUSES, [SYSEXIT.ok]: "at least one server responded" },
@@ -91,10 +92,17 @@ export default defineCommand({
       return failRead(command, reporter, command.path ?? "status", surveyed);
     }
     const servers = surveyed.value;
-    const { fetchClusterDetails, fetchLiveVersionFacts, fetchVoterHealth } = await import(
-      "../workflows/cluster/fetch-status-details.ts"
-    );
-    const voterHealth = fetchVoterHealth(servers, command.path, command.access);
+    const {
+      createDiagnosticsSource,
+      fetchClusterDetails,
+      fetchDrift,
+      fetchLiveVersionFacts,
+      fetchVoterHealth,
+    } = await import("../workflows/cluster/fetch-status-details.ts");
+    const diagnosticsOf = createDiagnosticsSource(command.access);
+    const voterHealth = fetchVoterHealth(servers, command.path, diagnosticsOf);
+    // Only --dir limits the comparison, because the target's destination must not hide a missed revocation.
+    const drift = fetchDrift(servers, destination === null ? command.path : null, diagnosticsOf);
     const missedRemovals = await findMissedRemovals(servers, createStatusClient(command.access).getFrom);
     if (reporter.terminal === undefined) {
       const newest = latestSignatureTimes(servers);
@@ -112,9 +120,17 @@ export default defineCommand({
       warnAboutStalledDownloads(servers, reporter);
       warnAboutUnlistedFiles(servers, reporter);
       warnAboutRevokedVersions(revoked, reporter);
+      warnAboutDrift(await drift, reporter);
     } else {
       const details = await fetchClusterDetails(servers, command.access, reporter.terminal.builds);
-      const facts = { ...details, servers, missedRemovals, path: command.path, nowMs: Date.now() };
+      const facts = {
+        ...details,
+        servers,
+        missedRemovals,
+        drift: await drift,
+        path: command.path,
+        nowMs: Date.now(),
+      };
       reporter.terminal.conclude(renderStatus(facts, reporter.terminal.columns()));
     }
     printVoters(await voterHealth, reporter);
@@ -160,6 +176,14 @@ function warnAboutRevokedVersions(revoked: LiveVersionFacts["revoked"], reporter
       key_comment: signer.comment,
     });
   }
+}
+
+function warnAboutDrift({ keys, unlisted, note }: Drift, reporter: Reporter): void {
+  for (const { message, remedy } of keys)
+    printWarning(reporter, { reason: "deploy_keys_differ", message: `${message}: ${remedy}` });
+  for (const { message, remedy } of unlisted)
+    printWarning(reporter, { reason: "server_unlisted", message: `${message}: ${remedy}` });
+  if (note !== null) reporter.note(`note: ${note}`);
 }
 
 /** The plain format uses stderr, because scripts expect every line on stdout to describe a server. */

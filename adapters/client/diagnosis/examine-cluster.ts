@@ -16,6 +16,7 @@ import { errnoOf } from "../../process/io/os-error.ts";
 import type { ReadSettings } from "../settings.ts";
 import type { SurveyedServerAccess } from "../connection/access-denials.ts";
 import { createStatusClient, type StatusClient, mapConcurrently } from "../connection/status-client.ts";
+import { fetchInventory } from "../read/fetch-inventory.ts";
 import { surveyWithRetry } from "../read/read-image.ts";
 import type { Proxy } from "../../net/proxy/proxy-url.ts";
 import { findMissedRemovals } from "./missed-removals.ts";
@@ -26,10 +27,12 @@ import { groupBy } from "../report/format.ts";
 /** The survey has already reached these servers, so a slow response is no reason to give up on one. */
 const PAGE_TIMEOUT_MS = 10_000;
 
+type ExamineOptions = Pick<ReadSettings, "entryPoints" | "access" | "deadlineMs">;
+
 /** @param probes false to skip the probes of ports, links and signatures, which a prediction does not need */
 export async function examineCluster(
   path: VPath | null,
-  options: Pick<ReadSettings, "entryPoints" | "access" | "deadlineMs">,
+  options: ExamineOptions,
   probes = true,
 ): Promise<ClusterFacts> {
   const { entryPoints, access } = options;
@@ -60,6 +63,22 @@ export async function examineCluster(
     missedRemovals: await findMissedRemovals(probes ? surveyed : [], pages.getFrom),
     unauthorisedPaths: await findUnauthorisedPaths(probed, pages.getFrom),
   };
+}
+
+/** Checks the signers of all other paths too, because a new server cannot catch up while any of them is revoked. */
+export async function withAllUnauthorisedPaths(
+  facts: ClusterFacts,
+  options: ExamineOptions,
+): Promise<ClusterFacts> {
+  const surveys = facts.up.map(({ survey }) => survey);
+  const examined = new Set(surveys.flatMap(({ holdings }) => holdings.map(({ path }) => path)));
+  if ((await fetchInventory(surveys, [], options)).pathCount <= examined.size) return facts;
+  const { up } = await examineCluster(null, options, false);
+  const others = await findUnauthorisedPaths(
+    up,
+    createStatusClient(options.access, { pageMs: PAGE_TIMEOUT_MS }).getFrom,
+  );
+  return { ...facts, unauthorisedPaths: [...new Set([...facts.unauthorisedPaths, ...others])].toSorted() };
 }
 
 async function examineServer(

@@ -52,6 +52,14 @@ export const WARNING_REASONS = {
     "`status` found a live version that was signed by a revoked key, and may be forged",
     "deploy a trusted copy, roll back, or retire a rotated key",
   ],
+  deploy_keys_differ: [
+    "`status` found a key that may deploy to a base directory on only some of its servers",
+    "run `ciruela setup`, or give the servers the same key files by hand",
+  ],
+  server_unlisted: [
+    "`status` found a server that gossips to the cluster, but is missing from `peers.txt`",
+    "add it with `ciruela setup HOST`, list it by hand, or stop it",
+  ],
   removal_missed: [
     "`status` found a deleted or expired path on a server that does not support records",
     "upgrade the servers that the message names",

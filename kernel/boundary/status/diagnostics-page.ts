@@ -95,6 +95,8 @@ const page = object({
   fingerprint: textOrNull,
   /** The server's clock at its last gossip round, in milliseconds since the Unix epoch. */
   now: amount,
+  /** The number of the configuration that `ciruela setup` has applied, if any. */
+  generation: optional(amount),
   peers: listOf(peer, ROWS_MAX),
   directories: recordOf(entriesOf(directory, ROWS_MAX)),
 });

@@ -114,6 +114,8 @@ export const parseServerStatus = object({
   isListResolved: at(["peers", "resolved"], orNull(boolean)),
   /** The names that have not resolved, or null if its release does not report them. */
   unresolved: at(["peers", "unresolved"], orNull(arrayOf(text, ROWS_MAX))),
+  /** The unlisted addresses from which servers have sent gossip in the last minute. */
+  unlistedSenders: at(["datagrams_refused", "from"], listOf(text, ROWS_MAX)),
   afterPending: listOf(pendingHook, ROWS_MAX),
   /** The protocol extensions that the server supports, including any that this client does not recognise. */
   features: listOf(text, FEATURES_MAX),
@@ -224,6 +226,8 @@ export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): bo
     problem.about === `mount in ${path}` ||
     problem.about === `policy of ${keyOf(path)}` ||
     problem.about === "refused connections" || // some clients cannot read the version
+    problem.about === "applied configuration" || // a revoked key may replace the version
+    problem.about === "configuration" || // the server may not survive a restart
     isRefusedDeletion(problem, path) ||
     isIsolationProblem(problem)
   );

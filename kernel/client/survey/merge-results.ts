@@ -177,6 +177,9 @@ function buildRow(
     silence: silenceOf(state, server),
     isHeard: isSeenByMostPeers(state, server),
     ...(answered && page !== null && page.afterPending.length > 0 ? { afterPending: page.afterPending } : {}),
+    ...(answered &&
+      page !== null &&
+      page.unlistedSenders.length > 0 && { unlistedSenders: page.unlistedSenders }),
     ...routeOf(state, server),
     ...(!answered && server.hasRefusedKeys && { refusesKeys: true }),
     ...(isUntried(server) ? { isUntried: true } : {}),

@@ -87,6 +87,8 @@ export type SurveyedServer = {
    * those too.
    */
   readonly reportsSilentPeers: boolean;
+  /** The unlisted addresses from which the server has received gossip, if any. The survey never contacts them. */
+  readonly unlistedSenders?: readonly string[];
   /** The protocol extensions beyond 0.6.12 that the server supports. */
   readonly features: readonly string[];
   /**

@@ -11,6 +11,7 @@ import {
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { buildIdOf, type BuildIds, isAddingAssets } from "../../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../../plural.ts";
+import type { Finding } from "../../../client/diagnosis/findings.ts";
 import {
   describeMissedRemovals,
   type MissedRemoval,
@@ -67,12 +68,20 @@ export type ClusterDetails = {
   readonly configured: ReadonlyMap<string, ReadonlySet<string>>;
 };
 
+export type Drift = {
+  readonly keys: readonly Finding[];
+  readonly unlisted: readonly Finding[];
+  /** How to apply the remedies of the servers' problems, if `setup` manages the cluster. */
+  readonly note: string | null;
+};
+
 export type StatusView = ClusterDetails & {
   readonly servers: readonly SurveyedServer[];
   /** The path given with `--dir`, or null to show all paths. */
   readonly path: VPath | null;
   readonly nowMs: number;
   readonly missedRemovals?: readonly MissedRemoval[];
+  readonly drift?: Drift;
 };
 
 type ImageReplica = ServerHolding & { readonly server: SurveyedServer };
@@ -86,7 +95,7 @@ export function signerKey({ path, image }: Pick<ServerHolding, "path" | "image">
 }
 
 export function renderStatus(view: StatusView, terminalColumns: number): readonly string[] {
-  const { path, mode, nowMs, missedRemovals = [] } = view;
+  const { path, mode, nowMs, missedRemovals = [], drift } = view;
   const names = createServerNames(view.servers);
   // Hide servers that are not configured for the requested path, unless no server is.
   const configured = view.servers.filter(({ isConfigured }) => isConfigured !== false);
@@ -105,6 +114,7 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
   const { lines, hints } = fitTable(HEADERS, rows, REDUCTIONS, terminalColumns);
   const removed = new Set(missedRemovals.map((each) => each.path));
   const warnings = [
+    ...(drift?.unlisted ?? []),
     ...describeMissedRemovals(missedRemovals, view.servers),
     ...findStalledDownloads(responding, (image) =>
       isAddingAssets(responding, image, view.builds) ? "the new assets" : shortId(image),
@@ -112,6 +122,8 @@ export function renderStatus(view: StatusView, terminalColumns: number): readonl
   ];
   const findings = [
     ...describeProblems(responding, names),
+    ...(drift?.keys ?? []).map(({ message, remedy }) => `Problem: ${message}: ${remedy}.`),
+    ...(drift?.note ? [`Note: ${drift.note}.`] : []),
     ...(reverted === null ? [] : [describeRevertedRollout(reverted, names, nowMs)]),
     ...describeOutdated(
       paths.filter((each) => !removed.has(each.path)),

@@ -1,6 +1,6 @@
 /**
  * Fetches the information that `ciruela status` shows besides the survey: the security mode, the signer of each
- * version, the base directories of each server, and the voters. A failed request only leaves its part empty.
+ * version, the base directories of each server, the voters and drift. A failed request only leaves its part empty.
  */
 import type { VersionSigner } from "../../../../kernel/client/deployment/history.ts";
 import {
@@ -26,14 +26,16 @@ import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
 import { recordSurvey, type BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
 import { formatSignerNames } from "../../../client/report/notices/version-origin.ts";
-import { groupBy } from "../../../client/report/format.ts";
-import { type ClusterDetails, signerKey } from "../../output/terminal/status-table.ts";
+import { compareNames, groupBy } from "../../../client/report/format.ts";
+import { type ClusterDetails, type Drift, signerKey } from "../../output/terminal/status-table.ts";
 import {
   createStatusClient,
   type StatusClient,
   mapConcurrently,
 } from "../../../client/connection/status-client.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
+import { createServerNames } from "../../../client/report/server-names.ts";
+import { compareDeployKeys, findUnlistedSenders, isManagedBySetup, SETUP_NOTE } from "./drift.ts";
 import { assessVoters, type VoterHealth } from "./voter-health.ts";
 import { identifySigner } from "../../../client/trust/identify-signer.ts";
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
@@ -44,6 +46,8 @@ const VERSIONS_MAX = 500;
 const AUTHOR_QUERIES_MAX = 4;
 const MODE_QUERIES_MAX = 8;
 const VOTER_LIST_QUERIES_MAX = 8;
+/** Each diagnostics page lists every peer, so fetching all of them has a quadratic cost. */
+const COMPARED_SERVERS_MAX = 100;
 const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
 
 export async function fetchClusterDetails(
@@ -72,18 +76,51 @@ export async function fetchClusterDetails(
   };
 }
 
+type DiagnosticsSource = (server: SurveyedServer) => Promise<Diagnostics | null>;
+
+/** Returns a function that fetches each server's page only once. */
+export function createDiagnosticsSource(access: ClusterAccess): DiagnosticsSource {
+  const pages = createStatusClient(access);
+  const requests = new Map<SurveyedServer, Promise<Diagnostics | null>>();
+  return (server) => {
+    const request = requests.get(server) ?? pages.getFrom(server, DIAGNOSTICS_ROUTE).then(parseDiagnostics);
+    requests.set(server, request);
+    return request;
+  };
+}
+
+export async function fetchDrift(
+  servers: readonly SurveyedServerAccess[],
+  path: VPath | null,
+  diagnosticsOf: DiagnosticsSource,
+): Promise<Drift> {
+  const names = createServerNames(servers);
+  const queried = new Set(servers.filter(({ answered }) => answered).slice(0, COMPARED_SERVERS_MAX));
+  const named = servers.map((survey) => ({ survey, name: names.of(survey) }));
+  const compared = await mapConcurrently(
+    named.toSorted((a, b) => compareNames(a.name, b.name)),
+    async (each) => ({
+      ...each,
+      diagnostics: queried.has(each.survey) ? await diagnosticsOf(each.survey) : null,
+    }),
+  );
+  const needsNote = isManagedBySetup(compared) && servers.some(({ problems }) => problems.length > 0);
+  return {
+    keys: compareDeployKeys(compared, path),
+    unlisted: findUnlistedSenders(compared),
+    note: needsNote ? SETUP_NOTE : null,
+  };
+}
+
 /** Fetches the voter lists from a few servers, and then the state of each voter from that voter. */
 export async function fetchVoterHealth(
   servers: readonly SurveyedServerAccess[],
   path: VPath | null,
-  access: ClusterAccess,
+  diagnosticsOf: DiagnosticsSource,
 ): Promise<readonly VoterHealth[]> {
-  const pages = createStatusClient(access);
   const fetched = new Map<SurveyedServerAccess, Diagnostics | null>();
   const assessWith = async (queried: readonly SurveyedServerAccess[]): Promise<readonly VoterHealth[]> => {
-    await mapConcurrently(queried, async (server) =>
-      fetched.set(server, parseDiagnostics(await pages.getFrom(server, DIAGNOSTICS_ROUTE))),
-    );
+    await mapConcurrently(queried, async (server) => fetched.set(server, await diagnosticsOf(server)));
     return assessVoters(
       servers.map((survey) => ({ survey, diagnostics: fetched.get(survey) ?? null })),
       path,

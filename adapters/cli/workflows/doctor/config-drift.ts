@@ -1,8 +1,6 @@
 /** The check of `ciruela doctor` for configuration that differs between servers. */
 import { type Address, hostOf, keyOf } from "../../../../kernel/core/model/ids.ts";
 import { NOT_SET } from "../../../../kernel/boundary/status/diagnostics-page.ts";
-import type { PublicKey } from "../../../../kernel/signatures/public-key.ts";
-import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import type { UserKey } from "../../../client/diagnosis/access-check.ts";
 import type { ClusterFacts, ExaminedServer } from "../../../client/diagnosis/cluster-facts.ts";
@@ -18,6 +16,7 @@ import {
   warning,
 } from "../../../client/diagnosis/findings.ts";
 import { findBrokenLinks } from "../../../client/diagnosis/peer-links.ts";
+import { compareDeployKeys, findUnlistedSenders } from "../cluster/drift.ts";
 
 /** Settings whose difference stops replication or exposes files. Any other difference may be deliberate. */
 const CRITICAL_SETTINGS = [
@@ -30,18 +29,23 @@ const CRITICAL_SETTINGS = [
 const DIRECTORY_FILE_SETTING = /^(?:num-levels|append-only|auto-clean|keep-(?:min-|max-|recent))/;
 
 export function checkConfiguration({ up, path }: ClusterFacts, keys: readonly UserKey[]): CheckResult {
-  if (up.length < 2) return skipped("only one server responded");
+  const senders = findUnlistedSenders(
+    up,
+    up.flatMap(({ survey }) => survey.addresses),
+  );
+  if (up.length < 2 && senders.length === 0) return skipped("only one server responded");
   const all = [...new Set(up.flatMap(({ settings }) => [...settings.keys()]))].toSorted();
   const directories = all.filter((key) => path === null || key === keyOf(path));
   const findings = [
     ...findDuplicateIds(up),
     ...findUnlistedServers(up),
+    ...senders,
     ...directories.flatMap((key) => [
       ...findMissingDirectory(up, key),
       ...compareSettings(up, key),
       ...findUnknownVoters(up, key),
-      ...compareDeployKeys(up, key, keys),
     ]),
+    ...compareDeployKeys(up, path, keys),
   ];
   return { findings, summary: "the servers have the same peers, settings and deploy keys" };
 }
@@ -136,33 +140,4 @@ function findUnknownVoters(up: readonly ExaminedServer[], key: string): readonly
       "correct voters in server.yaml, and reload ciruela-server",
     ),
   );
-}
-
-function compareDeployKeys(
-  up: readonly ExaminedServer[],
-  key: string,
-  own: readonly UserKey[],
-): readonly Finding[] {
-  const servers = up.filter(({ diagnostics, settings }) => diagnostics !== null && settings.has(key));
-  const keysOf = ({ diagnostics }: ExaminedServer) => diagnostics?.directories[key]?.deploy_keys ?? [];
-  const all = [...new Set(servers.flatMap(keysOf))].toSorted();
-  const isOwn = (each: string): boolean => own.some(({ publicKey }) => publicKey === each);
-  const splits = all.flatMap((publicKey) => {
-    const accepting = servers.filter((server) => keysOf(server).includes(publicKey));
-    // If a server accepts none of the user's keys, the access check has reported those.
-    const rejecting = servers.filter(
-      (server) => !keysOf(server).includes(publicKey) && (!isOwn(publicKey) || keysOf(server).some(isOwn)),
-    );
-    return rejecting.length === 0 ? [] : [{ publicKey, accepting, rejecting }];
-  });
-  // The client cannot know whether a key is being added or revoked, so the remedy covers both, with the safe one first.
-  return groupsOf(splits, ({ rejecting }) => rejecting.map(({ name }) => name).join()).map(([, members]) => {
-    const { accepting = [], rejecting = [] } = members[0] ?? {};
-    const fingerprints = listOf(members.map(({ publicKey }) => printFingerprint(publicKey as PublicKey)));
-    return failure(
-      accepting.length < rejecting.length ? accepting : rejecting,
-      `${fingerprints} may deploy to /${printable(key)} on ${namesOf(accepting)}, but not on ${namesOf(rejecting)}`,
-      `to revoke a key, remove it from master.key and keys/ on ${namesOf(accepting)}; to allow it, add it on ${namesOf(rejecting)}`,
-    );
-  });
 }

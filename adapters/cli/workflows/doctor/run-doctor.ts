@@ -2,7 +2,7 @@
 import { setTimeout } from "node:timers/promises";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
-import { examineCluster } from "../../../client/diagnosis/examine-cluster.ts";
+import { examineCluster, withAllUnauthorisedPaths } from "../../../client/diagnosis/examine-cluster.ts";
 import {
   type CheckName,
   type CheckResult,
@@ -15,6 +15,7 @@ import type { AccessOptions, GlobalOptions } from "../../args/options.ts";
 import type { CommandContext } from "../../command.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import { requireSigningKeys, setUpReadAccess, withoutKeyBanner } from "../../session/load-credentials.ts";
+import { isManagedBySetup, SETUP_NOTE } from "../cluster/drift.ts";
 import type { TrustError } from "./network-checks.ts";
 import { explainPairSetting } from "./pair-note.ts";
 import { runChecks } from "./run-checks.ts";
@@ -62,17 +63,19 @@ export async function runDoctor(
     target,
     trustErrors,
   };
+  const destination = target?.destination ?? null;
   const ownPath = command.path === null ? (target?.ownDestination ?? null) : null;
   const transient = expected.length > 0 ? SETUP_TRANSIENT_CHECKS : TRANSIENT_CHECKS;
   const examine = async () => {
     const atDestination = ownPath === null ? undefined : await examineCluster(ownPath, command, false);
-    const cluster = await examineCluster(command.path, command);
+    const atPath = await examineCluster(command.path, command);
+    const cluster = destination === null ? atPath : await withAllUnauthorisedPaths(atPath, command);
     const pairNote = explainPairSetting(atDestination ?? cluster, target);
     const results = runChecks(cluster, client, atDestination);
     const isIncomplete =
       cluster.up.length > 0 && expected.some((id) => !cluster.up.some(({ survey }) => survey.machine === id));
     const isUnsettled = isIncomplete || transient.some((check) => results[check].findings.length > 0);
-    return { results, pairNote, isUnsettled };
+    return { results, pairNote, isUnsettled, isManaged: isManagedBySetup(cluster.up) };
   };
   const retryUntil = performance.now() + (expected.length > 0 ? SETUP_SETTLE_MS_MAX : 0);
   let examined = await examine();
@@ -83,12 +86,12 @@ export async function runDoctor(
   const { results, pairNote } = examined;
   for (const check of CHECKS) printCheck(check, results[check], reporter);
   if (pairNote !== null) reporter.note(pairNote);
-  const destination = command.project?.destination ?? null;
   if (destination !== null)
     reporter.note(
-      `note: only the target's destination, ${destination}, was checked: use --all to check every path`,
+      `note: only the target's destination, ${destination}, was fully checked: use --all to check every path`,
     );
   const findings = CHECKS.flatMap((check) => results[check].findings);
+  if (examined.isManaged && findings.length > 0) reporter.note(`note: ${SETUP_NOTE}`);
   const failures = findings.filter(({ status }) => status === "failed").length;
   const counts = `${pluralise(failures, "failure")} and ${pluralise(findings.length - failures, "warning")}`;
   const proxyFailure = command.access.diagnostics.describeProxyFailure();

@@ -32,8 +32,9 @@ const rows: PageFilter = (value, isVisible) =>
   asArray(value).filter((row) =>
     isPathVisible(isVisible, Array.isArray(row) ? row[0] : isJsonObject(row) ? row["path"] : row),
   );
-/** Connectivity problems, which every user may see because they affect all directories and name none. */
-const CONNECTIVITY_KINDS: readonly ProblemKind[] = [
+/** The problems that every user may see because they affect all directories and name none. */
+const SHARED_KINDS: readonly ProblemKind[] = [
+  "applied configuration",
   "network",
   "refused connections",
   "key of ADDRESS",
@@ -43,7 +44,7 @@ const problems: PageFilter = (value, isVisible) =>
   asArray(value).filter((row) => {
     const about = isJsonObject(row) ? String(row["about"]) : "";
     const key = directoryOfProblem(about);
-    return key === null ? isOfKind(about, CONNECTIVITY_KINDS) : isVisible(key);
+    return key === null ? isOfKind(about, SHARED_KINDS) : isVisible(key);
   });
 
 /** The fields of a status page that clients need, and that are therefore shown to every user. */
@@ -61,14 +62,21 @@ const overview = objectFilter({
 });
 const relayed = objectFilter({ ...unchanged("address", "name", "state", "heard"), page: overview });
 const diagnostics = objectFilter({
-  ...unchanged("hostname", "machine_id", "version", "mode", "fingerprint", "now", "peers"),
+  ...unchanged("hostname", "machine_id", "version", "mode", "fingerprint", "now", "generation", "peers"),
   directories: byKey,
 });
 const changes = objectFilter({ ...unchanged("last", "later"), changes: rows });
 
 /** Filters for the pages that mention only this server's directories. */
 const LOCAL_PAGES: ReadonlyMap<string, PageFilter> = new Map([
-  ["/status/", objectFilter({ ...SERVER_FIELDS, after_pending: rows })],
+  [
+    "/status/",
+    objectFilter({
+      ...SERVER_FIELDS,
+      after_pending: rows,
+      datagrams_refused: objectFilter(unchanged("from")),
+    }),
+  ],
   ["/downloading/", byPath],
   ["/base-dirs/", byPath],
   [NEWEST_ROUTE, byPath],

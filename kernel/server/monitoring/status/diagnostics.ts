@@ -35,6 +35,7 @@ export function diagnosticsPage(node: NodeState): Diagnostics {
     mode: config.security.mode,
     fingerprint: config.security.keys[0] ?? null,
     now: runtime.clock.wall,
+    ...(node.membership.applied.own && { generation: node.membership.applied.own.generation }),
     peers: peers.map((entry) => {
       const seenAt = lastSeenAtAddress(gossip.view, entry);
       const silent_ms = seenAt === null ? null : Math.max(0, Math.round(runtime.clock.mono - seenAt));

@@ -123,6 +123,18 @@ test.each([
   expect(findingsOf(up, { blockedLinks })).toEqual(expected.map((each) => expect.stringMatching(each)));
 });
 
+test("names an unlisted sender even to a single server, but not one that has since been listed", () => {
+  const unlistedSenders = [addressOf(2), addressOf(4)];
+  const up = createServers().map((each) => ({ ...each, survey: { ...each.survey, unlistedSenders } }));
+  expect(resultsOf(up.slice(0, 1)).config.findings).toMatchObject([
+    {
+      status: "warning",
+      message: expect.stringContaining(addressOf(4)),
+      remedy: expect.stringContaining("`ciruela setup HOST`"),
+    },
+  ]);
+});
+
 const WIPED = {
   directory: { write_error: "missing" },
   problems: { "disk of /srv/site": "", "start: directory /srv/flags": "", "download /site/current": "" },
@@ -175,7 +187,7 @@ test.each<readonly [string, readonly Fault[], RegExp]>([
   [
     "a key that one server still accepts",
     [{}, {}, { directory: { deploy_keys: [OWN, OTHER] } }],
-    /^failed config SHA256:\S+ may deploy to \/site on web3, but not on web1 and web2 => to revoke a key, remove it .* on web3;/,
+    /^failed config SHA256:\S+ may deploy to \/flags and \/site on web3, but not on web1 and web2 => to revoke a key, remove it .* on web3;/,
   ],
   [
     "a version with an unknown signer",
@@ -424,6 +436,7 @@ test("a problem has the same finding without its code, as an older server report
     // Every server that detects a lost release also reports its code.
     (each) =>
       each.about !== "refused connections" &&
+      each.about !== "applied configuration" &&
       !/^(release of|state of|versions of|verification of|conflict at) /.test(each.about),
   ))
     for (const directory of [{}, { is_full: true }])

@@ -74,3 +74,12 @@ test.each([
     );
   },
 );
+
+test("shows drift to a restricted user, but not the errors in configuration files", () => {
+  const [missed, from] = [{ about: "applied configuration" }, ["10.0.0.4:24783"]];
+  const page = { problems: [missed, { about: "configuration" }], datagrams_refused: { unlisted: 5, from } };
+  expect(renderFilteredPage("/status/?only=site", () => page)).toEqual({
+    problems: [missed],
+    datagrams_refused: { from },
+  });
+});
