@@ -9,10 +9,12 @@ import { createInterface } from "node:readline";
 import { singleQuote } from "../../../kernel/core/base/shell-quote.ts";
 import { readUtf8 } from "../../process/io/utf8-file.ts";
 import { fail } from "./failure.ts";
+import { AUDIT_DESCRIPTOR, findSudoAccess, rootShellScript, withoutPrompts } from "./sudo.ts";
 
 /** A function of `remote.sh`, with its arguments. */
 export type Step = readonly [string, ...string[]];
 export type StepResult = { readonly ok: boolean; readonly output: string };
+type Response = { readonly status: number; readonly output: string };
 
 const SSH_OPTIONS = [
   "-T",
@@ -23,7 +25,7 @@ const SSH_OPTIONS = [
   "-o",
   "RemoteCommand=none",
 ];
-const PASSWORD_TRIES_MAX = 3;
+const SSH_ERROR_STATUS = 255;
 const NO_INPUT = Buffer.alloc(0);
 const OUTPUT_LINES_SHOWN_MAX = 6;
 const STDERR_LENGTH_MAX = 4_096;
@@ -37,6 +39,7 @@ export class RemoteShell {
   readonly #tag = randomBytes(8).toString("hex");
   #stderr = "";
   #hasResponded = false;
+  #usesSudo = false;
 
   constructor(destination: string) {
     this.destination = destination;
@@ -58,32 +61,25 @@ export class RemoteShell {
 
   /** @param askPassword returns null if the user cannot be asked */
   async becomeRoot(askPassword: (isRetry: boolean) => string | null): Promise<void> {
-    let { ok, output } = await this.attempt(["sudo", "-n", "bash", "-c", ":"]);
-    const withPassword: Step = ["sudo", "-S", "-k", "-p", "", "bash"];
-    let password: string | null = null;
-    for (
-      let tries = 0;
-      !ok && tries < PASSWORD_TRIES_MAX && /password is required|incorrect password/.test(output);
-      tries++
-    ) {
-      password = askPassword(tries > 0);
-      if (password === null) break;
-      ({ ok, output } = await this.attempt([...withPassword, "-c", ":"], Buffer.from(`${password}\n`)));
+    const access = await findSudoAccess((step, input) => this.#call(step, input), askPassword);
+    if (!access.ok) return this.#failNotRoot(access.output, access.remedy);
+    this.#ssh.stdin.write(rootShellScript(access.password, `${this.#tag} 0`));
+    if ((await this.#readResponse()) === null) {
+      await this.#closed;
+      if (this.#ssh.exitCode === SSH_ERROR_STATUS) return this.#failClosed();
+      this.#failNotRoot(this.#stderr, "check that `sudo bash` works, and that /dev/shm or /tmp is writable");
     }
-    const remedy =
-      password === null
-        ? ", allow sudo without a password, or run setup in a terminal"
-        : ", or check the password";
-    if (!ok)
-      fail(
-        "not_root",
-        this.destination,
-        `cannot become root (${lastLinesOf(output)}): log in as root@HOST${remedy}`,
-      );
-    this.#ssh.stdin.write(
-      password === null ? "exec sudo -n bash\n" : `exec ${quote(withPassword)}\n${password}\n`,
-    );
+    this.#usesSudo = true;
     this.#defineSteps();
+  }
+
+  #failNotRoot(output: string, remedy: string): never {
+    const cause = lastLinesOf(withoutPrompts(output));
+    return fail(
+      "not_root",
+      this.destination,
+      `cannot become root (${cause}): log in as root@HOST, or ${remedy}`,
+    );
   }
 
   /** Waits for the host's lock. The last step of a killed setup may still hold it. */
@@ -93,16 +89,28 @@ export class RemoteShell {
   }
 
   async attempt(step: Step, input: Uint8Array = NO_INPUT): Promise<StepResult> {
+    const { status, output } = await this.#call(step, input);
+    return { ok: status === 0, output };
+  }
+
+  async #call(step: Step, input: Uint8Array): Promise<Response> {
+    // Only the name goes to sudo's log, because the arguments can hold secrets.
+    const audit = this.#usesSudo ? `echo ${singleQuote(step[0])} >&${AUDIT_DESCRIPTOR}; ` : "";
     // The braces keep bash from running a line that was cut off.
-    this.#ssh.stdin.write(`{ call ${this.#tag} ${input.length} ${quote(step)}; }\n`);
+    this.#ssh.stdin.write(`{ ${audit}call ${this.#tag} ${input.length} ${quote(step)}; }\n`);
     this.#ssh.stdin.write(input);
+    return (await this.#readResponse()) ?? this.#failClosed();
+  }
+
+  /** Returns null if the connection has ended. */
+  async #readResponse(): Promise<Response | null> {
     for (;;) {
       const line = await this.#lines.next();
-      if (line.done === true) return this.#failClosed();
+      if (line.done === true) return null;
       const [tag, status, output = ""] = line.value.split(" ");
       if (tag !== this.#tag) continue;
       this.#hasResponded = true;
-      return { ok: status === "0", output: Buffer.from(output, "base64").toString() };
+      return { status: Number(status), output: Buffer.from(output, "base64").toString() };
     }
   }
 
@@ -114,7 +122,7 @@ export class RemoteShell {
 
   async #failClosed(): Promise<never> {
     await this.#closed;
-    const cause = lastLinesOf(this.#stderr);
+    const cause = lastLinesOf(withoutPrompts(this.#stderr));
     return fail(
       "ssh_failed",
       this.destination,

@@ -6,10 +6,11 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { uploadOf } from "../../../../../adapters/cli/setup/programs.ts";
 import { RemoteShell } from "../../../../../adapters/cli/setup/remote-shell.ts";
+import { until } from "../../../../support/rig/child-processes.ts";
 
 function connect(script = "printf 'Welcome'; exec bash") {
   const directory = mkdtempSync(join(tmpdir(), "ciruela-shell-"));
-  writeFileSync(join(directory, "ssh"), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  writeFileSync(join(directory, "ssh"), `#!/bin/bash\n${script}\n`, { mode: 0o755 });
   vi.stubEnv("PATH", `${directory}:${process.env["PATH"]}`);
   const shell = new RemoteShell("web1");
   onTestFinished(() => {
@@ -50,4 +51,44 @@ test("reports the message of ssh if the login fails", async () => {
   await expect(shell.run("identify", ["identify"])).rejects.toThrow(
     /cannot log in \(Host key verification failed\)/,
   );
+});
+
+/** A function stands in for sudo, because the steps set their own `PATH`. */
+function connectWithSudo(body: string) {
+  return connect(`export log=$(dirname "$0")/log; sudo() { ${body}; }; export -f sudo; exec bash`);
+}
+
+/** Logs and consumes the input after the password, and logs the output. */
+const LOGGING_SUDO = `[ $1 != -n ] || return 1; printf %s "$4" >&2; read -r password
+  [ "$password" = "it's right" ] || { printf %s "$4" >&2; return 1; }
+  cat >>"$log"; shift 4; AS=root "$@" >>"$log"`;
+
+test("asks again for a wrong password, and shows sudo only the names of steps", async () => {
+  const { shell, directory } = connectWithSudo(LOGGING_SUDO);
+  await shell.becomeRoot((isRetry) => (isRetry ? "it's right" : "wrong"));
+  expect(await shell.run("print", ["printenv", "AS"])).toBe("root");
+  expect(await shell.run("copy", ["cat"], Buffer.from("secret"))).toBe("secret");
+  expect(readFileSync(join(directory, "log"), "utf8")).toBe("printenv\ncat\n");
+});
+
+test("finishes a step under sudo when its input ends, and then exits", async () => {
+  const { shell, directory } = connectWithSudo('shift; "$@"; echo exited >>"$log"');
+  await shell.becomeRoot(() => null);
+  const step = shell.run("wait", ["eval", 'sleep 0.1; echo finished >"$log"']);
+  shell.close();
+  await step;
+  await until("sudo has exited", () => readFileSync(join(directory, "log"), "utf8") === "finished\nexited\n");
+});
+
+test.each([
+  ["is missing", "return 127", 0, "install sudo"],
+  ["requires a terminal", "echo you must have a tty; return 1", 0, "!requiretty"],
+  ["refuses without a prompt", "return 1", 1, "before it asked for a password"],
+  ["refuses after the password", '[ $1 = -n ] || echo "$4"; return 1', 1, "sudoers lets this user"],
+  ["rejects every password", LOGGING_SUDO, 3, "check the password"],
+  ["refuses only the shell", '[ "$4" = : ]', 0, "`sudo bash` works"],
+])("gives advice if sudo %s", async (_, body, prompts, advice) => {
+  const ask = vi.fn(() => "wrong");
+  await expect(connectWithSudo(body).shell.becomeRoot(ask)).rejects.toThrow(advice);
+  expect(ask).toHaveBeenCalledTimes(prompts);
 });
