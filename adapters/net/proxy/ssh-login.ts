@@ -6,9 +6,10 @@
  * process is killed, its tunnels close, and `ControlPersist` ends the master.
  */
 import { spawnSync } from "node:child_process";
-import { existsSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { isatty } from "node:tty";
+import { tryOr } from "../../process/io/os-error.ts";
 import type { SshHost, SshProxy } from "./proxy-url.ts";
 import { makeSocketDirectory } from "./socket-pair.ts";
 import { cleanUpByExit, resultOf, spawnSsh, sshArguments, summariseMessages } from "./ssh-process.ts";
@@ -30,6 +31,7 @@ const IDLE_SECONDS = 60;
 const CONNECT_TIMEOUT_SECONDS = 15;
 /** Applies if a second attempt with prompts follows, which a host that is down would delay. */
 const SHORT_CONNECT_TIMEOUT_SECONDS = 3;
+const LOG_LENGTH_MAX = 65_536;
 const EXIT_TIMEOUT_MS = 2_000;
 /** Commands reconnect quickly, and a host may ban an address after a few failed logins. */
 const BACKOFF_MIN_MS = 5_000;
@@ -101,7 +103,7 @@ async function logIn(host: SshHost, timeoutSeconds: number, lost?: AbortSignal):
   lost?.throwIfAborted();
   const directory = makeSocketDirectory();
   const [socket, log] = [join(directory, "master"), join(directory, "log")];
-  const readLog = (): string => (existsSync(log) ? readFileSync(log, "utf8") : "");
+  const readLog = (): string => tryOr("", () => readAndLimit(log));
   const close = cleanUpByExit(() => {
     if (existsSync(socket))
       spawnSync("ssh", sshArguments(host, ["-S", socket, "-O", "exit"]), { timeout: EXIT_TIMEOUT_MS });
@@ -129,4 +131,11 @@ async function logIn(host: SshHost, timeoutSeconds: number, lost?: AbortSignal):
   const cause = summariseMessages(`${stderr}\n${readLog()}`);
   close();
   throw new Error(cause);
+}
+
+/** The master appends a line for every refused tunnel, and a mount may run for months. */
+function readAndLimit(log: string): string {
+  const text = readFileSync(log, "utf8");
+  if (text.length > LOG_LENGTH_MAX) truncateSync(log);
+  return text;
 }

@@ -1,6 +1,7 @@
 /** Runs the user's `ssh` for a proxy. Callers decide from its exit status, and only quote its messages. */
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { dirname } from "node:path";
+import { Writable } from "node:stream";
 import { errnoOf } from "../../process/io/os-error.ts";
 import type { SshHost } from "./proxy-url.ts";
 
@@ -49,6 +50,8 @@ export function spawnSsh(
   });
   const kill = cleanUpByExit(() => stopSsh(ssh));
   ssh.on("error", kill).on("exit", kill);
+  if (!(ssh.stdin instanceof Writable))
+    throw new Error("cannot run ssh: too many open files; raise `ulimit -n`");
   ssh.stdin.on("error", () => {}); // The exit status reports the failure.
   return ssh;
 }

@@ -4,6 +4,7 @@
  * `ssh` does not report that a tunnel is open, and a server never sends first. So a second `ssh -W` without input probes
  * the same address at the same time. The server closes that connection, and the exit status shows whether it was reached.
  */
+import type { ChildProcessWithoutNullStreams } from "node:child_process";
 import type { Socket } from "node:net";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 import { destroyOnAbort } from "../abort.ts";
@@ -16,9 +17,12 @@ import { raceStaggered } from "./staggered-race.ts";
 
 /** Without a shared login, the limit includes logging in. */
 const OPEN_TIMEOUT_MS = CAN_SHARE_LOGIN ? 5_000 : 15_000;
+/** For this long after a timeout, tunnels to that address fail at once, so that a command waits only once for it. */
+const TIMEOUT_MEMORY_MS = 3_000;
 /** Servers report addresses, and `ssh -W` would also accept the path of a Unix socket. */
 const TCP_ADDRESS = /^(?:\w[\w.-]*|\[[\da-f:.]+\]):\d+$/i;
 
+const recentTimeouts = new Map<string, Error>();
 /** Without a shared login, four tunnels open at a time. By default, sshd drops logins once ten are in progress. */
 const lanes: Promise<unknown>[] = Array.from({ length: 4 }, () => Promise.resolve());
 
@@ -60,10 +64,20 @@ async function forward(
   lost?: AbortSignal,
 ): Promise<Socket> {
   signal?.throwIfAborted();
+  const route = `${login.host.label} ${address}`;
+  const recent = recentTimeouts.get(route);
+  if (recent !== undefined) throw recent;
   const options = [...login.options, "-W", address];
   const logStart = login.readLog().length;
-  const socket = await connectToSsh(login, options);
-  const probe = spawnSsh(login.host, options);
+  const [socket, far] = await createSocketPair();
+  let probe: ChildProcessWithoutNullStreams;
+  try {
+    attach(spawnSsh(login.host, options), socket, far);
+    probe = spawnSsh(login.host, options);
+  } catch (error) {
+    for (const each of [socket, far]) each.destroy();
+    throw error;
+  }
   const cancel = (): void => (stopSsh(probe), void socket.destroy());
   const cancelTimeout = startTimeout(OPEN_TIMEOUT_MS, cancel);
   if (lost?.aborted === true) cancel();
@@ -79,15 +93,18 @@ async function forward(
   const obstacle = probe.killed
     ? "no firewall blocks the proxy"
     : "sshd allows it (AllowTcpForwarding, PermitOpen)";
-  throw new Error(
+  const error = new Error(
     `the proxy ${login.host.label} cannot reach ${address} (${cause}); check that ciruela-server is running there, and that ${obstacle}`,
   );
+  if (probe.killed && signal?.aborted !== true && lost?.aborted !== true) {
+    recentTimeouts.set(route, error);
+    setTimeout(() => recentTimeouts.delete(route), TIMEOUT_MEMORY_MS).unref();
+  }
+  throw error;
 }
 
-/** Returns a socket for the input and output of a new `ssh`. Each ends with the other. */
-async function connectToSsh({ host }: SshLogin, options: readonly string[]): Promise<Socket> {
-  const [near, far] = await createSocketPair();
-  const ssh = spawnSsh(host, options);
+/** Connects the input and output of `ssh` to a socket pair. Each ends with the other. */
+function attach(ssh: ChildProcessWithoutNullStreams, near: Socket, far: Socket): void {
   const pipes = [ssh.stdin, ssh.stdout, ssh.stderr.resume(), far] as Socket[];
   far.pipe(ssh.stdin);
   ssh.stdout.pipe(far);
@@ -99,5 +116,4 @@ async function connectToSsh({ host }: SshLogin, options: readonly string[]): Pro
     stopSsh(ssh);
     for (const each of pipes) each.destroy();
   });
-  return near;
 }

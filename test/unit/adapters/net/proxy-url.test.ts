@@ -1,6 +1,6 @@
 /** Tests the parsing of proxy URLs. */
 import { expect, test } from "vitest";
-import { parseProxyUrl } from "../../../../adapters/net/proxy/proxy-url.ts";
+import { parseProxyUrl, proxyWithoutCredentials } from "../../../../adapters/net/proxy/proxy-url.ts";
 
 test.each(["http://ci:12#x@proxy:3128", "ci:a/b@proxy", "http://ci:a?b@proxy"])(
   "explains that the password in %s must be percent-encoded",
@@ -24,4 +24,33 @@ test.each([
     expect(parseProxyUrl(`${scheme}${typed}@proxy:3128/`)).toMatchObject({
       value: { credentials, host: "proxy", label: "http://proxy:3128" },
     });
+});
+
+test("keeps the case and the users of SSH alternatives", () => {
+  const url = "ssh://Jump_1 ssh://me@corp@web1:2222 ssh://[::1]";
+  const hosts = [
+    { destination: "Jump_1", port: null },
+    { destination: "me@corp@web1", port: 2222 },
+    { destination: "::1" },
+  ];
+  expect(parseProxyUrl(url)).toMatchObject({ value: { hosts, credentials: null } });
+  expect(proxyWithoutCredentials(url)).toBe(url);
+});
+
+test.each([
+  "",
+  "-v",
+  "-l@a",
+  "me@-v",
+  "a$(b)",
+  "`b`@a",
+  "a%h",
+  "a\nb",
+  "me:secret@a",
+  "a:0",
+  "a:65536",
+  "a/b",
+  "a http://b",
+])("rejects the SSH host %j", (host) => {
+  expect(parseProxyUrl(`ssh://${host}`)).toMatchObject({ ok: false });
 });
