@@ -8,6 +8,8 @@ import { collectOutput, type Environment, until } from "../support/rig/child-pro
 import { configureClosedMode } from "../support/rig/closed-mode.ts";
 import { ClusterRig, writeFileTree } from "../support/rig/cluster-rig.ts";
 import { canMount } from "../support/rig/fuse-mounts.ts";
+import { checkedPid } from "../support/rig/process-ids.ts";
+import { CLIENT_PROGRAM } from "../support/rig/server-config.ts";
 import { configureSshClient, startSshServer } from "./rig/ssh-server.ts";
 
 const [OPEN, JUMP, STRICT, FROZEN, ABSENT] = [4, 11, 12, 13, 14];
@@ -110,7 +112,7 @@ test("watch logs in again after it has lost the connection", async () => {
   const countImages = (): number => new Set(output.match(/\b[0-9a-f]{64}\b/g)).size;
   try {
     await until("watch prints the version", () => countImages() === 1);
-    process.kill(Number(findProcesses(`${TMPDIR}.*ControlMaster=yes`)[0]), "SIGKILL");
+    process.kill(checkedPid(Number(findProcesses(`${TMPDIR}.*ControlMaster=yes`)[0])), "SIGKILL");
     await rig.sync("--replace", `${rig.path("build")}:/site/current`, rig.addressOf(1));
     await until("watch prints the next version", () => countImages() === 2);
   } finally {
@@ -168,4 +170,18 @@ test("names the cause of a failure", async () => {
     expect.stringMatching(/cannot reach .*Connection refused/),
     expect.stringContaining("install OpenSSH"),
   ]);
+});
+
+test("init stores alternatives, which sync then uses", async () => {
+  const cwd = writeFileTree(rig.path("project"), { "build/a": "1" });
+  const env = rig.environment({ ...environment, CIRUELA_PROXY: undefined });
+  const run = (...words: string[]) =>
+    collectOutput(spawn(process.execPath, [CLIENT_PROGRAM, ...words], { cwd, env }));
+  const [proxy, host] = [`${urlOf(ABSENT)} ssh://root@Jump`, `${rig.addressOf(1)}:${rig.port}`];
+  expect(await run("init", "-s", "build", "-d", "/site/project", "--proxy", proxy, host)).toMatchObject({
+    status: 0,
+  });
+  const before = countLogins();
+  expect(await run("sync")).toMatchObject({ status: 0 });
+  expect(countLogins() - before).toBe(1);
 });
