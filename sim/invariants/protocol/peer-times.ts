@@ -27,6 +27,13 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
   const earlier = new Map<string, { paths: Set<string>; inodes: Set<number> }>();
 
   return {
+    onLog(host, { mark, path }) {
+      if (mark !== "download_started") return;
+      // A response belongs to its download. A later deployment of the same image requests no times.
+      answered(host).delete(path);
+      for (const [key, request] of requests(host))
+        if (key.startsWith("true ") && request.path === path) requests(host).delete(key);
+    },
     onStep(host, { sent, received }) {
       for (const frame of received?.type === "GetTimes" ? [received, ...sent] : sent) {
         if (frame.type !== "GetTimes") continue;
