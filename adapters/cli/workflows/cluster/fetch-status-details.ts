@@ -192,16 +192,17 @@ export async function fetchLiveVersionFacts(
 type LiveVersion = ListedVersion & { readonly path: VPath; readonly source?: ListedVersion | undefined };
 
 /** Returns the history entries of the live versions, newest first. */
-async function fetchLiveVersions(
+export async function fetchLiveVersions(
   servers: readonly SurveyedServer[],
   pages: StatusClient,
+  limit = VERSIONS_MAX,
 ): Promise<readonly LiveVersion[]> {
   const copies = servers.flatMap((server) =>
     server.holdings.filter(({ state }) => state === "complete").map((holding) => ({ ...holding, server })),
   );
   // Sort the newest signatures first. RFC 3339 timestamps in UTC can be compared as strings.
   const newestFirst = copies.toSorted((a, b) => Number(a.since < b.since) - Number(a.since > b.since));
-  const groups = [...groupBy(newestFirst, signerKey).values()].slice(0, VERSIONS_MAX);
+  const groups = [...groupBy(newestFirst, signerKey).values()].slice(0, limit);
   const versions = await mapConcurrently(groups, async (group) => {
     const newest = group.filter(({ since }) => since === group[0]?.since);
     const direct = newest.filter(({ server }) => server.relayedBy === undefined);

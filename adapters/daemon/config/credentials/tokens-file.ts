@@ -26,9 +26,13 @@ export function readTokens(directory: string): LoadedTokens {
   const read = readTextFile(file, directory);
   if (read.kind === "missing") return { tokens: [], problems: [] };
   if (read.kind === "wrong") return { tokens: [], problems: [fileProblem(file, read.what, read.remedy)] };
+  return parseTokens(file, read.bytes);
+}
+
+export function parseTokens(file: string, bytes: Buffer): LoadedTokens {
   const tokens: NamedToken[] = [];
   const problems: ConfigProblem[] = [];
-  for (const [at, line] of linesOf(read.bytes.toString("utf8")).entries()) {
+  for (const [at, line] of linesOf(bytes.toString("utf8")).entries()) {
     const [name = "", word, digest = "", ...rest] = line.replace(/#.*/, "").trim().split(/\s+/);
     if (name === "") continue;
     const kind = TOKEN_KINDS.find((each) => each === word);
