@@ -38,7 +38,8 @@ const EXPLAINED_IN: Readonly<Partial<Record<string, string>>> = {
   release:
     "the [examples](../rollouts.md#cancel-or-retry-a-rollout) and [Stop and retry](../versions.md#stop-and-retry)",
   rollback: "the [examples](../rollouts.md#roll-back) and [Rollbacks](../versions.md#rollbacks)",
-  setup: "[Set up a cluster](../install.md#set-up-a-cluster) and [Setup](setup.md)",
+  setup:
+    "[Set up a cluster](../install.md#set-up-a-cluster), [Managing a cluster](../cluster.md) and [Setup](setup.md)",
   sync: "[Deploying](../deploy.md). OLD_ID is a full image ID, and makes the upload a [conditional change](../guarantees.md#conditional-changes)",
   voters: "[Voters](voters.md#commands)",
 } satisfies Partial<Record<keyof typeof COMMANDS, string>>;
@@ -68,7 +69,7 @@ const REPEATED_REMARKS: readonly (readonly [start: string, summary: string])[] =
   ["The change is a compare-and-swap", "The change is [conditional](../guarantees.md#conditional-changes)."],
   [
     "Remove the SERVERs from peers.txt",
-    "See [Retire a server](../cluster.md#retire-a-server). The command changes nothing.",
+    "See [Retire a server](by-hand.md#retire-a-server). The command changes nothing.",
   ],
   [
     "The client verifies the index and every block",

@@ -42,7 +42,7 @@ export function codeOf(text: string): string {
 
 export function importsOf(text: string): readonly string[] {
   const code = text.replace(/\/\*[\s\S]*?\*\/|^\s*\/\/[^\n]*/gm, "");
-  const found = code.matchAll(/(?:(?<!["+-])\bfrom\s*|\bimport\s*\(?\s*)"([^"]+)"/g);
+  const found = code.matchAll(/(?:(?<!["+-])\bfrom\s*|(?<!-)\bimport\s*\(?\s*)"([^"]+)"/g);
   return Array.from(found, (match) => match[1] ?? "");
 }
 

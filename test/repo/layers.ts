@@ -184,7 +184,7 @@ const AUDITED_STATE = [
 const KERNEL_PACKAGES = /^(@noble\/hashes\/.*|@noble\/ed25519|cbor-x\/index-no-eval|ignore)$/;
 /** `docs/dev/architecture.md` gives the reason for each of these dependencies. */
 const ADAPTER_PACKAGES =
-  /^(node:.*|@peculiar\/x509|reflect-metadata|ws|koffi|hash-wasm|commander|yaml|ignore|bcrypt-pbkdf|pino)$/;
+  /^(node:.*|@peculiar\/x509|reflect-metadata|ws|koffi|hash-wasm|commander|yaml|diff|ignore|bcrypt-pbkdf|pino)$/;
 
 const startsWithAny = (path: string, prefixes: readonly string[]): boolean =>
   prefixes.some((prefix) => path.startsWith(prefix));

@@ -3,7 +3,7 @@
  * commands reject, and a repeated run changes nothing.
  */
 import { existsSync, realpathSync, renameSync, statSync } from "node:fs";
-import { resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { PAIR_SIZE } from "../../../kernel/core/model/confirm-requirement.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
@@ -196,8 +196,8 @@ function extend(
 }
 
 /** Returns an error code, or null on success. */
-function writeAtomically(file: string, text: string): string | null {
-  const temporary = `.${file}.${process.pid}.tmp`;
+export function writeAtomically(file: string, text: string): string | null {
+  const temporary = join(dirname(file), `.${basename(file)}.${process.pid}.tmp`);
   try {
     writeUtf8(temporary, text, { flag: "wx" });
     renameSync(temporary, file);

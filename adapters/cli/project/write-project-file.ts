@@ -36,6 +36,26 @@ export function addTarget(text: string, project: Project | null, target: Target)
   return extended.replaceAll("\n", text.includes("\r\n") ? "\r\n" : "\n");
 }
 
+export type TargetChange = Partial<Pick<Target, "hosts" | "cluster" | "proxy">>;
+
+/** Changes settings of existing targets, by name, and preserves the comments and line endings. */
+export function changeTargets(text: string, changes: ReadonlyMap<string, TargetChange>): string {
+  const document: Document = parseDocument(text.replace(/\r\n?/g, "\n"), { schema: "failsafe" });
+  for (const [name, change] of changes) {
+    const target = document.getIn(["targets", name]);
+    // A target that is an alias changes with its anchor.
+    if (!isMap(target)) continue;
+    for (const [key, value] of Object.entries(change)) {
+      const old: unknown = target.get(key, true);
+      if (value === null) target.delete(key);
+      else if (typeof value === "string") target.set(key, value);
+      else if (isSeq(old)) old.items = value.map((each) => document.createNode(each));
+      else target.set(key, document.createNode(value, { flow: true }));
+    }
+  }
+  return document.toString(FORMAT).replaceAll("\n", text.includes("\r\n") ? "\r\n" : "\n");
+}
+
 function formatWithTarget(document: Document, target: Target): string {
   const settings = TARGET_KEYS.flatMap((key) => {
     const value = target[key];

@@ -116,6 +116,11 @@ export const SYSEXIT_BY_REASON = {
   port_closed: SYSEXIT.unreachable,
   step_failed: SYSEXIT.local,
   unhealthy_server: SYSEXIT.again,
+  invalid_configuration: SYSEXIT.config,
+  stale_checkout: SYSEXIT.config,
+  edited_on_server: SYSEXIT.config,
+  keys_differ: SYSEXIT.config,
+  unconfirmed_edit: SYSEXIT.usage,
 } satisfies Partial<Record<ClientErrorCode, number>>;
 export type SysexitReason = keyof typeof SYSEXIT_BY_REASON;
 

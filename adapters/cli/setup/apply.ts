@@ -12,40 +12,43 @@ import { fail, forAll } from "./failure.ts";
 import { releaseOf } from "./host-state.ts";
 import { checkNetwork, probeNames, type Server } from "./network-check.ts";
 import type { ServerPlan } from "./plan.ts";
-import { uploadOf } from "./programs.ts";
+import { directoryNameOf, uploadOf } from "./programs.ts";
+import { reportStep } from "./progress.ts";
 import { lastLinesOf } from "./remote-shell.ts";
+import { inspectHost } from "./server-files.ts";
+import type { Session } from "./session.ts";
 
 export type Plan = ServerPlan<Server>;
-export type StepName = "inspect" | "upload" | "install" | "configure" | "start" | "wait" | "ready" | "peers";
 
-export type ApplyOptions = {
-  readonly version: string;
-  /** How long one server may take to start, and to catch up. */
-  readonly waitMs: number;
-  readonly report: (server: Server, step: StepName, message: string) => void;
-  /** Called before the first change that outlasts a failure. */
-  readonly onFirstChange: () => void;
+export type Milestones = {
   /** Called as soon as a server has the cluster key. */
   readonly onKeyStored: () => void;
+  /** Called when every server runs, while the new ones are still marked as pending. */
+  readonly onStarted: () => Promise<void>;
 };
 
 const POLL_INTERVAL_MS = 250;
 const WAIT_REPORT_INTERVAL_MS = 10_000;
 
-export async function applyPlans(plans: readonly Plan[], options: ApplyOptions): Promise<void> {
+export async function applyPlans(
+  plans: readonly Plan[],
+  session: Session,
+  milestones: Milestones,
+): Promise<void> {
+  const { reporter } = session;
   const servers = plans.map(({ server }) => server);
   const joins = plans.filter(({ operation }) => operation === "join");
-  await uploadPrograms(plans, options);
-  await upgradeMembers(plans, options);
-  if (joins.length > 0) options.onFirstChange();
-  await forAll(joins, (plan) => install(plan, options));
+  await uploadPrograms(plans, session);
+  await upgradeMembers(plans, session);
+  if (joins.length > 0) session.hasChanged = true;
+  await forAll(joins, (plan) => install(plan, session));
   // The key reaches one server, and the project file names it, before a second server can start another cluster.
-  await forAll(joins.slice(0, 1), (plan) => configure(plan, options));
-  options.onKeyStored();
-  await forAll(joins.slice(1), (plan) => configure(plan, options));
+  await forAll(joins.slice(0, 1), (plan) => configure(plan, session));
+  milestones.onKeyStored();
+  await forAll(joins.slice(1), (plan) => configure(plan, session));
   await forAll(joins, async ({ server }) => {
     await server.shell.run("enable the service", ["enable_service"]);
-    await restart(server, options);
+    await restart(server, session);
   });
   if (joins.length > 0)
     checkNetwork(
@@ -56,11 +59,12 @@ export async function applyPlans(plans: readonly Plan[], options: ApplyOptions):
       ),
       () => true,
     );
-  await forAll(joins, ({ server }) => awaitCatchUp(server, options));
+  await forAll(joins, ({ server }) => awaitCatchUp(server, session));
+  await milestones.onStarted();
   await forAll(plans, async ({ server, operation, newPeers }) => {
     if (newPeers.length > 0) {
-      options.onFirstChange();
-      options.report(server, "peers", `adding ${newPeers.join(", ")} to peers.txt`);
+      session.hasChanged = true;
+      reportStep(reporter, server.label, "peers", `adding ${newPeers.join(", ")} to peers.txt`);
       await server.shell.run("append to peers.txt", ["append_peers", ...newPeers]);
     }
     if (operation === "join") await server.shell.run("finish", ["finish"]);
@@ -68,19 +72,20 @@ export async function applyPlans(plans: readonly Plan[], options: ApplyOptions):
 }
 
 /** Nothing uses an upload until it is installed, so this is the last check: the program must run on every host. */
-async function uploadPrograms(plans: readonly Plan[], { version, report }: ApplyOptions): Promise<void> {
+async function uploadPrograms(plans: readonly Plan[], { version, reporter }: Session): Promise<void> {
   try {
     await forAll(plans, async ({ server, program }) => {
       if (program === null) return;
       const { shell, label } = server;
       const uploads = await program.load();
       const bytes = uploads.reduce((sum, { compressed }) => sum + compressed.length, 0);
-      report(server, "upload", `uploading ${program.name} (${formatBytes(bytes)})`);
-      await shell.run("remove an earlier upload", ["discard_upload", version]);
+      reportStep(reporter, server.label, "upload", `uploading ${program.name} (${formatBytes(bytes)})`);
+      const directory = directoryNameOf(version, program.build);
+      await shell.run("remove an earlier upload", ["discard_upload", directory]);
       for (const { path, mode, sha256, compressed } of uploads)
         await shell.run(`store ${path}`, ["put", path, mode, sha256], compressed);
       const check = program.kind === "package" ? "check_package" : "check_program";
-      const found = releaseOf(await shell.run(`use ${program.name}`, [check, version]));
+      const found = releaseOf(await shell.run(`use ${program.name}`, [check, directory]));
       if (found !== version)
         fail(
           "no_program",
@@ -89,13 +94,18 @@ async function uploadPrograms(plans: readonly Plan[], { version, report }: Apply
         );
     });
   } catch (error) {
-    const uploaded = plans.filter(({ program }) => program !== null);
-    await Promise.allSettled(uploaded.map(({ server }) => server.shell.attempt(["discard_upload", version])));
+    await Promise.allSettled(
+      plans.flatMap(({ server, program }) =>
+        program === null
+          ? []
+          : server.shell.attempt(["discard_upload", directoryNameOf(version, program.build)]),
+      ),
+    );
     throw error;
   }
 }
 
-async function upgradeMembers(plans: readonly Plan[], options: ApplyOptions): Promise<void> {
+async function upgradeMembers(plans: readonly Plan[], session: Session): Promise<void> {
   const isUnfinished = ({ server }: Plan): number => Number(server.state.pending !== null);
   const upgrades = plans.filter(({ operation }) => operation === "upgrade");
   const healthy = plans.filter(({ operation }) => operation === null);
@@ -103,33 +113,43 @@ async function upgradeMembers(plans: readonly Plan[], options: ApplyOptions): Pr
     const { server } = plan;
     // A new release may also fail some time after its start.
     if (server.state.pending === null)
-      await forAll(healthy, (each) => awaitCatchUp(each.server, options, true));
-    options.onFirstChange();
-    await install(plan, options);
+      await forAll(healthy, (each) => awaitCatchUp(each.server, session, true));
+    session.hasChanged = true;
+    await install(plan, session);
     // The package has restarted a running server. Its scripts ignore a failure, which a second attempt reports.
     if (plan.program?.kind !== "package" || (await requestHealth(server)) === null)
-      await restart(server, options);
-    await awaitCatchUp(server, options);
+      await restart(server, session);
+    await awaitCatchUp(server, session);
     await server.shell.run("finish", ["finish"]);
     healthy.push(plan);
   }
 }
 
-async function install(
-  { server, program, operation }: Plan,
-  { version, report }: ApplyOptions,
-): Promise<void> {
+/** Restarts a member whose new configuration a reload cannot apply. */
+export async function restartPending(server: Server, session: Session): Promise<void> {
+  await restart(server, session);
+  await awaitCatchUp(server, session);
+  await server.shell.run("finish", ["finish"]);
+  server.state = await inspectHost(server.shell);
+}
+
+async function install({ server, program, operation }: Plan, { version, reporter }: Session): Promise<void> {
   const { shell, state } = server;
   await shell.run("mark the host", ["begin", operation ?? ""]);
   if (program !== null) {
-    report(
-      server,
+    reportStep(
+      reporter,
+      server.label,
       "install",
-      state.version === "" ? `installing ${version}` : `upgrading from ${state.version} to ${version}`,
+      state.version === ""
+        ? `installing ${version}`
+        : state.version === version
+          ? `installing another build of ${version}`
+          : `upgrading from ${state.version} to ${version}`,
     );
     await shell.run(`install ${program.name}`, [
       program.kind === "package" ? "install_package" : "install_program",
-      version,
+      directoryNameOf(version, program.build),
     ]);
   }
   if (program?.kind === "package" || state.installation === "package") return;
@@ -141,15 +161,15 @@ async function install(
   await shell.run("install the service", ["install_service", unit.sha256], unit.compressed);
 }
 
-async function configure({ server, configure: steps }: Plan, { report }: ApplyOptions): Promise<void> {
+async function configure({ server, configure: steps }: Plan, { reporter }: Session): Promise<void> {
   if (steps.length === 0) return;
-  report(server, "configure", "writing /etc/ciruela");
+  reportStep(reporter, server.label, "configure", "writing /etc/ciruela");
   await server.shell.run("stop the unconfigured server", ["stop"]);
   for (const step of steps) await server.shell.run("write the configuration", step);
 }
 
-async function restart(server: Server, { report, waitMs }: ApplyOptions): Promise<void> {
-  report(server, "start", "starting the server");
+async function restart(server: Server, { reporter, command: { waitMs } }: Session): Promise<void> {
+  reportStep(reporter, server.label, "start", "starting the server");
   const { ok, output } = await server.shell.attempt(["restart", `${Math.ceil(waitMs / 1_000)}`]);
   if (!ok)
     fail(
@@ -170,14 +190,15 @@ async function requestHealth({
 
 async function awaitCatchUp(
   server: Server,
-  { report, waitMs }: ApplyOptions,
+  { reporter, command: { waitMs } }: Session,
   isQuiet = false,
 ): Promise<void> {
   const startedAt = performance.now();
   let reportedAt = startedAt;
   for (;;) {
     const health = await requestHealth(server);
-    if (health?.ok === true) return isQuiet ? undefined : report(server, "ready", "ready");
+    if (health?.ok === true)
+      return isQuiet ? undefined : reportStep(reporter, server.label, "ready", "ready");
     const now = performance.now();
     if (health === null)
       fail(
@@ -195,7 +216,7 @@ async function awaitCatchUp(
       );
     }
     if (now - reportedAt >= WAIT_REPORT_INTERVAL_MS) {
-      report(server, "wait", `waiting: ${health.text}`);
+      reportStep(reporter, server.label, "wait", `waiting: ${health.text}`);
       reportedAt = now;
     }
     await setTimeout(POLL_INTERVAL_MS);

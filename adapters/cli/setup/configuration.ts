@@ -2,38 +2,106 @@
  * The configuration that a joining host receives: that of a member, or a new one. It exists only in memory and on the
  * servers, because it includes the cluster key.
  */
-import { basename, dirname } from "node:path/posix";
-import { HOOK_EVENTS } from "../../../kernel/core/model/hook-events.ts";
+import { assert } from "../../../kernel/core/base/assert.ts";
 import { newClusterKey } from "../../crypto/auth/cluster-key.ts";
 import { formatNewConfiguration, isPackagedFile } from "../../daemon/commands/init/default-files.ts";
-import { parseDirectoryFile } from "../../daemon/config/directory-file.ts";
-import { parseServerFile } from "../../daemon/config/server-file.ts";
+import { PAGE_TOKENS_FILE } from "../../daemon/config/credentials/tokens-file.ts";
+import { EMPTY_RECORD, nextRevision, sourceOf } from "./directory/applied-state.ts";
+import { describeGrant, fileOf, grantsOf, withoutGrants } from "./directory/grants.ts";
+import {
+  changedNames,
+  type Files,
+  hashesOf,
+  hashOf,
+  renderFiles,
+  withFile,
+} from "./directory/managed-files.ts";
+import { fail } from "./failure.ts";
 import {
   CONFIG_DIRECTORY,
-  type ConfigEntry,
   type Configuration,
+  editedFilesOf,
   KEY_FILE,
+  managedFilesIn,
   PEERS_FILE,
   peersIn,
+  RECORD_FILE,
 } from "./host-state.ts";
+import { type AddressedMachine, selectNewest } from "./membership.ts";
 import type { Step } from "./remote-shell.ts";
+import { changesBetween, entryOf, GENERATION_FILE, recordEntriesOf } from "./server-files.ts";
+import { creationStepsOf, generatedFilesOf } from "./server-layout.ts";
+
+/** `files` is the managed part of `entries`, and also names the private directories. */
+export type NewConfiguration = { readonly entries: Configuration; readonly files: Files };
 
 const OPTIONS_FILE = "/etc/default/ciruela-server";
 const SERVER_OWNER = "ciruela:ciruela";
 
 /** @param destination a path such as /site/current, whose base directory the configuration defines */
-export function createConfiguration(destination: string, deployKeys: readonly string[]): Configuration {
+export function createConfiguration(destination: string, deployKeys: readonly string[]): NewConfiguration {
   const [name = "", ...levels] = destination.split("/").slice(1);
-  const entryOf = (text: string, mode = "644", owner = "root:root"): ConfigEntry => ({
-    mode,
-    owner,
-    content: Buffer.from(text),
-  });
-  const files = Object.entries(formatNewConfiguration(name, levels.length, deployKeys));
-  return new Map([
-    ...files.map(([file, text]) => [`${CONFIG_DIRECTORY}/${file}`, entryOf(text)] as const),
-    [KEY_FILE, entryOf(newClusterKey().line, "600", SERVER_OWNER)],
+  const texts = Object.entries(formatNewConfiguration(name, levels.length, deployKeys));
+  const entries = new Map(texts.map(([file, text]) => [`${CONFIG_DIRECTORY}/${file}`, entryOf(text)]));
+  const files = managedFilesIn(entries);
+  const record = {
+    ...EMPTY_RECORD,
+    ...nextRevision(EMPTY_RECORD, files, []),
+    generation: 1,
+    source: Object.fromEntries(files),
+    hashes: hashesOf(files),
+  };
+  const key = entryOf(newClusterKey().line, "600", SERVER_OWNER);
+  return { entries: new Map([...entries, ...recordEntriesOf(record), [KEY_FILE, key]]), files };
+}
+
+/**
+ * Returns the members' configuration for a new server, with its own overrides instead of the donor's. If the members'
+ * deploy keys differ, even a majority may have missed a revocation, so none of them is copied.
+ */
+export function copyConfiguration(members: readonly AddressedMachine[], address: string): NewConfiguration {
+  const newest = selectNewest(members);
+  const rankOf = ({ state }: AddressedMachine): number =>
+    2 * Number(state.pending !== null) + Number(editedFilesOf(state).length > 0);
+  const [donor] = newest.toSorted((a, b) => rankOf(a) - rankOf(b));
+  assert(donor !== undefined, "a cluster has a member");
+  const { record, configuration } = donor.state;
+  // A minority cannot vouch for its own keys merely by claiming a later revision.
+  const held = new Map(
+    (2 * newest.length > members.length ? newest : members).map((each) => [each, grantsOf(each.state.files)]),
+  );
+  let { files } = donor.state;
+  for (const [grant, line] of new Map([...held.values()].flatMap((each) => [...each]))) {
+    const missing = members.filter(
+      (each) => held.get(each)?.has(grant) === false || each.state.record.revokedSince.includes(grant),
+    );
+    if (missing.length === 0) continue;
+    if (fileOf(grant) === PAGE_TOKENS_FILE) files = withoutGrants(files, [grant]);
+    else
+      fail(
+        "keys_differ",
+        null,
+        `${describeGrant(grant, line)} is missing on ${missing.map(({ label }) => label).join(", ")}, and may have been revoked, so setup copies no keys to ${address}: give all servers the same keys first, for example with \`ciruela setup --import\` and then \`ciruela setup\``,
+      );
+  }
+  const own = renderFiles(sourceOf(record), address);
+  const hashes = { ...record.hashes };
+  for (const name of changedNames(renderFiles(sourceOf(record), donor.address), own)) {
+    files = withFile(files, name, own.get(name));
+    hashes[name] = hashOf(own.get(name));
+  }
+  const [before, after] = [
+    new Map([...donor.state.files, ...generatedFilesOf(donor.state.files)]),
+    new Map([...files, ...generatedFilesOf(files)]),
+  ];
+  const entries = new Map([
+    ...configuration,
+    ...(record.generation === 0 ? [] : recordEntriesOf({ ...record, hashes })),
   ]);
+  for (const [path, entry] of changesBetween(before, after, configuration))
+    if (entry === null) entries.delete(path);
+    else entries.set(path, entry);
+  return { entries, files };
 }
 
 /** Returns the lines of a file that have an effect. */
@@ -56,27 +124,6 @@ export function findCustomOption(configuration: Configuration): string | null {
   );
 }
 
-/** Returns where the servers store each base directory. */
-export function rootsOf(configuration: Configuration): readonly string[] {
-  return [...configuration].flatMap(([path, { content }]) => {
-    if (content === null || dirname(path) !== `${CONFIG_DIRECTORY}/configs` || !path.endsWith(".yaml"))
-      return [];
-    const parsed = parseDirectoryFile(path, basename(path, ".yaml"), content);
-    return parsed.ok ? [parsed.directory.root] : [];
-  });
-}
-
-/** Returns the absolute paths of the hook programs that are not part of the configuration. */
-export function hookProgramsOf(configuration: Configuration): readonly string[] {
-  const file = `${CONFIG_DIRECTORY}/server.yaml`;
-  const parsed = parseServerFile(file, configuration.get(file)?.content ?? Buffer.alloc(0));
-  const settings = parsed.ok ? [parsed.settings.everywhere, ...parsed.settings.directories.values()] : [];
-  const programs = settings.flatMap((each) => HOOK_EVENTS.flatMap((event) => each[event]?.command[0] ?? []));
-  return [...new Set(programs)].filter(
-    (each) => each.startsWith("/") && !each.includes("{}") && !configuration.has(each),
-  );
-}
-
 export type Merge = {
   /** The files of the host that differ from the cluster's, and are not the unmodified defaults of the package. */
   readonly conflicts: readonly string[];
@@ -87,17 +134,20 @@ export type Merge = {
 /** Plans how a host that has no cluster key gets the configuration, with at least `addresses` in its `peers.txt`. */
 export function mergeConfiguration(
   own: Configuration,
-  wanted: Configuration,
+  { entries: wanted, files }: NewConfiguration,
   addresses: readonly string[],
 ): Merge {
   const conflicts: string[] = [];
   const steps: Step[] = [];
   const isKey = (path: string): number => Number(path === KEY_FILE);
-  const directories = rootsOf(wanted).map((root): Step => ["make_directory", root, "755", SERVER_OWNER]);
+  const directories = creationStepsOf(new Map(), files);
   for (const [path, entry] of [...wanted].toSorted(([a], [b]) => isKey(a) - isKey(b))) {
     const { mode, owner } = entry;
     const existing = own.get(path)?.content;
-    const isDefault = existing == null || isPackagedFile(path.slice(CONFIG_DIRECTORY.length + 1), existing);
+    const isDefault =
+      existing == null ||
+      [RECORD_FILE, GENERATION_FILE].includes(path) ||
+      isPackagedFile(path.slice(CONFIG_DIRECTORY.length + 1), existing);
     const write = (content: Buffer): number =>
       steps.push(["write_file", path, mode, owner, content.toString("base64")]);
     if (entry.content === null) {

@@ -58,7 +58,7 @@ export async function chooseDeployKeys(
   return { lines: [pair.public, ...lines], created: { file, store } };
 }
 
-/** Setup never changes the keys of an existing cluster, so it must not seem to have added one. */
+/** `--deploy-key` never changes an existing cluster, so it must not seem to have added one. */
 export function requireListedKeys(given: readonly DeployKey[], configuration: Configuration): void {
   const file = `${CONFIG_DIRECTORY}/master.key`;
   const { keys, ending } = parsePublicKeys(file, configuration.get(file)?.content ?? Buffer.alloc(0));
@@ -67,6 +67,6 @@ export function requireListedKeys(given: readonly DeployKey[], configuration: Co
       fail(
         "usage",
         null,
-        `the cluster already exists without the deploy key ${printFingerprint(key)}: append it to ${file} on every server`,
+        `the cluster already exists without the deploy key ${printFingerprint(key)}: add its line to master.key in the cluster directory, which \`ciruela setup --import\` creates if you have none, and run \`ciruela setup\``,
       );
 }

@@ -1,40 +1,66 @@
 /**
- * Connects to the hosts of the command line and of the project's target, and to every server that the members among
- * them list. It changes nothing, and leaves a shell open on each machine.
+ * Connects to the hosts of the command line and of the project, and to every server that the members among them list.
+ * It changes nothing, and leaves a shell open on each machine. No host can make it fail, because a revocation must proceed.
  *
  * One machine can have several names, so it is identified by its machine ID, host name and boot ID together. Two clones
  * share only the first two.
  */
+import { setTimeout } from "node:timers/promises";
 import { isatty } from "node:tty";
 import { promptForSecret } from "../../crypto/ssh-keys/passphrase-prompt.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import { isCiJob } from "../../process/platform.ts";
-import { fail, failIfAny, forAll, SetupFailure } from "./failure.ts";
+import type { ServerEntry } from "./directory/cluster-file.ts";
+import { collectFaults, fail, type Fault, forAll } from "./failure.ts";
 import { type HostArgument, isPlainAddress } from "./host-argument.ts";
-import { parseFields, parseHostState, withoutDefaultPort } from "./host-state.ts";
+import { parseFields, withoutDefaultPort } from "./host-state.ts";
 import { readDestinations } from "./local-records.ts";
 import type { Machine } from "./machine.ts";
 import { findForeignHosts, isMember } from "./membership.ts";
-import { hostNameOf, RemoteShell } from "./remote-shell.ts";
+import { RemoteShell } from "./remote-shell.ts";
+import { inspectHost } from "./server-files.ts";
+import { sshSettingOf } from "./ssh-settings.ts";
+import { SudoPasswords } from "./sudo-passwords.ts";
 
 export type DiscoveryOptions = {
   readonly hosts: readonly HostArgument[];
-  /** The hosts and fingerprints of the project's target. */
+  /** The servers of the cluster directory, including those that its pending edit removes. */
+  readonly servers: readonly ServerEntry[];
+  /** The addresses to start from. */
   readonly entryPoints: readonly string[];
   readonly fingerprints: readonly string[];
   readonly locks: boolean;
   readonly onInspected: (machine: Machine) => void;
 };
 
-const LOCK_WAIT_SECONDS = 30;
+type UnreachableHost = {
+  readonly names: readonly string[];
+  readonly isNamed: boolean;
+  readonly faults: readonly Fault[];
+};
+export type Discovery = {
+  readonly machines: readonly Machine[];
+  readonly unreachable: readonly UnreachableHost[];
+};
 
-export async function discoverMachines(
-  options: DiscoveryOptions,
-  shells: RemoteShell[],
-): Promise<readonly Machine[]> {
+const LOCK_WAIT_SECONDS = 30;
+const INSPECTION_TIMEOUT_MS = 120_000;
+
+export async function discoverMachines(options: DiscoveryOptions, shells: RemoteShell[]): Promise<Discovery> {
+  const unreachable: UnreachableHost[] = [];
   const machines: Machine[] = [];
   const namesByIdentity = new Map<string, string[]>();
   const remembered = readDestinations();
+  const passwords = new SudoPasswords((text) => promptForSecret(text, process.env, !isCiJob(process.env)));
+  const login = /^.*@/.exec(options.hosts[0]?.destination ?? options.servers[0]?.ssh ?? "")?.[0] ?? "";
+  const destinationOf = (name: string): string =>
+    options.servers.find(({ address }) => address === name)?.ssh ?? remembered.get(name) ?? login + name;
+  const destinations = [
+    ...new Set([
+      ...options.hosts.map(({ destination }) => destination),
+      ...options.entryPoints.map(destinationOf),
+    ]),
+  ];
   // At a terminal, ssh and sudo may ask questions, which must not overlap.
   const limit = isatty(0) ? 1 : undefined;
 
@@ -49,44 +75,55 @@ export async function discoverMachines(
     known?.push(...names);
     if (known !== undefined) return shell.close();
     namesByIdentity.set(`${machineId} ${boot}`, names);
-    if (user !== "0")
-      await shell.becomeRoot((isRetry) =>
-        promptForSecret(
-          `${isRetry ? "Wrong password. " : ""}Password for sudo on ${destination}: `,
-          process.env,
-          !isCiJob(process.env),
-        ),
-      );
-    if (options.locks && !(await shell.lock(LOCK_WAIT_SECONDS)))
+    if (user !== "0") await shell.becomeRoot(passwords.sourceFor(destination, destinations));
+    const isLocked = !options.locks || (await shell.lock(LOCK_WAIT_SECONDS));
+    const state =
+      (await Promise.race([inspectHost(shell), setTimeout(INSPECTION_TIMEOUT_MS, null, { ref: false })])) ??
       fail(
-        "setup_running",
+        "step_failed",
         destination,
-        "another `ciruela setup` is connected to this host: wait for it, or end the process that holds /run/ciruela-setup.lock",
+        `the host has not responded for ${INSPECTION_TIMEOUT_MS / 1_000} s: check its load and its disks`,
       );
-    const state = parseHostState(await shell.run("inspect the host", ["inspect"]));
-    const machine = { shell, label: destination, machineId, clientAddress, isNamed, names, state };
+    const machine = { shell, label: destination, machineId, clientAddress, isNamed, isLocked, names, state };
     machines.push(machine);
     options.onInspected(machine);
   }
 
   async function connectToNamed({ destination, name, address }: HostArgument): Promise<void> {
-    const names = address === null ? [name, (await hostNameOf(destination)) ?? name] : [address];
-    await connect(destination, [...new Set(names.map(withoutDefaultPort))].filter(isPlainAddress), true);
+    const given = address ?? options.servers.find(({ ssh }) => ssh.replace(/^.*@/, "") === name)?.address;
+    const candidates =
+      given === undefined ? [name, (await sshSettingOf(destination, "hostname")) ?? name] : [given];
+    const names = [...new Set(candidates.map(withoutDefaultPort))].filter(isPlainAddress);
+    const faults = await collectFaults(() => connect(destination, names, true));
+    if (faults.length > 0) unreachable.push({ names, isNamed: true, faults });
   }
 
   async function connectToListed(name: string): Promise<void> {
     const known = machines.find((each) => isMember(each) && each.state.addresses.includes(name));
     if (known !== undefined) return void known.names.push(name);
-    const user = /^.*@/.exec(options.hosts[0]?.destination ?? "")?.[0] ?? "";
-    const advice = `; if SSH reaches this member under another name, add the argument USER@NAME=${name}; if it is permanently gone, remove it from peers.txt and ciruela.yaml`;
-    await connect(remembered.get(name) ?? user + name, [name], false).catch((error: unknown) => {
-      if (!(error instanceof SetupFailure)) throw error;
-      failIfAny(
-        error.faults.map((each) =>
-          each.reason === "ssh_failed" ? { ...each, message: each.message + advice } : each,
-        ),
-      );
-    });
+    const names = [name];
+    const [own, destination] = [remembered.get(name), destinationOf(name)];
+    let faults = await collectFaults(() =>
+      isPlainAddress(name)
+        ? connect(destination, names, false)
+        : fail(
+            "unsuitable_host",
+            null,
+            `the cluster lists ${quoted(name)}, but setup needs a name or IPv4 address on the default port for each server: manage this cluster by hand`,
+          ),
+    );
+    // Colleagues may have logins of their own.
+    if (faults[0]?.reason === "ssh_failed" && own !== undefined && own !== destination)
+      faults = await collectFaults(() => connect(own, names, false));
+    const removal =
+      options.servers.length > 0
+        ? "remove it from cluster.yaml"
+        : "remove it from ciruela.yaml, and from cluster.yaml in the project that manages the cluster, or from every peers.txt";
+    const advice = `; if SSH reaches this server under another name, add the argument USER@NAME=${name}; if it is permanently gone, ${removal}`;
+    const advised = faults.map((each) =>
+      each.reason === "ssh_failed" ? { ...each, message: each.message + advice } : each,
+    );
+    if (faults.length > 0) unreachable.push({ names, isNamed: false, faults: advised });
   }
 
   await forAll(options.hosts, connectToNamed, limit);
@@ -96,19 +133,16 @@ export async function discoverMachines(
   // The target comes before the peers, so that we log in to no further server of a foreign cluster.
   for (let listed = options.entryPoints.map(withoutDefaultPort), isFirst = true; ; isFirst = false) {
     const unknown = [...new Set(listed)].filter(
-      (name) => !machines.some(({ names }) => names.includes(name)),
+      (name) => ![...machines, ...unreachable].some(({ names }) => names.includes(name)),
     );
-    if (unknown.length === 0 && !isFirst) return machines;
-    for (const name of unknown.filter((each) => !isPlainAddress(each)))
-      fail(
-        "unsuitable_host",
-        null,
-        `the cluster lists ${quoted(name)}, but setup needs a name or IPv4 address on the default port for each server: manage this cluster by hand`,
-      );
+    if (unknown.length === 0 && !isFirst) return { machines, unreachable };
+    destinations.push(...unknown.map(destinationOf).filter((each) => !destinations.includes(each)));
     const count = machines.length;
     await forAll(unknown, connectToListed, limit);
     machines.push(...machines.splice(count).toSorted((a, b) => (a.label < b.label ? -1 : 1)));
-    failIfAny(findForeignHosts(machines, options.fingerprints));
-    listed = machines.filter(isMember).flatMap(({ state }) => state.peers);
+    const foreign = findForeignHosts(machines, options.fingerprints).map(({ host }) => host);
+    listed = machines
+      .filter((each) => isMember(each) && !foreign.includes(each.label))
+      .flatMap(({ state }) => state.peers);
   }
 }

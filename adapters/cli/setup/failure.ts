@@ -1,5 +1,6 @@
 /** The faults that end `ciruela setup`. A check reports those of all hosts at once, so that one run shows what to fix. */
 import { mapConcurrently } from "../../client/connection/status-client.ts";
+import { type ConfigProblem, formatConfigProblem } from "../../config/config-problem.ts";
 import type { SysexitReason } from "../session/exit-status.ts";
 
 export type Fault = {
@@ -25,6 +26,29 @@ export function failIfAny(faults: readonly Fault[]): void {
   if (faults.length > 0) throw new SetupFailure(faults);
 }
 
+export function formatFault({ host, message }: Fault): string {
+  return host === null ? message : `${host}: ${message}`;
+}
+
+export function faultsOfProblems(problems: readonly ConfigProblem[]): readonly Fault[] {
+  return problems.map((each) => ({
+    reason: "invalid_configuration",
+    host: null,
+    message: formatConfigProblem(each),
+  }));
+}
+
+/** Runs a step, and returns its faults instead of throwing them. */
+export async function collectFaults(step: () => Promise<unknown> | undefined): Promise<readonly Fault[]> {
+  try {
+    await step();
+    return [];
+  } catch (error) {
+    if (error instanceof SetupFailure) return error.faults;
+    throw error;
+  }
+}
+
 /** By default, sshd on a jump host drops connections once ten are waiting to authenticate. */
 const CONCURRENT_HOSTS_MAX = 8;
 
@@ -34,14 +58,5 @@ export async function forAll<Item>(
   step: (item: Item) => Promise<unknown> | undefined,
   limit = CONCURRENT_HOSTS_MAX,
 ): Promise<void> {
-  const attempt = async (item: Item): Promise<readonly Fault[]> => {
-    try {
-      await step(item);
-      return [];
-    } catch (error) {
-      if (error instanceof SetupFailure) return error.faults;
-      throw error;
-    }
-  };
-  failIfAny((await mapConcurrently(items, attempt, limit)).flat());
+  failIfAny((await mapConcurrently(items, (item) => collectFaults(() => step(item)), limit)).flat());
 }

@@ -5,23 +5,22 @@ import type { SelectedTarget } from "../../client/project/target.ts";
 import type { JsonFields } from "../../client/report/json-schema.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { printable } from "../../client/report/text-formatting.ts";
-import type { CommandContext } from "../command.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { runDoctor } from "../workflows/doctor/run-doctor.ts";
 import { withoutDefaultPort } from "./host-state.ts";
 import { adviseFirewall, sourcesOf } from "./network-check.ts";
-import type { Prepared, SetupCommand } from "./prepare.ts";
+import type { Prepared } from "./prepare.ts";
+import type { Session } from "./session.ts";
 
 const DOCTOR_DEADLINE_MS = 15_000;
 const ENTRY_POINTS_MIN = 2;
 
 export async function checkCluster(
-  command: SetupCommand,
   target: SelectedTarget,
-  { plans, probes, fingerprint }: Prepared,
-  context: CommandContext,
+  { servers, probes, fingerprint }: Prepared,
+  context: Session,
 ): Promise<number> {
-  const { reporter } = context;
+  const { reporter, command } = context;
   const identity = command.identity ?? target.identity;
   reporter.note("Checking the cluster from this machine, as `ciruela doctor` does.");
   let isPortClosed = false;
@@ -45,28 +44,29 @@ export async function checkCluster(
       project: { ...target, source: null, destination: null, ownDestination: target.destination },
     },
     { ...context, reporter: { ...reporter, data } },
-    plans.map(({ server }) => server.machineId),
+    servers.map(({ machineId }) => machineId),
   );
-  const servers = plans.map(({ server }) => server);
   for (const server of isPortClosed ? servers : [])
     reporter.note(
       printable(
         `${server.label}: if port ${DEFAULT_PORT} is closed here, ${adviseFirewall(server, sourcesOf(server, servers, probes))}`,
       ),
     );
-  if (isPortClosed)
+  if (isPortClosed && target.proxy === null)
     reporter.note(
-      'If this machine reaches the servers only through SSH, see "Deploy through a bastion" in docs/deploy.md.',
+      printable(
+        `If this machine reaches the servers only through SSH, add \`proxy: ssh://${servers[0]?.label}\` to the target in ${target.file}.`,
+      ),
     );
   const unnamed = servers.filter(
     ({ names }) => !target.hosts.some((host) => names.includes(withoutDefaultPort(host))),
   );
-  if (unnamed.length > 0 && servers.length - unnamed.length < ENTRY_POINTS_MIN)
+  if (servers.length > 1 && unnamed.length > 0 && target.hosts.length < ENTRY_POINTS_MIN)
     reporter.note(
       `note: add ${unnamed[0]?.address} to \`hosts\` in ${target.file}, or commands fail while its only host is down`,
     );
   const option = command.name === null ? "" : ` --target ${target.name}`;
-  const outcome = `The cluster has ${pluralise(plans.length, "server")}`;
+  const outcome = `The cluster has ${pluralise(servers.length, "server")}`;
   reporter.note(
     status === SYSEXIT.ok
       ? `${outcome}. Deploy with \`ciruela sync${option}\`.`

@@ -1,10 +1,25 @@
 /** Parses the state of a host from the output of the step `inspect` in `remote.sh`. */
-import { parseClusterKeys } from "../../crypto/auth/cluster-key.ts";
+import { isUtf8 } from "node:buffer";
+import { linesOf } from "../../../kernel/core/base/text.ts";
+import { type ClusterKey, parseClusterKeys } from "../../crypto/auth/cluster-key.ts";
 import { parsePeers } from "../../daemon/config/peers-file.ts";
+import { parseServerRecord, type ServerRecord } from "./directory/applied-state.ts";
+import {
+  type Files,
+  hashOf,
+  isHook,
+  isManagedName,
+  normaliseText,
+  PRIVATE_ENTRY,
+} from "./directory/managed-files.ts";
 
 export const CONFIG_DIRECTORY = "/etc/ciruela";
 export const KEY_FILE = `${CONFIG_DIRECTORY}/cluster.key`;
 export const PEERS_FILE = `${CONFIG_DIRECTORY}/peers.txt`;
+export const RECORD_FILE = `${CONFIG_DIRECTORY}/.applied.json`;
+
+/** A line of `cluster.key`. `replaces` has the fingerprints of the earlier keys that its comment names. */
+export type KeyLine = ClusterKey & { readonly line: string; readonly replaces: readonly string[] };
 
 /** A file of the configuration, or a directory if `content` is null. `owner` is `USER:GROUP`. */
 export type ConfigEntry = { readonly mode: string; readonly owner: string; readonly content: Buffer | null };
@@ -31,6 +46,8 @@ export type HostState = {
   /** The operation that an earlier setup did not finish. */
   readonly pending: (typeof OPERATIONS)[number] | null;
   readonly isRunning: boolean;
+  /** True if the service has ended with an error, rather than being stopped. */
+  readonly hasFailed: boolean;
   readonly isMasked: boolean;
   readonly isPortOpen: boolean;
   /** True if the firewall drops the health checks, which use the loopback interface. */
@@ -41,7 +58,11 @@ export type HostState = {
   /** The kind of the active firewall, and for nftables the family, table and name of each input chain. */
   readonly firewall: string;
   readonly configuration: Configuration;
-  /** Empty without a valid cluster key. */
+  /** The part of the configuration that a cluster directory manages. */
+  readonly files: Files;
+  readonly record: ServerRecord;
+  /** Empty without a valid cluster key. The server uses the first. */
+  readonly keys: readonly KeyLine[];
   readonly fingerprints: readonly string[];
   /** The entries of `peers.txt`, in lower case. */
   readonly peers: readonly string[];
@@ -58,6 +79,7 @@ export function parseHostState(output: string): HostState {
   const one = (key: string): string => all(key)[0]?.trim() ?? "";
   const configuration = new Map(all("entry").map(parseEntry));
   const contentOf = (path: string): Buffer => configuration.get(path)?.content ?? Buffer.alloc(0);
+  const keys = parseKeyLines(contentOf(KEY_FILE).toString());
   return {
     system: one("system"),
     cpu: one("cpu"),
@@ -71,6 +93,7 @@ export function parseHostState(output: string): HostState {
     isHalfInstalled: one("broken") !== "",
     pending: OPERATIONS.find((each) => each === one("pending")) ?? null,
     isRunning: ["active", "reloading"].includes(one("service")),
+    hasFailed: one("service") === "failed",
     isMasked: one("enabled").startsWith("masked"),
     isPortOpen: one("port") === "open",
     isLoopbackBlocked: one("port") === "blocked",
@@ -78,9 +101,51 @@ export function parseHostState(output: string): HostState {
     addresses: one("addresses").split(" "),
     firewall: one("firewall"),
     configuration,
-    fingerprints: parseClusterKeys(KEY_FILE, contentOf(KEY_FILE)).keys.map(({ id }) => id),
+    files: managedFilesIn(configuration),
+    record: parseServerRecord(contentOf(RECORD_FILE).toString()),
+    keys,
+    fingerprints: keys.map(({ id }) => id),
     peers: peersIn(contentOf(PEERS_FILE)),
   };
+}
+
+export function parseKeyLines(text: string): readonly KeyLine[] {
+  const keysIn = (part: string): readonly ClusterKey[] => parseClusterKeys(KEY_FILE, Buffer.from(part)).keys;
+  return keysIn(text).map((key) => {
+    const line =
+      linesOf(text)
+        .find((each) => keysIn(each)[0]?.id === key.id)
+        ?.trim() ?? "";
+    return { ...key, line, replaces: line.split(" replaces ")[1]?.match(/SHA256:\S{43}/g) ?? [] };
+  });
+}
+
+/** Returns the fingerprints of a host's keys, and of the keys that they have replaced. */
+export function lineageOf({ fingerprints, keys }: HostState): readonly string[] {
+  return [...fingerprints, ...keys.flatMap(({ replaces }) => replaces)];
+}
+
+/** A binary hook stays the operator's own, because setup could not show it. */
+export function managedFilesIn(configuration: Configuration): Files {
+  const files = new Map<string, string>();
+  for (const [path, { content }] of configuration) {
+    const name = path.replace(`${CONFIG_DIRECTORY}/`, "");
+    if (
+      content !== null &&
+      isManagedName(name) &&
+      (!isHook(name) || (isUtf8(content) && !content.includes(0)))
+    )
+      files.set(name, normaliseText(content.toString()));
+  }
+  return files;
+}
+
+/** Returns the files that were created, changed or deleted since setup last wrote them. */
+export function editedFilesOf({ files, record: { hashes } }: HostState): readonly string[] {
+  const recorded = Object.keys(hashes).filter((name) => isManagedName(name) || name === PRIVATE_ENTRY);
+  return [...new Set([...files.keys(), ...recorded])]
+    .filter((name) => hashOf(files.get(name)) !== (hashes[name] ?? ""))
+    .toSorted();
 }
 
 export function peersIn(content: Buffer): readonly string[] {

@@ -13,5 +13,8 @@ export type Machine = {
   readonly isNamed: boolean;
   /** The names that lead to the machine, in lower case. The preferred one comes first. */
   readonly names: string[];
-  readonly state: HostState;
+  /** False if another setup holds the host's lock. A dry run takes no locks, and assumes that it has them. */
+  readonly isLocked: boolean;
+  /** The result of the latest inspection. */
+  state: HostState;
 };

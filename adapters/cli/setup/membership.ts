@@ -1,11 +1,24 @@
 /** Decides whether the machines form at most one cluster. A member is a machine that has a cluster key. */
 import type { Machine } from "./machine.ts";
 import type { Fault } from "./failure.ts";
+import { lineageOf } from "./host-state.ts";
 
 export type InspectedMachine = Omit<Machine, "shell">;
+export type AddressedMachine = InspectedMachine & { readonly address: string };
 
 export function isMember({ state }: InspectedMachine): boolean {
   return state.fingerprints.length > 0;
+}
+
+function lists(one: InspectedMachine, other: InspectedMachine): boolean {
+  return other.names.some((name) => one.state.peers.includes(name));
+}
+
+/** Returns the members that have missed no revision and no revocation, as far as the others can tell. */
+export function selectNewest<Member extends InspectedMachine>(members: readonly Member[]): readonly Member[] {
+  const compare = ({ state: { record: a } }: Member, { state: { record: b } }: Member): number =>
+    a.history.length - b.history.length || a.generation - b.generation;
+  return members.filter((one) => members.every((other) => compare(one, other) >= 0));
 }
 
 /** @param expected the fingerprints of the project's target, if it has any */
@@ -18,8 +31,17 @@ export function findForeignHosts(
   const reference = members.find(({ isNamed }) => !isNamed) ?? members[0];
   const keys = expected.length > 0 ? expected : (reference?.state.fingerprints ?? []);
   const owner = expected.length > 0 ? "ciruela.yaml" : reference?.label;
+  const holdersOf = (some: readonly string[]) =>
+    members.filter(({ state }) => lineageOf(state).some((each) => some.includes(each)));
+  const ours = holdersOf(holdersOf(keys).flatMap(({ state }) => lineageOf(state)));
+  // A rotation by hand leaves no lineage, so a majority must vouch for a member that has missed it.
+  const isVouchedFor = (one: InspectedMachine): boolean =>
+    ours.length > 1 &&
+    ours.every(
+      (other) => 2 * ours.length > other.state.peers.length && lists(one, other) && lists(other, one),
+    );
   return members
-    .filter(({ state }) => !state.fingerprints.some((each) => keys.includes(each)))
+    .filter((each) => !ours.includes(each) && !isVouchedFor(each))
     .map(({ label, state }) => ({
       reason: "two_clusters",
       host: label,
@@ -30,8 +52,6 @@ export function findForeignHosts(
 /** Finds members that share the key, but are not connected through `peers.txt`, such as a restored test copy. */
 export function findSeparateMembers(machines: readonly InspectedMachine[]): readonly Fault[] {
   const members = machines.filter(isMember);
-  const lists = (one: InspectedMachine, other: InspectedMachine): boolean =>
-    other.names.some((name) => one.state.peers.includes(name));
   const connected = new Set(members.slice(-1));
   for (const one of connected)
     for (const other of members) if (lists(one, other) || lists(other, one)) connected.add(other);

@@ -4,14 +4,12 @@
  */
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import { formatBytes } from "../../client/report/text-formatting.ts";
-import { findCustomOption, mergeConfiguration } from "./configuration.ts";
+import { findCustomOption, mergeConfiguration, type NewConfiguration } from "./configuration.ts";
 import { type Fault, failIfAny } from "./failure.ts";
-import { type Configuration, KEY_FILE } from "./host-state.ts";
-import { findSeparateMembers, type InspectedMachine, isMember } from "./membership.ts";
+import { KEY_FILE } from "./host-state.ts";
+import { type AddressedMachine, findSeparateMembers, type InspectedMachine, isMember } from "./membership.ts";
 import { CPUS, type Program } from "./programs.ts";
 import type { Step } from "./remote-shell.ts";
-
-type AddressedMachine = InspectedMachine & { readonly address: string };
 
 export type ServerPlan<Server extends AddressedMachine> = {
   readonly server: Server;
@@ -28,7 +26,9 @@ export type PlanInputs = {
   readonly version: string;
   readonly programs: readonly Program[];
   readonly upgrades: boolean;
-  readonly configuration: Configuration;
+  /** The labels of the servers that have another build of the release that `--install` gives. */
+  readonly otherBuilds: readonly string[];
+  readonly configurationOf: (address: string) => NewConfiguration;
 };
 
 const GLIBC_MIN = "2.28";
@@ -46,7 +46,13 @@ export function compareReleases(a: string, b: string): number {
 /** Checks what does not depend on the addresses. The network check needs the tools that this one looks for. */
 export function checkMachines(machines: readonly InspectedMachine[]): void {
   failIfAny(
-    machines.flatMap((machine) => findPlatformFault(machine, machines) ?? findStateFault(machine) ?? []),
+    machines.flatMap(
+      (machine) =>
+        findPlatformFault(machine, machines) ??
+        findUnsupportedOption(machine) ??
+        findStateFault(machine) ??
+        [],
+    ),
   );
   failIfAny(findSeparateMembers(machines));
 }
@@ -76,23 +82,32 @@ function findPlatformFault(machine: InspectedMachine, all: readonly InspectedMac
   );
 }
 
+/** Returns why a reachable host cannot take part, if it is locked or is a stopped member. */
+export function findUnavailability(machine: InspectedMachine): Fault | null {
+  const { state, label: host } = machine;
+  const locked =
+    "another `ciruela setup` is connected to this host: wait for it, or end the process that holds /run/ciruela-setup.lock";
+  if (!machine.isLocked) return { reason: "setup_running", host, message: locked };
+  // An operator may have stopped it on purpose, for example to restore a backup.
+  const isDown = isMember(machine) && !state.isRunning && state.pending === null;
+  const message = "this member is not running: run `systemctl start ciruela-server` there, or retire it";
+  return isDown ? { reason: "member_down", host, message } : null;
+}
+
+/** Checks that a host keeps its configuration where setup writes it. */
+export function findUnsupportedOption({ state, label: host }: InspectedMachine): Fault | null {
+  const option = findCustomOption(state.configuration);
+  const message = `its server has the option ${option}, which setup does not support: manage this host by hand`;
+  return option === null ? null : { reason: "unsuitable_host", host, message };
+}
+
 function findStateFault(machine: InspectedMachine): Fault | null {
   const { state, label: host } = machine;
   const fault = (message: string): Fault => ({ reason: "unsuitable_host", host, message });
-  const option = findCustomOption(state.configuration);
-  if (option !== null)
-    return fault(
-      `its server has the option ${option}, which setup does not support: manage this host by hand`,
-    );
   if (state.isMasked) return fault("its service is masked: run `systemctl unmask ciruela-server`");
   if (state.isPortOpen && !state.isRunning && state.pending === null)
     return fault(`port ${DEFAULT_PORT} is in use, but not by the service ciruela-server: stop that program`);
-  if (isMember(machine)) {
-    // An operator may have stopped it on purpose, for example to restore a backup.
-    const isDown = !state.isRunning && state.pending === null;
-    const message = "this member is not running: run `systemctl start ciruela-server` there, or retire it";
-    return isDown ? { reason: "member_down", host, message } : null;
-  }
+  if (isMember(machine)) return findUnavailability(machine);
   if (state.configuration.has(KEY_FILE))
     return fault(`${KEY_FILE} is invalid: see \`ciruela-server --check-config\``);
   if (state.hasData)
@@ -121,7 +136,11 @@ export function planSetup<Server extends AddressedMachine>(
       const operation = state.pending ?? (program === null ? null : "upgrade");
       return { server, operation, program, configure: [], newPeers: unlisted.map(({ address }) => address) };
     }
-    const { conflicts, steps } = mergeConfiguration(state.configuration, inputs.configuration, addresses);
+    const { conflicts, steps } = mergeConfiguration(
+      state.configuration,
+      inputs.configurationOf(server.address),
+      addresses,
+    );
     for (const path of conflicts)
       refuse(
         "unsuitable_host",
@@ -139,10 +158,10 @@ export function planSetup<Server extends AddressedMachine>(
   return plans;
 }
 
-function needsProgram(server: AddressedMachine, { version, upgrades }: PlanInputs): boolean {
+function needsProgram(server: AddressedMachine, { version, upgrades, otherBuilds }: PlanInputs): boolean {
   const { installation, isHalfInstalled, version: installed } = server.state;
   if (installation === null || installed === "" || isHalfInstalled) return true;
-  return upgrades && compareReleases(installed, version) < 0;
+  return upgrades && (compareReleases(installed, version) < 0 || otherBuilds.includes(server.label));
 }
 
 function chooseProgram(
@@ -184,7 +203,7 @@ function chooseProgram(
   else if (program === undefined)
     refuse(
       "no_program",
-      `this client cannot install itself on ${state.cpu}: add --install ciruela-${version}-linux-${cpu?.node}, the executable of the release`,
+      `this client cannot install itself on ${state.cpu}: add --install ciruela-${version}-linux-${cpu?.node}, which docs/reference/platforms.md shows how to build`,
     );
   else if (state.freeBytes < program.bytes)
     refuse(

@@ -2,75 +2,48 @@
 import type { KeyId } from "../../../kernel/boundary/security-mode.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { keyOf, type VPath } from "../../../kernel/core/model/ids.ts";
-import { parseClusterKeys } from "../../crypto/auth/cluster-key.ts";
-import type { SelectedTarget } from "../../client/project/target.ts";
-import { printable } from "../../client/report/text-formatting.ts";
-import type { GlobalOptions } from "../args/options.ts";
-import type { CommandContext } from "../command.ts";
+import { printable, truncatedList } from "../../client/report/text-formatting.ts";
+import type { DeployKey } from "../../daemon/commands/init/inputs.ts";
 import type { Plan } from "./apply.ts";
-import { createConfiguration, hookProgramsOf, rootsOf } from "./configuration.ts";
-import { chooseDeployKeys, readGivenKeys, requireListedKeys } from "./deploy-keys.ts";
-import { discoverMachines } from "./discovery.ts";
-import { type Fault, fail, failIfAny, forAll } from "./failure.ts";
+import { fetchRevokedPaths } from "./cluster-queries.ts";
+import { copyConfiguration, createConfiguration, type NewConfiguration } from "./configuration.ts";
+import { chooseDeployKeys, requireListedKeys } from "./deploy-keys.ts";
+import { fail, forAll } from "./failure.ts";
 import type { HostArgument } from "./host-argument.ts";
-import { CONFIG_DIRECTORY, type Configuration, KEY_FILE } from "./host-state.ts";
+import { CONFIG_DIRECTORY, type Configuration, KEY_FILE, parseKeyLines } from "./host-state.ts";
 import type { Machine } from "./machine.ts";
-import { isMember } from "./membership.ts";
+import { isMember, selectNewest } from "./membership.ts";
 import { checkNetwork, chooseAddresses, type Probes, probeNames, type Server } from "./network-check.ts";
 import { checkMachines, planSetup } from "./plan.ts";
-import { findPrograms } from "./programs.ts";
-import { describeMachine, reportStep } from "./progress.ts";
-import type { RemoteShell, Step } from "./remote-shell.ts";
+import type { Program } from "./programs.ts";
+import { checkRequirements } from "./server-layout.ts";
+import type { Session } from "./session.ts";
 
-export type SetupCommand = GlobalOptions & {
-  readonly hosts: readonly HostArgument[];
-  readonly name: string | null;
-  readonly source: string | null;
-  readonly path: VPath | null;
-  readonly identity: string | null;
-  readonly deployKeyFiles: readonly string[];
-  readonly programFiles: readonly string[];
-  readonly upgrades: boolean;
-  readonly waitMs: number;
-  readonly dryRun: boolean;
-  readonly json: boolean;
-};
+/** The files that the command line names. */
+export type LocalInputs = { readonly programs: readonly Program[]; readonly givenKeys: readonly DeployKey[] };
 
 /** The outcome of the checks, which have changed nothing. */
 export type Prepared = {
+  readonly servers: readonly Server[];
   readonly plans: readonly Plan[];
   readonly probes: Probes;
+  /** That of the newest member, or of the new cluster. */
+  readonly configuration: Configuration;
   readonly fingerprint: KeyId;
   readonly storeDeployKey: () => void;
 };
 
 export const DEFAULT_PATH = "/site/current" as VPath;
+const PATHS_SHOWN_MAX = 5;
 
 export async function prepare(
-  command: SetupCommand,
-  target: SelectedTarget | null,
-  { reporter, version }: CommandContext,
-  shells: RemoteShell[],
+  machines: readonly Machine[],
+  { programs, givenKeys }: LocalInputs,
+  session: Session,
 ): Promise<Prepared> {
-  const programs = findPrograms(command.programFiles, version);
-  const givenKeys = await readGivenKeys(command.deployKeyFiles);
-  const fingerprints = target?.cluster?.split(" ") ?? [];
-  const onInspected = (machine: Machine): void =>
-    reportStep(reporter, machine.label, "inspect", describeMachine(machine));
-  const machines = await discoverMachines(
-    {
-      hosts: command.hosts,
-      entryPoints: target?.hosts ?? [],
-      fingerprints,
-      locks: !command.dryRun,
-      onInspected,
-    },
-    shells,
-  );
+  const { command, target, reporter, version } = session;
   checkMachines(machines);
-  const members = machines.filter(isMember);
-  const donor = members.find(({ state }) => state.pending === null) ?? members[0];
-  if (donor === undefined && target !== null && fingerprints.length > 0)
+  if (!machines.some(isMember) && target?.cluster != null)
     fail(
       "two_clusters",
       null,
@@ -82,13 +55,16 @@ export async function prepare(
   );
   const servers = await chooseAddresses(machines, probes);
   checkNetwork(servers, probes, ({ state }) => state.isRunning && state.isPortOpen && state.pending === null);
+  const members = servers.filter(isMember);
   const keys =
-    donor === undefined
+    members.length === 0
       ? await chooseDeployKeys(command.identity ?? target?.identity ?? null, givenKeys)
       : null;
-  const configuration =
-    donor?.state.configuration ??
-    createConfiguration(target?.destination ?? command.path ?? DEFAULT_PATH, keys?.lines ?? []);
+  const founded =
+    keys && createConfiguration(target?.destination ?? command.path ?? DEFAULT_PATH, keys.lines);
+  const configuration = founded?.entries ?? selectNewest(members)[0]?.state.configuration;
+  const [key] = parseKeyLines(configuration?.get(KEY_FILE)?.content?.toString() ?? "");
+  assert(configuration !== undefined && key !== undefined, "the configuration has a cluster key");
   checkAgainstCluster(
     command.hosts,
     servers,
@@ -96,37 +72,67 @@ export async function prepare(
     configuration,
   );
   requireListedKeys(givenKeys, configuration);
-  const plans = planSetup(servers, { version, programs, upgrades: command.upgrades, configuration });
-  await checkPaths(plans, configuration);
+  const configurationOf = (address: string): NewConfiguration =>
+    founded ?? copyConfiguration(members, address);
+  const otherBuilds = await findOtherBuilds(servers, programs, version);
+  const plans = planSetup(servers, {
+    version,
+    programs,
+    upgrades: command.upgrades,
+    otherBuilds,
+    configurationOf,
+  });
+  await forAll(
+    servers.filter((each) => !isMember(each)),
+    ({ shell, address }) => {
+      const { files, entries } = configurationOf(address);
+      return checkRequirements(shell, new Map(), files, (path) => entries.has(path));
+    },
+  );
+  if (
+    plans.some(({ operation }) => operation === "join") &&
+    members.some(({ state }) => state.pending === null)
+  )
+    await requireFetchablePaths(session);
   const created = keys?.created ?? null;
   for (const line of keys?.lines.slice(created === null ? 0 : 1) ?? [])
     reporter.note(printable(`Deploy key: ${line}`));
   if (created !== null)
     reporter.note(printable(`Deploy key: a new one in ${created.file}, because you have no Ed25519 key`));
-  const [key] = parseClusterKeys(KEY_FILE, configuration.get(KEY_FILE)?.content ?? Buffer.alloc(0)).keys;
-  assert(key !== undefined, "the configuration has a cluster key");
-  return { plans, probes, fingerprint: key.id, storeDeployKey: () => created?.store() };
+  return {
+    servers,
+    plans,
+    probes,
+    configuration,
+    fingerprint: key.id,
+    storeDeployKey: () => created?.store(),
+  };
 }
 
-/** Checks the paths that the configuration names, on the hosts that will receive it. */
-function checkPaths(plans: readonly Plan[], configuration: Configuration): Promise<void> {
-  const checks: readonly (readonly [Step, string])[] = [
-    [
-      ["find_foreign", "/var/lib/ciruela", ...rootsOf(configuration)],
-      "is not empty, and belongs to another user than ciruela: move its content away",
-    ],
-    [
-      ["find_missing", ...hookProgramsOf(configuration)],
-      "is a hook of the cluster, but is missing or not executable here: install it first",
-    ],
-  ];
-  return forAll(plans, async ({ server: { shell, label: host }, configure }) => {
-    const faults: Fault[] = [];
-    for (const [step, fault] of configure.length === 0 ? [] : checks)
-      for (const path of (await shell.run("inspect the host", step)).split("\n"))
-        if (path !== "") faults.push({ reason: "unsuitable_host", host, message: `${path} ${fault}` });
-    failIfAny(faults);
+async function findOtherBuilds(
+  servers: readonly Server[],
+  programs: readonly Program[],
+  version: string,
+): Promise<readonly string[]> {
+  const labels: string[] = [];
+  await forAll(servers, async ({ shell, label, state }) => {
+    const kind = state.installation === "setup" ? "executable" : state.installation;
+    const program = programs.find((each) => each.kind === kind && (each.cpu ?? state.cpu) === state.cpu);
+    if (program?.build == null || state.version !== version) return;
+    if (!(await shell.attempt(["installed_build", program.kind])).output.startsWith(program.build))
+      labels.push(label);
   });
+  return labels;
+}
+
+async function requireFetchablePaths(session: Session): Promise<void> {
+  const paths = await fetchRevokedPaths(session);
+  if (paths.length > 0)
+    fail(
+      "unhealthy_server",
+      null,
+      `a new server could never catch up, because a revoked key has signed ${truncatedList(paths, PATHS_SHOWN_MAX)}: deploy or delete each path with a current key, or retire that key if it was not stolen`,
+    );
 }
 
 /** Refuses the arguments that an existing cluster would otherwise ignore. */
@@ -142,13 +148,13 @@ function checkAgainstCluster(
       fail(
         "usage",
         destination,
-        `the cluster lists this host as ${listed}, and setup never rewrites peers.txt: omit =${address}`,
+        `the cluster lists this host as ${listed}, and setup never changes an address: omit =${address}`,
       );
   }
   if (path !== null && !configuration.has(`${CONFIG_DIRECTORY}/configs/${keyOf(path)}.yaml`))
     fail(
       "usage",
       null,
-      `the cluster has no base directory /${keyOf(path)}: give another path with --dir, or add it as docs/cluster.md describes`,
+      `the cluster has no base directory /${keyOf(path)}: give another path with --dir, or add configs/${keyOf(path)}.yaml to the cluster directory, as docs/cluster.md describes`,
     );
 }

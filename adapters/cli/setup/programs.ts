@@ -2,7 +2,6 @@
  * The programs that setup can install: the files of `--install`, and the one that is running. A client that is no single
  * executable uploads its `dist/` directory together with the Node.js that runs it.
  */
-import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { basename, dirname, join, relative } from "node:path";
@@ -13,6 +12,7 @@ import { isSingleExecutable } from "../../process/executable/runtime.ts";
 import { readHead } from "../../process/io/open-file.ts";
 import { errnoOf, tryOr } from "../../process/io/os-error.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
+import { hashOf } from "./directory/managed-files.ts";
 import { fail } from "./failure.ts";
 
 export type Upload = {
@@ -25,6 +25,8 @@ export type Upload = {
 export type Program = {
   readonly kind: "executable" | "package";
   readonly name: string;
+  /** The hash of a file of `--install`, which tells two builds of one release apart. */
+  readonly build: string | null;
   /** As `uname -m` prints it. Null for a package whose file name does not say. */
   readonly cpu: string | null;
   /** The disk space that the installation needs. */
@@ -44,15 +46,21 @@ const PACKAGE_PATH = "/var/lib/ciruela-setup/ciruela.deb";
 const PACKAGE_EXPANSION = 5;
 const ELF_MACHINE_OFFSET = 18;
 const UNUSED_FILES = /^cache\/|\.(?:map|ts|cc|hh|h|c|md|S|asm|inc)$|(?:^|\/)(?:doc|vendor|lib|musl_\w+)\//;
-const directoryOf = (version: string): string => `/usr/local/lib/ciruela/${version}`;
+const BUILD_DIGITS = 12;
+const directoryOf = (name: string): string => `/usr/local/lib/ciruela/${name}`;
+
+/** A rebuilt program gets a directory of its own, so that it replaces the running one only after its check. */
+export function directoryNameOf(version: string, build: string | null): string {
+  return build === null ? version : `${version}+${build.slice(0, BUILD_DIGITS)}`;
+}
 
 /** Returns the programs in the order of preference. */
 export function findPrograms(files: readonly string[], version: string): readonly Program[] {
-  const own = isSingleExecutable() ? readProgram(process.execPath, version) : packOwnProgram(version);
-  return [...files.map((file) => readProgram(file, version)), ...(own === null ? [] : [own])];
+  const own = isSingleExecutable() ? readProgram(process.execPath, version, false) : packOwnProgram(version);
+  return [...files.map((file) => readProgram(file, version, true)), ...(own === null ? [] : [own])];
 }
 
-function readProgram(file: string, version: string): Program {
+function readProgram(file: string, version: string, isGiven: boolean): Program {
   let head: Buffer;
   try {
     head = readHead(file, ELF_MACHINE_OFFSET + 2);
@@ -60,10 +68,11 @@ function readProgram(file: string, version: string): Program {
     return fail("source", null, `--install ${quoted(file)} cannot be read (${errnoOf(error)})`);
   }
   const name = basename(file);
+  const hashFile = (): string | null => (isGiven ? hashOf(readFileSync(file)) : null);
   if (head.toString("latin1").startsWith("!<arch>\ndebian")) {
     const cpu = CPUS.find(({ debian }) => name.includes(debian))?.uname ?? null;
     const program = programOf(name, cpu, [{ path: PACKAGE_PATH, mode: "644", from: file }]);
-    return { ...program, kind: "package", bytes: program.bytes * PACKAGE_EXPANSION };
+    return { ...program, kind: "package", build: hashFile(), bytes: program.bytes * PACKAGE_EXPANSION };
   }
   const isElf = head.length > ELF_MACHINE_OFFSET + 1 && head.toString("latin1", 1, 4) === "ELF";
   const cpu = CPUS.find(({ elf }) => isElf && head.readUInt16LE(ELF_MACHINE_OFFSET) === elf);
@@ -73,7 +82,9 @@ function readProgram(file: string, version: string): Program {
       null,
       `--install ${quoted(file)} is neither a Debian package nor a Linux executable for x86-64 or arm64`,
     );
-  return programOf(name, cpu.uname, [{ path: `${directoryOf(version)}/ciruela`, mode: "755", from: file }]);
+  const build = hashFile();
+  const path = `${directoryOf(directoryNameOf(version, build))}/ciruela`;
+  return { ...programOf(name, cpu.uname, [{ path, mode: "755", from: file }]), build };
 }
 
 /** Returns null if this Node.js cannot run on a server, or the project has not been built. */
@@ -128,10 +139,10 @@ function programOf(name: string, cpu: string | null, sources: readonly Source[])
         uploadOf(path, mode, typeof from === "string" ? readFileSync(from) : from),
       ),
     ));
-  return { kind: "executable", name, cpu, bytes, load };
+  return { kind: "executable", name, build: null, cpu, bytes, load };
 }
 
 export async function uploadOf(path: string, mode: string, content: Buffer): Promise<Upload> {
-  const sha256 = createHash("sha256").update(content).digest("hex");
+  const sha256 = hashOf(content);
   return { path, mode, sha256, compressed: await promisify(gzip)(content, { level: 1 }) };
 }

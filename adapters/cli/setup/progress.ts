@@ -1,12 +1,37 @@
 /** Prints the progress and the plan of `ciruela setup`. */
 import { jsonObject } from "../../client/report/json-schema.ts";
-import type { Reporter } from "../../client/report/reporter.ts";
+import { printWarning, type Reporter } from "../../client/report/reporter.ts";
 import { printable } from "../../client/report/text-formatting.ts";
+import type { WARNING_REASONS } from "../../client/report/warning-codes.ts";
+import type { Prompt } from "../../client/settings.ts";
+import { isCiJob } from "../../process/platform.ts";
 import type { CommandContext } from "../command.ts";
-import { SYSEXIT } from "../session/exit-status.ts";
-import type { Plan, StepName } from "./apply.ts";
+import { promptOf } from "../session/editor-and-prompts.ts";
 import type { Machine } from "./machine.ts";
-import { isMember } from "./membership.ts";
+import { type AddressedMachine, isMember } from "./membership.ts";
+import type { ServerPlan } from "./plan.ts";
+
+type StepName =
+  | "inspect"
+  | "upload"
+  | "install"
+  | "configure"
+  | "start"
+  | "wait"
+  | "ready"
+  | "peers"
+  | "revoke"
+  | "remove"
+  | "cluster_key";
+
+export function warn(reporter: Reporter, reason: keyof typeof WARNING_REASONS, message: string): void {
+  printWarning(reporter, { reason, message: printable(message) });
+}
+
+/** A CI job may have a pseudo-terminal, but nobody who answers. */
+export function promptFor(command: { readonly json: boolean }): Prompt | undefined {
+  return isCiJob(process.env) ? undefined : promptOf(command);
+}
 
 export function describeMachine(machine: Machine): string {
   const { cpu, version, pending } = machine.state;
@@ -22,10 +47,10 @@ export function reportStep(reporter: Reporter, host: string, step: StepName, tex
 }
 
 export function printPlans(
-  plans: readonly Plan[],
-  writesTarget: boolean,
+  plans: readonly ServerPlan<AddressedMachine>[],
+  appliesEdit: boolean,
   { reporter, version }: CommandContext,
-): number {
+): void {
   for (const { server, operation, program, configure, newPeers } of plans) {
     const actions = [
       ...(program === null ? [] : [`install ${version} from ${program.name}`]),
@@ -40,11 +65,7 @@ export function printPlans(
       install: program === null ? null : version,
       new_peers: newPeers,
     };
-    const line = `${server.label}: ${actions.length === 0 ? "nothing to do" : `would ${actions.join(", ")}`}`;
+    const line = `${server.label}: ${actions.length === 0 ? `nothing ${appliesEdit ? "else " : ""}to do` : `would ${actions.join(", ")}`}`;
     reporter.data(printable(line), jsonObject("setup_plan", fields));
   }
-  reporter.note(
-    `${writesTarget ? "Setup would also write the target to ciruela.yaml. " : ""}Nothing was changed.`,
-  );
-  return SYSEXIT.ok;
 }

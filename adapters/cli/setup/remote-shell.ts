@@ -3,7 +3,7 @@
  *
  * One connection means one authentication. It also holds the host's lock, which is released when this process dies.
  */
-import { type ChildProcessWithoutNullStreams, execFile, spawn } from "node:child_process";
+import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { createInterface } from "node:readline";
 import { singleQuote } from "../../../kernel/core/base/shell-quote.ts";
@@ -11,7 +11,7 @@ import { readUtf8 } from "../../process/io/utf8-file.ts";
 import { fail } from "./failure.ts";
 import { AUDIT_DESCRIPTOR, findSudoAccess, rootShellScript, withoutPrompts } from "./sudo.ts";
 
-/** A function of `remote.sh`, with its arguments. */
+/** A function of `remote.sh` or `configure.sh`, with its arguments. */
 export type Step = readonly [string, ...string[]];
 export type StepResult = { readonly ok: boolean; readonly output: string };
 type Response = { readonly status: number; readonly output: string };
@@ -56,7 +56,8 @@ export class RemoteShell {
 
   #defineSteps(): void {
     // A checkout on Windows may have other line endings.
-    this.#ssh.stdin.write(readUtf8(new URL("remote.sh", import.meta.url)).replaceAll("\r", ""));
+    for (const script of ["remote.sh", "configure.sh"])
+      this.#ssh.stdin.write(readUtf8(new URL(script, import.meta.url)).replaceAll("\r", ""));
   }
 
   /** @param askPassword returns null if the user cannot be asked */
@@ -144,13 +145,4 @@ function quote(step: Step): string {
 export function lastLinesOf(output: string): string {
   const lines = output.split("\n").flatMap((line) => line.trim().replace(/\.$/, "") || []);
   return lines.slice(-OUTPUT_LINES_SHOWN_MAX).join("; ") || "no message";
-}
-
-/** Returns the `HostName` that the user's SSH configuration gives a destination, or null if `ssh` does not report it. */
-export function hostNameOf(destination: string): Promise<string | null> {
-  return new Promise((resolve) => {
-    execFile("ssh", ["-G", "--", destination], (_, stdout) =>
-      resolve(/^hostname (\S+)/m.exec(stdout)?.[1] ?? null),
-    );
-  });
 }

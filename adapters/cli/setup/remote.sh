@@ -12,6 +12,8 @@ port=24783
 programs=/usr/local/lib/ciruela
 # Exists while a setup is unfinished. The file `pending` in it says whether the server is joining or being upgraded.
 work=/var/lib/ciruela-setup
+# The hash of the package file that setup has installed, which dpkg does not record.
+package_hash=/var/cache/ciruela-setup.sha256
 
 # call TAG BYTES STEP [ARGUMENT...] runs a step on the next BYTES of input, and prints its status and output as one line.
 call() {
@@ -63,14 +65,16 @@ inspect() {
   [ ! -e /var/lib/ciruela/mode ] && [ -z "$(ls -A /var/lib/ciruela/indexes 2>/dev/null)" ] || echo "data yes"
   echo "addresses $(hostname -I 2>/dev/null)"
   echo "firewall $(firewall)"
-  for root in /etc/ciruela /etc/default/ciruela-server /etc/systemd/system/$unit.d; do
-    [ ! -e $root ] || find -L $root \( -type f -o -type d \) ! -name '.*' ! -name lost+found -printf '%y %m %u %g %s %p\0' |
+  for root in /etc/ciruela /etc/default/ciruela-server /etc/systemd/system/$unit.d /etc/polkit-1/rules.d/50-ciruela.rules; do
+    [ ! -e $root ] || find -L $root \( -type f -o -type d \) \( ! -name '.*' -o -name .applied -o -name .applied.json \) ! -name lost+found -printf '%y %m %u %g %s %p\0' |
       while IFS=' ' read -r -d '' type mode user group size path; do
         [ "$size" -le 4000000 ] || { echo "$path is larger than 4 MB: move it out of the configuration"; exit 1; }
         echo "entry $type $mode $user $group $(printf %s "$path" | base64 -w0) $([ "$type" = d ] || base64 -w0 "$path")"
       done
   done
 }
+
+installed_build() { if [ "$1" = package ]; then cat $package_hash; else sha256sum <$programs/current/ciruela; fi; }
 
 firewall() {
   if ufw status 2>/dev/null | grep -q 'Status: active'; then echo ufw
@@ -168,7 +172,8 @@ install_package() {
   export DEBIAN_FRONTEND=noninteractive
   # apt refuses to run after an interrupted dpkg.
   [ -z "$(dpkg --audit ciruela 2>/dev/null)" ] || dpkg --force-confold -i $work/ciruela.deb
-  apt-get install -qy --no-remove --no-install-recommends -o DPkg::Lock::Timeout=120 -o Dpkg::Options::=--force-confold $work/ciruela.deb
+  apt-get install -qy --reinstall --no-remove --no-install-recommends -o DPkg::Lock::Timeout=120 -o Dpkg::Options::=--force-confold $work/ciruela.deb
+  sha256sum <$work/ciruela.deb >$package_hash
 }
 
 # Reads the unit from the input. An operator's own unit in /etc takes precedence over it.

@@ -168,6 +168,14 @@ export const JSON_SCHEMAS = {
     ...ADVICE_FIELDS,
   },
   setup_step: { host: "string", step: "string", message: "string" },
+  setup_change: {
+    action: "string",
+    hosts: "string[]",
+    message: "string",
+    file: "string or null",
+    lines: "string[]",
+  },
+  setup_token: { name: "string", kind: "string", token: "string" },
   setup_plan: {
     host: "string",
     address: "string",

@@ -487,6 +487,23 @@ export const COMMAND_REASONS = {
     "run the firewall command in the message",
   ],
   step_failed: ["`setup`: a command failed on a host", "fix the cause, and run `setup` again"],
+  invalid_configuration: [
+    "`setup`: the cluster directory is invalid, or a server rejects it",
+    "correct the file that the message names",
+  ],
+  stale_checkout: [
+    "`setup`: the servers have a change that the cluster directory does not have",
+    "update your checkout, or use `--import` or `--overwrite`",
+  ],
+  edited_on_server: [
+    "`setup`: a file was edited on a server",
+    "keep the edit with `--import`, or discard it with `--overwrite`",
+  ],
+  keys_differ: [
+    "`setup`: the members have different deploy keys, so none are copied to a new server",
+    "give them the same keys first",
+  ],
+  unconfirmed_edit: ["`setup`: you did not confirm the changes", "answer yes, or add `--yes`"],
   unhealthy_server: ["`setup`: a server did not start or catch up", "fix the cause, and run `setup` again"],
   unsupported_platform: ["`mount` needs Linux with glibc, and the npm package koffi", "use `ciruela get`"],
   text_kept: [

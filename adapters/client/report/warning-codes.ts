@@ -260,6 +260,22 @@ export const WARNING_REASONS = {
     "the guarantee of `retain` does not hold for the version or the servers that the message names",
     "follow the message; pages may miss assets until they are reloaded",
   ],
+  edit_not_applied: [
+    "`setup`: the cluster directory differs from the servers, and this command has not applied it",
+    "run `ciruela setup` without hosts, or add `--yes`",
+  ],
+  import_review: [
+    "`setup --import`: the imported files may have secrets, or the servers differ",
+    "review the file that the message names before you commit it",
+  ],
+  key_left_behind: [
+    "`setup`: a removed server was unreachable, and may still have the cluster key",
+    "rotate the key if the server could return or was stolen",
+  ],
+  path_in_use: [
+    "`setup`: the default path of a new target already has a version, which `sync` would replace",
+    "change `destination` in ciruela.yaml if the version belongs to another project",
+  ],
   features_differ: [
     "some servers do not support a protocol extension, so the cluster is not using it",
     "run the same Ciruela release on every server, without `--disable-feature`",

@@ -22,7 +22,13 @@ const BLANK = parseHostState(
 const EXECUTABLE = { kind: "executable", name: "own", cpu: "x86_64", bytes: 1 };
 const PACKAGE = { ...EXECUTABLE, kind: "package" };
 const configuration = createConfiguration("/site/current", ["ssh-ed25519 KEY"]);
-const INPUTS = { version: "2.0.0", programs: [EXECUTABLE], upgrades: true, configuration };
+const INPUTS = {
+  version: "2.0.0",
+  programs: [EXECUTABLE],
+  upgrades: true,
+  otherBuilds: [],
+  configurationOf: () => configuration,
+};
 
 const files = (texts) =>
   new Map(
@@ -42,6 +48,7 @@ function blank(n, state = {}, isNamed = true) {
     machineId: `${n}`.repeat(32),
     clientAddress: "10.0.0.99",
     isNamed,
+    isLocked: true,
     state: own,
   };
 }
@@ -141,6 +148,13 @@ describe("the plan", () => {
     expect(planSetup(servers, { ...INPUTS, upgrades: false }).map(({ operation }) => operation)).toEqual([
       null,
       null,
+    ]);
+  });
+
+  test("replaces another build of the same release", () => {
+    expect(planSetup([member(1), member(2)], { ...INPUTS, otherBuilds: ["web2"] })).toMatchObject([
+      { operation: null },
+      { operation: "upgrade", program: EXECUTABLE },
     ]);
   });
 

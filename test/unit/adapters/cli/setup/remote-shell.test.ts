@@ -4,6 +4,8 @@ import { randomBytes } from "node:crypto";
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { hashOf } from "../../../../../adapters/cli/setup/directory/managed-files.ts";
+import { joinSteps } from "../../../../../adapters/cli/setup/server-files.ts";
 import { uploadOf } from "../../../../../adapters/cli/setup/programs.ts";
 import { RemoteShell } from "../../../../../adapters/cli/setup/remote-shell.ts";
 import { until } from "../../../../support/rig/child-processes.ts";
@@ -44,6 +46,23 @@ test("writes a secret with its mode, and gives it to no other program as an argu
   expect([readFileSync(path, "utf8"), statSync(path).mode & 0o777]).toEqual(["secret", 0o600]);
   const users = trace.split("\n").flatMap((line) => (line.includes(secret) ? [line.split(" ")[1]] : []));
   expect(users).toEqual(["write_file", "printf"]);
+});
+
+test("writes no file of a change if one has changed since it was read", async () => {
+  const { shell, directory } = connect();
+  const path = join(directory, "a file");
+  const replace = (before, text) =>
+    shell.attempt([
+      "each_step",
+      ...joinSteps([
+        ["require_unchanged", path, hashOf(before)],
+        ["write_file", path, "600", `${userInfo().uid}`, btoa(text)],
+      ]),
+    ]);
+  expect(await replace(null, "one")).toMatchObject({ ok: true });
+  for (const stale of [null, "other"]) expect((await replace(stale, "two")).output).toContain("has changed");
+  expect(await replace("one", "")).toMatchObject({ ok: true });
+  expect(readFileSync(path, "utf8")).toBe("");
 });
 
 test("reports the message of ssh if the login fails", async () => {

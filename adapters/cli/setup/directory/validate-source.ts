@@ -1,0 +1,53 @@
+/** Checks the files of a cluster directory with the server's own parsers, so that an error names a local file and line. */
+import { basename, join } from "node:path";
+import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
+import { MISSING_NEWLINE_WARNING, parsePublicKeys } from "../../../crypto/ssh-keys/public-keys.ts";
+import { PAGE_TOKENS_FILE, parseTokens } from "../../../daemon/config/credentials/tokens-file.ts";
+import { parseDirectoryFile } from "../../../daemon/config/directory-file.ts";
+import { parseServerFile } from "../../../daemon/config/server-file.ts";
+import type { ClusterDirectory } from "./cluster-directory.ts";
+import { CLUSTER_FILE } from "./cluster-file.ts";
+import {
+  isCredentialFile,
+  parseOverrideName,
+  parseSettings,
+  privateGroupsOf,
+  SERVER_FILE,
+} from "./managed-files.ts";
+
+export function findSourceProblems({ path, source, problems }: ClusterDirectory): readonly ConfigProblem[] {
+  const names = [...source.keys()].map((name) => parseOverrideName(name)?.name ?? name);
+  const unknown = [...privateGroupsOf(source).keys()].filter(
+    (name) => !names.includes(`configs/${name}.yaml`),
+  );
+  return [
+    ...problems,
+    ...[...source].flatMap(([name, text]) => findFileProblems(join(path, name), name, text)),
+    ...unknown.map((name) =>
+      fileProblem(
+        join(path, CLUSTER_FILE),
+        `private names ${name}, which is no base directory`,
+        `add configs/${name}.yaml, or correct the name`,
+      ),
+    ),
+  ];
+}
+
+function findFileProblems(file: string, path: string, text: string): readonly ConfigProblem[] {
+  const name = parseOverrideName(path)?.name ?? path;
+  const bytes = Buffer.from(text);
+  if (name === PAGE_TOKENS_FILE) return parseTokens(file, bytes).problems;
+  if (isCredentialFile(name)) {
+    const { problems, warnings } = parsePublicKeys(file, bytes);
+    return [...problems, ...warnings.filter(({ what }) => what === MISSING_NEWLINE_WARNING)];
+  }
+  // An override of server.yaml need not be valid alone. Its server checks the merged file.
+  if (name === SERVER_FILE && (path === name || parseSettings(text) === null)) {
+    const parsed = parseServerFile(file, bytes);
+    return parsed.ok ? [] : parsed.problems;
+  }
+  const parsed = name.startsWith("configs/")
+    ? parseDirectoryFile(file, basename(name, ".yaml"), bytes)
+    : null;
+  return parsed?.ok === false ? parsed.problems : [];
+}

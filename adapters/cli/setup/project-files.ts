@@ -1,0 +1,144 @@
+/** Keeps the cluster directory and the targets of `ciruela.yaml` in step with the cluster's servers and keys. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { parseProjectFile } from "../../client/project/project-file.ts";
+import type { Target } from "../../client/project/target.ts";
+import { printable } from "../../client/report/text-formatting.ts";
+import { authorityPemOf } from "../../net/tls/cluster-authority.ts";
+import { readUtf8 } from "../../process/io/utf8-file.ts";
+import { writeAtomically } from "../project/init-project.ts";
+import { changeTargets, type TargetChange } from "../project/write-project-file.ts";
+import { entryFor, findClientHost, proxyThrough } from "./client-route.ts";
+import { currentKeysOf } from "./cluster-keys.ts";
+import {
+  ALERTS_FILE,
+  AUTHORITY_FILE,
+  type ClusterDirectory,
+  writeDirectoryFile,
+} from "./directory/cluster-directory.ts";
+import { formatEntry, parseEntry, type ServerEntry } from "./directory/cluster-file.ts";
+import { fail } from "./failure.ts";
+import { type KeyLine, withoutDefaultPort } from "./host-state.ts";
+import { replaceKnownKeys } from "./local-records.ts";
+import type { Server } from "./network-check.ts";
+import { loadTarget } from "./project-target.ts";
+import type { Roster } from "./roster.ts";
+import { saveDirectory, type Session } from "./session.ts";
+
+/** Changes every target of the project that belongs to the session's cluster. */
+export function updateTargets(session: Session, changeOf: (target: Target) => TargetChange): void {
+  if (session.target === null) return;
+  const { file, name, cluster } = session.target;
+  const text = readUtf8(file);
+  const changes = new Map<string, TargetChange>();
+  for (const target of parseProjectFile(file, Buffer.from(text)).project?.targets ?? []) {
+    if (target.name !== name && target.cluster?.split(" ").some((each) => cluster?.includes(each)) !== true)
+      continue;
+    const changed = Object.entries(changeOf(target)).filter(
+      ([key, value]) => !isDeepStrictEqual(target[key as keyof TargetChange], value),
+    );
+    if (changed.length > 0) changes.set(target.name, Object.fromEntries(changed));
+  }
+  if (changes.size === 0) return;
+  const failure = writeAtomically(file, changeTargets(text, changes));
+  if (failure !== null)
+    fail("local_disk", null, `${file} cannot be written (${failure}): check the permissions and free space`);
+  const keys = new Set([...changes.values()].flatMap((each) => Object.keys(each)));
+  session.reporter.note(
+    printable(`Updated ${Array.from(keys, (key) => `\`${key}\``).join(" and ")} in ${file}.`),
+  );
+  session.target = loadTarget(name);
+}
+
+/** Writes the files that Prometheus needs. The user may have adapted the alerts. */
+export async function writeMonitoringFiles(
+  { path }: ClusterDirectory,
+  keys: readonly KeyLine[],
+): Promise<void> {
+  writeDirectoryFile(path, AUTHORITY_FILE, (await Promise.all(keys.map(authorityPemOf))).join(""));
+  if (!existsSync(join(path, ALERTS_FILE)))
+    writeDirectoryFile(
+      path,
+      ALERTS_FILE,
+      readUtf8(new URL("../../../packaging/prometheus/alerts.yml", import.meta.url)),
+    );
+}
+
+/** Pins the keys that the cluster accepts, oldest first. SSH has authenticated the servers that reported them. */
+export async function pinClusterKeys(roster: Roster, session: Session): Promise<void> {
+  const keys = currentKeysOf(roster)?.toSorted((a, b) => a.replaces.length - b.replaces.length);
+  if (keys === undefined || session.command.dryRun) return;
+  const fingerprints = keys.map(({ id }) => id);
+  const { directory, command } = session;
+  if (directory !== null && !isDeepStrictEqual(directory.fingerprints, fingerprints)) {
+    await writeMonitoringFiles(directory, keys);
+    saveDirectory(session, { ...directory, fingerprints });
+  }
+  // An operator who rotates by hand also pins by hand.
+  if (!command.dropsOldKey && keys.every(({ replaces }) => replaces.length === 0)) return;
+  updateTargets(session, ({ cluster }) => (cluster === null ? {} : { cluster: fingerprints.join(" ") }));
+  replaceKnownKeys(
+    [...roster.members.flatMap(({ names }) => names), ...(session.target?.hosts ?? [])],
+    fingerprints,
+  );
+}
+
+/**
+ * Records which servers the cluster has now. An addition or removal that has not happened stays a pending edit.
+ *
+ * @param addresses every server of the cluster, of which `reached` are the ones that setup has logged in to
+ */
+export async function recordServers(
+  addresses: readonly string[],
+  reached: readonly Server[],
+  session: Session,
+): Promise<void> {
+  const { directory, target } = session;
+  if (directory === null) return;
+  const before = directory.baseline.servers.map(parseEntry);
+  const find = (entries: readonly ServerEntry[], address: string) =>
+    entries.find((each) => each.address === address);
+  const unknown = reached.filter(
+    ({ address }) => addresses.includes(address) && !find([...directory.servers, ...before], address),
+  );
+  const joined = await Promise.all(
+    unknown.map(async (each) => ({
+      ...entryFor(each),
+      client: (target?.proxy == null ? await findClientHost(each) : null) ?? each.address,
+    })),
+  );
+  const servers = [
+    ...directory.servers.filter(({ address }) => addresses.includes(address) || !find(before, address)),
+    ...joined,
+  ];
+  const present = addresses.flatMap((address) => find([...servers, ...before], address) ?? []);
+  if (present.length > 0) updateTargets(session, (each) => followServers(each, before, present));
+  saveDirectory(session, {
+    ...directory,
+    servers,
+    baseline: { ...directory.baseline, servers: present.map(formatEntry).toSorted() },
+  });
+}
+
+/** Replaces the hosts and proxies of a target that belong to removed or renamed servers. */
+export function followServers(
+  { hosts, proxy }: Pick<Target, "hosts" | "proxy">,
+  before: readonly ServerEntry[],
+  now: readonly ServerEntry[],
+): TargetChange {
+  const kept = hosts.flatMap((host) => {
+    const old = before.find(({ client, address }) => client === host || address === withoutDefaultPort(host));
+    if (old === undefined) return host;
+    return now
+      .filter(({ address }) => address === old.address)
+      .map(({ client }) => (old.client === host ? client : host));
+  });
+  const urlsOf = (entries: readonly ServerEntry[]): readonly string[] =>
+    entries.map((each) => proxyThrough([each]));
+  const isStale = proxy?.split(" ").some((url) => urlsOf(before).includes(url) && !urlsOf(now).includes(url));
+  return {
+    hosts: [...new Set([...kept, ...now.map(({ client }) => client)])].slice(0, hosts.length),
+    proxy: isStale === true ? proxyThrough(now) : proxy,
+  };
+}

@@ -1,0 +1,144 @@
+/**
+ * Decides which of the discovered hosts belong to the cluster, and which ones an edit of `cluster.yaml` adds or removes.
+ *
+ * The members' `peers.txt` says who belongs, because servers also join from other projects and are retired by hand. Only
+ * the difference between `cluster.yaml` and its baseline is an edit, so a stale checkout neither adds nor removes a server.
+ */
+import { compareText } from "../../../kernel/core/base/text.ts";
+import type { ClusterDirectory } from "./directory/cluster-directory.ts";
+import { CLUSTER_FILE, parseEntry } from "./directory/cluster-file.ts";
+import { peerGrantOf } from "./directory/grants.ts";
+import type { Discovery } from "./discovery.ts";
+import type { Fault } from "./failure.ts";
+import { findForeignHosts, findSeparateMembers, isMember, selectNewest } from "./membership.ts";
+import type { Server } from "./network-check.ts";
+import { findUnavailability, findUnsupportedOption } from "./plan.ts";
+
+/** A host that setup cannot use. `server` is null if it is unreachable or belongs to another cluster. */
+export type AbsentHost = {
+  readonly address: string;
+  readonly faults: readonly Fault[];
+  readonly server: Server | null;
+};
+
+export type Roster = {
+  /** The reachable servers that have a key of the cluster, including stopped and leaving ones. */
+  readonly members: readonly Server[];
+  /** The hosts without a cluster key that the command line names, or that the members list. */
+  readonly blank: readonly Server[];
+  readonly absent: readonly AbsentHost[];
+  /** The addresses of the servers that a majority is counted from. */
+  readonly listed: readonly string[];
+  /** The hosts that the edit adds, and the faults of those that are unusable. */
+  readonly added: readonly Server[];
+  readonly additionFaults: readonly Fault[];
+  /** The running members that the edit removes. */
+  readonly leaving: readonly Server[];
+  /** The other hosts that the edit removes. */
+  readonly dead: readonly AbsentHost[];
+  /** The addresses that were removed earlier, but that some members still list. */
+  readonly gone: readonly string[];
+  readonly conflicts: readonly Fault[];
+};
+
+export function majorityOf({ listed }: Pick<Roster, "listed">): number {
+  return Math.floor(listed.length / 2) + 1;
+}
+
+/** Returns the faults of the servers that stay in the cluster, but are unreachable, stopped or locked. */
+export function findMissedServers({ absent, members, blank, added }: Roster): readonly Fault[] {
+  const reached = [...new Set([...members, ...blank, ...added])];
+  return [
+    ...absent.flatMap(({ faults }) => faults),
+    ...reached.flatMap((each) => findUnavailability(each) ?? []),
+  ];
+}
+
+export function takeRoster(
+  { machines, unreachable }: Discovery,
+  fingerprints: readonly string[],
+  directory: ClusterDirectory | null,
+): Roster {
+  const wanted = directory?.servers.map(({ address }) => address) ?? [];
+  const before = directory?.baseline.servers.map((each) => parseEntry(each).address) ?? [];
+  const foreign = findForeignHosts(machines, fingerprints);
+  const ours = machines.filter((each) => isMember(each) && !foreign.some(({ host }) => host === each.label));
+  const newest = selectNewest(ours);
+  const revoked = newest.flatMap(({ state: { record } }) => [...record.revoked, ...record.revokedSince]);
+  const peers = [...new Set(ours.flatMap(({ state }) => state.peers))];
+  const gone = peers.filter(
+    (name) => revoked.includes(peerGrantOf(name)) && !newest.some(({ state }) => state.peers.includes(name)),
+  );
+  const hosts = [
+    ...unreachable.map((each) => ({ ...each, machine: null })),
+    ...machines.map((machine) => ({
+      ...machine,
+      machine,
+      faults: [
+        ...foreign.filter(({ host }) => host === machine.label),
+        findUnsupportedOption(machine) ?? [],
+      ].flat(),
+    })),
+  ];
+  const roster = {
+    members: [],
+    blank: [],
+    absent: [],
+    listed: [],
+    added: [],
+    additionFaults: [],
+    leaving: [],
+    dead: [],
+    conflicts: [],
+  } as {
+    [Key in Exclude<keyof Roster, "gone">]: Roster[Key][number][];
+  };
+  for (const { names, isNamed, machine, faults } of hosts) {
+    const address = [...before, ...peers, ...wanted, ...names].find((each) => names.includes(each)) ?? "";
+    const server = machine === null || faults.length > 0 ? null : { ...machine, address };
+    const member = server !== null && isMember(server) ? server : null;
+    const isListed = names.some((name) => peers.includes(name) && !gone.includes(name));
+    const entries = wanted.filter((each) => names.includes(each));
+    const renamed = entries.find((each) => each !== address);
+    if (renamed !== undefined && server !== null)
+      roster.conflicts.push({
+        reason: "invalid_configuration",
+        host: server.label,
+        message: `${CLUSTER_FILE} lists this host as ${renamed}, but it is also ${address}: to change a server's address, remove the server, and then add it again`,
+      });
+    if (before.includes(address) && entries.length === 0) {
+      if (member?.state.isRunning !== true) {
+        const fault: Fault = {
+          reason: "member_down",
+          host: address,
+          message: `the other servers still list this server, which ${CLUSTER_FILE} no longer has: add --yes to remove it`,
+        };
+        roster.dead.push({ address, faults: isListed ? [fault] : [], server: member });
+        continue;
+      }
+      roster.leaving.push(member);
+    } else if (entries.length > 0 && !isNamed) {
+      const isNew = !before.includes(address);
+      // The server was removed from another checkout, or by hand.
+      if (!isNew && !isListed && peers.length > 0) continue;
+      const isUnlistedSomewhere = ours.some(({ state }) => !names.some((name) => state.peers.includes(name)));
+      if (server !== null && (member === null || (isNew && isUnlistedSomewhere))) roster.added.push(server);
+      if (isNew && !isListed && member === null) {
+        roster.additionFaults.push(...faults);
+        continue;
+      }
+    } else if (!isNamed && gone.includes(address)) continue;
+    if (isListed || member !== null) roster.listed.push(address);
+    if (server === null) roster.absent.push({ address, faults, server });
+    else (member === null ? roster.blank : roster.members).push(server);
+  }
+  if (roster.absent.length === 0) roster.conflicts.push(...findSeparateMembers(roster.members));
+  const byAddress = (a: { address: string }, b: { address: string }): number =>
+    compareText(a.address, b.address);
+  return {
+    ...roster,
+    members: roster.members.toSorted(byAddress),
+    absent: roster.absent.toSorted(byAddress),
+    gone,
+  };
+}

@@ -1,0 +1,488 @@
+/** Runs all of `ciruela setup` with real project files and in-memory hosts. `day-two.system.ts` uses real machines. */
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import fc from "fast-check";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { parse } from "yaml";
+import { parseHostArgument } from "../../../../../adapters/cli/setup/host-argument.ts";
+import { runSetup } from "../../../../../adapters/cli/setup/run-setup.ts";
+import { newClusterKey } from "../../../../../adapters/crypto/auth/cluster-key.ts";
+import { digestOfToken } from "../../../../../adapters/crypto/auth/page-token.ts";
+import { newKeyPair } from "../../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
+import { resetWorld, VERSION, world } from "./fake-hosts.ts";
+
+vi.mock("../../../../../adapters/cli/setup/remote-shell.ts", async (original) => ({
+  ...(await original()),
+  RemoteShell: (await import("./fake-hosts.ts")).FakeShell,
+}));
+vi.mock("../../../../../adapters/cli/setup/ssh-settings.ts", () => ({
+  sshSettingOf: () => Promise.resolve(null),
+}));
+vi.mock("../../../../../adapters/cli/setup/final-check.ts", () => ({
+  checkCluster: () => Promise.resolve(0),
+}));
+vi.mock("../../../../../adapters/cli/setup/programs.ts", async (original) => ({
+  ...(await original()),
+  findPrograms: () => [],
+}));
+vi.mock("../../../../../adapters/cli/setup/cluster-queries.ts", () => ({
+  fetchSignedPaths: () => Promise.resolve(null),
+  fetchRevokedPaths: () => Promise.resolve([]),
+  awaitRemoval: () => Promise.resolve(true),
+}));
+vi.mock("../../../../../adapters/net/proxy/tunnel.ts", () => ({
+  openTcpConnection: () => Promise.resolve({ destroy() {} }),
+}));
+vi.mock("node:dns/promises", () => ({ lookup: () => Promise.resolve({}) }));
+// A pause ends at once, and a timeout, which has a value, never does.
+vi.mock("node:timers/promises", () => ({
+  setTimeout: (_, value) => (value === undefined ? Promise.resolve() : new Promise(() => {})),
+}));
+
+const DIRECTORY = "ciruela-clusters/production";
+const HOSTS = ["root@web1", "admin@web2", "root@web3"];
+const FLAGS = "directory: /srv/ciruela/flags\nappend-only: false\nnum-levels: 1\n";
+const [CI, OPS, EXTRA] = ["ci", "ops", "extra"].map((name) => `${newKeyPair(name).public}\n`);
+const START = process.cwd();
+let root;
+
+const web = (n) => world.hosts.get(`web${n}`);
+const onServers = (name, numbers = [1, 2, 3]) => numbers.map((n) => web(n).read(name));
+const holders = (line) => [1, 2, 3, 4, 5].filter((n) => web(n).read("master.key")?.includes(`\n${line}`));
+const snapshot = () => JSON.stringify(Array.from(world.hosts.values(), ({ files }) => [...files]));
+const read = (name) => readFileSync(join(DIRECTORY, name), "utf8");
+const target = () => parse(readFileSync("ciruela.yaml", "utf8")).targets.production;
+const clusterKeys = (n) =>
+  web(n)
+    .read("cluster.key")
+    .trim()
+    .split("\n")
+    .map((line) => line.split(" ")[2]);
+const peers = (n) =>
+  web(n)
+    .read("peers.txt")
+    .match(/^web\d/gm)
+    .join();
+const append = (name, text) => edit(name, (old) => old + text);
+const remove = (name, text) => edit(name, (old) => old.replace(text, ""));
+const clone = (name) => cpSync(".", join(root, name), { recursive: true });
+
+function edit(name, change) {
+  const file = join(DIRECTORY, name);
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, change(existsSync(file) ? read(name) : ""));
+}
+
+function enter(name) {
+  mkdirSync(join(root, name), { recursive: true });
+  process.chdir(join(root, name));
+}
+
+async function setup({ hosts = [], ...options } = {}) {
+  const result = { stdout: "", stderr: "", reasons: [] };
+  const reporter = {
+    data: (line) => (result.stdout += line === null ? "" : `${line}\n`),
+    note: (line) => (result.stderr += `${line}\n`),
+    error: (reason, message) => (result.reasons.push(reason), reporter.note(message)),
+  };
+  const unset = { name: null, source: null, path: null, identity: null, token: null, metricsToken: null };
+  const defaults = {
+    ...unset,
+    port: 24783,
+    deployKeyFiles: [],
+    programFiles: [],
+    upgrades: true,
+    waitMs: 1,
+    json: true,
+  };
+  const command = { ...defaults, ...options, hosts: hosts.map((each) => parseHostArgument(each).value) };
+  const status = await runSetup(command, { reporter, version: VERSION });
+  return { ...result, status };
+}
+
+async function succeed(options = { yes: true }) {
+  const result = await setup(options);
+  expect(result.status, result.stderr).toBe(0);
+  return result;
+}
+
+async function expectRefusal(options, reason, message) {
+  const before = snapshot();
+  const result = await setup(options);
+  expect(result.stderr).toMatch(message);
+  expect(result.reasons[0]).toBe(reason);
+  expect(snapshot()).toBe(before);
+  return result;
+}
+
+async function createCluster() {
+  process.chdir(root);
+  for (const name of ["own", "other"]) rmSync(name, { recursive: true, force: true });
+  resetWorld();
+  enter("own");
+  await succeed({ hosts: HOSTS, deployKeyFiles: [join(root, "keys.pub")] });
+}
+
+/** Turns the cluster into one that was set up by hand. */
+function forgetDirectory() {
+  rmSync("ciruela-clusters", { recursive: true });
+  for (const { files } of world.hosts.values())
+    for (const name of [".applied", ".applied.json"]) files.delete(`/etc/ciruela/${name}`);
+}
+
+beforeEach(() => {
+  root = mkdtempSync(join(tmpdir(), "ciruela-setup-"));
+  for (const name of ["HOME", "XDG_CONFIG_HOME"]) vi.stubEnv(name, root);
+  vi.stubEnv("SSH_AUTH_SOCK", "");
+  writeFileSync(join(root, "keys.pub"), CI + OPS);
+  return createCluster();
+});
+
+afterEach(() => {
+  process.chdir(START);
+  vi.unstubAllEnvs();
+  rmSync(root, { recursive: true });
+});
+
+describe("an edit", () => {
+  test("is not pending after the creation, even with a byte order mark and CRLF", async () => {
+    expect(parse(read("cluster.yaml"))).toMatchObject({
+      fingerprint: target().cluster,
+      servers: { web2: { ssh: "admin@web2", client: "web2" } },
+    });
+    for (const name of ["cluster.yaml", "applied.json", "master.key", "server.yaml"])
+      edit(name, (text) => `\ufeff${text.replaceAll("\n", "\r\n")}`);
+    const before = snapshot();
+    for (const options of [{}, { yes: true }]) expect((await succeed(options)).stdout).toBe("");
+    expect(snapshot()).toBe(before);
+  });
+
+  test("shows every hook in full, and needs a confirmation", async () => {
+    const hook = `#!/bin/sh\n${"true\n".repeat(20)}${" ".repeat(2_000)}last\u001b[2K\n`;
+    append("hooks/check", hook);
+    await succeed();
+    append("hooks/check", "false\n");
+    append("servers/web5/hooks/check", "for a later server\n");
+    const { stdout } = await expectRefusal({}, "unconfirmed_edit", /add --yes/);
+    expect(stdout).toMatch(/on web1, web2, web3:\n {3}#!\/bin\/sh\n.*last.*\+false.*\+for a later server/s);
+    expect(stdout).not.toContain("\u001b");
+    await succeed({ dryRun: true, yes: true });
+    expect(onServers("hooks/check")).toEqual([hook, hook, hook]);
+  });
+
+  test.each([
+    ["server.yaml", "keep-versions: 9\n", /server.yaml:\d+:1: /],
+    ["cluster.key", "secret", /delete this secret/],
+    ["servers/web1/master.key", EXTRA, /can override only/],
+    ["cluster.yaml", "  web4: {ssh: -oProxyCommand=x}\n", /not an SSH destination/],
+    ["cluster.yaml", "private: {certs: www-data}\n", /certs, which is no base directory/],
+    ["cluster.yaml", "  10.0.0.3: {ssh: web3}\n", /is also web3/],
+    ["servers/web1/configs/site.yaml", FLAGS.replace(": 1", ": 2"), /changes num-levels/],
+  ])("is refused if it adds an error to %s", async (name, text, message) => {
+    append(name, text);
+    await expectRefusal({ yes: true }, "invalid_configuration", message);
+  });
+
+  test("follows no link, and mistakes no unreadable key for a removed one", async () => {
+    edit("master.key", (text) => text.replace(CI, `ssh-ed25519 typo\n`));
+    await expectRefusal({ yes: true }, "invalid_configuration", /master.key:\d+/);
+    rmSync(join(DIRECTORY, "master.key"));
+    symlinkSync(join(root, "keys.pub"), join(DIRECTORY, "master.key"));
+    await expectRefusal({ yes: true }, "invalid_configuration", /master.key.*symbolic link/);
+  });
+
+  test("reaches no server if an older one rejects it", async () => {
+    Object.assign(web(3), { version: "1.0.0", rejection: "unknown option" });
+    append("server.yaml", "reload: [nginx.service]\n");
+    await expectRefusal(
+      { yes: true, upgrades: false },
+      "invalid_configuration",
+      /web3: .*1.0.0, may be too old/,
+    );
+  });
+
+  test("needs a majority, and reaches a missed server when it is repeated", async () => {
+    append("configs/flags.yaml", FLAGS);
+    [web(1).isOn, web(2).isLocked] = [false, true];
+    await expectRefusal({ yes: true }, "no_majority", /locked 1 of 3/);
+    web(2).isLocked = false;
+    expect(await setup({ yes: true })).toMatchObject({
+      status: 69,
+      stderr: expect.stringContaining("has missed root@web1"),
+    });
+    expect(onServers(".applied").map((each) => parseInt(each))).toEqual([1, 2, 2]);
+    web(1).isOn = true;
+    await succeed();
+    expect(onServers("configs/flags.yaml")).toEqual([FLAGS, FLAGS, FLAGS]);
+    expect(new Set(onServers(".applied")).size).toBe(1);
+  });
+
+  test("restarts the servers only if a reload cannot apply it", async () => {
+    append("configs/flags.yaml", FLAGS);
+    await succeed();
+    expect(web(1).starts).toBe(1);
+    append("server.yaml", "directories: {site: {versions-directory: /srv/ciruela/versions}}\n");
+    await succeed();
+    expect(web(1)).toMatchObject({ starts: 2, pending: "" });
+  });
+
+  test("creates a token without a confirmation, unless another edit is pending", async () => {
+    const { stdout } = await succeed({ metricsToken: "scraper" });
+    expect(web(3).read("page-tokens.txt")).toBe(`scraper metrics ${digestOfToken(stdout.trim())}\n`);
+    append("master.key", EXTRA);
+    expect((await expectRefusal({ token: "ops" }, "unconfirmed_edit", /--yes/)).stdout).toBe("");
+    expect(read("page-tokens.txt")).toBe(web(3).read("page-tokens.txt"));
+  });
+});
+
+describe("a divergence", () => {
+  test("of a stale checkout is refused, and an import merges both edits", async () => {
+    clone("other");
+    remove("master.key", CI);
+    await succeed();
+    enter("other");
+    append("master.key", EXTRA);
+    await expectRefusal({ yes: true }, "stale_checkout", /does not descend/);
+    await succeed({ imports: true });
+    await succeed();
+    expect([holders(CI), holders(EXTRA)]).toEqual([[], [1, 2, 3]]);
+  });
+
+  test("in one file is not merged, and --overwrite makes the other checkout stale", async () => {
+    clone("other");
+    append("server.yaml", "zone: a\n");
+    await succeed();
+    enter("other");
+    append("server.yaml", "zone: b\n");
+    await expectRefusal({ imports: true }, "edited_on_server", /changed both/);
+    await succeed({ yes: true, overwrites: true });
+    enter("own");
+    await expectRefusal({}, "stale_checkout", /does not descend/);
+  });
+
+  test("on one server only warns without an edit, and is imported as an override", async () => {
+    web(2).edit("server.yaml", (text) => `${text}zone: b\n`);
+    expect((await succeed({})).stderr).toMatch(/warning: admin@web2: server.yaml was edited/);
+    append("configs/flags.yaml", FLAGS);
+    await expectRefusal({ yes: true }, "edited_on_server", /web2: server.yaml/);
+    await succeed({ imports: true });
+    expect(read("servers/web2/server.yaml")).toBe("zone: b\n");
+    await succeed();
+    expect(onServers("server.yaml").map((text) => parse(text).zone)).toEqual([undefined, "b", undefined]);
+  });
+
+  test("of the keys in a cluster without a directory is neither copied nor imported", async () => {
+    forgetDirectory();
+    web(3).edit("master.key", (text) => text.replace(CI, ""));
+    await expectRefusal({ hosts: ["web4"] }, "keys_differ", /\(ci\).* missing on root@web3/);
+    expect((await succeed({ imports: true })).stderr).toMatch(/\(ci\).* only a comment.*can hold secrets/s);
+    await succeed({ yes: true, hosts: ["web4"] });
+    expect([holders(CI), holders(OPS)]).toEqual([[], [1, 2, 3, 4]]);
+  });
+});
+
+describe("a revocation", () => {
+  test("proceeds on a locked minority with an edited file, from a stale checkout with another error", async () => {
+    clone("other");
+    append("master.key", EXTRA);
+    await succeed();
+    enter("other");
+    remove("master.key", CI);
+    append("server.yaml", "{");
+    [web(1).isOn, web(2).isOn, web(3).isLocked] = [false, false, true];
+    web(3).edit("master.key", (text) => `${text}invalid\n`);
+    expect((await setup({ yes: true })).stderr).toContain("has missed root@web1, admin@web2");
+    expect([holders(CI), holders(EXTRA)]).toEqual([
+      [1, 2],
+      [1, 2, 3],
+    ]);
+    expect(web(3).read("master.key")).toMatch(/\n# invalid\n$/);
+    enter("own");
+    [web(1).isOn, web(2).isOn, web(3).isLocked] = [true, true, false];
+    await expectRefusal({ yes: true }, "stale_checkout", /\(ci\).* has been revoked/);
+  });
+
+  test("can be undone on purpose, which a stale checkout does not revert", async () => {
+    remove("master.key", CI);
+    await succeed();
+    clone("other");
+    append("master.key", CI);
+    expect((await succeed()).stdout).toMatch(/Restore .*\(ci\).*was revoked/);
+    enter("other");
+    await expectRefusal({ yes: true }, "stale_checkout", /does not descend/);
+    expect(holders(CI)).toEqual([1, 2, 3]);
+  });
+
+  test("is never undone by outages, kills, imports and another checkout", async () => {
+    const action = fc.record({
+      checkout: fc.constantFrom("own", "other"),
+      kind: fc.constantFrom("revoke", "edit", "import", "repeat"),
+      off: fc.subarray([1, 2, 3], { maxLength: 2 }),
+      steps: fc.constantFrom(1, 2, 4, Infinity, Infinity, Infinity),
+    });
+    const property = fc.asyncProperty(fc.array(action, { minLength: 6, maxLength: 10 }), async (actions) => {
+      await createCluster();
+      clone("other");
+      for (const [at, { checkout, kind, off, steps }] of actions.entries()) {
+        enter(checkout);
+        for (const n of [1, 2, 3]) web(n).isOn = !off.includes(n);
+        world.stepsLeft = steps;
+        if (kind === "revoke") edit("master.key", (text) => text.replace(`\n${CI}`, "\n"));
+        if (kind === "edit") append(`hooks/hook${at}`, "true\n");
+        const before = holders(CI);
+        const result = await setup({ yes: true, imports: kind === "import" }).catch((error) => {
+          expect(error.message).toBe("killed");
+        });
+        await new Promise(setImmediate);
+        expect(before).toEqual(expect.arrayContaining(holders(CI)));
+        if (kind === "revoke" && steps === Infinity) expect(off).toEqual(expect.arrayContaining(holders(CI)));
+        if (result?.status === 0 && kind !== "import") expect(new Set(onServers(".applied")).size).toBe(1);
+        expect(holders(OPS)).toEqual([1, 2, 3]);
+      }
+      world.stepsLeft = Infinity;
+      for (const n of [1, 2, 3]) web(n).isOn = true;
+      const wasRevoked = holders(CI).length < 3;
+      await succeed({ imports: true });
+      await succeed();
+      if (wasRevoked) expect(holders(CI)).toEqual([]);
+    });
+    await fc.assert(property, { seed: 1, numRuns: 15 });
+  }, 600_000);
+});
+
+describe("the servers", () => {
+  test("gain one that has its own overrides and private directories, but no pending edit and no revoked key", async () => {
+    append("servers/web2/server.yaml", "zone: b\nupload-rate: 1MB\n");
+    append("servers/web4/server.yaml", "zone: d\n");
+    append("cluster.yaml", "private: {site: www-data}\n");
+    remove("master.key", CI);
+    web(1).isOn = false;
+    await setup({ yes: true });
+    web(1).isOn = true;
+    append("master.key", EXTRA);
+    expect((await succeed({ hosts: ["root@web4"] })).stderr).toContain("which include a revocation");
+    expect(parse(web(4).read("server.yaml"))).toEqual({ "keep-versions": 5, mode: "closed", zone: "d" });
+    expect([holders(CI), holders(EXTRA), web(4).groups.get("/srv/ciruela/site")]).toEqual([
+      [1],
+      [],
+      "www-data",
+    ]);
+    expect(read("cluster.yaml")).toContain("web4: {ssh: root@web4, client: web4}");
+    await succeed();
+    expect([holders(CI), holders(EXTRA)]).toEqual([[], [1, 2, 3, 4]]);
+  });
+
+  test.each([true, false])(
+    "replace one in a single edit (running: %s), and a stale checkout does not bring it back",
+    async (isOn) => {
+      clone("other");
+      web(1).isOn = isOn;
+      edit("cluster.yaml", (text) => text.replaceAll("web1", "web4"));
+      await expectRefusal({}, "unconfirmed_edit", /--yes/);
+      await succeed();
+      expect(web(1).files.size === 0).toBe(isOn);
+      expect(target().hosts).toEqual(["web2", "web3", "web4"]);
+      enter("other");
+      web(1).isOn = true;
+      await succeed();
+      expect([2, 3, 4].map(peers)).toEqual([2, 3, 4].map(() => "web2,web3,web4"));
+      expect(Object.keys(parse(read("cluster.yaml")).servers)).toEqual(["web2", "web3", "web4"]);
+    },
+  );
+
+  test("lose a dead one while another is down", async () => {
+    [web(1).isOn, web(2).isOn] = [false, false];
+    remove("cluster.yaml", /.*web1.*\n/);
+    expect((await setup({ yes: true })).status).not.toBe(0);
+    expect(peers(3)).toBe("web2,web3");
+    web(2).isOn = true;
+    await succeed();
+    expect(peers(2)).toBe("web2,web3");
+  });
+
+  test("are all uninstalled by an empty mapping, but not by an empty value", async () => {
+    edit("cluster.yaml", (text) => text.replace(/^servers:.*/ms, "servers:"));
+    await expectRefusal({ yes: true }, "invalid_configuration", /not a mapping/);
+    append("cluster.yaml", " {}\n");
+    await succeed();
+    expect([1, 2, 3].map((n) => web(n).files.size)).toEqual([0, 0, 0]);
+  });
+
+  test("give a second project only a target, and a warning if its path is in use", async () => {
+    web(2).hasSite = true;
+    enter("other");
+    expect((await succeed({ hosts: ["root@web1"] })).stderr).toContain("/site/current is already in use");
+    expect([target().hosts.length, existsSync("ciruela-clusters")]).toEqual([3, false]);
+  });
+});
+
+describe("a rotation", () => {
+  test("pins both keys, and drops the old one only once every server is present", async () => {
+    const old = target().cluster;
+    clone("other");
+    web(1).isOn = false;
+    expect((await setup({ rotatesKey: true })).status).toBe(69);
+    const [next] = clusterKeys(2);
+    expect([clusterKeys(3), target().cluster]).toEqual([[next, old], `${old} ${next}`]);
+    expect(read("authority.pem").match(/BEGIN/g)).toHaveLength(2);
+    await expectRefusal({ dropsOldKey: true }, "member_down", /while a listed server is absent/);
+    web(1).isOn = true;
+    await expectRefusal({}, "unconfirmed_edit", /--yes/);
+    await succeed();
+    await succeed({ dropsOldKey: true });
+    expect([[1, 2, 3].flatMap(clusterKeys), target().cluster]).toEqual([[next, next, next], next]);
+    enter("other");
+    remove("master.key", CI);
+    await succeed();
+    expect([holders(CI), target().cluster]).toEqual([[], next]);
+  });
+
+  test("by hand is repaired on the minority, and never reverted on the majority", async () => {
+    forgetDirectory();
+    const { line, id } = newClusterKey();
+    for (const n of [2, 3]) web(n).edit("cluster.key", () => line);
+    await expectRefusal({ yes: true }, "two_clusters", /never joins two clusters/);
+    writeFileSync("ciruela.yaml", readFileSync("ciruela.yaml", "utf8").replace(target().cluster, id));
+    await expectRefusal({ dropsOldKey: true }, "member_down", /web1: .*missed a rotation.*add --yes/);
+    await succeed();
+    expect(clusterKeys(1)).toEqual([id]);
+  });
+});
+
+test("a setup that is killed after any step completes when it is repeated, and no server rejects the key of another", async () => {
+  const options = { yes: true, rotatesKey: true };
+  for (let steps = 1, isKilled = true; isKilled; steps++) {
+    await createCluster();
+    remove("master.key", CI);
+    append("configs/flags.yaml", FLAGS);
+    edit("cluster.yaml", (text) => text.replaceAll("web1", "web4"));
+    world.stepsLeft = steps;
+    isKilled = await setup(options).then(
+      () => false,
+      (error) => error.message === "killed",
+    );
+    await new Promise(setImmediate);
+    const rings = [1, 2, 3, 4].filter((n) => web(n).read("cluster.key")).map(clusterKeys);
+    for (const [active] of rings) for (const accepted of rings) expect(accepted).toContain(active);
+    world.stepsLeft = Infinity;
+    await succeed(options);
+    for (const name of ["cluster.key", "configs/flags.yaml", ".applied", "peers.txt"])
+      expect(onServers(name, [3, 4]), `${name} after ${steps} steps`).toEqual(onServers(name, [2, 2]));
+    expect([holders(CI), peers(2), web(1).files.size, target().cluster]).toEqual([
+      [],
+      "web2,web3,web4",
+      0,
+      clusterKeys(2).toReversed().join(" "),
+    ]);
+  }
+}, 300_000);
