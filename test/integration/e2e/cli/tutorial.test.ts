@@ -42,10 +42,10 @@ afterAll(() => {
   return rig.close();
 });
 
-/** Turns a command that uses `ssh` into a local one, with the table of replacements in the recipe. */
+/** Turns a command that uses `ssh` or `setup` into a local one, with the table of replacements in the recipe. */
 function localise(command: string): string {
-  const [ssh = "", server = "", quoted, bare] = /ssh root@(\S+) (?:'(.*)'|(.*))/.exec(command) ?? [];
-  let local = quoted ?? bare ?? "";
+  const [ssh = command, server = "", quoted, bare] = /ssh root@(\S+) (?:'(.*)'|(.*))/.exec(command) ?? [];
+  let local = quoted ?? bare ?? command;
   for (const [, from = "", to = ""] of readFileSync(RECIPE, "utf8").matchAll(/^\| `(.*)` \| `(.*)` \|$/gm))
     local = local.replaceAll(from, () => to.replaceAll("web3", () => server));
   return command.replace(ssh, () => local);

@@ -1,5 +1,5 @@
 /**
- * Follows `docs/security.md` on five servers under continuous uploads: from open to closed mode, then through a key
+ * Follows `docs/reference/by-hand.md` on five servers under continuous uploads: from open to closed mode, then through a key
  * rotation.
  *
  * @module-tag extended
