@@ -142,6 +142,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
     debian("ntfs-3g", "mkntfs"),
   ],
   "npm-install": [debian("git")],
+  "packaging/day-two": [...NSPAWN_NETWORK, HISTORY, NFTABLES],
   "packaging/debian-package": [...BOOTED_SYSTEM, debian("man-db", "mandb"), debian("lintian")],
   "packaging/executable": [...BOOTED_SYSTEM, ...FUSE, debian("curl")],
   "packaging/github-action": [debian("curl")],
@@ -191,6 +192,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   "recipes/traefik": [program("traefik")],
   "record-compatibility": [HISTORY],
   "script-compatibility": [HISTORY],
+  "ssh-proxy": [ROOT, debian("openssh-server", "/usr/sbin/sshd"), debian("procps", "pgrep")],
   "stored-data": [HISTORY],
   "windows/": [debian("wine"), debian("wine64", "wine64", "/usr/lib/wine/wine64"), WINDOWS_NODE],
 };

@@ -24,7 +24,7 @@ export class NspawnNetwork {
   readonly home = join(this.directory, "home");
   #world: RunningProcess | undefined;
 
-  async start(): Promise<void> {
+  async start(suite = "bookworm", morePackages: readonly string[] = []): Promise<void> {
     const { directory, home } = this;
     for (const name of ["bin", "project", ".ssh"]) mkdirSync(join(home, name), { recursive: true });
     const hosts = Array.from({ length: MACHINES_MAX }, (_, at) => `10.88.0.1${at + 1} web${at + 1}\n`);
@@ -37,8 +37,8 @@ export class NspawnNetwork {
       "--quiet",
       "--mode=root",
       "--variant=minbase",
-      `--include=${PACKAGES}`,
-      "bookworm",
+      `--include=${[PACKAGES, ...morePackages].join(",")}`,
+      suite,
       root,
     ]);
     copyFileSync(`${key}.pub`, join(root, "etc/ssh/authorized_keys"));
@@ -69,6 +69,18 @@ export class NspawnNetwork {
       await this.succeed(`echo web${n} ${n} > /run/boot`);
       await until(`web${n} accepts SSH`, async () => (await this.run(`ssh root@web${n} true`)).status === 0);
     }
+  }
+
+  /** Kills every process of a machine. Its files stay, so `boot` starts it again. */
+  async switchOff(n: number): Promise<void> {
+    await this.succeed(`cd /sys/fs/cgroup/web${n}; echo 1 > cgroup.kill
+      while grep -q 'populated 1' cgroup.events; do sleep 0.1; done
+      cd ..; find web${n} -depth -type d -delete; ip link delete vb-web${n} || true`);
+  }
+
+  /** Returns where the test can read a file of a machine without logging in. */
+  pathOn(n: number, path: string): string {
+    return join(this.directory, `web${n}`, path);
   }
 
   /** Starts a shell command on the workstation. */

@@ -218,8 +218,8 @@ test("setup adds no server while a member is down, and never joins two clusters"
 });
 
 test("setup refuses a new server without the cluster's hook, and a path that the cluster does not have", async () => {
-  await network.on(
-    1,
+  await onAll(
+    [1, 2, 3],
     "cp /etc/ciruela/server.yaml /root; echo 'check: [/opt/check]' >> /etc/ciruela/server.yaml",
   );
   await expectRefusal(
@@ -229,7 +229,7 @@ test("setup refuses a new server without the cluster's hook, and a path that the
     1,
     4,
   );
-  await network.on(1, "cp /root/server.yaml /etc/ciruela");
+  await onAll([1, 2, 3], "cp /root/server.yaml /etc/ciruela");
   await expectRefusal(
     "ciruela setup --target blog -d /blog/current root@web1",
     64,
@@ -274,6 +274,18 @@ test("setup adds a fourth server by an SSH alias, and only appends to peers.txt"
   );
   expect(await network.succeed("ciruela setup --dry-run")).toContain("fourth: nothing to do");
   await expectDeployment(1, 2, 3, 4);
+});
+
+test("setup replaces another build of the same release, once", async () => {
+  await network.succeed(
+    `cp ${files.executable} ~/rebuilt; echo >> ~/rebuilt; ciruela setup --install ~/rebuilt`,
+  );
+  const hash = await network.succeed("sha256sum < ~/rebuilt");
+  const running = "sha256sum < /proc/$(systemctl show ciruela-server -p MainPID --value)/exe";
+  expect(await onAll([1, 2, 3, 4], running)).toEqual([hash, hash, hash, hash]);
+  const before = await snapshot(1, 2, 3, 4);
+  await network.succeed("ciruela setup --install ~/rebuilt");
+  expect(await snapshot(1, 2, 3, 4)).toEqual(before);
 });
 
 test("a newer client from a checkout stops at the first unhealthy server, and an older one never downgrades", async () => {
