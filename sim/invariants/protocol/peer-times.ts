@@ -1,6 +1,6 @@
 /**
- * A server that joins gives the files that it writes the modification times of its source, if that responds in time. This covers the
- * first tree at each path, for which a time need only be plausible by the server's clock.
+ * A server that joins gives the files that it writes the modification times of its source, if its response arrives intact and in time.
+ * This covers the first tree at each path, for which a time need only be plausible by the server's clock.
  */
 import { subtreeAt } from "../../runner/observation/inspect-server.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
@@ -23,6 +23,8 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
   const answered = perProcess(() => new Map<string, TimesRequest>());
   /** By path and image, the trees whose times a server has sent. */
   const offered = new Map<string, Subtree[]>();
+  /** The content of every response as it was sent. Times are unsigned, so a server cannot detect a change in transit. */
+  const sentData = new Set<string | null>();
   /** By server, the paths that have had a tree, and the inodes of those trees. */
   const earlier = new Map<string, { paths: Set<string>; inodes: Set<number> }>();
 
@@ -46,7 +48,9 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
         if (request === undefined || cborFieldOf(frame.body, "data") === null) continue;
         const tree = isOurs ? null : subtreeAt(host, request.path);
         if (tree !== null) getOrCreate(offered, `${request.path} ${request.image}`, () => []).push(tree);
-        if (isOurs && model.env.now() - request.at < PROMPT_MICROSECONDS)
+        const data = hexFieldOf(frame.body, "data");
+        if (!isOurs) sentData.add(data);
+        else if (sentData.has(data) && model.env.now() - request.at < PROMPT_MICROSECONDS)
           answered(host).set(request.path, request);
       }
     },
