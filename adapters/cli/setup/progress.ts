@@ -28,7 +28,7 @@ export function warn(reporter: Reporter, reason: keyof typeof WARNING_REASONS, m
   printWarning(reporter, { reason, message: printable(message) });
 }
 
-/** A CI job may have a pseudo-terminal, but nobody who answers. */
+/** A CI job may have a pseudo-terminal, but no user. */
 export function promptFor(command: { readonly json: boolean }): Prompt | undefined {
   return isCiJob(process.env) ? undefined : promptOf(command);
 }

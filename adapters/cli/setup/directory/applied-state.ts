@@ -1,5 +1,5 @@
 /**
- * The records of what has been applied: one in the cluster directory, and one on each server.
+ * The records of the applied configuration: one in the cluster directory, and one on each server.
  *
  * A revision's digest covers its files and its parent. Restoring earlier files therefore makes a new revision, and two
  * people who apply the same edit make the same one.
@@ -22,7 +22,7 @@ export type Revision = {
   readonly revoked: readonly string[];
 };
 
-/** What a checkout was before its pending edit. */
+/** The state of a checkout before its pending edit. */
 export type Baseline = Revision & {
   readonly hashes: FileHashes;
   readonly grants: readonly string[];

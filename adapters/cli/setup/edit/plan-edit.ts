@@ -37,7 +37,7 @@ export type Edit = {
   readonly revocations: readonly Revocation[];
   /** False if at most the files on the servers have been edited. */
   readonly isPending: boolean;
-  /** What prevents everything but the revocations. */
+  /** The faults that prevent everything but the revocations. */
   readonly obstacles: readonly Fault[];
 };
 
