@@ -3,7 +3,7 @@
  * mkfs.ext4 and python3.
  */
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdirSync, rmSync, statSync } from "node:fs";
+import { mkdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -43,9 +43,18 @@ export function makeDiskImage(file: string, megabytes = IMAGE_MEGABYTES): void {
 export function mountDiskImageCopy(image: string, directory: string): LoopbackDisk {
   const file = diskImageCopyIn(directory);
   mkdirSync(directory, { recursive: true });
-  // Without its holes, the first sync inside the copy would write the whole image to the host's disk.
-  execFileSync("cp", ["--sparse=always", image, file]);
+  copyDiskImage(image, file);
   return mountDiskImage(file, join(directory, "disk"));
+}
+
+function copyDiskImage(from: string, to: string): void {
+  // Without its holes, the first sync inside the copy would write the whole image to the host's disk.
+  execFileSync("cp", ["--sparse=always", from, to]);
+}
+
+/** A mount namespace that any process creates while a disk is mounted keeps its loop device attached after our unmount. */
+function isAttached(file: string): boolean {
+  return execFileSync("losetup", ["--associated", file]).length > 0;
 }
 
 /** Returns the path of the copy that `mountDiskImageCopy` creates in a directory. */
@@ -69,6 +78,11 @@ export function mountDiskImage(file: string, root: string): LoopbackDisk {
       assertMounted();
       runPython("cut.py", root, file, journal);
       execFileSync("umount", [root]);
+      if (isAttached(file)) {
+        // For the same inode, `mount` would reuse the file system that was shut down, on which every read fails.
+        copyDiskImage(file, `${file}.new`);
+        renameSync(`${file}.new`, file);
+      }
       mount();
     },
     fill(name) {
@@ -78,6 +92,7 @@ export function mountDiskImage(file: string, root: string): LoopbackDisk {
     },
     end() {
       isClosed = true;
+      spawnSync("sync", ["-f", root]); // Only the last unmount of a file system flushes it.
       execFileSync("umount", [root]);
       rmSync(root, { recursive: true });
     },
