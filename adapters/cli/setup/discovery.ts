@@ -76,14 +76,7 @@ export async function discoverMachines(options: DiscoveryOptions, shells: Remote
     if (known !== undefined) return shell.close();
     namesByIdentity.set(`${machineId} ${boot}`, names);
     if (user !== "0") await shell.becomeRoot(passwords.sourceFor(destination, destinations));
-    const isLocked = !options.locks || (await shell.lock(LOCK_WAIT_SECONDS));
-    const state =
-      (await Promise.race([inspectHost(shell), setTimeout(INSPECTION_TIMEOUT_MS, null, { ref: false })])) ??
-      fail(
-        "step_failed",
-        destination,
-        `the host has not responded for ${INSPECTION_TIMEOUT_MS / 1_000} s: check its load and its disks`,
-      );
+    const [isLocked, state] = [!options.locks, await withTimeout(shell, inspectHost(shell))];
     const machine = { shell, label: destination, machineId, clientAddress, isNamed, isLocked, names, state };
     machines.push(machine);
     options.onInspected(machine);
@@ -130,12 +123,21 @@ export async function discoverMachines(options: DiscoveryOptions, shells: Remote
   const rankOf = ({ label }: Machine): number =>
     options.hosts.findIndex((each) => each.destination === label);
   machines.sort((a, b) => rankOf(a) - rankOf(b));
+  let lockAttempts = 0;
   // The target comes before the peers, so that we log in to no further server of a foreign cluster.
   for (let listed = options.entryPoints.map(withoutDefaultPort), isFirst = true; ; isFirst = false) {
     const unknown = [...new Set(listed)].filter(
       (name) => ![...machines, ...unreachable].some(({ names }) => names.includes(name)),
     );
-    if (unknown.length === 0 && !isFirst) return { machines, unreachable };
+    if (unknown.length === 0 && !isFirst) {
+      if (!options.locks || machines.length === lockAttempts) return { machines, unreachable };
+      // Another setup may add a server while this one waits, so the search continues afterwards.
+      for (const [machine, faults] of await lockMachines(machines.slice(lockAttempts))) {
+        machines.splice(machines.indexOf(machine), 1);
+        unreachable.push({ names: machine.names, isNamed: machine.isNamed, faults });
+      }
+      lockAttempts = machines.length;
+    }
     destinations.push(...unknown.map(destinationOf).filter((each) => !destinations.includes(each)));
     const count = machines.length;
     await forAll(unknown, connectToListed, limit);
@@ -145,4 +147,36 @@ export async function discoverMachines(options: DiscoveryOptions, shells: Remote
       .filter((each) => isMember(each) && !foreign.includes(each.label))
       .flatMap(({ state }) => state.peers);
   }
+}
+
+async function withTimeout<Value>({ destination }: RemoteShell, step: Promise<Value>): Promise<Value> {
+  return (
+    (await Promise.race([step, setTimeout(INSPECTION_TIMEOUT_MS, null, { ref: false })])) ??
+    fail(
+      "step_failed",
+      destination,
+      `the host has not responded for ${INSPECTION_TIMEOUT_MS / 1_000} s: check its load and its disks`,
+    )
+  );
+}
+
+/**
+ * Locks the machines, inspects them again, and returns those that have failed. Every client uses the same order, so that
+ * of two simultaneous setups one waits for the other, instead of each getting some of the locks.
+ */
+async function lockMachines(machines: readonly Machine[]): Promise<ReadonlyMap<Machine, readonly Fault[]>> {
+  const failed = new Map<Machine, readonly Fault[]>();
+  const attempt = async (machine: Machine, step: (shell: RemoteShell) => Promise<unknown>): Promise<void> => {
+    const faults =
+      failed.get(machine) ?? (await collectFaults(() => withTimeout(machine.shell, step(machine.shell))));
+    if (faults.length > 0) failed.set(machine, faults);
+  };
+  const deadline = performance.now() + LOCK_WAIT_SECONDS * 1_000;
+  const secondsLeft = (): number => Math.max(0, Math.ceil((deadline - performance.now()) / 1_000));
+  for (const machine of machines.toSorted((a, b) => (a.machineId < b.machineId ? -1 : 1)))
+    await attempt(machine, async (shell) => (machine.isLocked = await shell.lock(secondsLeft())));
+  await forAll(machines, (machine) =>
+    attempt(machine, async (shell) => (machine.state = await inspectHost(shell))),
+  );
+  return failed;
 }

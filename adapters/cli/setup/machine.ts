@@ -14,7 +14,7 @@ export type Machine = {
   /** The names that lead to the machine, in lower case. The preferred one comes first. */
   readonly names: string[];
   /** False if another setup holds the host's lock. A dry run takes no locks, and assumes that it has them. */
-  readonly isLocked: boolean;
+  isLocked: boolean;
   /** The result of the latest inspection. */
   state: HostState;
 };

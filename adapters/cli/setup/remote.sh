@@ -28,6 +28,7 @@ call() {
   printf '\n%s %s %s\n' "$tag" $? "$(printf %s "$output" | base64 | tr -d '\n')"
 }
 
+has_content() { [ -d "$1" ] && [ -n "$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found -print -quit)" ]; }
 has() { command -v "$1" >/dev/null; }
 
 identify() {
@@ -194,8 +195,7 @@ stop() { ! systemctl is-active --quiet $unit || systemctl stop $unit; }
 
 # make_directory PATH MODE OWNER creates a directory, or takes over an empty one such as a new mount point.
 make_directory() {
-  [ -d "$1" ] && [ -n "$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found -print -quit)" ] ||
-    install -d -m "$2" -o "${3%:*}" -g "${3#*:}" "$1"
+  has_content "$1" || install -d -m "$2" -o "${3%:*}" -g "${3#*:}" "$1"
 }
 
 # write_file PATH MODE OWNER BASE64 replaces a file durably. No other user can read it before it has its mode.

@@ -66,8 +66,15 @@ export function takeRoster(
   const newest = selectNewest(ours);
   const revoked = newest.flatMap(({ state: { record } }) => [...record.revoked, ...record.revokedSince]);
   const peers = [...new Set(ours.flatMap(({ state }) => state.peers))];
+  const returning = [
+    ...machines.flatMap(({ isNamed, names }) => (isNamed ? names : [])),
+    ...wanted.filter((each) => !before.includes(each)),
+  ];
   const gone = peers.filter(
-    (name) => revoked.includes(peerGrantOf(name)) && !newest.some(({ state }) => state.peers.includes(name)),
+    (name) =>
+      revoked.includes(peerGrantOf(name)) &&
+      !returning.includes(name) &&
+      !newest.some(({ state }) => state.peers.includes(name)),
   );
   const hosts = [
     ...unreachable.map((each) => ({ ...each, machine: null })),

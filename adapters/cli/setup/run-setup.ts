@@ -58,7 +58,7 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
         fault.host === null ? {} : { host: fault.host },
       );
     reporter.note(
-      printable(session?.hasChanged === true ? describeUnfinished(error, command) : "Nothing was changed."),
+      printable(session?.hasChanged === true ? describeUnfinished(error, session) : "Nothing was changed."),
     );
     return SYSEXIT_BY_REASON[error.faults[0]?.reason ?? "bug"];
   } finally {
@@ -67,13 +67,13 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
   }
 }
 
-function describeUnfinished({ faults }: SetupFailure, command: SetupCommand): string {
+function describeUnfinished({ faults }: SetupFailure, { command, hasRevoked }: Session): string {
   const missed = faults.flatMap(({ reason, host }) =>
     reason === "ssh_failed" || reason === "not_root" ? (host ?? []) : [],
   );
   const next =
     (command.token ?? command.metricsToken) === null ? "the same command again" : "`ciruela setup`";
-  return `Setup is incomplete${missed.length === 0 ? "" : `, and has missed ${missed.join(", ")}`}. Fix the cause, and run ${next} to continue.`;
+  return `Setup is incomplete${missed.length === 0 ? "" : `, and has missed ${missed.join(", ")}${hasRevoked ? ", where the removed keys and tokens still work" : ""}`}. Fix the cause, and run ${next} to continue.`;
 }
 
 function openSession(command: SetupCommand, context: CommandContext): Session {
@@ -102,7 +102,7 @@ function openSession(command: SetupCommand, context: CommandContext): Session {
       "a rotation needs a target of ciruela.yaml, in which it pins the keys: run the command in your project",
     );
   const reporter = createsToken ? withTextOnStderr(context.reporter) : context.reporter;
-  return { ...context, reporter, command, name, target, directory, hasChanged: false };
+  return { ...context, reporter, command, name, target, directory, hasChanged: false, hasRevoked: false };
 }
 
 async function discoverRoster(

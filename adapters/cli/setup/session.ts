@@ -35,6 +35,8 @@ export type Session = CommandContext & {
   directory: ClusterDirectory | null;
   /** True once a server has been changed in a way that outlasts a failure. */
   hasChanged: boolean;
+  /** True once a key or token has been removed from a server. */
+  hasRevoked: boolean;
 };
 
 export function saveDirectory(session: Session, directory: ClusterDirectory): void {

@@ -245,8 +245,21 @@ test("--overwrite repairs a server that an edit by hand keeps from starting", as
     3,
     "echo 'keep-versions: 1' >> /etc/ciruela/server.yaml; ! systemctl restart ciruela-server",
   );
+  await network.on(2, "chmod -x /etc/ciruela/hooks/check");
   await expectOutcome(SETUP, 78, /web3: server.yaml was edited/);
   await expectOutcome(`${SETUP} --overwrite`, 0, /web3: ready/);
+});
+
+test("of two simultaneous setups, one applies its edit everywhere, and the other is refused", async () => {
+  await network.succeed("cp -r . ~/a; cp -r . ~/b");
+  const results = await Promise.all(
+    ["a", "b"].map((name) =>
+      network.run(`cd ~/${name}; echo 'zone: ${name}' >> ${DIRECTORY}/server.yaml; ${SETUP}`),
+    ),
+  );
+  expect(new Set(results.map(({ status }) => status))).toEqual(new Set([0, 78]));
+  expect(having("server.yaml", `zone: ${results[0].status === 0 ? "a" : "b"}`)).toEqual(servers);
+  await network.succeed("ciruela setup --import");
 });
 
 test("one edit replaces a dead server, and the new one reloads nginx and keeps a directory private", async () => {

@@ -54,7 +54,7 @@ export function normaliseText(text: string): string {
   return linesOf(text.replace(/^\ufeff/, "")).join("\n");
 }
 
-/** Returns the files of one server. An override replaces a whole file, or the top-level keys of `server.yaml`. */
+/** Returns the files of one server. An override replaces a whole file, or single settings of `server.yaml`. */
 export function renderFiles(source: Files, address: string): Files {
   const files = new Map([...source].filter(([name]) => parseOverrideName(name) === null));
   for (const [path, text] of source) {
@@ -67,22 +67,49 @@ export function renderFiles(source: Files, address: string): Files {
   return files;
 }
 
-/** Returns the top-level keys of a YAML file in their usual spelling, or null if it is no valid mapping. */
+function isMapping(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+/**
+ * Returns the settings of a YAML file in their usual spelling, or null if it is no valid mapping. Each one under
+ * `directories` has its own key, `NAME/SETTING`, so that an override of one never drops the hooks beside it.
+ */
 export function parseSettings(text: string): ReadonlyMap<string, unknown> | null {
+  const entriesOf = (mapping: object, prefix: string): readonly (readonly [string, unknown])[] =>
+    Object.entries(mapping).flatMap(([key, value]: [string, unknown]) => {
+      if (key.startsWith("_")) return [];
+      if (prefix + key !== "directories" || !isMapping(value))
+        return [[prefix + key.replaceAll("_", "-"), value] as const];
+      return Object.entries(value).flatMap(([name, own]) =>
+        name.startsWith("_") && !isMapping(own) ? [] : entriesOf(requireMapping(own), `${name}/`),
+      );
+    });
   try {
-    const value: unknown = parse(text, { schema: "failsafe", merge: true, logLevel: "error" }) || {};
-    if (typeof value !== "object" || value === null || Array.isArray(value)) return null;
-    const entries = Object.entries(value).filter(([key]) => !key.startsWith("_"));
-    return new Map(entries.map(([key, setting]) => [key.replaceAll("_", "-"), setting]));
+    return new Map(
+      entriesOf(requireMapping(parse(text, { schema: "failsafe", merge: true, logLevel: "error" })), ""),
+    );
   } catch {
     return null;
   }
 }
 
+function requireMapping(value: unknown): object {
+  if (value && !isMapping(value)) throw new TypeError("not a mapping");
+  return isMapping(value) ? value : {};
+}
+
 export function formatSettings(settings: ReadonlyMap<string, unknown>): string {
-  return settings.size === 0
+  const [top, directories] = [new Map<string, unknown>(), new Map<string, Map<string, unknown>>()];
+  for (const [key, value] of settings) {
+    const [name = "", setting] = key.split("/");
+    if (setting === undefined) top.set(key, value);
+    else directories.set(name, (directories.get(name) ?? new Map<string, unknown>()).set(setting, value));
+  }
+  if (directories.size > 0) top.set("directories", directories);
+  return top.size === 0
     ? ""
-    : stringify(settings, { schema: "failsafe", lineWidth: 0, aliasDuplicateObjects: false });
+    : stringify(top, { schema: "failsafe", lineWidth: 0, aliasDuplicateObjects: false });
 }
 
 /** Returns the group that may read each private base directory. */

@@ -8,6 +8,8 @@ import { parseServerFile } from "../../../daemon/config/server-file.ts";
 import type { ClusterDirectory } from "./cluster-directory.ts";
 import { CLUSTER_FILE } from "./cluster-file.ts";
 import {
+  type Files,
+  hashOf,
   isCredentialFile,
   parseOverrideName,
   parseSettings,
@@ -15,14 +17,35 @@ import {
   SERVER_FILE,
 } from "./managed-files.ts";
 
-export function findSourceProblems({ path, source, problems }: ClusterDirectory): readonly ConfigProblem[] {
+export function findSourceProblems({
+  path,
+  source,
+  problems,
+  servers,
+  baseline,
+}: ClusterDirectory): readonly ConfigProblem[] {
   const names = [...source.keys()].map((name) => parseOverrideName(name)?.name ?? name);
   const unknown = [...privateGroupsOf(source).keys()].filter(
     (name) => !names.includes(`configs/${name}.yaml`),
   );
   return [
     ...problems,
-    ...[...source].flatMap(([name, text]) => findFileProblems(join(path, name), name, text)),
+    ...[...source].flatMap(([name, text]) => findFileProblems(join(path, name), name, text, source)),
+    // The overrides of a removed server may stay.
+    ...[...source].flatMap(([name, text]) => {
+      const address = parseOverrideName(name)?.address;
+      const isKnown =
+        address === undefined ||
+        servers.some((each) => each.address === address) ||
+        baseline.hashes[name] === hashOf(text);
+      return isKnown
+        ? []
+        : fileProblem(
+            join(path, name),
+            `${address} is not a server of ${CLUSTER_FILE}`,
+            "name the directory after a key of `servers`",
+          );
+    }),
     ...unknown.map((name) =>
       fileProblem(
         join(path, CLUSTER_FILE),
@@ -33,7 +56,7 @@ export function findSourceProblems({ path, source, problems }: ClusterDirectory)
   ];
 }
 
-function findFileProblems(file: string, path: string, text: string): readonly ConfigProblem[] {
+function findFileProblems(file: string, path: string, text: string, source: Files): readonly ConfigProblem[] {
   const name = parseOverrideName(path)?.name ?? path;
   const bytes = Buffer.from(text);
   if (name === PAGE_TOKENS_FILE) return parseTokens(file, bytes).problems;
@@ -49,5 +72,14 @@ function findFileProblems(file: string, path: string, text: string): readonly Co
   const parsed = name.startsWith("configs/")
     ? parseDirectoryFile(file, basename(name, ".yaml"), bytes)
     : null;
-  return parsed?.ok === false ? parsed.problems : [];
+  if (parsed?.ok !== true) return parsed?.problems ?? [];
+  return parsed.directory.uploadKeys
+    .filter((each) => !source.has(`keys/${each}.key`) && !source.has(`retired-keys/${each}.key`))
+    .map((each) =>
+      fileProblem(
+        file,
+        `upload-keys names ${each}, but keys/${each}.key is missing`,
+        "add that file, or correct the list",
+      ),
+    );
 }

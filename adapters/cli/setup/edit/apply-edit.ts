@@ -7,10 +7,17 @@
  * server's record comes last, so that the next setup repeats a reload that has failed.
  */
 import { restartPending } from "../apply.ts";
-import { describeGrant, grantsOf, PEERS_NAME, withoutGrants } from "../directory/grants.ts";
-import { changedNames, type Files, hashesOf, hashOf, renderFiles } from "../directory/managed-files.ts";
+import { describeGrant, fileOf, grantsOf, PEERS_NAME, withoutGrants } from "../directory/grants.ts";
+import {
+  changedNames,
+  type Files,
+  hashesOf,
+  hashOf,
+  isHook,
+  renderFiles,
+} from "../directory/managed-files.ts";
 import { fail, forAll } from "../failure.ts";
-import { CONFIG_DIRECTORY } from "../host-state.ts";
+import { CONFIG_DIRECTORY, editedFilesOf } from "../host-state.ts";
 import type { Server } from "../network-check.ts";
 import { compareReleases } from "../plan.ts";
 import { reportStep } from "../progress.ts";
@@ -69,6 +76,9 @@ export function changeOf(server: Server, source: Files): ServerChange {
 
 /** Servers reread these files by themselves. A reload could fail, or activate an unrelated edit. */
 export function revokeGrants({ revocations, directory }: Edit, session: Session): Promise<void> {
+  session.hasRevoked = revocations.some(({ grants }) =>
+    [...grants.keys()].some((each) => fileOf(each) !== PEERS_NAME),
+  );
   return forAll(revocations, async ({ server, grants }) => {
     // The user may have taken a while to confirm.
     server.state = await inspectHost(server.shell);
@@ -96,6 +106,26 @@ export function revokeGrants({ revocations, directory }: Edit, session: Session)
   });
 }
 
+/** Applications would keep reading the old directory, which no deployment updates any more. */
+async function refuseLiveMove({ shell, state, label }: Server, after: Files): Promise<void> {
+  const wanted = baseDirectoriesOf(after);
+  for (const {
+    name,
+    roots: [root],
+  } of state.isRunning ? baseDirectoriesOf(state.files) : []) {
+    const file = `configs/${name}.yaml`;
+    const moves =
+      wanted.some((each) => each.name === name && each.roots[0] !== root) &&
+      !editedFilesOf(state).includes(file);
+    if (moves && (await shell.attempt(["has_content", root])).ok)
+      fail(
+        "invalid_configuration",
+        label,
+        `${file} changes \`directory\`, but ${root} has deployed files, which would no longer be updated: restore the line, or see "Move a base directory" in docs/cluster.md`,
+      );
+  }
+}
+
 /** Lets each server's own program check its new files, which also detects a setting that is too new for it. */
 export function validateEdit(
   { directory }: Edit,
@@ -106,6 +136,7 @@ export function validateEdit(
     const { shell, state, label } = server;
     const { before, after } = changeOf(server, directory.source);
     if (changedNames(before, after).length === 0) return;
+    await refuseLiveMove(server, after);
     await checkRequirements(shell, before, after, (path) =>
       after.has(path.replace(`${CONFIG_DIRECTORY}/`, "")),
     );
@@ -152,7 +183,11 @@ export async function applyEdit(
   await forAll(servers, async (server) => {
     const { before, after, restarts } = changeOf(server, source);
     const { record, configuration, pending } = server.state;
-    const names = changedNames(before, after);
+    const unexecutable = [...after.keys()].filter(
+      (name) =>
+        isHook(name) && !/[1357]/.test(configuration.get(`${CONFIG_DIRECTORY}/${name}`)?.mode ?? "755"),
+    );
+    const names = [...new Set([...changedNames(before, after), ...unexecutable])];
     const hashes = hashesOf(renderFiles(source, server.address));
     if (
       names.length === 0 &&
@@ -172,6 +207,7 @@ export async function applyEdit(
       ...creationStepsOf(before, after),
       ...accessStepsOf(before, after),
       ...stepsOf(changesBetween(before, after, configuration)),
+      ...unexecutable.map((name): Step => ["chmod", "+x", `${CONFIG_DIRECTORY}/${name}`]),
       ...(names.includes(DROP_IN_FILE) ? [["systemctl", "daemon-reload"] as const] : []),
       ...(restarts ? [] : [["reload_service"] as const]),
       ...stepsOf(

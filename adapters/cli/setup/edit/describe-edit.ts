@@ -64,7 +64,7 @@ export function describeRevocations(
 /** Describes everything but the revocations. */
 export function describeEdit(
   { directory: { source } }: Edit,
-  { members, added, leaving, dead, listed }: Roster,
+  { members, added, leaving, dead }: Roster,
 ): readonly Change[] {
   const changes = members.map((server) => changeOf(server, source));
   const [newest] = selectNewest(members);
@@ -92,21 +92,17 @@ export function describeEdit(
   const groups = [
     ...groupBy(differences, ({ file, old, text }) => JSON.stringify([file, old, text])).values(),
   ];
-  const known = [NEW_SERVERS, ...listed, ...added.map(({ address }) => address)];
   const restarted = changes.filter(({ restarts }) => restarts).map(({ server }) => server.address);
   return [
     ...groups.flatMap((group) =>
       group.slice(0, 1).map(({ file, old, text }) => {
         const hosts = group.map(({ host }) => host);
-        const names = hosts.map((each) =>
-          known.includes(each) ? each : `${each} (which is no address in cluster.yaml)`,
-        );
         const verb = old === undefined ? "Create" : text === undefined ? "Delete" : "Change";
         return {
           ...createChange(
             "file",
             hosts.filter((each) => each !== NEW_SERVERS),
-            `${verb} ${file} on ${names.join(", ")}:`,
+            `${verb} ${file} on ${hosts.join(", ")}:`,
           ),
           file,
           lines: diffLinesOf(file, old ?? "", text ?? ""),

@@ -131,7 +131,7 @@ function findDivergence(
     .filter(({ state }) => !descendsFrom(revision, state.record))
     .map(({ label }) => label);
   if (newer.length > 0) {
-    const message = `${path} does not descend from the configuration on ${newer.join(", ")}: update your checkout, or run \`ciruela setup --import\`; --overwrite discards the servers' changes`;
+    const message = `${path} does not descend from the configuration on ${newer.join(", ")}: update your checkout, or run \`ciruela setup --import\`; to discard the servers' changes, as after \`git revert\`, add --overwrite`;
     return [{ reason: "stale_checkout", host: null, message }];
   }
   const restored = [...grantsOf(source)].filter(
@@ -176,7 +176,11 @@ export function findMissingMajority(roster: Roster): readonly Fault[] {
   const count = [...roster.members, ...roster.blank].filter(
     ({ isLocked, address }) => isLocked && roster.listed.includes(address),
   ).length;
-  const message = `setup has locked ${count} of ${roster.listed.length} servers, but needs a majority for anything but a revocation: start the others, or remove dead ones from cluster.yaml`;
+  const remedy =
+    roster.absent.length === 0
+      ? "wait for the other setup"
+      : "start the others, or remove dead ones from cluster.yaml";
+  const message = `setup has locked ${count} of ${roster.listed.length} servers, but needs a majority for anything but a revocation: ${remedy}`;
   return count >= majorityOf(roster) || roster.listed.length === 0
     ? []
     : [{ reason: "no_majority", host: null, message }];

@@ -42,6 +42,8 @@ export async function retireServers(
       );
   }
   await forAll(leaving, (server) => uninstall(server, session));
+  if (leaving.length < members.length)
+    session.reporter.note(`For a minute, the other servers may still report ${addresses} as unlisted.`);
 }
 
 /** The revocations have already delisted these servers. */

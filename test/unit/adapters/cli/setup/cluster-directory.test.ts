@@ -172,6 +172,7 @@ describe("an edit", () => {
     append("hooks/check", hook);
     await succeed();
     append("hooks/check", "false\n");
+    append("cluster.yaml", "  web5: {}\n");
     append("servers/web5/hooks/check", "for a later server\n");
     const { stdout } = await expectRefusal({}, "unconfirmed_edit", /add --yes/);
     expect(stdout).toMatch(/on web1, web2, web3:\n {3}#!\/bin\/sh\n.*last.*\+false.*\+for a later server/s);
@@ -182,6 +183,8 @@ describe("an edit", () => {
 
   test.each([
     ["server.yaml", "keep-versions: 9\n", /server.yaml:\d+:1: /],
+    ["servers/wbe1/server.yaml", "zone: a\n", /wbe1 is not a server/],
+    ["configs/flags.yaml", `${FLAGS}upload-keys: [cj]\n`, /keys\/cj.key is missing/],
     ["cluster.key", "secret", /delete this secret/],
     ["servers/web1/master.key", EXTRA, /can override only/],
     ["cluster.yaml", "  web4: {ssh: -oProxyCommand=x}\n", /not an SSH destination/],
@@ -199,6 +202,30 @@ describe("an edit", () => {
     rmSync(join(DIRECTORY, "master.key"));
     symlinkSync(join(root, "keys.pub"), join(DIRECTORY, "master.key"));
     await expectRefusal({ yes: true }, "invalid_configuration", /master.key.*symbolic link/);
+  });
+
+  test("overrides one setting of a directory without dropping its hooks or the other directories", async () => {
+    append("server.yaml", "directories: {site: {after: [smoke], keep_versions: 1}, app: {check: ls}}\n");
+    append("servers/web1/server.yaml", "directories: {site: {keep-versions: 9}}\n");
+    await succeed();
+    expect(parse(web(1).read("server.yaml")).directories).toEqual({
+      site: { after: ["smoke"], "keep-versions": 9 },
+      app: { check: "ls" },
+    });
+  });
+
+  test("moves a base directory only if no running server has files in it", async () => {
+    edit("configs/site.yaml", (text) => text.replace("ciruela/site", "ciruela/stie"));
+    web(2).hasSite = true;
+    await expectRefusal({ yes: true }, "invalid_configuration", /web2: .*would no longer be updated/);
+    web(2).hasSite = false;
+    await succeed();
+  });
+
+  test("locks the servers in one order, whatever that of the command line", async () => {
+    world.locks = [];
+    await succeed({ hosts: HOSTS.toReversed() });
+    expect(world.locks).toEqual(["web1", "web2", "web3"]);
   });
 
   test("reaches no server if an older one rejects it", async () => {
@@ -287,6 +314,7 @@ describe("a divergence", () => {
     await expectRefusal({ hosts: ["web4"] }, "keys_differ", /\(ci\).* missing on root@web3/);
     expect((await succeed({ imports: true })).stderr).toMatch(/\(ci\).* only a comment.*can hold secrets/s);
     await succeed({ yes: true, hosts: ["web4"] });
+    expect(read("cluster.yaml")).toContain("web4: {ssh: web4, client: web4}");
     expect([holders(CI), holders(OPS)]).toEqual([[], [1, 2, 3, 4]]);
   });
 });
@@ -301,7 +329,9 @@ describe("a revocation", () => {
     append("server.yaml", "{");
     [web(1).isOn, web(2).isOn, web(3).isLocked] = [false, false, true];
     web(3).edit("master.key", (text) => `${text}invalid\n`);
-    expect((await setup({ yes: true })).stderr).toContain("has missed root@web1, admin@web2");
+    expect((await setup({ yes: true })).stderr).toContain(
+      "has missed root@web1, admin@web2, where the removed keys",
+    );
     expect([holders(CI), holders(EXTRA)]).toEqual([
       [1, 2],
       [1, 2, 3],
@@ -363,6 +393,7 @@ describe("a revocation", () => {
 describe("the servers", () => {
   test("gain one that has its own overrides and private directories, but no pending edit and no revoked key", async () => {
     append("servers/web2/server.yaml", "zone: b\nupload-rate: 1MB\n");
+    append("cluster.yaml", "  web4: {ssh: root@web4, client: web4}\n");
     append("servers/web4/server.yaml", "zone: d\n");
     append("cluster.yaml", "private: {site: www-data}\n");
     remove("master.key", CI);
@@ -377,7 +408,6 @@ describe("the servers", () => {
       [],
       "www-data",
     ]);
-    expect(read("cluster.yaml")).toContain("web4: {ssh: root@web4, client: web4}");
     await succeed();
     expect([holders(CI), holders(EXTRA)]).toEqual([[], [1, 2, 3, 4]]);
   });
@@ -408,6 +438,9 @@ describe("the servers", () => {
     web(2).isOn = true;
     await succeed();
     expect(peers(2)).toBe("web2,web3");
+    web(1).isOn = true;
+    expect((await succeed({ hosts: ["root@web1"] })).stdout).not.toContain("Remove");
+    expect(peers(2)).toBe("web2,web3,web1");
   });
 
   test("are all uninstalled by an empty mapping, but not by an empty value", async () => {

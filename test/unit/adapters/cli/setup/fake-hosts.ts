@@ -28,12 +28,12 @@ class FakeHost {
 }
 
 /** `stepsLeft` counts down with each change to a host. At zero, the client dies. */
-export const world = { hosts: new Map(), logins: [], stepsLeft: Infinity };
+export const world = { hosts: new Map(), locks: [], stepsLeft: Infinity };
 
 export function resetWorld() {
   Object.assign(world, {
     hosts: new Map([1, 2, 3, 4, 5].map((n) => [`web${n}`, new FakeHost()])),
-    logins: [],
+    locks: [],
     stepsLeft: Infinity,
   });
 }
@@ -55,6 +55,7 @@ function queriesOf(host, name) {
         .join("\n"),
     private_groups: (...paths) => paths.map((path) => `group ${host.groups.get(path) ?? ""}`).join("\n"),
     health: () => "HTTP/1.1 200 OK\r\n\r\n",
+    has_content: () => (host.hasSite ? "" : new Error("")),
     test: () => (host.hasSite ? "" : new Error("")),
     check_staged: () => (host.rejection === null ? "" : new Error(host.rejection)),
   };
@@ -97,7 +98,6 @@ export class FakeShell {
     this.destination = destination;
     this.name = destination.replace(/^.*@/, "");
     this.host = world.hosts.get(this.name);
-    world.logins.push(destination);
   }
 
   async attempt([step, ...args]) {
@@ -118,6 +118,7 @@ export class FakeShell {
   }
 
   lock() {
+    world.locks.push(this.name);
     return Promise.resolve(!this.host.isLocked);
   }
 
