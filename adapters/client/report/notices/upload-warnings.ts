@@ -67,7 +67,7 @@ export function warningOf(report: WarningReport): Warning {
     case "added_files": {
       const { cluster, path, image, host, file, count } = report;
       const files = `${quoted(file)}${count > 1 ? ` and ${count - 1} more` : ""}`;
-      const message = `a program had added ${files} to ${printable(path)} on ${printable(host)}, and this deployment removes that: copy what you need from the replaced version within a minute, keep such data outside the path, and deploy a symbolic link to it`;
+      const message = `a program had added ${files} to ${printable(path)} on ${printable(host)}, and this deployment removes that: copy what you need from the replaced version within a minute (it is beside the path as .tmp.*, or in the versions directory), keep such data outside the path, and deploy a symbolic link to it`;
       return { reason: "added_files_removed", message, cluster, path, image, host };
     }
     case "minority": {
