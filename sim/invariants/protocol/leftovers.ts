@@ -40,8 +40,19 @@ export const noLeftovers: InvariantFactory = (run) => {
   function mayHaveDropped(host: string, path: string, switchedAt: number): boolean {
     const { history, switchInterruptedAt } = model.replica(host, path);
     const previousAt = history.findLast(({ at }) => at < switchedAt)?.at ?? 0;
+    // Damage adds an entry to the history, but the server has recorded that version when it went live.
+    const recordedAt =
+      history.findLast(
+        ({ at, tree }, nth) =>
+          at < switchedAt &&
+          !(
+            tree.kind === "image" &&
+            tree.isDamaged &&
+            imageOf(history[nth - 1]?.tree ?? tree) === tree.image
+          ),
+      )?.at ?? 0;
     return (
-      model.excuse("replaced_disk", model.host(host).diskReplacedAt >= previousAt) ||
+      model.excuse("replaced_disk", model.host(host).diskReplacedAt >= recordedAt) ||
       model.excuse("kept_version_evicted", model.isImpairedSince(host, previousAt, "disk_full")) ||
       model.excuse(
         "kept_version_cleaned",
