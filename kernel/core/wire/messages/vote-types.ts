@@ -68,6 +68,8 @@ export const VOTE_REQUEST = {
   operation: union({
     status: {
       sender: machine,
+      /** After a reset, the voters that the sender polls without listing them, if any. Older releases ignore it. */
+      unlisted: optional(listOf(machine, STATUS_MACHINES_MAX)),
       machines: withDefault(listOf(machine, STATUS_MACHINES_MAX), []),
       versions: withDefault(listOf(pathVersion, STATUS_VERSIONS_MAX), []),
     },

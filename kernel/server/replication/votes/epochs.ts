@@ -55,6 +55,7 @@ import {
   targetsOf,
   voterListModeOf,
   handoverTargetsOf,
+  unlistedVotersOf,
 } from "./voter-list.ts";
 
 /** How long a poll waits for the remaining servers once a majority has responded. */
@@ -105,9 +106,11 @@ function pollWhenDue(node: NodeState, directory: LoadedVotes): void {
     ...members.map(({ machine }) => machine),
     ...peers.map((entry) => machineAt(node, directory, entry)),
   ];
+  const unlisted = unlistedVotersOf(node, directory);
   const round = startRound(node, directory, targets, {
     kind: "status",
     sender: node.config.machine,
+    ...(unlisted.length > 0 && { unlisted }),
     machines: machines.filter((machine) => machine !== null).slice(0, STATUS_MACHINES_MAX),
     versions: unbackedVersionsOf(node, directory),
   });

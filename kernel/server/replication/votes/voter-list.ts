@@ -231,6 +231,16 @@ export function handoverTargetsOf(
   });
 }
 
+/** Returns the voters that must not follow a reset because of our poll, since we reach them only at a recorded address. */
+export function unlistedVotersOf(node: NodeState, directory: DirectoryVotes): readonly MachineId[] {
+  const epoch = directory.stored?.epoch ?? null;
+  if (epoch === null || epoch.replaces.length === 0 || !node.auth.isPeerListResolved) return [];
+  return [...epoch.members, ...(epoch.previous?.members ?? [])].flatMap((member) => {
+    const target = targetOf(node, directory, member);
+    return target === null || listedAddress(node, target) !== null ? [] : (member.machine ?? []);
+  });
+}
+
 /** Returns true if the cluster is so large that most servers never vote, and two voters rarely gossip with each other. */
 export function hasMorePeersThanSeats({ gossip }: NodeState): boolean {
   return gossip.view.peers.size > VOTERS_MAX;

@@ -54,7 +54,10 @@ export function answerVoteRequest(node: NodeState, directory: LoadedVotes, recei
   const { operation } = request;
   const isStatus = operation.kind === "status";
   // Only a poll identifies its sender, so no other request can move this server to another cluster.
-  const sender = { machine: isStatus ? operation.sender : null, isMutual: isStatus };
+  const isMutual =
+    isStatus &&
+    (directory.stored.epoch === null || operation.unlisted?.includes(node.config.machine) !== true);
+  const sender = { machine: isStatus ? operation.sender : null, isMutual };
   const order = isListed
     ? learnEpoch(node, directory, request.epoch, sender)
     : compareEpochs(request.epoch, directory.stored.epoch, false);
