@@ -31,7 +31,7 @@ import {
   formatSourceError,
   formatSourceWarnings,
 } from "../report/notices/upload-messages.ts";
-import { isWarningReport, warningOf } from "../report/notices/upload-warnings.ts";
+import { isNewWarning, isWarningReport, warningOf } from "../report/notices/upload-warnings.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { serverNamesOf } from "../report/server-names.ts";
 import { surveyFailedUploads } from "../upload/post-upload-queries.ts";
@@ -280,7 +280,7 @@ export class Call {
       const stuck = report.changed.filter(({ cause }) => cause === "unreachable" || cause === "no_source");
       for (const line of formatWaitingLines(report, stuck, this.#state.diagnostics)) this.#warn(null, line);
     }
-    if (isWarningReport(report)) {
+    if (isWarningReport(report) && (report.type !== "added_files" || isNewWarning(this.#state, report))) {
       const { reason, message } = warningOf(report);
       this.#warn(reason, message);
     }

@@ -324,8 +324,6 @@ export type UploadTransfer = {
   hasHookFailed: boolean;
   /** True once a delay by `mtime-step` has been reported. */
   isDelayed: boolean;
-  /** True once the removal of files that a program had added has been reported. */
-  hasAddedFiles: boolean;
   /** The machines that have confirmed, each with the digest of its whole peer list and the address that reported it. */
   readonly confirmedMachines: Map<MachineId, { readonly address: Address; readonly digest: string } | null>;
   /**

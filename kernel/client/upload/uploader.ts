@@ -246,7 +246,6 @@ function newTransfer(
     supersededAt: null,
     hasHookFailed: false,
     isDelayed: false,
-    hasAddedFiles: false,
     confirmedMachines: new Map(),
     clocks: "alike",
     foundExistingImage: false,

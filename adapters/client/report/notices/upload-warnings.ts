@@ -30,8 +30,10 @@ export function isWarningReport(report: UploaderReport): report is WarningReport
 /** Returns false for a warning that has already been printed. Each rescan, skewed clock and append is a new warning. */
 export function isNewWarning(state: OutputState, report: WarningReport): boolean {
   if (report.type === "rescan" || report.type === "clocks" || report.type === "minority") return true;
-  if (report.type === "delayed" || report.type === "added_files")
-    return shouldPrintOnce(state, `${report.type} ${report.path}`);
+  if (report.type === "delayed") return shouldPrintOnce(state, `${report.type} ${report.path}`);
+  // A program that writes the same files on every server causes only one warning.
+  if (report.type === "added_files")
+    return shouldPrintOnce(state, `${report.type} ${report.path} ${report.count} ${report.file}`);
   return shouldPrintOnce(state, report.type === "slow_clock" ? report.type : formatVoterWarning(report));
 }
 
@@ -67,7 +69,7 @@ export function warningOf(report: WarningReport): Warning {
     case "added_files": {
       const { cluster, path, image, host, file, count } = report;
       const files = `${quoted(file)}${count > 1 ? ` and ${count - 1} more` : ""}`;
-      const message = `a program had added ${files} to ${printable(path)} on ${printable(host)}, and this deployment removes that: copy what you need from the replaced version within a minute (it is beside the path as .tmp.*, or in the versions directory), keep such data outside the path, and deploy a symbolic link to it`;
+      const message = `a program had added ${files} to ${printable(path)} on ${printable(host)}, and this deployment removes that: on each server that logs added_files_removed, copy what you need from the replaced version within a minute (it is beside the path as .tmp.*, or in the versions directory), keep such data outside the path, and deploy a symbolic link to it`;
       return { reason: "added_files_removed", message, cluster, path, image, host };
     }
     case "minority": {

@@ -381,10 +381,8 @@ function handleReceipt(
     transfer.isDelayed = true;
     emitTransferReport(state, transfer, { type: "delayed", host });
   }
-  if (addedFiles !== undefined && !transfer.hasAddedFiles) {
-    transfer.hasAddedFiles = true;
+  if (addedFiles !== undefined)
     emitTransferReport(state, transfer, { type: "added_files", host, ...addedFiles });
-  }
   transfer.hasHookFailed ||= hooks?.after === "failed";
   if (transfer.receipts.has(machine)) {
     if (hooks !== undefined) emitTransferReport(state, transfer, { type: "hooks", machine, hooks });

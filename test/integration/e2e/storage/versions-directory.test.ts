@@ -46,3 +46,23 @@ test("hooks and a locking program get real paths that outlive a deployment, and 
   expect(lstatSync(current).isDirectory()).toBe(true);
   expect(await rig.page(1)).toMatchObject({ problems: [] });
 });
+
+test("the warning about added files names each server that loses different ones", async () => {
+  await build();
+  const rig = await ClusterRig.create("127.66.139");
+  onTestFinished(() => rig.close());
+  for (const server of [1, 2, 3]) rig.configure(server, [1, 2, 3]);
+  await rig.startAll(3);
+  async function deploy(file: string) {
+    const source = writeFileTree(rig.path("source"), { file });
+    return rig.sync("--confirm", "all", "--replace", `${source}:/site/current`, rig.addressOf(1));
+  }
+
+  await deploy("1");
+  for (const [at, name] of ["cache", "cache", "photo"].entries())
+    writeFileSync(`${rig.rootOf(at + 1)}/current/${name}`, "");
+  expect((await deploy("2")).stderr.match(/had added \S+/g)?.toSorted()).toEqual([
+    'had added "cache"',
+    'had added "photo"',
+  ]);
+});
