@@ -62,6 +62,7 @@ const EDIT_DISTANCE_MAX = 3; // Maximum edit distance for a "did you mean" hint.
 const BOOLEAN = /^(?:true|True|TRUE|false|False|FALSE)$/;
 const PLAIN_TAG = /^tag:yaml\.org,2002:(str|seq|map)$|^!$/;
 
+const REMOVE_OPTION = "remove it, or prefix it with _ to have it ignored";
 const SYNTAX_REMEDIES: ReadonlyMap<string, string> = new Map([
   ["TAB_AS_INDENT", "indent with spaces"],
   ["BLOCK_AS_IMPLICIT_KEY", "quote any value that contains a colon followed by a space"],
@@ -351,7 +352,8 @@ function readValues<Option extends string>(
     alreadyMerged: Set<YamlMapping>,
   ): void {
     const merged: YamlMapping[] = [];
-    for (const { name, keyOffset, value } of entriesOf(mapping)) {
+    const entries = entriesOf(mapping);
+    for (const [at, { name, keyOffset, value }] of entries.entries()) {
       if (name === MERGE_KEY) {
         const found = mappingsOf(value, resolveAlias);
         if (found === null)
@@ -361,7 +363,15 @@ function readValues<Option extends string>(
       }
       const option = names.get(name);
       if (option === undefined) {
-        report(keyOffset, unknownOptionMessage(name), suggestOption(name, names.values()));
+        const previous = entries.slice(0, at).findLast((each) => names.has(each.name));
+        const hint = isMap(previous?.value)
+          ? `indent it if it belongs under ${previous.name}; otherwise `
+          : "";
+        report(
+          keyOffset,
+          unknownOptionMessage(name),
+          suggestOption(name, names.values()) ?? hint + REMOVE_OPTION,
+        );
         continue;
       }
       // An option written in the mapping itself overrides one merged in with `<<`. If the mapping has both `a-b` and
@@ -386,6 +396,10 @@ function readValues<Option extends string>(
       offset: keyOffset,
       values: (names) => {
         const { node, offset } = resolveAlias(value);
+        if (names.has(name) && !isMap(node)) {
+          report(keyOffset, `${name} is an option, but a name is expected here`, "indent it under a name");
+          return null;
+        }
         const [first = "OPTION"] = names.values();
         return readOptionsOf(node, value === null ? keyOffset : offset, names, `${first}: VALUE`);
       },
@@ -431,13 +445,12 @@ function mappingsOf(
   return all.every((each) => isMap(each)) ? (all as readonly YamlMapping[]) : null;
 }
 
-function suggestOption(name: string, options: Iterable<string>): string {
+function suggestOption(name: string, options: Iterable<string>): string | null {
   const plain = name.replaceAll("_", "-");
   const near = Array.from(new Set(options), (option) => ({ option, distance: editDistance(plain, option) }))
     .filter(({ distance }) => distance <= EDIT_DISTANCE_MAX)
     .sort((a, b) => a.distance - b.distance)[0];
-  if (near === undefined) return "remove it, or prefix it with _ to have it ignored";
-  return `did you mean ${near.option}?`;
+  return near === undefined ? null : `did you mean ${near.option}?`;
 }
 
 /** Returns the Levenshtein distance, or infinity if the lengths alone differ by more than `EDIT_DISTANCE_MAX`. */

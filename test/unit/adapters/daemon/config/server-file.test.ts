@@ -168,6 +168,7 @@ test.each([
   ['hook-directory: "/srv/\\0"\n', 1, 'hook-directory is "/srv/\\u0000"'],
   ["directories: [site]\n", 1, "directories is not a mapping"],
   ["directories:\n  site: 3\n", 2, "not a YAML mapping"],
+  ["directories:\n  site: {}\n  check: [a]\n", 3, "check is an option, but a name is expected here"],
   ["directories:\n  site:\n    zone: a\n", 3, 'unknown option "zone"'],
 ])(
   "the server.yaml parser rejects the hook or retention setting %j, and reports the line number",
