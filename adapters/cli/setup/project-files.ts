@@ -17,11 +17,12 @@ import {
   type ClusterDirectory,
   writeDirectoryFile,
 } from "./directory/cluster-directory.ts";
-import { formatEntry, parseEntry, type ServerEntry } from "./directory/cluster-file.ts";
+import { CLUSTER_FILE, formatEntry, parseEntry, type ServerEntry } from "./directory/cluster-file.ts";
 import { fail } from "./failure.ts";
 import { type KeyLine, withoutDefaultPort } from "./host-state.ts";
 import { replaceKnownKeys } from "./local-records.ts";
 import type { Server } from "./network-check.ts";
+import { warn } from "./progress.ts";
 import { loadTarget } from "./project-target.ts";
 import type { Roster } from "./roster.ts";
 import { saveDirectory, type Session } from "./session.ts";
@@ -48,6 +49,7 @@ export function updateTargets(session: Session, changeOf: (target: Target) => Ta
   session.reporter.note(
     printable(`Updated ${Array.from(keys, (key) => `\`${key}\``).join(" and ")} in ${file}.`),
   );
+  session.hasSaved = true;
   session.target = loadTarget(name);
 }
 
@@ -112,6 +114,17 @@ export async function recordServers(
     ...directory.servers.filter(({ address }) => addresses.includes(address) || !find(before, address)),
     ...joined,
   ];
+  // The user may have meant the difference as an edit, as with `git revert`.
+  const warnOfList = (message: string): void =>
+    warn(session.reporter, "server_list_updated", `${join(directory.path, CLUSTER_FILE)} ${message}`);
+  for (const { address, ssh } of directory.servers.filter((each) => !servers.includes(each)))
+    warnOfList(
+      `no longer lists ${address}, which has left the cluster: to add it again, run \`ciruela setup ${ssh}\``,
+    );
+  for (const { address } of unknown.filter(({ isNamed }) => !isNamed))
+    warnOfList(
+      `now lists ${address}, which is a member: to remove that server, delete its line, and run \`ciruela setup\``,
+    );
   const present = addresses.flatMap((address) => find([...servers, ...before], address) ?? []);
   if (present.length > 0) updateTargets(session, (each) => followServers(each, before, present));
   saveDirectory(session, {

@@ -58,7 +58,13 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
         fault.host === null ? {} : { host: fault.host },
       );
     reporter.note(
-      printable(session?.hasChanged === true ? describeUnfinished(error, session) : "Nothing was changed."),
+      printable(
+        session?.hasChanged === true
+          ? describeUnfinished(error, session)
+          : session?.hasSaved === true
+            ? "No server was changed."
+            : "Nothing was changed.",
+      ),
     );
     return SYSEXIT_BY_REASON[error.faults[0]?.reason ?? "bug"];
   } finally {
@@ -102,7 +108,17 @@ function openSession(command: SetupCommand, context: CommandContext): Session {
       "a rotation needs a target of ciruela.yaml, in which it pins the keys: run the command in your project",
     );
   const reporter = createsToken ? withTextOnStderr(context.reporter) : context.reporter;
-  return { ...context, reporter, command, name, target, directory, hasChanged: false, hasRevoked: false };
+  return {
+    ...context,
+    reporter,
+    command,
+    name,
+    target,
+    directory,
+    hasChanged: false,
+    hasSaved: false,
+    hasRevoked: false,
+  };
 }
 
 async function discoverRoster(

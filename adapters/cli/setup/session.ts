@@ -1,4 +1,5 @@
 /** The state that the phases of one `ciruela setup` share. */
+import { isDeepStrictEqual } from "node:util";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import type { GlobalOptions } from "../args/options.ts";
@@ -35,11 +36,14 @@ export type Session = CommandContext & {
   directory: ClusterDirectory | null;
   /** True once a server has been changed in a way that outlasts a failure. */
   hasChanged: boolean;
+  /** True once a file of the project has been changed. */
+  hasSaved: boolean;
   /** True once a key or token has been removed from a server. */
   hasRevoked: boolean;
 };
 
 export function saveDirectory(session: Session, directory: ClusterDirectory): void {
   saveClusterDirectory(session.directory, directory);
+  session.hasSaved ||= !isDeepStrictEqual(session.directory, directory);
   session.directory = directory;
 }

@@ -25,9 +25,7 @@ export function findSourceProblems({
   baseline,
 }: ClusterDirectory): readonly ConfigProblem[] {
   const names = [...source.keys()].map((name) => parseOverrideName(name)?.name ?? name);
-  const unknown = [...privateGroupsOf(source).keys()].filter(
-    (name) => !names.includes(`configs/${name}.yaml`),
-  );
+  const isUnknown = (name: string): boolean => !names.includes(`configs/${name}.yaml`);
   return [
     ...problems,
     ...[...source].flatMap(([name, text]) => findFileProblems(join(path, name), name, text, source)),
@@ -46,14 +44,33 @@ export function findSourceProblems({
             "name the directory after a key of `servers`",
           );
     }),
-    ...unknown.map((name) =>
-      fileProblem(
-        join(path, CLUSTER_FILE),
-        `private names ${name}, which is no base directory`,
-        `add configs/${name}.yaml, or correct the name`,
-      ),
+    // The settings of a removed base directory may stay until their file is next edited.
+    ...[...source].flatMap(([name, text]) =>
+      (parseOverrideName(name)?.name ?? name) === SERVER_FILE && baseline.hashes[name] !== hashOf(text)
+        ? directoriesIn(text)
+            .filter(isUnknown)
+            .map((each) => unknownDirectoryProblem(join(path, name), "directories", each))
+        : [],
     ),
+    ...[...privateGroupsOf(source).keys()]
+      .filter(isUnknown)
+      .map((name) => unknownDirectoryProblem(join(path, CLUSTER_FILE), "private", name)),
   ];
+}
+
+/** Returns the base directories that have settings of their own in a `server.yaml`. */
+function directoriesIn(text: string): readonly string[] {
+  return [
+    ...new Set([...(parseSettings(text)?.keys() ?? [])].flatMap((key) => /^(.*)\//.exec(key)?.[1] ?? [])),
+  ];
+}
+
+function unknownDirectoryProblem(file: string, option: string, name: string): ConfigProblem {
+  return fileProblem(
+    file,
+    `${option} names ${name}, which is no base directory`,
+    `add configs/${name}.yaml, or correct the name`,
+  );
 }
 
 function findFileProblems(file: string, path: string, text: string, source: Files): readonly ConfigProblem[] {

@@ -183,6 +183,9 @@ describe("an edit", () => {
 
   test.each([
     ["server.yaml", "keep-versions: 9\n", /server.yaml:\d+:1: /],
+    ["server.yaml", "directories: {stie: {check: [x]}}\n", /directories names stie, which is no base/],
+    ["servers/web1/server.yaml", "directories: {stie: {check: [x]}}\n", /stie, which is no base/],
+    ["cluster.yaml", "web4: {ssh: web4}\n", /"web4": indent it if it belongs under servers/],
     ["servers/wbe1/server.yaml", "zone: a\n", /wbe1 is not a server/],
     ["configs/flags.yaml", `${FLAGS}upload-keys: [cj]\n`, /keys\/cj.key is missing/],
     ["cluster.key", "secret", /delete this secret/],
@@ -196,6 +199,15 @@ describe("an edit", () => {
     await expectRefusal({ yes: true }, "invalid_configuration", message);
   });
 
+  test("removes a base directory that still has settings", async () => {
+    append("configs/flags.yaml", FLAGS);
+    append("server.yaml", "directories: {flags: {keep-versions: 1}}\n");
+    await succeed();
+    rmSync(join(DIRECTORY, "configs/flags.yaml"));
+    await succeed();
+    expect(onServers("configs/flags.yaml").filter(Boolean)).toEqual([]);
+  });
+
   test("follows no link, and mistakes no unreadable key for a removed one", async () => {
     edit("master.key", (text) => text.replace(CI, `ssh-ed25519 typo\n`));
     await expectRefusal({ yes: true }, "invalid_configuration", /master.key:\d+/);
@@ -205,12 +217,13 @@ describe("an edit", () => {
   });
 
   test("overrides one setting of a directory without dropping its hooks or the other directories", async () => {
-    append("server.yaml", "directories: {site: {after: [smoke], keep_versions: 1}, app: {check: ls}}\n");
+    append("configs/flags.yaml", FLAGS);
+    append("server.yaml", "directories: {site: {after: [smoke], keep_versions: 1}, flags: {check: ls}}\n");
     append("servers/web1/server.yaml", "directories: {site: {keep-versions: 9}}\n");
     await succeed();
     expect(parse(web(1).read("server.yaml")).directories).toEqual({
       site: { after: ["smoke"], "keep-versions": 9 },
-      app: { check: "ls" },
+      flags: { check: "ls" },
     });
   });
 
@@ -424,7 +437,7 @@ describe("the servers", () => {
       expect(target().hosts).toEqual(["web2", "web3", "web4"]);
       enter("other");
       web(1).isOn = true;
-      await succeed();
+      expect((await succeed()).stderr).toMatch(/no longer lists web1.*setup root@web1.*now lists web4/s);
       expect([2, 3, 4].map(peers)).toEqual([2, 3, 4].map(() => "web2,web3,web4"));
       expect(Object.keys(parse(read("cluster.yaml")).servers)).toEqual(["web2", "web3", "web4"]);
     },
@@ -478,6 +491,14 @@ describe("a rotation", () => {
     remove("master.key", CI);
     await succeed();
     expect([holders(CI), target().cluster]).toEqual([[], next]);
+  });
+
+  test("updates the pin of a stale checkout, whose refusal does not deny that", async () => {
+    clone("other");
+    append("master.key", EXTRA);
+    await succeed({ yes: true, rotatesKey: true });
+    enter("other");
+    await expectRefusal({ yes: true }, "stale_checkout", /Updated `cluster`.*No server was changed/s);
   });
 
   test("by hand is repaired on the minority, and never reverted on the majority", async () => {
