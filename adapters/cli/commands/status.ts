@@ -8,6 +8,7 @@ import {
   type SurveyedServer,
 } from "../../../kernel/client/survey/survey.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
+import { isOfKind, type ProblemKind } from "../../../kernel/boundary/status/problem-catalog.ts";
 import { concernsUnlistedFiles, problemsRelevantTo } from "../../../kernel/boundary/status/server-status.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
@@ -66,6 +67,14 @@ const OPTIONS = {
   plain: PLAIN_OPTION,
 };
 
+/** The plain format prints these problems even for a server that has every version. */
+const DRIFT_PROBLEMS: readonly ProblemKind[] = [
+  "configuration",
+  "applied configuration",
+  "keys",
+  "key of ADDRESS",
+];
+
 export default defineCommand({
   options: OPTIONS,
   common: ["--dir", "--all", "--json"],
@@ -120,7 +129,7 @@ export default defineCommand({
       warnAboutStalledDownloads(servers, reporter);
       warnAboutUnlistedFiles(servers, reporter);
       warnAboutRevokedVersions(revoked, reporter);
-      warnAboutDrift(await drift, reporter);
+      warnAboutDrift(await drift, servers, reporter);
     } else {
       const details = await fetchClusterDetails(servers, command.access, reporter.terminal.builds);
       const facts = {
@@ -178,12 +187,22 @@ function warnAboutRevokedVersions(revoked: LiveVersionFacts["revoked"], reporter
   }
 }
 
-function warnAboutDrift({ keys, unlisted, note }: Drift, reporter: Reporter): void {
+function warnAboutDrift(
+  { keys, unlisted, note }: Drift,
+  servers: readonly SurveyedServer[],
+  reporter: Reporter,
+): void {
+  const problems = servers.flatMap((server) =>
+    server.problems
+      .filter(({ about }) => isOfKind(about, DRIFT_PROBLEMS))
+      .map((problem) => `${formatServerName(server)}: ${formatServerProblems([problem])}`),
+  );
+  for (const message of problems) printWarning(reporter, { reason: "configuration_problem", message });
   for (const { message, remedy } of keys)
     printWarning(reporter, { reason: "deploy_keys_differ", message: `${message}: ${remedy}` });
   for (const { message, remedy } of unlisted)
     printWarning(reporter, { reason: "server_unlisted", message: `${message}: ${remedy}` });
-  if (note !== null) reporter.note(`note: ${note}`);
+  if (note !== null && problems.length > 0) reporter.note(`note: ${note}`);
 }
 
 /** The plain format uses stderr, because scripts expect every line on stdout to describe a server. */

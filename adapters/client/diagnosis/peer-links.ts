@@ -39,7 +39,18 @@ export function findBrokenLinks(up: readonly ExaminedServer[]): BrokenLinks {
   // A server sends no datagrams to a server that it does not list, so that silence is not a network fault.
   const isExpected = ({ receiver, sender }: BrokenLink): boolean =>
     listedBy.get(sender)?.has(receiver) !== false;
-  return { unlisted, silent: silent.filter(isExpected) };
+  return { unlisted, silent: silent.filter((link) => isExpected(link) && !hasKeyMismatch(link)) };
+}
+
+/** A server that rejects the key of another receives its datagrams, but the two cannot authenticate in either direction. */
+function hasKeyMismatch({ receiver, sender }: BrokenLink): boolean {
+  const rejects = ({ status, peers }: ExaminedServer, other: ExaminedServer): boolean =>
+    (peers ?? []).some(
+      ({ addr, machine_id: machine }) =>
+        identitiesOf(other).some((id) => id === addr || id === machine) &&
+        status?.problems.some(({ about }) => about === `key of ${addr}`) === true,
+    );
+  return rejects(receiver, sender) || rejects(sender, receiver);
 }
 
 /** Returns the addresses and the machine ID by which other servers refer to a server. */

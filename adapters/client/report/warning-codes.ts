@@ -29,7 +29,7 @@ export const WARNING_REASONS = {
     "if no HTTP cache serves the directory, set `mtime-step: 1ms` on every server; their file systems must store milliseconds",
   ],
   added_files_removed: [
-    "a program on the server in `host` had added files to the replaced version, and they are deleted with it",
+    "a program on the server in `host` had added files to the replaced version, and they are deleted with it; servers with the same number of files and the same first one share a warning",
     "copy them from the [hidden tree](server.md#image-directories) at once, keep such data elsewhere, and deploy a symbolic link to it",
   ],
   minority_append: [
@@ -55,6 +55,10 @@ export const WARNING_REASONS = {
   deploy_keys_differ: [
     "`status` found a key that may deploy to a base directory on only some of its servers",
     "run `ciruela setup`, or give the servers the same key files by hand",
+  ],
+  configuration_problem: [
+    "`status` found a server that has missed a configuration or a cluster key, or whose configuration is invalid",
+    "follow the remedy in the message",
   ],
   server_unlisted: [
     "`status` found a server that gossips to the cluster, but is missing from `peers.txt`",
@@ -150,7 +154,7 @@ export const WARNING_REASONS = {
   ],
   python_bytecode: [
     "the source has Python bytecode that depends on file times, which are not deployed",
-    "run `python3 -m compileall -f --invalidation-mode checked-hash DIR`, or exclude `__pycache__`",
+    "delete every `__pycache__` and run `python3 -m compileall -f --invalidation-mode checked-hash DIR`, or exclude `__pycache__`",
   ],
   sqlite_wal: [
     "the source has a SQLite database in WAL mode, whose readers must create files beside it",
@@ -267,6 +271,10 @@ export const WARNING_REASONS = {
   import_review: [
     "`setup --import`: the imported files may have secrets, or the servers differ",
     "review the file that the message names before you commit it",
+  ],
+  server_list_updated: [
+    "`setup`: a server had joined or left without an edit of this checkout, so `setup` has updated `cluster.yaml`",
+    "commit the file; to undo the change of servers, edit it again",
   ],
   key_left_behind: [
     "`setup`: a removed server was unreachable, and may still have the cluster key",

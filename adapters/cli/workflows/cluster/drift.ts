@@ -17,7 +17,7 @@ export type ComparedServer = Pick<ExaminedServer, "name" | "survey" | "diagnosti
 
 /** Remedies name the files on the servers. This translates all of them for a cluster that `setup` manages. */
 export const SETUP_NOTE =
-  "to change or repair a configuration file of this cluster, edit it in ciruela-clusters/NAME/ instead of on the servers, and run `ciruela setup`";
+  "to change or repair a configuration file of this cluster, edit it in ciruela-clusters/NAME/ instead of on the servers, and run `ciruela setup`, which also repairs cluster.key";
 
 export function isManagedBySetup(servers: readonly ComparedServer[]): boolean {
   return servers.some(({ diagnostics }) => diagnostics?.generation !== undefined);

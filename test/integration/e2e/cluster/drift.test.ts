@@ -55,4 +55,9 @@ test("reports drift, and revoked signers outside the target's base directory", a
   );
   expect(doctor.stdout).toContain("WARN  data      a new server would never fetch /flags/current,");
   expect(doctor.stderr).toContain("edit it in ciruela-clusters/NAME/");
+
+  writeFileSync(`${rig.configOf(2)}/server.yaml`, "keep-versions: many\n");
+  await expect
+    .poll(async () => (await run("status")).stderr, WAIT)
+    .toMatch(/^warning: n2.*would not start.*edit it in ciruela-clusters/ms);
 });

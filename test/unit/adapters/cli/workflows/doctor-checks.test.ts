@@ -29,11 +29,13 @@ type Fault = {
   readonly directory?: object;
   readonly problems?: Readonly<Record<string, string>>;
   readonly state?: "downloading";
+  /** The servers whose datagrams this one has never accepted. */
+  readonly silent?: readonly number[];
 };
 
 function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[] {
   return [1, 2, 3].map((n) => {
-    const { directory = {}, problems = {}, state = "complete" } = faults[n - 1] ?? {};
+    const { directory = {}, problems = {}, state = "complete", silent = [] } = faults[n - 1] ?? {};
     const [name, address] = [`web${n}`, addressOf(n)];
     const describe = (key: string) => ({ deploy_keys: [OWN], directory: `/srv/${key}`, ...directory });
     const diagnostics = parseDiagnostics({
@@ -42,7 +44,9 @@ function createServers(faults: readonly Fault[] = []): readonly ExaminedServer[]
       mode: "open",
       now: 0,
       peers: [1, 2, 3].flatMap((peer) =>
-        peer === n ? [] : [{ addr: addressOf(peer), name: `web${peer}`, silent_ms: 0 }],
+        peer === n
+          ? []
+          : [{ addr: addressOf(peer), name: `web${peer}`, silent_ms: silent.includes(peer) ? null : 0 }],
       ),
       directories: { flags: describe("flags"), site: describe("site") },
     });
@@ -495,4 +499,16 @@ test("names a server that the comparisons could not read", () => {
   const [first, ...others] = createServers();
   const { config, data } = resultsOf([{ ...first, survey: { ...first.survey, answered: false } }, ...others]);
   for (const { summary } of [config, data]) expect(summary).toContain("(web1 could not be read)");
+});
+
+test("a server that has missed a key rotation is not blamed on a firewall", () => {
+  const checksOf = (problems) =>
+    findingsOf(createServers([{ silent: [3] }, { silent: [3] }, { silent: [1, 2], problems }])).map(
+      (each) => each.split(" ")[1],
+    );
+  const what = "it uses another key: give both servers the same cluster.key";
+  expect(checksOf({})).toEqual(["udp"]);
+  expect(new Set(checksOf({ [`key of ${addressOf(1)}`]: what, [`key of ${addressOf(2)}`]: what }))).toEqual(
+    new Set(["tls"]),
+  );
 });
