@@ -8,7 +8,7 @@ export const EMPTINESS_PHRASES: Readonly<Record<Emptiness, string>> = {
 };
 
 export const COPY_LINKS_ADVICE =
-  "to deploy the targets of links that leave the source, use --copy-outside-links";
+  "to deploy the targets of links that leave the source, make sure that they exist, and use --copy-outside-links";
 
 /** Explains why a dry run's upload would be refused. */
 export function describePredictedEmptying(emptiness: Emptiness): string {

@@ -206,7 +206,7 @@ export function createExclusionReporter(
     if (bytecode[0] !== undefined)
       warn(
         "python_bytecode",
-        `${verb} Python bytecode that depends on file times, such as ${quoted(localPath(bytecode[0]))}; the servers have other times, so Python ignores it, or overwrites it and damages the version; run \`python3 -m compileall -f --invalidation-mode checked-hash ${shellQuote(source)}\`, or exclude __pycache__`,
+        `${verb} Python bytecode that depends on file times, such as ${quoted(localPath(bytecode[0]))}; the servers have other times, so Python ignores it, or overwrites it and damages the version; delete every __pycache__ and run \`python3 -m compileall -f --invalidation-mode checked-hash ${shellQuote(source)}\`, or exclude __pycache__`,
       );
     if (databases.length > 0)
       warn(

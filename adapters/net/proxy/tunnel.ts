@@ -124,7 +124,7 @@ function describeRefusal(status: number, address: Address, { credentials }: Prox
     return `forbids connections to ${address} (HTTP 403); allow CONNECT to that host and port in the proxy`;
   if (status >= 500 && status <= 504 && status !== 501)
     return `cannot reach ${address} (HTTP ${status}); check the host and port, and that ciruela-server is running`;
-  return `did not open a tunnel to ${address} (HTTP ${status}); check that it is a proxy that supports CONNECT`;
+  return `did not open a tunnel to ${address} (HTTP ${status}); check that it is a proxy that supports CONNECT, or use ssh://USER@HOST for an SSH host`;
 }
 
 /**

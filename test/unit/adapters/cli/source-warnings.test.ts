@@ -89,7 +89,7 @@ test("refuses to replace files with dangling links, and deploys their targets wi
   expect(refused).toMatchObject({ status: 1 });
   expect(refused.stderr).toContain("leaves the source; use --copy-outside-links, replace each link");
   expect(refused.stderr).toContain(
-    `error: "${source}" has only dangling symbolic links, but ${host}:/site/model has 2 files: nothing was uploaded; to deploy the targets of links that leave the source, use --copy-outside-links; to upload it anyway, add --allow-empty`,
+    `error: "${source}" has only dangling symbolic links, but ${host}:/site/model has 2 files: nothing was uploaded; to deploy the targets of links that leave the source, make sure that they exist, and use --copy-outside-links; to upload it anyway, add --allow-empty`,
   );
   expect((await rig.sync("--dry-run", ...args)).stdout).toContain("only dangling symbolic links");
   expect((await rig.sync("--dry-run", "--copy-outside-links", ...args)).stdout).toContain("1 file, 7 B");

@@ -42,7 +42,7 @@ describe.each(["sync", "patch"])("%s", (command) => {
     compile("timestamp");
     expect(await warnings()).toEqual([
       expect.stringMatching(
-        /bytecode that depends on file times, such as "SRC\/.\/__pycache__\/.*; run `python3 -m compileall -f --invalidation-mode checked-hash SRC`, or exclude __pycache__$/,
+        /bytecode that depends on file times, such as "SRC\/.\/__pycache__\/.*; delete every __pycache__ and run `python3 -m compileall -f --invalidation-mode checked-hash SRC`, or exclude __pycache__$/,
       ),
     ]);
     expect(await warnings("__pycache__")).toEqual([]);
