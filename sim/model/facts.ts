@@ -176,7 +176,9 @@ type FactFields = {
   exited: AtHost;
   /** The server has read from its database when it last ran, and which paths its keep list protected then. */
   recovered: AtHost & { ranUntil: number | null; hadKeepList: boolean; protectedPaths: readonly string[] };
-  /** The running process has received its latest configuration. */
+  /** The latest configuration has been sent to the running process. A busy one can have several in its queue. */
+  reload_queued: AtHost;
+  /** The running process has received the next of those configurations, or its first one. */
   reloaded: AtHost;
   /** The server has read the voters of its main directory from its database, or starts to write them. */
   votes_loaded: AtHost & { state: VoterState };

@@ -91,6 +91,8 @@ export class HostState {
   readonly replicas: Map<string, Replica> = new Map();
   /** Every configuration, oldest first, with the time at which the server received a later one. */
   readonly configs: { readonly config: NodeSpec; until: number }[] = [];
+  /** The positions in `configs` that the running process has yet to receive. */
+  queuedReloads: number[] = [];
   /** By impairment, the last time at which it could have an effect. */
   readonly impairments: Map<Impairment, number> = new Map();
   /** By inode, the files that a fault has modified. */
@@ -325,12 +327,19 @@ export class Model {
         this.servers.set(host, fact.config);
         state.configs.push({ config: fact.config, until: Infinity });
         return;
-      case "reloaded":
-        for (const each of state.configs.slice(0, -1)) each.until = Math.min(each.until, at);
+      case "reload_queued":
+        state.queuedReloads.push(state.configs.length - 1);
+        return;
+      case "reloaded": {
+        const received = state.queuedReloads.shift();
+        for (const each of state.configs.slice(0, state.queuedReloads.length === 0 ? -1 : received))
+          each.until = Math.min(each.until, at);
         for (const [path, replica] of state.replicas)
           replica.isDamageKnown &&= serves(this.config(host), path);
         return;
+      }
       case "started":
+        state.queuedReloads = [];
         state.startedAt = at;
         return;
       case "recovered":

@@ -187,6 +187,7 @@ function applyConfig(cluster: SimulatedCluster, host: Host, spec: NodeSpec): boo
   const before = cluster.nodes.get(host.name);
   cluster.coverage.hit(before?.keys === spec.keys ? "reload" : "keys", host);
   configure(cluster, spec);
+  cluster.monitor.record({ kind: "reload_queued", host: host.name });
   const events: readonly Event[] = [...(cluster.protocol.told?.(spec) ?? []), ...keepListEvents(spec)];
   for (const event of events) host.feed(event);
   return true;
