@@ -11,7 +11,15 @@ export function payloadBuffersOf({ connections, downloads, runtime }: NodeState)
     if (purpose.kind === "write" && purpose.stream !== undefined) all.add(purpose.stream.bytes);
   };
   for (const { text } of pushedIndexes.values()) all.add(text);
-  for (const { text, indexFetch, early: earlyStart } of [...running.values(), ...early.values()]) {
+  // A download can end while its stage is being scanned.
+  const scanned = [...runtime.operations.waiting.values()].flatMap((each) =>
+    each.kind === "hook_written" ? [each.download] : [],
+  );
+  for (const { text, indexFetch, early: earlyStart } of [
+    ...running.values(),
+    ...early.values(),
+    ...scanned,
+  ]) {
     if (text !== null) all.add(text);
     if (indexFetch.uploadedIndex !== null) all.add(indexFetch.uploadedIndex.text);
     for (const { request, purpose } of earlyStart?.held ?? []) {
