@@ -203,6 +203,17 @@ export function seamless({ model }: CheckedRun): Invariant {
     }
     const base = model.contentOf(path, [...live][0] ?? "");
     if (live.size !== 1 || base === null || others.some(({ signedAt }) => signedAt > quietFrom)) return;
+    // A version that was signed long ago can go live while the deployment waits, and then has a period of its own.
+    const hasOtherArrived = (host: string): boolean =>
+      model
+        .replica(host, path)
+        .history.some(
+          ({ at, tree }) =>
+            at >= startedAt &&
+            !live.has(imageOf(tree)) &&
+            others.some(({ image }) => image === imageOf(tree)),
+        );
+    if ([...model.servers.keys()].some(hasOtherArrived)) return;
     const expired = assetsOf(content).find((name) => !build.has(name) && !ownFilesOf(base).has(name));
     if (expired !== undefined)
       throw new Violation(
