@@ -213,6 +213,8 @@ type FactFields = {
   damage_reported: AtPath;
   /** A queued removal was decided together with the previous one, and has waited for the disk. */
   removing: AtPath & { version: Version; isQueued: boolean };
+  /** The server applies a deletion to a path of which it has no version. */
+  setting_aside: AtPath & { deletedAt: number };
   removed: AtPath & { version: Version };
 
   // What operators and faults do.

@@ -294,6 +294,15 @@ export class Model {
         replica.removing = fact.version;
         replica.accepted = replica.confirmed = null;
         return;
+      case "setting_aside":
+        // A version that a crash left without a state file is now a tree without a record, as after a lost database.
+        if (
+          replica.confirmed === null &&
+          this.env.records(host, path).committed === null &&
+          (replica.version?.timestamp ?? Infinity) < fact.deletedAt
+        )
+          replica.version = null;
+        return;
       case "removed":
         replica.removed = newestOf(replica.removed, fact.version);
         return;

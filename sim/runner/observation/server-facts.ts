@@ -89,6 +89,8 @@ function recordEffect(
       record({ kind: "votes_stored", host, state: request.state });
     if (request.kind === "remove")
       record({ kind: "removing", host, path: request.place.path, version: request.floor, isQueued });
+    if (request.kind === "examine_path" && request.deletion !== null)
+      record({ kind: "setting_aside", host, path: request.place.path, deletedAt: request.deletion.time });
     if (request.kind === "put_promise" || request.kind === "put_state")
       record({ kind: "recording", host, path: request.place.path, version: versionIn(request.state) });
   }
