@@ -49,7 +49,7 @@ export function updateTargets(session: Session, changeOf: (target: Target) => Ta
   session.reporter.note(
     printable(`Updated ${Array.from(keys, (key) => `\`${key}\``).join(" and ")} in ${file}.`),
   );
-  session.hasSaved = true;
+  session.hasChangedProject = true;
   session.target = loadTarget(name);
 }
 
@@ -115,14 +115,14 @@ export async function recordServers(
     ...joined,
   ];
   // The user may have meant the difference as an edit, as with `git revert`.
-  const warnOfList = (message: string): void =>
+  const warnAboutUpdate = (message: string): void =>
     warn(session.reporter, "server_list_updated", `${join(directory.path, CLUSTER_FILE)} ${message}`);
   for (const { address, ssh } of directory.servers.filter((each) => !servers.includes(each)))
-    warnOfList(
+    warnAboutUpdate(
       `no longer lists ${address}, which has left the cluster: to add it again, run \`ciruela setup ${ssh}\``,
     );
   for (const { address } of unknown.filter(({ isNamed }) => !isNamed))
-    warnOfList(
+    warnAboutUpdate(
       `now lists ${address}, which is a member: to remove that server, delete its line, and run \`ciruela setup\``,
     );
   const present = addresses.flatMap((address) => find([...servers, ...before], address) ?? []);

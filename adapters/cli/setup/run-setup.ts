@@ -57,15 +57,8 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
         printable(formatFault(fault)),
         fault.host === null ? {} : { host: fault.host },
       );
-    reporter.note(
-      printable(
-        session?.hasChanged === true
-          ? describeUnfinished(error, session)
-          : session?.hasSaved === true
-            ? "No server was changed."
-            : "Nothing was changed.",
-      ),
-    );
+    const unchanged = session?.hasChangedProject === true ? "No server was changed." : "Nothing was changed.";
+    reporter.note(printable(session?.hasChanged === true ? describeUnfinished(error, session) : unchanged));
     return SYSEXIT_BY_REASON[error.faults[0]?.reason ?? "bug"];
   } finally {
     process.off("exit", noteInterruption);
@@ -116,7 +109,7 @@ function openSession(command: SetupCommand, context: CommandContext): Session {
     target,
     directory,
     hasChanged: false,
-    hasSaved: false,
+    hasChangedProject: false,
     hasRevoked: false,
   };
 }

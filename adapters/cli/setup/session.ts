@@ -37,13 +37,13 @@ export type Session = CommandContext & {
   /** True once a server has been changed in a way that outlasts a failure. */
   hasChanged: boolean;
   /** True once a file of the project has been changed. */
-  hasSaved: boolean;
+  hasChangedProject: boolean;
   /** True once a key or token has been removed from a server. */
   hasRevoked: boolean;
 };
 
 export function saveDirectory(session: Session, directory: ClusterDirectory): void {
   saveClusterDirectory(session.directory, directory);
-  session.hasSaved ||= !isDeepStrictEqual(session.directory, directory);
+  session.hasChangedProject ||= !isDeepStrictEqual(session.directory, directory);
   session.directory = directory;
 }
