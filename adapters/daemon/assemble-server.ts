@@ -22,6 +22,7 @@ import {
 } from "../../kernel/server/monitoring/status/status.ts";
 import { formatAddress, splitAddress } from "../net/address.ts";
 import { createClock } from "../runtime/clock.ts";
+import { hasherName } from "../crypto/primitives/blake2b.ts";
 import { createDigester } from "../crypto/primitives/digester.ts";
 import { createCompressor } from "../net/compression/brotli.ts";
 import { createDriver } from "../runtime/driver.ts";
@@ -214,6 +215,7 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
     },
   });
   keyring.onChange(() => streams.announceKeys(keyring.now().keys.map(({ id }) => id)));
+  const hasher = await hasherName();
   const driver = createDriver(machine, {
     clock,
     datagrams,
@@ -388,7 +390,7 @@ export async function serve(options: ServeOptions): Promise<RunningServer> {
         const faults = options.files.hookErrors(key);
         return [key, { ...each, hook_errors: faults.map(({ what }) => what), hook_faults: faults }] as const;
       });
-      return { ...page, directories: Object.fromEntries(directories), version: options.version };
+      return { ...page, directories: Object.fromEntries(directories), version: options.version, hasher };
     }
     if (path !== "/status/") return page;
     return { ...page, version: options.version, process: stats.process(), threads: stats.threads() };

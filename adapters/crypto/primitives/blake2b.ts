@@ -12,6 +12,8 @@ import { hasNativeBindings } from "../../process/native-bindings.ts";
 /** Hashes `bytes` and writes the 32-byte digest to `into` at offset `at`. */
 export type Blake2b = (bytes: Uint8Array, into: Uint8Array, at: number) => void;
 
+export type HasherName = "libsodium" | "webassembly";
+
 const DIGEST_BYTES = 32;
 /** Shared library names for the two ABI versions that libsodium has had since 2017. */
 const LIBRARIES = ["libsodium.so.23", "libsodium.so.26"];
@@ -21,13 +23,29 @@ const ABC_DIGEST_HEX = "bddd813c634239723171ef3fee98579b94964e3bb1cb3e427262c8c0
 let sodiumLoad: Promise<Blake2b | null> | null = null;
 
 /** @param native  pass false to use WebAssembly even if libsodium is installed */
-export async function createBlake2b(
-  native = process.env["CIRUELA_NO_SODIUM"] === undefined,
-): Promise<Blake2b> {
-  const sodiumHash = native && (await hasNativeBindings()) ? await (sodiumLoad ??= loadSodium()) : null;
+export async function createBlake2b(native = isSodiumAllowed()): Promise<Blake2b> {
+  const sodiumHash = native ? await findSodium() : null;
   if (sodiumHash !== null) return sodiumHash;
   const hasher = await createBLAKE2b(DIGEST_BYTES * 8);
   return (bytes, into, at) => into.set(hasher.init().update(bytes).digest("binary"), at);
+}
+
+/** Returns the name of the implementation that `createBlake2b` uses. */
+export async function hasherName(): Promise<HasherName> {
+  return isSodiumAllowed() && (await findSodium()) !== null ? "libsodium" : "webassembly";
+}
+
+/** Returns true if installing libsodium would make this process hash faster. */
+export async function wouldUseSodium(): Promise<boolean> {
+  return isSodiumAllowed() && (await hasNativeBindings()) && (await findSodium()) === null;
+}
+
+function isSodiumAllowed(): boolean {
+  return process.env["CIRUELA_NO_SODIUM"] === undefined;
+}
+
+async function findSodium(): Promise<Blake2b | null> {
+  return (await hasNativeBindings()) ? (sodiumLoad ??= loadSodium()) : null;
 }
 
 export async function loadSodium(names: readonly string[] = LIBRARIES): Promise<Blake2b | null> {

@@ -91,6 +91,8 @@ const page = object({
   mode: text,
   /** The release. The daemon adds this field, because the kernel does not know it. */
   version: optional(text),
+  /** The implementation of the hash function: `libsodium` or `webassembly`. The daemon adds this field too. */
+  hasher: optional(text),
   /** The fingerprint of the cluster key that the server uses, or null in open mode. */
   fingerprint: textOrNull,
   /** The server's clock at its last gossip round, in milliseconds since the Unix epoch. */

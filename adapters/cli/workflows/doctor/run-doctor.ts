@@ -9,6 +9,7 @@ import {
   CHECKS,
   type Finding,
 } from "../../../client/diagnosis/findings.ts";
+import { wouldUseSodium } from "../../../crypto/primitives/blake2b.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import type { AccessOptions, GlobalOptions } from "../../args/options.ts";
@@ -17,6 +18,7 @@ import { SYSEXIT } from "../../session/exit-status.ts";
 import { requireSigningKeys, setUpReadAccess, withoutKeyBanner } from "../../session/load-credentials.ts";
 import { isManagedBySetup, SETUP_NOTE } from "../cluster/drift.ts";
 import type { TrustError } from "./network-checks.ts";
+import { explainSlowHashing } from "./hashing-note.ts";
 import { explainPairSetting } from "./pair-note.ts";
 import { runChecks } from "./run-checks.ts";
 import { checkSource } from "./source-check.ts";
@@ -75,7 +77,7 @@ export async function runDoctor(
     const isIncomplete =
       cluster.up.length > 0 && expected.some((id) => !cluster.up.some(({ survey }) => survey.machine === id));
     const isUnsettled = isIncomplete || transient.some((check) => results[check].findings.length > 0);
-    return { results, pairNote, isUnsettled, isManaged: isManagedBySetup(cluster.up) };
+    return { results, pairNote, isUnsettled, up: cluster.up };
   };
   const retryUntil = performance.now() + (expected.length > 0 ? SETUP_SETTLE_MS_MAX : 0);
   let examined = await examine();
@@ -83,15 +85,17 @@ export async function runDoctor(
     examined = await setTimeout(SETTLE_MS).then(examine);
     if (performance.now() >= retryUntil) break;
   }
-  const { results, pairNote } = examined;
+  const { results, pairNote, up } = examined;
   for (const check of CHECKS) printCheck(check, results[check], reporter);
   if (pairNote !== null) reporter.note(pairNote);
+  const hashingNote = explainSlowHashing(up, await wouldUseSodium());
+  if (hashingNote !== null) reporter.note(hashingNote);
   if (destination !== null)
     reporter.note(
       `note: only the target's destination, ${destination}, was fully checked: use --all to check every path`,
     );
   const findings = CHECKS.flatMap((check) => results[check].findings);
-  if (examined.isManaged && findings.length > 0) reporter.note(`note: ${SETUP_NOTE}`);
+  if (isManagedBySetup(up) && findings.length > 0) reporter.note(`note: ${SETUP_NOTE}`);
   const failures = findings.filter(({ status }) => status === "failed").length;
   const counts = `${pluralise(failures, "failure")} and ${pluralise(findings.length - failures, "warning")}`;
   const proxyFailure = command.access.diagnostics.describeProxyFailure();

@@ -158,3 +158,17 @@ test("warns about a misspelt voter", { tags: "extended" }, async () => {
     .poll(() => doctor("-i", rig.keyFile, rig.addressOf(1)), WAIT)
     .toMatchObject({ status: 0, findings: [finding] });
 });
+
+test("names a server that hashes without libsodium, and still passes with --strict", async () => {
+  await rig.stop(2);
+  await rig.startUnder(["env", "CIRUELA_NO_SODIUM=1"], 2);
+  const args = rig.signed("doctor", "--strict", "--cluster", TEST_CLUSTER_KEY.id, rig.addressOf(1));
+  await expect
+    .poll(() => rig.client(args), WAIT)
+    .toMatchObject({
+      status: 0,
+      stderr: expect.stringMatching(
+        /libsodium is not in use on .*2: install it with .*, and restart ciruela-server/,
+      ),
+    });
+});
