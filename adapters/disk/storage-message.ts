@@ -25,6 +25,8 @@ export type StorageThreadOptions = {
   readonly program?: string;
   /** The context argument for every storage routine. It must be plain data, because it is copied between threads. */
   readonly context: unknown;
+  /** Set if the process may outlive the pool. An idle thread then holds no descriptor that its termination would leak. */
+  readonly closesRoots?: boolean;
 };
 
 /** A storage thread's `workerData`: its startup options and the memory that all threads share. */
@@ -74,7 +76,8 @@ export function detachRequest(request: DiskRequest, transferList: Set<ArrayBuffe
   }
   if (request.kind === "store_index")
     return { ...request, text: copyForTransfer(request.text, transferList) };
-  const isWrite = request.kind === "write_block" || request.kind === "write_blocks";
+  const isWrite =
+    request.kind === "write_block" || request.kind === "write_blocks" || request.kind === "copy_blocks";
   return isWrite ? { ...request, bytes: copyForTransfer(request.bytes, transferList) } : request;
 }
 

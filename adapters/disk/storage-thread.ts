@@ -134,6 +134,7 @@ async function main(port: MessagePort, start: StorageThreadData): Promise<void> 
         sentAt = performance.now();
       }
     }
+    if (start.closesRoots === true && runnable.length + flushing === 0) fs.closeRoots();
     if (results.length > 0) send(port, results);
     flushes.start();
     current = null;

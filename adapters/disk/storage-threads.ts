@@ -23,6 +23,8 @@ import {
   finishRequest,
   startNextRequest,
 } from "../../kernel/storage/lock-scheduler.ts";
+import { adoptResult } from "../../kernel/storage/buffer-ownership.ts";
+import type { DiskRequestKind } from "../../kernel/storage/disk-requests.ts";
 import { requestSpecOf } from "../../kernel/storage/request-table.ts";
 import { VERIFIED_TABLE_BYTES } from "../../kernel/storage/io/verified-file-table.ts";
 import type { DiskResult } from "../../kernel/storage/disk-results.ts";
@@ -81,6 +83,7 @@ type Callbacks = {
 };
 
 type Assignment = {
+  readonly kind: DiskRequestKind;
   readonly thread: PoolThread;
   readonly slow: boolean;
   readonly slot: PoolAllocation | null;
@@ -126,6 +129,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
       workerData: {
         ...(program === undefined ? {} : { program }),
         context,
+        closesRoots: options.closesRoots === true,
         slots,
         watched,
         verified,
@@ -187,7 +191,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
     callbacks.delete(op);
     finishRequest(dispatch, op);
     scheduleDispatch();
-    done(result);
+    done(adoptResult(assignment.kind, result));
   }
 
   /** Dispatches once per event-loop iteration, so that each thread gets all its new requests in one message. */
@@ -221,7 +225,7 @@ export async function openStorageThreadPool(options: StorageThreadPoolOptions): 
         isQuick && "bytes" in original && transferableBufferOf(original) === null
           ? bufferPool.put(original.bytes)
           : null;
-      assignments.set(op, { thread, slow, slot });
+      assignments.set(op, { kind: original.kind, thread, slow, slot });
       const request = slot === null ? original : { ...original, bytes: NO_BYTES };
       const lent = indexes.forRequest(request);
       thread.outbox.push({ op, request, slot, lent });

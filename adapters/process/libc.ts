@@ -72,6 +72,7 @@ const attachFilterC = libc.func("int setsockopt(int fd, int level, int name, voi
 const futimensC = libc.func("int futimens(int fd, int64_t *times)");
 const utimensatC = libc.func("int utimensat(int dir, uint8_t *name, int64_t *times, int flags)");
 const flockC = libc.func("int flock(int fd, int operation)");
+const ioctlC = libc.func("int ioctl(int fd, unsigned long request, void *argument)");
 const accept4C = libc.func("int accept4(int fd, uint8_t *address, uint32_t *length, int flags)");
 const inetPtonC = libc.func("int inet_pton(int family, uint8_t *text, uint8_t *into)");
 const inetNtopC = libc.func("void *inet_ntop(int family, uint8_t *address, uint8_t *into, uint32_t length)");
@@ -223,6 +224,9 @@ const SYNC_FILE_RANGE_WAIT_BEFORE = 1;
  */
 export function waitForWriteBack(fd: number): void {
   checkResult(syncFileRangeC(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE));
+}
+export function ioctl(fd: number, request: number, argument: ArrayBufferView): void {
+  checkResult(ioctlC(fd, request, argument));
 }
 export function flockExclusive(fd: number): void {
   checkResult(flockC(fd, LOCK_EX | LOCK_NB));

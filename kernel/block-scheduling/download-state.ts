@@ -1,7 +1,13 @@
 /** The state of one download, the outputs that it produces, and queries that depend only on that state. */
 import type { PendingUpload } from "../reconciliation/catalog.ts";
 import type { DirectoryConfig, Limits } from "../boundary/config.ts";
-import type { DataAmount, DiskRequest, ImageLocation, TransferCounters } from "../storage/disk-requests.ts";
+import type {
+  DataAmount,
+  DiskRequest,
+  ImageLocation,
+  RunCopy,
+  TransferCounters,
+} from "../storage/disk-requests.ts";
 import type { MonoMs, OpId, UnixMs, VPath } from "../core/model/ids.ts";
 import type { RecipeTable } from "../core/delta/recipes.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
@@ -22,7 +28,7 @@ import type { BlockDeltas } from "./deltas/delta-state.ts";
 import type { Neighbour, Neighbours } from "./sources/neighbours.ts";
 import type { SourceCandidate, DownloadSource, DownloadSources } from "./sources/source-selection.ts";
 import type { CrossZoneState } from "./sources/zones.ts";
-import { hasBit } from "./blocks/bitmap.ts";
+import { hasBit } from "../core/base/bitmap.ts";
 import type { Feature, Features } from "../core/features/feature.ts";
 import type { Release } from "../core/model/release.ts";
 import type { OldTreeFate } from "../storage/disk-results.ts";
@@ -202,6 +208,17 @@ type IndexFetchState = {
   indexTimeouts: number;
 };
 
+/** State of `local-copies.ts`. */
+export type LocalCopies = {
+  readonly queue: readonly RunCopy[];
+  /** The position in `queue` of the next copy to request. */
+  next: number;
+  readonly running: Set<OpId>;
+  /** Bitmap of the blocks in `queue`, and the number of those that are not stored. */
+  readonly planned: Uint8Array;
+  missingBlocks: number;
+};
+
 /** State for preparing and committing the stage (`stage-lifecycle.ts`). */
 type StagingState = {
   /**
@@ -215,6 +232,8 @@ type StagingState = {
   incomplete: number;
   /** True if the stage must be recreated from scratch, because flushing it to disk has failed. */
   afresh: boolean;
+  /** Set until the blocks that other local files have are all stored, or have slots. */
+  copies?: LocalCopies;
 };
 
 /** Tracks which stored blocks were announced to followers (`sources/block-announcements.ts`) and peers. */
@@ -314,7 +333,7 @@ export type DownloadDiskPurpose =
       /** The compressed form of exactly these blocks, if neighbours may request them. */
       readonly stream?: CompressedData;
     }
-  | { readonly kind: "basis"; readonly op: OpId }
+  | { readonly kind: "basis" | "copy"; readonly op: OpId }
   | { readonly kind: "delta"; readonly batch: OpId }
   | { readonly kind: "repeat"; readonly slots: readonly number[]; readonly op: OpId };
 
@@ -434,7 +453,7 @@ export function progressMask(download: Download): number {
   const { slots, phase } = download;
   if (phase.kind === "waiting" || phase.kind === "loading") return phase.mask;
   if (slots === null || phase.kind === "resting") return 0;
-  if (allStored(slots)) return MASK_WHOLE;
+  if (allStored(slots) && download.staging.copies === undefined) return MASK_WHOLE;
   return download.isFromScratch ? sliceMaskOf(slots) : MASK_INDEX;
 }
 
@@ -442,10 +461,11 @@ export function progressMask(download: Download): number {
  * Returns true if the download has received nothing since `since`, or was idle when it yielded its index memory.
  * Pending writes count as activity.
  */
-export function isDownloadIdle({ phase, slots, progress }: Download, since: number): boolean {
+export function isDownloadIdle(download: Download, since: number): boolean {
+  const { phase, slots, progress } = download;
   const { lastProgressAt, idleMs } = progress;
   if (phase.kind === "waiting") return idleMs > 0;
-  if (slots !== null && countSlots(slots, "writing") > 0) return false;
+  if (isCopyingLocally(download) || (slots !== null && countSlots(slots, "writing") > 0)) return false;
   return (phase.kind === "asking" || phase.kind === "blocks") && lastProgressAt <= since;
 }
 
@@ -461,6 +481,21 @@ export function commitStatusOf(download: Download | undefined): "running" | "unk
 /** Returns true if the download has neighbours, and all servers among its sources exchange block announcements. */
 export function isAnnouncing({ neighbours, scheduler }: Download): boolean {
   return neighbours.all.size > 0 && scheduler.coversAllSources;
+}
+
+export function isCopyingLocally({ staging: { copies } }: Download): boolean {
+  return copies !== undefined && copies.running.size > 0;
+}
+
+/** Records that blocks have been written to the stage. */
+export function recordArrival(download: Download, now: MonoMs): void {
+  const { progress } = download;
+  progress.lastProgressAt = now;
+  progress.idleMs = 0;
+  progress.arrivals += 1;
+  // Restart the timer that runs after the download loses its source. The servers may still be able to complete the image
+  // among themselves.
+  if (download.sourceLostSince !== null) download.sourceLostSince = now;
 }
 
 export function hasStored(download: Download, block: number): boolean {

@@ -11,8 +11,8 @@
  * - `loading` looks for the index on the local disk.
  * - `asking` requests the index from one source, then from another after a timeout.
  * - `checking` applies the delta, then hashes and parses the index on a storage thread.
- * - `preparing` creates or resumes the stage and links reusable files into it.
- * - `blocks` requests the missing blocks concurrently, and writes each block whose hash is correct.
+ * - `preparing` creates or resumes the stage and links or clones local data into it.
+ * - `blocks` requests the missing blocks concurrently, and writes each block whose hash is correct. It also copies local ones.
  *
  * `index-fetch.ts` implements the first three phases, `scheduler.ts` the `blocks` phase, and `stage-lifecycle.ts` the
  * others. This module routes events to them. An event only updates the state. `planDownload` then decides from the state
@@ -53,9 +53,11 @@ import {
   type Download,
   type DownloadContext,
   hasSlots,
+  isCopyingLocally,
 } from "./download-state.ts";
 import { SOURCES_FRESH_MS, invalidateSources, refreshSources } from "./sources/source-discovery.ts";
 import {
+  fetchUncopiedBlocks,
   handlePreparedStage,
   requestCommit,
   requestRecovery,
@@ -75,6 +77,7 @@ import {
   startLoadingIndex,
   startIndexFetch,
 } from "./index-fetch.ts";
+import { handleLocalCopyResult } from "./local-copies.ts";
 import { scheduleRequests } from "./scheduler.ts";
 import { assert, unreachable } from "../core/base/assert.ts";
 import type { DiskResult } from "../storage/disk-results.ts";
@@ -226,6 +229,11 @@ export function planDownload(download: Download, view: DownloadContext): void {
   refreshSources(download, view);
   writePushedBlock(download, view);
   if (!download.scheduler.isFollowing) return;
+  if (download.staging.copies !== undefined && allStored(download.slots)) {
+    endDeltaBatches(download, view);
+    if (isCopyingLocally(download)) return;
+    fetchUncopiedBlocks(download, view);
+  }
   if (!allStored(download.slots)) {
     planDuplicateCopies(download, view);
     scheduleRequests(download, view);
@@ -301,6 +309,8 @@ function applyDiskResult(
       if (!result.ok || result.value.kind !== "stage") return false;
       handlePreparedStage(download, result.value, view);
       return true;
+    case "copy":
+      return handleLocalCopyResult(download, purpose.op, result, view);
     case "write":
       return handleWriteResult(download, purpose, result, view);
     case "repeat":

@@ -298,6 +298,9 @@ export function releaseIndex(download: Download, view: DownloadContext): void {
 export function freeMemory(download: Download): void {
   download.index = null;
   download.text = null;
+  // Only another preparation of the stage finds the local copies again.
+  if (download.staging.copies !== undefined) download.stored = new Uint8Array(0);
+  delete download.staging.copies;
   download.slots = null;
   download.deltas = { kind: "undecided" };
   download.blocks = new Uint32Array(0);

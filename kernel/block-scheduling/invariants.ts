@@ -1,7 +1,7 @@
 /** The invariants of one download: its slots, windows and bitmaps agree with each other and with its requests. */
 import { assert } from "../core/base/assert.ts";
 import { all, isAscending, sum } from "../core/base/iterables.ts";
-import { hasBit } from "./blocks/bitmap.ts";
+import { hasBit } from "../core/base/bitmap.ts";
 import { countSlots, type SlotKind, sliceOf, slotStateOf } from "./blocks/block-states.ts";
 import {
   type Download,
@@ -27,6 +27,10 @@ export function assertInvariants(
   assert(
     !DISK_PHASES.includes(phase.kind) || disk.length > 0 || early !== null,
     "a download that waits for the disk has a disk request",
+  );
+  assert(
+    all(download.staging.copies?.running ?? [], (op) => disk.some((each) => "op" in each && each.op === op)),
+    "a running local copy has a disk request",
   );
   assert(
     download.scheduler.peerBlocksInFlight ===

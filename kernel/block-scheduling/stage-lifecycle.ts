@@ -13,13 +13,16 @@ import {
   type DownloadContext,
   type DownloadOutput,
   downloadLocationOf,
+  type FetchingDownload,
   hasSlots,
   hasStored,
 } from "./download-state.ts";
+import { expectedBlocksOf, startLocalCopies } from "./local-copies.ts";
 import { recordStepTime } from "./sources/neighbour-timeout.ts";
 import { countCopies } from "./sources/neighbours.ts";
 import { restartShare } from "./sources/source-selection.ts";
 import { assert } from "../core/base/assert.ts";
+import { hasBit } from "../core/base/bitmap.ts";
 import { duplicateBlockRings } from "../core/index/blocks/duplicate-blocks.ts";
 import type { PackedIndex } from "../core/index/packed.ts";
 import type { DiskRequest } from "../storage/disk-requests.ts";
@@ -122,11 +125,13 @@ export function handlePreparedStage(
   download.staging.pendingCopies = stage.pendingCopies ?? null;
   if (stage.release !== undefined) download.release = stage.release;
   view.out.push(countReusedData(download, stage));
-  const isOpen = phase.kind === "blocks" && stage.stored.every((byte) => byte === 0);
+  const isOpen =
+    phase.kind === "blocks" && stage.runCopies === undefined && stage.stored.every((byte) => byte === 0);
   if (isOpen) for (const each of early?.held ?? []) view.out.push({ kind: "disk", download, ...each });
   else {
     download.stored = stage.stored.slice();
     download.duplicates.rings = stage.rings ?? new Uint32Array(0);
+    if (stage.runCopies !== undefined) startLocalCopies(download, stage.runCopies, view);
     openSlots(download, index, view);
   }
   // Do not report the start of a small download, because it would finish before peers received the report.
@@ -145,7 +150,8 @@ export function openSlots(download: Download, index: PackedIndex, view: Download
   // A download that started with an empty stage keeps a slot for every block, so that its slices, which are defined by
   // slot number, match those of its peers.
   const { isFromScratch } = download;
-  const isWanted = (block: number): boolean => isFromScratch || !hasStored(download, block);
+  const expected = expectedBlocksOf(download);
+  const isWanted = (block: number): boolean => isFromScratch || !hasBit(expected, block);
   let count = 0;
   for (let block = 0; block < index.blockCount; block++) if (isWanted(block)) count += 1;
   const blocks = new Uint32Array(count);
@@ -161,6 +167,12 @@ export function openSlots(download: Download, index: PackedIndex, view: Download
   download.phase = { kind: "blocks" };
   countCopies(download.neighbours, index);
   download.sources.forEach(restartShare);
+}
+
+/** Fetches the blocks that their local copies did not supply. All other blocks must be stored. */
+export function fetchUncopiedBlocks(download: FetchingDownload, view: DownloadContext): void {
+  delete download.staging.copies;
+  openSlots(download, download.index, view);
 }
 
 /** Commits a stage that has all its blocks, or only finalises it if the tree must wait for a check. */

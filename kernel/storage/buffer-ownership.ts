@@ -11,6 +11,7 @@
  * A storage routine therefore needs no care about what it returns. Only code that keeps a buffer for later requests, such
  * as a cache, must call `markShared`. The simulator applies the same rules, and detaches buffers of any size.
  */
+import { HEADROOM_BYTES, withHeadroom } from "../core/base/headroom.ts";
 import { forEachBuffer, isShared, markBufferShared } from "../core/base/shared-buffers.ts";
 import type { DiskRequest } from "./disk-requests.ts";
 import type { DiskResult } from "./disk-results.ts";
@@ -18,7 +19,7 @@ import type { DiskResult } from "./disk-results.ts";
 /** Returns the bytes whose buffer the port may take from the caller, or null if the request only lends its bytes. */
 export function consumedBytesOf(request: DiskRequest): Uint8Array | null {
   if (request.kind === "store_index") return request.text;
-  return request.kind === "write_blocks" ? request.bytes : null;
+  return request.kind === "write_blocks" || request.kind === "copy_blocks" ? request.bytes : null;
 }
 
 /**
@@ -59,6 +60,14 @@ export function detachResult(
     return isIndex ? mapFields(field, detachField) : field;
   }
   return result.ok ? { ok: true, value: mapFields(result.value, detachField) } : result;
+}
+
+/** Offers the headroom of blocks that another thread has read, so that they become a response without a copy. */
+export function adoptResult(kind: DiskRequest["kind"], result: DiskResult): DiskResult {
+  const bytes =
+    kind === "read_blocks" && result.ok && result.value.kind === "bytes" ? result.value.bytes : null;
+  if (bytes?.byteOffset === HEADROOM_BYTES && bytes.buffer instanceof ArrayBuffer) withHeadroom(bytes.buffer);
+  return result;
 }
 
 function mapFields<Fields extends object>(fields: Fields, map: (field: unknown) => unknown): Fields {

@@ -28,6 +28,8 @@ import type { SignedState } from "../core/wire/signed-state.ts";
 import type { Release } from "../core/model/release.ts";
 import type { LogWrite } from "./database/record-files.ts";
 import type { RootName } from "./io/syscall-types.ts";
+import type { Tree } from "./io/trees.ts";
+import type { BlockRun } from "../core/index/blocks/block-runs.ts";
 import type {
   RecyclingInput,
   InheritedEntries,
@@ -217,6 +219,8 @@ type DiskRequestFields = {
     heritage?: RecyclingInput;
     /** How to use the verified-file cache. If this is absent, every linked file is read and the cache is not updated. */
     verifiedCache?: VerifiedCacheMode;
+    /** If set, the unchanged blocks of large files are cloned where the file system supports that. */
+    clones?: CloneMode;
     /** If set, the end of a file whose size has changed is copied from its shifted position in the older version. */
     shiftedTails?: true;
     /**
@@ -232,17 +236,12 @@ type DiskRequestFields = {
     /** The block that came with the offer. If it completes the stage, it is written here, which saves a request. */
     pushed?: { readonly block: number; readonly bytes: Uint8Array };
   };
+  /** Executes one of the `runCopies` that `prepare_stage` has returned. */
+  copy_runs: StagedImage & { copy: RunCopy };
   /** Verifies a received block against its hash, and writes it to its position in the stage. */
   write_block: BlockData & StagedImage;
   /** Verifies and writes a batch of blocks. If any block is wrong, none is written. */
-  write_blocks: BlockRanges & {
-    place: ImageLocation;
-    stage: string;
-    /** The expected hash of each block, 32 bytes each. */
-    hashes: Uint8Array;
-    /** The contents of the blocks, concatenated. */
-    bytes: Uint8Array;
-  };
+  write_blocks: HashedBlocks & { place: ImageLocation; stage: string };
   /**
    * Copies blocks to the positions of their duplicates within a stage. `counts` gives the number of destinations in
    * `to` for each block.
@@ -470,6 +469,11 @@ type DiskRequestFields = {
   /** The requests for a client's local copy of an image: test its names, write a block, finish the copy, or discard it. */
   check_copy: LocalCopyTarget & { index: PackedIndex };
   copy_block: BlockData & LocalCopyTarget;
+  /**
+   * Writes those of several blocks that match their hashes. `backlogBytes` is the data that the download has yet to write,
+   * from which the adapter chooses its number of threads.
+   */
+  copy_blocks: HashedBlocks & LocalCopyTarget & { backlogBytes: number };
   finish_copy: LocalCopyTarget & { index: PackedIndex };
   drop_copy: LocalCopyTarget;
 };
@@ -513,6 +517,29 @@ export type BlockRanges = {
   readonly offsets: readonly number[];
   readonly lengths: readonly number[];
 };
+
+export type HashedBlocks = BlockRanges & {
+  /** The expected hash of each block, 32 bytes each. */
+  readonly hashes: Uint8Array;
+  /** The contents of the blocks, concatenated. */
+  readonly bytes: Uint8Array;
+};
+
+/** A file in any tree of the stage's base directory. */
+export type LocalFile = { readonly tree: Tree; readonly file: ByteString };
+
+/**
+ * The work of one `copy_runs` request. Without a `source`, the staged file already has the runs as clones, which only
+ * need to be verified.
+ */
+export type RunCopy = {
+  readonly entry: number;
+  readonly source: LocalFile | null;
+  readonly runs: readonly BlockRun[];
+};
+
+/** With `verify`, every cloned block is read, whatever the verified-file cache knows. */
+export type CloneMode = "trust" | "verify";
 
 /** The position of a block in the stage, and the ranges of it that an old version supplies, in ascending order. */
 export type BlockRecipe = FileRange & { readonly copies: readonly OldCopy[] };

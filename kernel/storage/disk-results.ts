@@ -17,12 +17,14 @@ import type { DigestCacheLookup } from "./source/digest-cache.ts";
 import type { AppliedExclusions } from "./source/exclusions.ts";
 import type { Observations } from "./source/stat-fingerprints.ts";
 import type { CheckedProblem } from "./recovery/startup-checks.ts";
+import type { BlockRun } from "../core/index/blocks/block-runs.ts";
 import type {
   DiskRequest,
   PieceMatches,
   TransferCounters,
   DataAmount,
   RetainedTree,
+  RunCopy,
 } from "./disk-requests.ts";
 
 /**
@@ -146,6 +148,8 @@ export type DiskValue =
   | ({ readonly kind: "matches" } & PieceMatches)
   /** Bitmap of the blocks that a search found, or that were rebuilt, and that are now in the stage. */
   | { readonly kind: "found"; readonly found: Uint8Array }
+  /** The runs of a `copy_runs` request that are now in the stage. */
+  | { readonly kind: "copied"; readonly runs: readonly BlockRun[] }
   /**
    * A prepared stage. `stored` is a bitmap, least significant bit first, of the blocks that are present and verified.
    */
@@ -161,6 +165,12 @@ export type DiskValue =
       readonly linkedBytes: number;
       readonly reusedBlocks: number;
       readonly reusedBytes: number;
+      /** The part of `reusedBytes` that was cloned, and so took no space. */
+      readonly clonedBytes?: number;
+      /** Local blocks of large files, which are not `stored` until a `copy_runs` request has verified them. */
+      readonly runCopies?: readonly RunCopy[];
+      /** The part of `runCopies` that is cloned already, and so needs no space. */
+      readonly unverifiedBytes?: number;
       /**
        * The size in bytes of the image that this stage will replace. Only set if that image was among the request's
        * `sources`.

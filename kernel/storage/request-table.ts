@@ -14,7 +14,8 @@ import { FsFailure, type RootName, type StorageRoutine } from "./io/syscall-type
 import { listChanges } from "./commit/changed-files.ts";
 import { writeCleanShutdownMarker } from "./database/clean-shutdown.ts";
 import { commitStage, finaliseWithoutCommit } from "./commit/commit.ts";
-import { copyBlock, dropCopy, finishCopy } from "./source/write-download.ts";
+import { copyDeferredRuns } from "./reuse/copy-runs.ts";
+import { beginCopy, copyBlock, copyBlocks, dropCopy, finishCopy } from "./source/write-download.ts";
 import { writeHookState, readHookStates } from "./database/hook-state.ts";
 import { encodeIndexDelta, reconstructIndex, loadIndexOrChecksums } from "./database/index-delta.ts";
 import {
@@ -66,7 +67,6 @@ import { saveTransfer } from "./database/transfer-counters.ts";
 import { verifySource } from "./source/verify-source.ts";
 import { findDeletedTrees } from "./recovery/find-deleted-trees.ts";
 import { findModifiedPaths } from "./recovery/detect-hook-writes.ts";
-import { checkDownloadNames } from "./source/check-download-names.ts";
 import type { DiskResult, DiskValue } from "./disk-results.ts";
 import { confirmHookTree, locateHookTree } from "./commit/hook-tree.ts";
 
@@ -162,7 +162,7 @@ type WorkClass = {
   readonly isWrite: boolean;
   /** True if the request goes ahead of the rest of the queue, because another machine is waiting for it. */
   readonly isUrgent: boolean;
-  /** True if the request touches only a few blocks, and neither syncs nor lists a directory. */
+  /** True if the request touches only a few megabytes, and neither syncs nor lists a directory. */
   readonly isQuick: boolean;
   /**
    * True if the request only touches files in the database, not the image's tree, even though it has an image path as
@@ -233,6 +233,13 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
     ...sources.map((source) => source.image),
     image,
   ]),
+  copy_runs: row(
+    SHARED_PATH,
+    WRITES_BLOCKS,
+    copyDeferredRuns,
+    (runs) => ({ kind: "copied", runs }),
+    ownImageOnly,
+  ),
   write_block: row(SHARED_PATH, WRITES_BLOCKS, (_, request) => writeBlock(request), done),
   write_blocks: row(SHARED_PATH, WRITES_BLOCKS, (_, request) => writeBlocks(request), done),
   repeat_blocks: row(SHARED_PATH, WRITES, (_, request) => copyDuplicateBlocks(request), done),
@@ -308,9 +315,20 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   summarise_sources: row(null, SERVES, (_, request) => summariseSources(request), sums),
   sum_source: row(null, READS, (_, request) => checksumSourceFile(request), sums),
   // Downloading an image into a client's local directory.
-  check_copy: row(COPY, WRITES, (_, request) => checkDownloadNames(request, request.index), done),
+  check_copy: row(
+    COPY,
+    WRITES,
+    (_, request, largeBytes) => beginCopy(request, request.index, largeBytes),
+    done,
+  ),
   copy_block: row(SHARED_COPY, WRITES, (_, request) => copyBlock(request), done),
-  finish_copy: row(COPY, WRITES, (_, request) => finishCopy(request, request.index), done),
+  copy_blocks: row(SHARED_COPY, WRITES_BLOCKS, (_, request) => copyBlocks(request), found),
+  finish_copy: row(
+    COPY,
+    WRITES,
+    (_, request, largeBytes) => finishCopy(request, request.index, largeBytes),
+    done,
+  ),
   drop_copy: row(COPY, WRITES, (_, request) => dropCopy(request), done),
 };
 

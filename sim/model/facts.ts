@@ -225,6 +225,8 @@ type FactFields = {
   /** The fault can have effects until the time `until`. */
   impaired: AtHost & { impairment: Impairment; until: number };
   /** A file of a live or hidden tree was modified. An edit also changes its timestamps, unlike bit rot. */
+  /** The file `inode` has received a clone of data from the file `source`, with any damage. */
+  file_cloned: AtHost & { inode: number; source: number };
   file_damaged: AtHost & { inode: number; isEdit: boolean };
   /** `origin` names the server whose disk was cloned. */
   disk_replaced: AtHost & { origin: string | null };

@@ -379,6 +379,12 @@ export class Model {
       case "clock_stepped":
         state.clockSteps.push({ at, ms: fact.ms, wallBefore: this.env.wall(host) });
         return;
+      case "file_cloned": {
+        const inherited = state.damage.get(fact.source);
+        if (inherited !== undefined && !(inherited.isEdit && state.damage.has(fact.inode)))
+          state.damage.set(fact.inode, inherited);
+        return;
+      }
       case "file_damaged":
         state.damage.set(fact.inode, { at, isEdit: fact.isEdit });
         return;

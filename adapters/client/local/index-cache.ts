@@ -6,6 +6,7 @@
  * every later read would checksum it in vain.
  */
 import { existsSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/core/index/packed.ts";
@@ -27,6 +28,8 @@ import { createSourceStorage, type SourceStorage } from "./source-storage.ts";
 /** An index smaller than this is not cached, because downloading it in full is as fast as downloading a delta. */
 const CACHED_BYTES_MIN = 64 * 1024;
 const FOOTER_BYTES = 65;
+/** One connection cannot keep more threads busy with hashing and writing. */
+const DOWNLOAD_THREADS_MAX = 3;
 
 /**
  * The cached index text to pass to a reader, and a storage wrapper that caches the index which the reader downloads.
@@ -68,7 +71,7 @@ function locateEntry({ access, hosts, path }: IndexCacheKey): EntryLocation | nu
  * @param isCurrent false if the reader requests a particular version, whose size says nothing about the current one
  */
 export async function openIndexCache(key: IndexCacheKey | null, isCurrent: boolean): Promise<PathIndexCache> {
-  const disk = await createSourceStorage(1);
+  const disk = await createSourceStorage(Math.min(DOWNLOAD_THREADS_MAX, availableParallelism()));
   const location = key && locateEntry(key);
   if (location === null) return { last: {}, storage: disk };
   const fs = await cacheFileSystem();

@@ -1,8 +1,8 @@
 /**
  * The client's implementation of the storage port.
  *
- * Directory scans and block reads run on the main thread, which avoids message passing. Hashing also runs there, one
- * request at a time, until a backlog justifies starting worker threads.
+ * Directory scans and block reads run on the main thread, which avoids message passing. Hashing, and writing the
+ * blocks of a download, also run there, one request at a time, until a backlog justifies starting worker threads.
  */
 import type { RootName, FlattenedRoutine } from "../../../kernel/storage/io/syscall-types.ts";
 import { routineFor } from "../../../kernel/storage/request-table.ts";
@@ -10,6 +10,8 @@ import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import { flattenRoutine, resumeRoutine } from "../../../kernel/storage/io/interpreter.ts";
 import type { DiskResult } from "../../../kernel/storage/disk-results.ts";
 import { selectFileSystem } from "../../disk/select-file-system.ts";
+import { transferableBufferOf } from "../../disk/storage-message.ts";
+import { freeBuffer } from "../../process/frame-transfer.ts";
 import type { StorageThreadPool } from "../../disk/storage-threads.ts";
 import type { Storage } from "../../runtime/ports.ts";
 import { precompose } from "./precompose.ts";
@@ -21,6 +23,8 @@ import { isInRemovedWorkingDirectory } from "./working-directory.ts";
  * source of many small files still has a backlog of requests after the delay.
  */
 const WORKER_START_BYTES_MIN = 512 * 1024 * 1024;
+/** A download gains sooner, because its main thread also receives the data. */
+const DOWNLOAD_WORKER_START_BYTES_MIN = 128 * 1024 * 1024;
 const WORKER_START_DELAY_MS = 8_000;
 const WORKER_START_BACKLOG_MIN = 6;
 const REQUESTS_PER_WORKER = 3; // Requests in flight per worker thread, so that the next one is ready when one finishes.
@@ -32,7 +36,10 @@ const MAIN_THREAD_CONTEXT = { ...CONTEXT, precompose }; // A function cannot be 
 export type SourceStorage = Storage & {
   /** Releases the open source directories, as soon as the running requests have ended. */
   close(): void;
-  /** Await this before the process exits, which would abort it if a worker were loading its native module. */
+  /**
+   * Lets the workers finish their requests, and stops them. Await this before the process exits, which would abort it if a
+   * worker were loading its native module.
+   */
   stopWorkers(): Promise<void>;
 };
 
@@ -68,6 +75,7 @@ export async function createSourceStorage(
   let workers: StorageThreadPool | null = null;
   let workerStart: Promise<void> | null = null;
   let hashingStartedAt = 0;
+  let onWorkersIdle = (): void => {};
 
   function resumeRoutines(): void {
     isScheduled = false;
@@ -109,6 +117,7 @@ export async function createSourceStorage(
         workerRequestCount += 1;
         workers.run(queued.request, (result) => {
           workerRequestCount -= 1;
+          if (workerRequestCount === 0) onWorkersIdle();
           queued.done(result);
           dispatchHashRequests();
         });
@@ -118,6 +127,8 @@ export async function createSourceStorage(
           request: queued.request,
           done(result) {
             isHashingOnMainThread = false;
+            const consumed = transferableBufferOf(queued.request);
+            if (consumed !== null) freeBuffer(consumed);
             queued.done(result);
             dispatchHashRequests();
           },
@@ -133,6 +144,7 @@ export async function createSourceStorage(
       // `workerCount` threads for hashing.
       threads: workerCount === 1 ? 1 : workerCount + 1,
       context: CONTEXT,
+      closesRoots: true,
       died(error) {
         throw error; // The dead worker's requests would never complete.
       },
@@ -170,7 +182,11 @@ export async function createSourceStorage(
     },
     async stopWorkers() {
       await workerStart;
-      await workers?.close();
+      const pool = workers;
+      workers = null;
+      hashQueue.length = 0;
+      if (workerRequestCount > 0) await new Promise<void>((resolve) => (onWorkersIdle = resolve));
+      await pool?.close();
     },
     run(request, done) {
       // A removed working directory would be scanned as an empty tree and then deployed, so fail instead.
@@ -178,14 +194,16 @@ export async function createSourceStorage(
         setImmediate(done, { ok: false, code: "missing", detail: "root: the working directory was removed" });
         return;
       }
-      if (request.kind !== "digest_files")
+      if (request.kind !== "digest_files" && request.kind !== "copy_blocks")
         return runOnMainThread(usesCache ? withScanCache({ request, done }) : { request, done });
       if (hashingStartedAt === 0) hashingStartedAt = performance.now();
       hashQueue.push({ request, done });
       const isSlow =
         hashQueue.length >= WORKER_START_BACKLOG_MIN &&
         performance.now() - hashingStartedAt > WORKER_START_DELAY_MS;
-      if (workerCount > 0 && (isSlow || (request.backlogBytes ?? 0) >= WORKER_START_BYTES_MIN))
+      const bytesMin =
+        request.kind === "copy_blocks" ? DOWNLOAD_WORKER_START_BYTES_MIN : WORKER_START_BYTES_MIN;
+      if (workerCount > 0 && (isSlow || (request.backlogBytes ?? 0) >= bytesMin))
         workerStart ??= startWorkers().catch(() => {}); // If no worker starts, the main thread hashes everything.
       dispatchHashRequests();
     },

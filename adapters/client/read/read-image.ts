@@ -97,7 +97,10 @@ export async function prepareReader(path: VPath, wanted: ReadTarget, source: Rea
     await runClientMachine(
       { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
       { access, features, storage, ...hooks },
-    ).finally(() => storage.close());
+    ).finally(() => {
+      storage.close();
+      return storage.stopWorkers();
+    });
     return readResultOf(state) ?? errorResult("unreachable");
   };
   return { state, startedAt, run };

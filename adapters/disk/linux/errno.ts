@@ -24,6 +24,7 @@ const CODES: ReadonlyMap<string, FsCode> = new Map([
   ["EINVAL", "unsupported"],
   ["ENOTSUP", "unsupported"],
   ["ENOSYS", "unsupported"],
+  ["ENOTTY", "unsupported"],
   ["ENAMETOOLONG", "name_too_long"],
   ["EBUSY", "busy"],
   ["EAGAIN", "busy"],

@@ -71,6 +71,8 @@ export function createContentCallHandler(
   return (call) => {
     switch (call.call) {
       case "read": {
+        if (call.isTransient === true && call.length <= buffer.length)
+          return buffer.subarray(0, readFully(call.handle, buffer, call.length, call.offset));
         const bytes = Buffer.alloc(call.length);
         onRead(bytes.buffer);
         return bytes.subarray(0, readFully(call.handle, bytes, call.length, call.offset));

@@ -29,6 +29,7 @@ import {
 } from "../../../kernel/storage/io/verified-file-table.ts";
 import { createContentCallHandler, READ_BUFFER_BYTES, writeFully } from "./content-calls.ts";
 import { type TimestampTrust, timestampTrustOf } from "../linux/file-system-types.ts";
+import { cloneRange, listSharedExtents } from "../linux/extents.ts";
 import { createMountGuard, type MountGuard } from "../linux/mount-guard.ts";
 import { mountPointsBelow } from "../linux/mount-table.ts";
 import { createOpenFiles } from "./open-files.ts";
@@ -239,6 +240,10 @@ export async function createFileSystem(
         return exportRecords(verified);
       case "import_verified":
         return importRecords(verified, call.bytes);
+      case "clone_range":
+        return cloneRange(call);
+      case "list_shared":
+        return listSharedExtents(call);
       case "checkpoint":
         return undefined;
       default:

@@ -188,6 +188,8 @@ export async function createPortableFileSystem(
       case "find_modified":
       case "link_names":
       case "record_verified":
+      case "clone_range":
+      case "list_shared":
       case "export_verified":
       case "import_verified":
         throw new ErrnoError("ENOTSUP");

@@ -46,9 +46,10 @@ import {
   type FetchingDownload,
   hasSlots,
   isFetching,
+  recordArrival,
 } from "../download-state.ts";
 import { rewindCrossZoneScan } from "../sources/zones.ts";
-import { hasBit, setBit } from "./bitmap.ts";
+import { hasBit, setBit } from "../../core/base/bitmap.ts";
 import { concatChunks } from "../../core/base/text.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
 
@@ -342,7 +343,7 @@ export function recordStoredBlocks(
   op: OpId,
   view: DownloadContext,
 ): readonly number[] {
-  const { slots, progress } = download;
+  const { slots } = download;
   const blocks: number[] = [];
   let isSliceDone = false;
   for (const slot of ownSlots) {
@@ -355,12 +356,7 @@ export function recordStoredBlocks(
     download.announcements.unannounced.push(block);
   }
   if (blocks.length === 0) return blocks;
-  progress.lastProgressAt = view.now;
-  progress.idleMs = 0;
-  progress.arrivals += 1;
-  // A block arrived, so restart the timer that runs after the download loses its source. The servers may still be able
-  // to complete the image among themselves.
-  if (download.sourceLostSince !== null) download.sourceLostSince = view.now;
+  recordArrival(download, view.now);
   // Followers learn of blocks from announcements, so the next gossip round is soon enough for a slice.
   // A single block is committed at once, and the commit is announced.
   const isAboutToCommit =

@@ -25,7 +25,7 @@ import {
   isFetching,
 } from "../download-state.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
-import { hasBit, setBit } from "./bitmap.ts";
+import { hasBit, setBit } from "../../core/base/bitmap.ts";
 
 /**
  * Maximum number of concurrent disk requests that copy duplicate blocks. Each has up to `BLOCKS_PER_REQUEST_MAX`
@@ -53,8 +53,9 @@ export function deferDuplicateBlocks(download: FetchingDownload): void {
     let from: number | null = null;
     for (let block = rings[first] ?? first; block !== first; block = rings[block] ?? first) {
       setBit(seen, block);
+      const slot = slotOf(download, block); // A block that another local file has gets no slot.
       if (hasStored(download, block)) from = block;
-      else deferSlot(slots, slotOf(download, block) ?? -1);
+      else if (slot !== null) deferSlot(slots, slot);
     }
     if (from === null) continue;
     deferSlot(slots, slotOf(download, first) ?? -1);

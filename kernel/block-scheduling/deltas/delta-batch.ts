@@ -77,7 +77,7 @@ import {
   requestRebuild,
   useDisk,
 } from "./batch-requests.ts";
-import { hasBit } from "../blocks/bitmap.ts";
+import { hasBit } from "../../core/base/bitmap.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
 
 /** Maximum number of blocks in a batch. Its total size is limited by `SUMMARISED_BYTES_MAX`. */

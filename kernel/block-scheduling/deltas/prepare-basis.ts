@@ -13,6 +13,7 @@ import {
   hasStored,
   type FetchingDownload,
 } from "../download-state.ts";
+import { expectedBlocksOf } from "../local-copies.ts";
 import { restartShare } from "../sources/source-selection.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
 import type { ActiveDeltas } from "./delta-state.ts";
@@ -85,7 +86,7 @@ export function requestBasis(download: Download, deltas: ActiveDeltas): Download
       place: downloadLocationOf(download),
       image: download.pending.image,
       older: deltas.older,
-      stored: download.stored.slice(),
+      stored: expectedBlocksOf(download),
       bytesMax: deltas.basisBytesMax,
       maySample: deltas.maySample,
     },

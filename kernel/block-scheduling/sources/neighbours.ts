@@ -10,7 +10,7 @@ import type { MachineId } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
 import type { BlockAvailability } from "../../core/wire/messages/message-types.ts";
 import type { BlockSourceId } from "../blocks/block-states.ts";
-import { hasBit, setBit } from "../blocks/bitmap.ts";
+import { hasBit, setBit } from "../../core/base/bitmap.ts";
 
 /**
  * Number of servers that a download follows, two per hash ring. With more, most announcements are redundant; with

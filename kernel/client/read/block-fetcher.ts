@@ -75,6 +75,12 @@ import {
 import { needsMtimes, beginMtimeFetch, cancelMtimeRequest } from "./fetch-mtimes.ts";
 import { registerOperation } from "../../boundary/pending-operations.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
+import {
+  blockLocationArrays,
+  bytesOfGivenBlocks,
+  hashesOfBlocks,
+} from "../../core/index/blocks/block-batch.ts";
+import { hasBit } from "../../core/base/bitmap.ts";
 import { hasCheckedNames } from "./check-names.ts";
 
 export const READER_TICK_MS = 250;
@@ -309,12 +315,38 @@ function acceptResponseBlocks(
   const omitted = requested.filter((_, at) => !isIncluded(at));
   if (included.length === 0) return false;
   let from = 0;
-  for (const block of included) {
+  for (const block of writeBatch(state, conn, included, response.data) ? [] : included) {
     const { length } = locateBlock(found.index, block);
     handleReceivedBlock(state, conn, block, response.data.subarray(from, from + length));
     from += length;
   }
   requeueOmittedSlots(fetching, slotsOf(state, omitted), conn);
+  return true;
+}
+
+/** Writes the blocks of a tree with one disk request. Returns false unless there are several, all complete and awaited. */
+function writeBatch(state: ReaderState, conn: ConnId, blocks: readonly number[], bytes: Uint8Array): boolean {
+  const { found, fetching, config } = state;
+  if (found === null || fetching === null || config.wanted.kind !== "tree" || blocks.length < 2) return false;
+  const { index } = found;
+  const slots = slotsOf(state, blocks).filter(({ receivedOn }) => receivedOn === null);
+  if (slots.length < blocks.length || bytes.length !== bytesOfGivenBlocks(index, blocks, null)) return false;
+  for (const slot of slots) {
+    slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
+    slot.receivedOn = conn;
+  }
+  const { root, name, stage } = config.wanted;
+  const ranges = blockLocationArrays(
+    index,
+    blocks.map((block) => ({ location: locateBlock(index, block) })),
+  );
+  const data = { ...ranges, hashes: hashesOfBlocks(index, blocks), bytes };
+  const backlogBytes = index.totalBytes - fetching.bytes;
+  startDiskRequest(
+    state,
+    { kind: "blocks", conn, blocks },
+    { kind: "copy_blocks", root, name, stage, ...data, backlogBytes },
+  );
   return true;
 }
 
@@ -380,16 +412,19 @@ function reportCorruptBlock(state: ReaderState, block: number, conn: ConnId): vo
 }
 
 /** Completes the verification of a block. A valid block of a tree has also been written. */
-function completeBlock(state: ReaderState, pending: OperationOf<"block">, isValid: boolean): void {
-  const { fetching, config } = state;
-  const { conn, block, bytes } = pending;
+function completeBlock(
+  state: ReaderState,
+  { conn, block, bytes }: { readonly conn: ConnId; readonly block: number; readonly bytes?: Uint8Array },
+  isValid: boolean,
+): void {
+  const { found, fetching, config } = state;
   const slot = fetching?.slots.get(block);
-  if (fetching === null || slot?.receivedOn !== conn) return;
+  if (found === null || fetching === null || slot?.receivedOn !== conn) return;
   if (!isValid) return handleCorruptBlock(state, slot, conn);
-  fetching.bytes += bytes.length;
-  if (config.wanted.kind === "blocks") return deliverBlockResult(state, slot, okResult(bytes));
+  fetching.bytes += locateBlock(found.index, block).length;
+  if (config.wanted.kind === "blocks" && bytes) return deliverBlockResult(state, slot, okResult(bytes));
   fetching.slots.delete(block);
-  if (config.wanted.kind === "file") fetching.blocks.set(block - fetching.first, bytes);
+  if (config.wanted.kind === "file" && bytes) fetching.blocks.set(block - fetching.first, bytes);
 }
 
 export function handleBlockDigest(state: ReaderState, pending: OperationOf<"block">, digest: Digest): void {
@@ -399,11 +434,17 @@ export function handleBlockDigest(state: ReaderState, pending: OperationOf<"bloc
 
 export function handleBlockWritten(
   state: ReaderState,
-  pending: OperationOf<"block">,
+  pending: OperationOf<"block" | "blocks">,
   result: DiskResult,
 ): void {
-  if (result.ok || result.code === "block_hash_mismatch") completeBlock(state, pending, result.ok);
-  else if (state.fetching !== null) failRead(state, "local_disk", result.detail);
+  if (!result.ok && result.code !== "block_hash_mismatch") {
+    if (state.fetching !== null) failRead(state, "local_disk", result.detail);
+  } else if (pending.kind === "block") completeBlock(state, pending, result.ok);
+  else {
+    assert(result.ok && result.value.kind === "found", "a batch reports its valid blocks");
+    for (const [at, block] of pending.blocks.entries())
+      completeBlock(state, { conn: pending.conn, block }, hasBit(result.value.found, at));
+  }
 }
 
 /** Assembles the file, or finalises the tree on disk, once every block has arrived. */

@@ -393,9 +393,9 @@ function handleDiskResult(state: ReaderState, op: OpId, result: DiskResult): voi
   const pending = takeOperation(state, op);
   if (pending?.kind === "drop")
     return state.pendingResult === null ? restartTreeFetch(state) : stopReader(state);
-  if (pending?.kind === "block" || pending?.kind === "check_names") {
+  if (pending?.kind === "block" || pending?.kind === "blocks" || pending?.kind === "check_names") {
     if (state.pendingResult !== null || state.isRestarting) return deletePartialTreeWhenIdle(state);
-    if (pending.kind !== "block") return handleNamesChecked(state, result);
+    if (pending.kind !== "block" && pending.kind !== "blocks") return handleNamesChecked(state, result);
     return handleBlockWritten(state, pending, result);
   }
   if (pending?.kind === "finish") {

@@ -192,6 +192,7 @@ export type ReaderOperation =
       readonly arriving: IncomingVersion | null;
     }
   | { readonly kind: "block"; readonly conn: ConnId; readonly block: number; readonly bytes: Uint8Array }
+  | { readonly kind: "blocks"; readonly conn: ConnId; readonly blocks: readonly number[] }
   | { readonly kind: "check_names" | "finish" | "drop" };
 
 export type OperationOf<Kind extends ReaderOperation["kind"]> = Extract<ReaderOperation, { kind: Kind }>;
@@ -427,7 +428,7 @@ export function restartWithVersion(state: ReaderState, found: VerifiedIndex): vo
 export function deletePartialTreeWhenIdle(state: ReaderState): void {
   const { wanted } = state.config;
   const isWriting = [...state.waiting.values()].some(
-    ({ kind }) => kind === "block" || kind === "check_names",
+    ({ kind }) => kind === "block" || kind === "blocks" || kind === "check_names",
   );
   if (wanted.kind !== "tree" || isWriting) return;
   const { root, name, stage } = wanted;

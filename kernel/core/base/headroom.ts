@@ -1,8 +1,8 @@
 /**
  * Headroom: spare bytes in front of block data, so that a message header can be prepended without copying the data.
  *
- * Only the producer of a new buffer may offer its headroom, and only the first `prependInPlace` receives it. Any other
- * bytes, including those that have moved to another thread, have no headroom and are copied by the caller.
+ * Only the sole owner of a new buffer may offer its headroom, and only the first `prependInPlace` receives it. The offer
+ * does not move to another thread with the buffer. Any other bytes have no headroom, and are copied by the caller.
  *
  * The message then owns the buffer, and the transport frees it as soon as it is sent. Do not keep such data for later.
  */

@@ -261,12 +261,12 @@ function* finaliseNamedStage(
   const before = yield* openPreviousTree(base, liveTree(name));
   // A restore links files that it may not have read, so they must not be recorded as verified.
   const cache = comeback === undefined ? (request.verifiedCache ?? null) : null;
-  const options = { before, largeBytes, inherited, cache, copyBytesMax, alongside };
+  const options = { before, inherited, cache, copyBytesMax, alongside };
   try {
     const descent = yield* using(openTree(base, treeOf(name, stage)), function* (dir) {
       const times = yield* timesAfter(dir, before);
       return yield* usingHiddenTrees(base, name, comeback ?? null, (hidden) =>
-        apart(finaliseStage(dir, index, { ...options, times, hidden })),
+        apart(finaliseStage(dir, index, { ...options, times, hidden }, largeBytes)),
       );
     });
     return descent === null ? {} : { descent };

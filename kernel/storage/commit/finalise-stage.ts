@@ -51,7 +51,8 @@ import { lookupIn, resolveLink } from "../source/link-resolution.ts";
 import { refuse } from "../io/storage-error.ts";
 import { allocatedBytes } from "../staging/stage-size.ts";
 import { type BatchFinaliseState, finaliseInBatches } from "./finalise-batches.ts";
-import { type UnsyncedEntries, syncTree, syncStage } from "./sync-tree.ts";
+import { type UnsyncedEntries, syncStage } from "./sync-tree.ts";
+import { trimPreallocation } from "./trim-preallocation.ts";
 
 const FILES_PER_CHECKPOINT = 64;
 const DIRECTORY_MODE = 0o755;
@@ -60,10 +61,6 @@ const DIRECTORY_MODE = 0o755;
 type FinaliseOptions = {
   readonly times: FileTimes;
   readonly before: Handle | null;
-  /**
-   * A stage with at least this many new bytes is synced with `syncfs`, and re-read only where data may have been lost.
-   */
-  readonly largeBytes: number;
   /**
    * When restoring a retained version, the earlier trees of this path that are still on disk under temporary names.
    * Otherwise null.
@@ -83,13 +80,15 @@ type FinaliseOptions = {
 };
 
 /**
- * Finalises, syncs and verifies the open stage `dir`. `after` is null for a client's local copy, whose file times are
+ * Finalises, syncs and verifies the open stage `dir`. `options` is null for a client's local copy, whose file times are
  * left unchanged.
+ * @param largeBytes  with this many new bytes, the stage is synced with `syncfs`, and re-read only where data may have been lost
  */
 export function* finaliseStage(
   dir: Handle,
   index: PackedIndex,
   options: FinaliseOptions | null,
+  largeBytes: number,
 ): StorageRoutine<FileGenerations | null> {
   const top = rootDirectoryOf(index);
   const hidden = options?.hidden ?? null;
@@ -113,16 +112,14 @@ export function* finaliseStage(
     copyBytesLeft: options?.copyBytesMax ?? Infinity,
   };
   const previous = { before: options?.before ?? null, retained: hidden?.retained ?? null };
+  yield* trimPreallocation(dir, index, settled, options === null);
   yield* finaliseFiles(dir, index, top, state, previous);
   yield* createSymlinks(dir, index, top, state.settled, options === null);
   if (options !== null) yield* setTimes(dir, rootDirectoryTimeOf(options.times));
   // Record the directories' stat fingerprints before checking the names in them, so that an entry added after the check
   // is certain to change a fingerprint.
   const descent = inherited === null ? null : yield* computeGenerations(dir, index, inherited, state.renewed);
-  const difference =
-    options === null
-      ? yield* syncTree(dir, index, state)
-      : yield* syncStage(dir, index, state, options.largeBytes);
+  const difference = yield* syncStage(dir, index, state, largeBytes);
   if (difference !== null) refuse("stage_incomplete", difference);
   return descent;
 }
@@ -235,11 +232,14 @@ function* finaliseOpenFile(
     return yield* finaliseFile(dir, staged, state);
   }
   if (found.mode !== staged.mode) yield* setMode(file, staged.mode);
-  if (times === null) return true;
+  if (!isShared) state.bytes += found.size;
+  if (times === null) {
+    state.written[staged.at] = found.modified;
+    return true;
+  }
   const ms = assignNewFileTime(times, staged.at, staged.old);
   yield* setTimes(file, ms);
   if (found.modified === SENTINEL_MTIME_SECONDS) state.written[staged.at] = Math.floor(ms / 1_000);
-  if (!isShared) state.bytes += found.size;
   return true;
 }
 

@@ -102,8 +102,17 @@ export type FsCall =
   | { readonly call: "list"; readonly dir: Handle }
   /** Returns ByteString[]: the outermost mount points at any depth below the directory, as sorted paths like `/a/b`. */
   | { readonly call: "list_mounts"; readonly dir: Handle }
-  /** Reads a byte range. The returned Uint8Array is shorter than `length` only at the end of the file. */
-  | { readonly call: "read"; readonly handle: Handle; readonly offset: number; readonly length: number }
+  /**
+   * Reads a byte range. The returned Uint8Array is shorter than `length` only at the end of the file. With `isTransient`, the
+   * port may overwrite it at the routine's next checkpoint or barrier, or in the next call that reads a file.
+   */
+  | {
+      readonly call: "read";
+      readonly handle: Handle;
+      readonly offset: number;
+      readonly length: number;
+      readonly isTransient?: true;
+    }
   /** Writes all of the bytes or fails. There are no short writes. */
   | { readonly call: "write"; readonly handle: Handle; readonly offset: number; readonly bytes: Uint8Array }
   | { readonly call: "truncate"; readonly handle: Handle; readonly size: number }
@@ -244,7 +253,29 @@ export type BatchCall =
     };
 
 /** Calls that only a server's routines make. Each is an optimisation, for whose failure the routine has a fallback. */
-export type ServerCall = BatchWriteCall | VerifiedCacheCall;
+export type ServerCall = BatchWriteCall | VerifiedCacheCall | ExtentCall;
+
+/** Calls for file systems whose files can share extents, such as XFS and Btrfs. They fail on any other. */
+export type ExtentCall =
+  /**
+   * Makes a range of `handle` share the disk space of a range of `source` (FICLONERANGE). Both must be aligned to pages,
+   * unless they end with their files. It is durable after a sync, like a write. After a failure, the range is undefined.
+   */
+  | {
+      readonly call: "clone_range";
+      readonly handle: Handle;
+      readonly offset: number;
+      readonly source: Handle;
+      readonly sourceOffset: number;
+      readonly length: number;
+    }
+  /** Returns a Float64Array with the start and end on the disk of each part of a range that other files share (FIEMAP). */
+  | {
+      readonly call: "list_shared";
+      readonly handle: Handle;
+      readonly offset: number;
+      readonly length: number;
+    };
 
 /** Batched calls for receiving and committing many small files. */
 export type BatchWriteCall =
@@ -468,6 +499,7 @@ export type FsValue =
   | FileInspection
   | Uint8Array
   | Uint32Array
+  | Float64Array
   | ByteString
   | readonly ByteString[];
 /** A storage routine: a generator that yields file-system calls and returns a `T`. */

@@ -107,6 +107,24 @@ export function* listMounts(dir: Handle): StorageRoutine<readonly ByteString[]> 
 export function read(handle: Handle, offset: number, length: number): StorageRoutine<Uint8Array> {
   return bytesOfCall({ call: "read", handle, offset, length });
 }
+/** Like `read`, without allocating a buffer. The bytes are valid until the next read, checkpoint or barrier. */
+export function readTransient(handle: Handle, offset: number, length: number): StorageRoutine<Uint8Array> {
+  return bytesOfCall({ call: "read", handle, offset, length, isTransient: true });
+}
+export function* cloneRange(
+  handle: Handle,
+  offset: number,
+  source: Handle,
+  sourceOffset: number,
+  length: number,
+): StorageRoutine<void> {
+  yield { call: "clone_range", handle, offset, source, sourceOffset, length };
+}
+export function* listShared(handle: Handle, offset: number, length: number): StorageRoutine<Float64Array> {
+  const value = yield { call: "list_shared", handle, offset, length };
+  assert(value instanceof Float64Array, "list_shared returns disk addresses");
+  return value;
+}
 export function* write(handle: Handle, offset: number, bytes: Uint8Array): StorageRoutine<void> {
   yield { call: "write", handle, offset, bytes };
 }

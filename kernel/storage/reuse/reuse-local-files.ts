@@ -1,27 +1,15 @@
 /**
- * Fills a stage with data that committed images on the same disk already have.
- *
- *   link   whole files, at the same path or under another name
- *   copy   individual blocks of changed files, including renamed files that start with the same block
+ * Hard-links the files of a stage that committed images on the same disk already have, at the same path or under another
+ * name. For each other file, it lists the local files that may have some of its blocks (`reuse-blocks.ts`).
  *
  * All links come first, because only then do we know how much space the copies need. A file that cannot be linked
- * (because of its mode, owner, link count or file system) is copied too. Each copied block is verified, and a block
- * that no source has intact is downloaded.
+ * (because of its mode, owner, link count or file system) is copied too.
  */
 import { type ImageId, type VPath, nameOf } from "../../core/model/ids.ts";
 import type { PackedIndex } from "../../core/index/packed.ts";
-import {
-  findFile,
-  firstBlockOf,
-  hashesOf,
-  kindOf,
-  pathOf,
-  locateBlock,
-  sameContent,
-  sizeOf,
-} from "../../core/index/accessors.ts";
+import { findFile, hashesOf, kindOf, pathOf, sameContent, sizeOf } from "../../core/index/accessors.ts";
 import { type ByteString, byteString } from "../../core/base/text.ts";
-import { usingParentDirectory, writeWithSentinelTime } from "../staging/block-io.ts";
+import { usingParentDirectory } from "../staging/block-io.ts";
 import {
   type FileName,
   FsFailure,
@@ -29,9 +17,8 @@ import {
   type RootName,
   type StorageRoutine,
 } from "../io/syscall-types.ts";
-import { checkpoint, close, digest, openFile, orElse, read, using } from "../io/syscalls.ts";
-import { copyShiftedTail } from "../deltas/copy-shifted-tail.ts";
-import { sameHash } from "../io/hash-blocks.ts";
+import { checkpoint, orElse, using } from "../io/syscalls.ts";
+import { openLocalFile } from "./copy-runs.ts";
 import { loadCachedIndex } from "../database/index-file.ts";
 import { linkUnchangedFiles, mayHaveUnchangedFiles } from "./link-unchanged.ts";
 import { isLinkable, linkOpenFile } from "./link-file.ts";
@@ -39,24 +26,22 @@ import type { VerifiedCacheMode } from "./verified-files.ts";
 import { partsOfPath } from "../io/on-disk-names.ts";
 import { LINKED_NOW } from "../staging/copy-prediction.ts";
 import {
-  isStored,
   isFileComplete,
   type PreparedStage,
   markFileMissing,
   markFileLinked,
-  setStored,
 } from "../staging/block-bitmap.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
 import { usingTreePath } from "../io/base-directory.ts";
 import { type Base, liveTree, type Tree } from "../io/trees.ts";
 
-/** Number of files, or of blocks in one file, processed between checkpoints, at which other routines may run. */
+/** Number of files processed between checkpoints, at which other routines may run. */
 const FILES_PER_CHECKPOINT = 64;
 
 export type SourceImage = { readonly path: VPath; readonly image: ImageId };
 export type ReusedImage = { readonly tree: Tree; readonly path: VPath; readonly index: PackedIndex };
 /** A file in an already committed image that may supply data for the stage. */
-type SourceFile = { readonly source: ReusedImage; readonly entry: number };
+export type SourceFile = { readonly source: ReusedImage; readonly entry: number };
 
 /**
  * Loads the indexes of the source images. Skips any that are unreadable, or that use another block size or hash
@@ -160,29 +145,6 @@ function sharesBlocks(index: PackedIndex, entry: number, { source, entry: from }
   return !areSmall || sameContent(index, entry, source.index, from);
 }
 
-export function* copyFromSources(
-  target: ReuseTarget,
-  copies: readonly BlockCopy[],
-  shiftedTails: boolean,
-): StorageRoutine<void> {
-  const { base, stage, index, prepared } = target;
-  for (const [count, { entry, candidates }] of copies.entries()) {
-    if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
-    yield* copyBlocks(target, entry, candidates);
-    const [best] = candidates;
-    if (!shiftedTails || best === undefined || isFileComplete(index, prepared.stored, entry)) continue;
-    const oldSize = sizeOf(best.source.index, best.entry);
-    if (oldSize === sizeOf(index, entry)) continue;
-    const old = yield* orElse(null, openCandidate(base, best.source, best.entry));
-    if (old === null) continue;
-    try {
-      yield* copyShiftedTail({ stage, index, prepared }, entry, old, oldSize);
-    } finally {
-      yield* close(old);
-    }
-  }
-}
-
 /**
  * Returns a lookup key made of a file's size and first block hash. Equal files have equal keys, but the caller must
  * still compare all hashes.
@@ -260,9 +222,8 @@ function* linkFirst(
   candidates: readonly SourceFile[],
 ): StorageRoutine<boolean> {
   for (const { source, entry: from } of candidates) {
-    const linking = using(openCandidate(target.base, source, from), (file) =>
-      linkIfValid(file, target, entry),
-    );
+    const opening = openLocalFile(target.base, { tree: source.tree, file: pathOf(source.index, from) });
+    const linking = using(opening, (file) => linkIfValid(file, target, entry));
     if (yield* orElse(false, linking)) return true;
   }
   return false;
@@ -274,82 +235,8 @@ function* linkIfValid(
   entry: number,
 ): StorageRoutine<boolean> {
   if (!(yield* isLinkable(file, index, entry, cache))) return false;
-  yield* usingStageDirectory(stage, index, entry, (dir, name) =>
+  yield* usingParentDirectory(stage, partsOfPath(pathOf(index, entry)), (dir, name) =>
     linkOpenFile(file, dir, name, () => markFileMissing(index, entry, prepared.stored)),
   );
   return true;
-}
-
-/**
- * Fills in a staged file's missing blocks by copying them from similar local files, at whatever position those files
- * have them.
- */
-function* copyBlocks(
-  { base, stage, index, prepared }: ReuseTarget,
-  entry: number,
-  candidates: readonly SourceFile[],
-): StorageRoutine<void> {
-  for (const { source, entry: from } of candidates) {
-    if (isFileComplete(index, prepared.stored, entry)) return;
-    const matches = matchingBlocks(index, entry, source.index, from, prepared.stored);
-    if (matches.length === 0) continue;
-    const file = yield* orElse(null, openCandidate(base, source, from));
-    if (file === null) continue;
-    try {
-      for (const [count, [block, sourceBlock]] of matches.entries()) {
-        if (count % FILES_PER_CHECKPOINT === FILES_PER_CHECKPOINT - 1) yield* checkpoint();
-        const sourcePosition = locateBlock(source.index, sourceBlock);
-        const { offset, length } = locateBlock(index, block);
-        if (length !== sourcePosition.length) continue;
-        const bytes = yield* orElse(null, read(file, sourcePosition.offset, length));
-        if (bytes === null) break;
-        const hash = yield* digest(index.hashName, bytes);
-        if (!sameHash(hash, 0, index.hashes, block)) continue;
-        // Errors in reading the existing image are ignored, but an error in writing the stage must fail the request.
-        yield* usingStageDirectory(stage, index, entry, (dir, name) =>
-          writeWithSentinelTime(dir, name, offset, bytes),
-        );
-        setStored(prepared.stored, block);
-        prepared.reusedBlocks += 1;
-        prepared.reusedBytes += length;
-      }
-    } finally {
-      yield* close(file);
-    }
-  }
-}
-
-function matchingBlocks(
-  index: PackedIndex,
-  entry: number,
-  source: PackedIndex,
-  from: number,
-  stored: Uint8Array,
-): readonly (readonly [block: number, sourceBlock: number])[] {
-  const byHash = new Map<ByteString, number>();
-  for (let at = firstBlockOf(source, from); at < firstBlockOf(source, from + 1); at++) {
-    byHash.set(byteString(source.hashes.subarray(at * 32, at * 32 + 32)), at);
-  }
-  const matches: (readonly [number, number])[] = [];
-  for (let at = firstBlockOf(index, entry); at < firstBlockOf(index, entry + 1); at++) {
-    if (isStored(stored, at)) continue;
-    const sourceBlock = byHash.get(byteString(index.hashes.subarray(at * 32, at * 32 + 32)));
-    if (sourceBlock !== undefined) matches.push([at, sourceBlock]);
-  }
-  return matches;
-}
-
-function* openCandidate(base: Base, source: ReusedImage, entry: number): StorageRoutine<Handle> {
-  const parts = partsOfPath(pathOf(source.index, entry));
-  const name = parts.at(-1) ?? source.tree.entry;
-  return yield* usingTreePath(base, source.tree, parts.slice(0, -1), (dir) => openFile(dir, name));
-}
-
-function usingStageDirectory(
-  stage: Handle,
-  index: PackedIndex,
-  entry: number,
-  use: (dir: Handle, name: FileName) => StorageRoutine<void>,
-): StorageRoutine<void> {
-  return usingParentDirectory(stage, partsOfPath(pathOf(index, entry)), use);
 }

@@ -12,15 +12,20 @@ export function isStored(stored: Uint8Array, block: number): boolean {
   return (((stored[block >> 3] ?? 0) >> (block & 7)) & 1) === 1;
 }
 
-export function setStored(stored: Uint8Array, block: number): void {
-  stored[block >> 3] = (stored[block >> 3] ?? 0) | (1 << (block & 7));
+/** Marks the blocks [`first`, `end`) as stored. By default the range is one block. */
+export function setStored(stored: Uint8Array, first: number, end = first + 1): void {
+  for (let block = first; block < end; block++)
+    stored[block >> 3] = (stored[block >> 3] ?? 0) | (1 << (block & 7));
+}
+
+export function clearStored(stored: Uint8Array, first: number, end: number): void {
+  for (let block = first; block < end; block++)
+    stored[block >> 3] = (stored[block >> 3] ?? 0) & ~(1 << (block & 7));
 }
 
 /** Marks every block of a file as missing from the stage. */
 export function markFileMissing(index: PackedIndex, entry: number, stored: Uint8Array): void {
-  for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++) {
-    stored[block >> 3] = (stored[block >> 3] ?? 0) & ~(1 << (block & 7));
-  }
+  clearStored(stored, firstBlockOf(index, entry), firstBlockOf(index, entry + 1));
 }
 
 export function isFileComplete(index: PackedIndex, stored: Uint8Array, entry: number): boolean {
@@ -42,7 +47,7 @@ export function markFileLinked(
 ): void {
   const from = firstBlockOf(index, entry);
   const to = firstBlockOf(index, end);
-  for (let block = from; block < to; block++) setStored(prepared.stored, block);
+  setStored(prepared.stored, from, to);
   prepared.linkedBlocks += to - from;
   for (let at = entry; at < end; at++) prepared.linkedBytes += sizeOf(index, at);
 }

@@ -31,7 +31,7 @@ import {
 import { createSmallFiles, hasBlake2bHashes, mergeAdjacentRanges } from "../io/batch-syscalls.ts";
 import { partsOfPath } from "../io/on-disk-names.ts";
 import { refuse } from "../io/storage-error.ts";
-import type { BlockData, DiskRequest, ImageLocation } from "../disk-requests.ts";
+import type { BlockData, DiskRequest, HashedBlocks, ImageLocation } from "../disk-requests.ts";
 import { formatFileList } from "../io/error-messages.ts";
 
 const HASH_BYTES = 32;
@@ -66,7 +66,7 @@ function* verifyEachBlock({
   }
 }
 
-function groupByDirectory(request: DiskRequest<"write_blocks">): readonly DirectoryBatch[] {
+export function groupByDirectory(request: Omit<HashedBlocks, "hashes">): readonly DirectoryBatch[] {
   const { files, offsets, lengths } = mergeAdjacentRanges(request);
   const { bytes } = request;
   const groups: DirectoryBatch[] = [];
@@ -175,7 +175,7 @@ export function* openOrCreateDirectory(dir: Handle, name: FileName): StorageRout
  * Writes bytes into a staged file. Fails if the file has other hard links, because it would then be shared with another
  * image.
  */
-function* writeStagedFile(
+export function* writeStagedFile(
   dir: Handle,
   name: FileName,
   offset: number,

@@ -3,7 +3,7 @@
  *
  * The contents of a resumed stage are not trusted. Every written block is hashed again, and rewritten if a commit had
  * started to sync the stage. A new stage first takes the unchanged parts of a spare tree (`reuse/recycle-tree.ts`). Local files are then
- * linked or copied in (`reuse/reuse-local-files.ts`).
+ * linked (`reuse/reuse-local-files.ts`), or their blocks cloned or copied (`reuse/reuse-blocks.ts`).
  */
 import { nameOf } from "../../core/model/ids.ts";
 import { duplicateBlockRings } from "../../core/index/blocks/duplicate-blocks.ts";
@@ -63,13 +63,13 @@ import { hasCandidates, LINKED_EARLIER, predictCopies } from "./copy-prediction.
 import { removeTree } from "../io/remove-tree.ts";
 import {
   type BlockCopy,
-  copyFromSources,
   linkByContent,
   linkSamePaths,
   loadSources,
   type ReusedImage,
   type ReuseTarget,
 } from "../reuse/reuse-local-files.ts";
+import { cloneFromSources, copyFromSources, reportDeferredRuns } from "../reuse/reuse-blocks.ts";
 import { writeVerifiedBlock, writeWithSentinelTime } from "./block-io.ts";
 import { unlessRefused } from "../io/storage-error.ts";
 import {
@@ -224,16 +224,31 @@ function* fillStage(
   // Predict which hard links the commit will have to copy. A failure here is harmless: the commit then refuses to make
   // the copies, and the stage is prepared again.
   if (hasCandidates(copyCandidates)) yield* orElse(undefined, predict(target, preparation, before === null));
-  if (copies.length === 0 && preparation.pushed === undefined) return;
-  const inodes = prepared.newInodes + (prepared.pendingInodes ?? 0);
-  const { copyBytesMax = Infinity, copyInodesMax = Infinity, shiftedTails = false } = preparation;
-  const limit = { bytes: copyBytesMax, inodes: copyInodesMax };
-  if (!fitsIn({ bytes: remainingBytes(index, prepared), inodes }, limit)) {
-    if (copies.length > 0) prepared.hasDeferredCopies = true;
-    return;
-  }
-  if (copies.length > 0) yield* copyFromSources(target, copies, shiftedTails);
-  yield* writePushedBlock(dir, preparation);
+  if (copies.length > 0 || preparation.pushed !== undefined)
+    yield* writeLocalBlocks(target, copies, before === null, preparation);
+}
+
+/** Clones blocks, which needs no space. Then it copies and writes the others, if the whole remainder fits. */
+function* writeLocalBlocks(
+  target: ReuseTarget,
+  copies: readonly BlockCopy[],
+  isNewStage: boolean,
+  preparation: Preparation,
+): StorageRoutine<void> {
+  const { index, prepared, clones, shiftedTails = false } = preparation;
+  const { copyBytesMax = Infinity, copyInodesMax = Infinity } = preparation;
+  // A resumed stage may have just found that an earlier clone of the same blocks is damaged.
+  let deferred =
+    clones === undefined ? [] : yield* cloneFromSources(target, copies, isNewStage ? clones : "verify");
+  const need = {
+    bytes: remainingBytes(index, prepared),
+    inodes: (prepared.newInodes ?? 0) + (prepared.pendingInodes ?? 0),
+  };
+  if (fitsIn(need, { bytes: copyBytesMax, inodes: copyInodesMax })) {
+    deferred = [...deferred, ...(yield* copyFromSources(target, copies, shiftedTails))];
+    yield* writePushedBlock(target.stage, preparation);
+  } else if (copies.length > 0) prepared.hasDeferredCopies = true;
+  reportDeferredRuns(target, deferred);
 }
 
 /** Leaves a block that does not match its hash to the download, which penalises the sender. */

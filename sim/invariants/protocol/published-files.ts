@@ -122,6 +122,7 @@ export const immutableFiles: InvariantFactory = ({ model, world, crypto }) => {
     onFsCall({ name, disk }, call) {
       if (
         call.call !== "write" &&
+        call.call !== "clone_range" &&
         call.call !== "truncate" &&
         call.call !== "set_mode" &&
         call.call !== "set_times"
@@ -139,7 +140,10 @@ export const immutableFiles: InvariantFactory = ({ model, world, crypto }) => {
           `${name} wrote ${call.bytes.length} bytes that belong to no signed file`,
         );
       // A reader may still have a replaced file open, so only its mode and times may change.
-      const changesData = call.call === "truncate" || (call.call === "write" && !disk.hasRewritten());
+      const changesData =
+        call.call === "write"
+          ? !disk.hasRewritten()
+          : call.call === "truncate" || call.call === "clone_range";
       for (const [path, { inodes }] of hosts.get(name) ?? []) {
         const isCurrent = inodes.get(disk.inodeOf(call.handle) ?? -1);
         if (isCurrent === true || (isCurrent === false && changesData))

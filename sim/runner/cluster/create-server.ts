@@ -99,6 +99,7 @@ export function addNode(
     },
     commandOf: (run, prng) => simulateHook(cluster, name, run, prng),
   });
+  if (script.cluster.hasClones === true) host.disk.enableCloning();
   host.disk.makeRoot(DB_ROOT);
   host.disk.makeRoot(IMAGES_ROOT, IMAGES_DEVICE);
   if (layout !== undefined) host.disk.makeRoot(VERSIONS_ROOT, IMAGES_DEVICE);

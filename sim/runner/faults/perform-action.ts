@@ -389,19 +389,24 @@ function corruptFile(cluster: SimulatedCluster, host: Host, verb: VerbOf<"rot" |
   const root = verb.place === "images" ? IMAGES_ROOT : DB_ROOT;
   const stream = keyedPrng(String(cluster.script.seed), verb.kind, host.name, String(verb.nth));
   const only = verb.place === "images" ? "" : "indexes/";
-  const path = host.disk.damage(root, verb.nth, (limit) => randomBelow(stream, limit), verb.kind, only);
+  const inodes: number[] = [];
+  const below = (limit: number): number => randomBelow(stream, limit);
+  const path = host.disk.damage(root, verb.nth, below, verb.kind, only, (inode) => inodes.push(inode));
   if (path === null) return false;
   cluster.world.trace.nameFile(path);
   cluster.coverage.hit(verb.kind, host);
-  if (verb.place === "images") recordDamage(cluster, host, path, verb.kind === "edit");
+  if (verb.place === "images") recordDamage(cluster, host, inodes, verb.kind === "edit");
   else cluster.monitor.impair(host.name, "index_damaged");
   return true;
 }
 
-function recordDamage({ monitor }: SimulatedCluster, host: Host, file: string, isEdit: boolean): void {
-  const entry = host.disk.tree(IMAGES_ROOT).get(file);
-  if (entry?.kind === "file")
-    monitor.record({ kind: "file_damaged", host: host.name, inode: entry.inode, isEdit });
+function recordDamage(
+  { monitor }: SimulatedCluster,
+  host: Host,
+  inodes: readonly number[],
+  isEdit: boolean,
+): void {
+  for (const inode of inodes) monitor.record({ kind: "file_damaged", host: host.name, inode, isEdit });
   monitor.reviewTrees(host, "fault");
 }
 

@@ -86,6 +86,10 @@ export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
         host.disk.rootOf(call.call === "rename" ? call.toDir : call.dir) !== DB_ROOT
       )
         reviewTrees(host, "server");
+      if (call.call === "clone_range" && host.disk.hasCloned()) {
+        const [inode, source] = [host.disk.inodeOf(call.handle) ?? 0, host.disk.inodeOf(call.source) ?? 0];
+        record({ kind: "file_cloned", host: host.name, inode, source });
+      }
       onFsCall(host, call, request);
     },
     findPending: (healthy) => findFirst("findPending", healthy),

@@ -86,6 +86,8 @@ const DEPLOYMENT_SEEDS = { from: 91_000_000, count: 100_000 };
 const RECORD_SEEDS = { from: 92_000_000, count: 100_000 };
 /** Every seed in this range has a watcher and an incident. Elsewhere, half of the watched seeds have one. */
 const WATCHER_SEEDS = { from: 93_000_000, count: 100_000 };
+/** Every seed in this range focuses on large files that change in place. */
+const LARGE_FILE_SEEDS = { from: 94_000_000, count: 100_000 };
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
 const GOLDEN_RATIO = 0x9e3779b9;
 /** These settings make small trees take the code paths of large ones. */
@@ -193,6 +195,8 @@ function focusOf(seed: number): string {
     return "deployments";
   if (seed >= RECORD_SEEDS.from && seed < RECORD_SEEDS.from + RECORD_SEEDS.count)
     return Object.keys(RECORD_FEATURES)[seed % Object.keys(RECORD_FEATURES).length] as string;
+  if (seed >= LARGE_FILE_SEEDS.from && seed < LARGE_FILE_SEEDS.from + LARGE_FILE_SEEDS.count)
+    return "largeFiles";
   const spread = (Math.imul(seed - 1, GOLDEN_RATIO) >>> 0) / 2 ** 32;
   return FEATURES_BY_WEIGHT[Math.floor(spread * FEATURES_BY_WEIGHT.length)] as string;
 }

@@ -99,6 +99,8 @@ export const FAILING_CALLS = [
   "remove_directory",
   "digest_blocks",
   "check_written",
+  "clone_range",
+  "list_shared",
 ] as const satisfies readonly FsCall["call"][];
 export const FAILING_CODES = [
   "no_space",

@@ -96,6 +96,7 @@ export const CLUSTER_GRAMMAR = defineGrammar(
     "dns as hasDnsName",
     "each peer file is one DNS name; `peers`, `join` and `leave` change its addresses",
   ),
+  flagOption("clones as hasClones", "the servers' files can share extents, as on XFS and Btrfs"),
   ...POLICY_OPTIONS,
   HOOK_OPTIONS,
   limits,

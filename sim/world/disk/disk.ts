@@ -31,6 +31,7 @@ import {
 } from "./state/inodes.ts";
 import { createSubtreeCache, nodeAt, type Subtree } from "./state/subtree-cache.ts";
 import { withBitFlipped } from "./state/file-bytes.ts";
+import { createSharedExtents } from "./state/shared-extents.ts";
 import { linkedViewOf, realPathOf } from "./state/linked-view.ts";
 
 export type { FaultHook, FileNameRule } from "./calls/file-system-calls.ts";
@@ -95,7 +96,7 @@ export type SimDisk = FileSystem &
     continue(image: DiskImage): void;
     /**
      * Flips one bit, on disk and in the page cache, in the `nth` file whose path starts with `only`. Returns the path, or
-     * null if no file matches.
+     * null if no file matches. Rot also damages the clones of that data. `onDamaged` receives each damaged inode.
      */
     damage(
       root: RootName,
@@ -103,6 +104,7 @@ export type SimDisk = FileSystem &
       below: RandomBelow,
       how: "rot" | "edit",
       only?: string,
+      onDamaged?: (inode: number) => void,
     ): string | null;
     /** Durably deletes a path, as another process would. Returns false if the path does not exist. */
     deleteTree(root: RootName, path: string): boolean;
@@ -121,7 +123,8 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
   const roots = new Map<RootName, DirectoryNode>();
   const log = createDiskLog();
   const mounts = createMountTable(log);
-  const { handles, closeAllHandles, ...calls } = createDiskCalls(roots, log, crypto, mounts);
+  const extents = createSharedExtents();
+  const { handles, closeAllHandles, ...calls } = createDiskCalls(roots, log, crypto, mounts, extents);
   const subtreeAt = createSubtreeCache();
 
   const imageAfterCrash: SimDisk["imageAfterCrash"] = (below, how, settle) =>
@@ -241,15 +244,20 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       );
       log.clear(0, latest);
     },
-    damage(root, nth, below, how, only = "") {
+    damage(root, nth, below, how, only = "", onDamaged = () => {}) {
       const files = filesIn(root).filter(({ path, file }) => path.startsWith(only) && file.bytes.size > 0);
       const found = files[nth % Math.max(1, files.length)];
       if (found === undefined) return null;
       const { file } = found;
       const bit = below(file.bytes.size * 8);
-      file.bytes = withBitFlipped(file.bytes, bit);
-      file.durable = withBitFlipped(file.durable, bit);
+      const all = [...roots.values()].flatMap((top) => filesBelow(top).map((each) => each.file));
+      const sharing = how === "rot" ? extents.rot(file, bit, all) : [];
+      if (sharing.length === 0) {
+        file.bytes = withBitFlipped(file.bytes, bit);
+        file.durable = withBitFlipped(file.durable, bit);
+      }
       if (how === "edit") log.touch(file, true);
+      for (const { id } of new Set([file, ...sharing])) onDamaged(id);
       return found.path;
     },
     deleteTree(root, path) {

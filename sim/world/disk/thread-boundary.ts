@@ -49,8 +49,8 @@ export const THREAD_BOUNDARY: ThreadBoundary = {
     return received;
   },
   receive(kind, result) {
-    // A client reads blocks on its main thread, into a buffer that then becomes the frame.
-    if (kind === "read_sources" && result.ok && result.value.kind === "bytes") {
+    // Blocks are read into a buffer that then becomes the frame.
+    if ((kind === "read_sources" || kind === "read_blocks") && result.ok && result.value.kind === "bytes") {
       const bytes = withHeadroom(new ArrayBuffer(HEADROOM_BYTES + result.value.bytes.length));
       bytes.set(result.value.bytes);
       return { ok: true, value: { kind: "bytes", bytes } };

@@ -5,6 +5,9 @@
  * The cache detects writes but not bit rot, so every linked file is still read once in two cases: while the stage is
  * prepared if there is a reason to suspect damage, and just before a `check` hook, which might otherwise reject a valid
  * version. A commit can always trust the cache, because an earlier step has renewed or removed any doubtful record.
+ *
+ * Cloned blocks follow the same rules. Where damage is suspected, blocks are copied instead, so that the new file does not
+ * share failing sectors.
  */
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import { BLOCK_BYTES } from "../../../core/index/packed.ts";
@@ -31,7 +34,8 @@ export function withVerifiedCache(
   // restore instead, unless a damaged file could make a `check` hook reject it.
   const mustReadRetained = request.kept !== undefined && (hasCheckHook || !isLarge(node, download));
   const mustRead = mustReadRetained || isSuspect(node, download, request);
-  return { ...request, verifiedCache: mustRead ? "refresh" : "trust" };
+  if (mustRead) return { ...request, verifiedCache: "refresh" };
+  return { ...request, verifiedCache: "trust", clones: hasCheckHook ? "verify" : "trust" };
 }
 
 /** Returns true if the image is too large to read while a user waits for its rollback. */

@@ -204,14 +204,17 @@ export function reserveSpace(
   chargeSpace(node, root, reserved, -1);
   const countsLinks = space.volumes.get(root)?.inodes?.countsLinks === true;
   const written = {
-    bytes: stage.reusedBytes + (stage.pushedBytes ?? 0),
+    bytes: stage.reusedBytes - (stage.clonedBytes ?? 0) + (stage.pushedBytes ?? 0),
     inodes: countsLinks ? (stage.newLinks ?? 0) : 0,
   };
   const copies = {
     bytes: stage.pendingCopies?.diskBytes ?? 0,
     inodes: countsLinks ? 0 : (stage.pendingInodes ?? 0),
   };
-  const content = { bytes: remainingBytes(index, stage) - copies.bytes, inodes: stage.newInodes ?? 0 };
+  const content = {
+    bytes: remainingBytes(index, stage) - copies.bytes - (stage.unverifiedBytes ?? 0),
+    inodes: stage.newInodes ?? 0,
+  };
   const need = sumOf(written, content, copies);
   const { available, urgentLimit, capacity } = availableSpaceIn(node, root);
   const isRepair = heldVersionAt(node, path)?.image === pending.image;

@@ -6,7 +6,7 @@
  */
 import { remainingSourceOf } from "../../replication/downloads/orphaned-downloads.ts";
 import { hasNoConnectedSource } from "../../replication/downloads/source-availability.ts";
-import type { Download } from "../../../block-scheduling/download-state.ts";
+import { type Download, isCopyingLocally } from "../../../block-scheduling/download-state.ts";
 import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
 import type { Address, MonoMs, VPath } from "../../../core/model/ids.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
@@ -83,14 +83,19 @@ export function updateDownloadStalls(node: NodeState, elapsedMs: number): void {
 function isAwaitingRemote({ downloads: { pacing } }: NodeState, download: Download): boolean {
   const { phase, slots } = download;
   if (phase.kind === "asking") return true;
-  if (phase.kind !== "blocks" || download.duplicates.running.size > 0) return false;
+  if (phase.kind !== "blocks" || download.duplicates.running.size > 0 || isCopyingLocally(download))
+    return false;
   return pacing.throttledSince === null || (slots !== null && slots.inFlightBytes > 0);
 }
 
 function isAwaitingDisk(download: Download): boolean {
   const { phase, slots } = download;
   if (phase.kind === "blocks")
-    return download.duplicates.running.size > 0 || (slots !== null && countSlots(slots, "writing") > 0);
+    return (
+      isCopyingLocally(download) ||
+      download.duplicates.running.size > 0 ||
+      (slots !== null && countSlots(slots, "writing") > 0)
+    );
   return !REMOTE_PHASES.includes(phase.kind) && phase.kind !== "held" && phase.kind !== "resting";
 }
 

@@ -33,7 +33,7 @@ import {
   failedServerOf,
 } from "./commit-gate.ts";
 import type { CanaryRelease } from "../../state/releases/canary.ts";
-import { hasBit } from "../../../block-scheduling/blocks/bitmap.ts";
+import { hasBit } from "../../../core/base/bitmap.ts";
 import { sendGossip } from "../../state/network-effects.ts";
 
 /** Interval between attempts to submit the pre-signed rollback, in case an attempt is rejected. */

@@ -4,7 +4,12 @@
  *
  *   has a source <-> orphaned (conflicting uploads wait) -> timed out (newer uploads replace it)
  */
-import { type Download, progressMask, MASK_SLICES } from "../../../block-scheduling/download-state.ts";
+import {
+  type Download,
+  isCopyingLocally,
+  progressMask,
+  MASK_SLICES,
+} from "../../../block-scheduling/download-state.ts";
 import { type ConnId, parentOf } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { clientsServing, isUploader } from "../../state/replication/receipts.ts";
@@ -31,7 +36,7 @@ function hasSource(node: NodeState, download: Download): boolean {
   // An orphaned download stays orphaned while its index is evicted from memory and reloaded.
   const isReloadingIndex = sourceLostSince !== null && (phase.kind === "waiting" || phase.kind === "loading");
   if (!isReloadingIndex && phase.kind !== "asking" && phase.kind !== "blocks") return true; // busy with local disk work
-  return remainingSourceOf(node, download) !== null;
+  return isCopyingLocally(download) || remainingSourceOf(node, download) !== null;
 }
 
 /**

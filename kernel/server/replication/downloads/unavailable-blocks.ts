@@ -21,6 +21,7 @@ import {
   type DownloadContext,
   hasStored,
   type MissingDataEvidence,
+  isCopyingLocally,
 } from "../../../block-scheduling/download-state.ts";
 import { mayServePath, peersOf, unresponsiveAddressesOf, peerAt } from "../../../gossip/peer-table.ts";
 import { retainedAt } from "../../state/releases/history.ts";
@@ -208,7 +209,7 @@ function reportShortage(
 function isWaitingForData({ downloads }: NodeState, download: Download): boolean {
   const { phase } = download;
   if (phase.kind === "asking") return true;
-  const isDiskBusy = download.duplicates.running.size > 0;
+  const isDiskBusy = download.duplicates.running.size > 0 || isCopyingLocally(download);
   return phase.kind === "blocks" && !isDiskBusy && downloads.pacing.throttledSince === null;
 }
 

@@ -1,5 +1,6 @@
 /** The features of a server's disk: durability, recycled trees, repairs, changes by hand and auto-clean. */
 import { RENAMED_CONTENTS } from "../../../world/disk/content/generated-trees.ts";
+import { PAGED_CONTENTS } from "../../../world/disk/content/paged-trees.ts";
 import { fault, reboot } from "../faults/fault-table.ts";
 import {
   type FeatureTable,
@@ -133,6 +134,39 @@ export const STORAGE_FEATURES: FeatureTable = {
       (step) => [
         ...fault(step.pick("litter", "lock", "edit", "mount", "restart"), step),
         ...repeated(2, () => [1_000, step.next()]),
+      ],
+    ],
+  },
+  // Pages of large files change in place. The other blocks are cloned, or copied on several threads.
+  largeFiles: {
+    weight: 6,
+    likes: ["versions", "hooks"],
+    faults: ["rot", "edit", "io", "lose", "crash_weak", "crash_kept", "restart", "space", "upload"],
+    phases: ["preparing", "fetching", "committing"],
+    nodes: [1, 1, 2, 3],
+    trees: ({ pick, below }) => ({
+      size: pick("files=1 bytes=200000", "files=2 bytes=131072"),
+      first: PAGED_CONTENTS.from + below(PAGED_CONTENTS.count - 20),
+    }),
+    settings: ({ pick }) =>
+      [
+        "block-runs.LARGE_FILE_BYTES_MIN=1 verifiedCacheBytesMin=1",
+        pick("clones=yes", "clones=yes", ""),
+        pick("", "commit.SYNCFS_BYTES_MIN=1", "commit.SYNCFS_BYTES_MIN=1"),
+        pick("", "reuse-blocks.REQUEST_BYTES_MAX=32768 clone-runs.CLONE_BYTES_MAX=32768"),
+        pick("", "deltaBytesMin=1", "deltaBytesMin=1"),
+        pick("", "scrubAfterMs=3000 scrubEveryMs=5000"),
+      ].join(" "),
+    operations: [
+      upload,
+      (step) => [...fault(step.pick("rot", "edit"), step), 100, step.next(), step.pick(500, 9_000)],
+      ({ next, server, pick, below }) => [
+        `fail ${server} ${pick("clone_range io", "clone_range no_space", "read io", "truncate io")} count=${1 + below(3)}`,
+        next(),
+      ],
+      ({ next, server, pick, below }) => [
+        `when ${server} ${pick("preparing call=clone_range", "fetching call=read", "fetching call=write")}:${1 + below(2)} edit ${server} images nth=${below(9)}`,
+        next(),
       ],
     ],
   },

@@ -27,6 +27,7 @@ import {
 } from "../state/inodes.ts";
 import { sumBlocks } from "./weak-checksums.ts";
 import { withSize, sliceOf, withWrite } from "../state/file-bytes.ts";
+import type { SharedExtents } from "../state/shared-extents.ts";
 import { createReaderLocks, type ReaderLocks } from "../state/reader-locks.ts";
 
 const LINKS_MAX = 65_000; // hard link limit of ext4
@@ -87,6 +88,8 @@ export type DiskCalls = {
   /** Closes all handles, releases all locks and forgets the verified-file cache, as the end of a process does. */
   readonly closeAllHandles: () => void;
   readonly setFaultHook: (hook: FaultHook | null) => void;
+  /** Lets files share extents. By default, the calls for that fail with `unsupported`. */
+  readonly enableCloning: () => void;
   readonly setStampQuality: (quality: StampQuality) => void;
   /** Sets how file names are compared below a root directory. By default, names are compared byte by byte. */
   readonly setNames: (root: RootName, rule: FileNameRule) => void;
@@ -97,6 +100,8 @@ export type DiskCalls = {
   readonly loseWrites: (isErrorConsumed: boolean) => void;
   /** Returns true if the last write stored the same bytes that the file already had. */
   readonly hasRewritten: () => boolean;
+  /** Returns true if the last call was a `clone_range` that succeeded. */
+  readonly hasCloned: () => boolean;
   readonly readerLocks: ReaderLocks;
   readonly callCount: () => number;
   /** Describes the first call that tried to modify a mounted volume, or returns null. */
@@ -120,6 +125,7 @@ export function createDiskCalls(
   log: DiskLog,
   crypto: Crypto,
   mounts: MountTable,
+  extents: SharedExtents,
 ): DiskCalls {
   const { newDirectory, touch, applyEdits } = log;
   const rootHandles = new Map<string, Handle>();
@@ -131,6 +137,8 @@ export function createDiskCalls(
   let hook: FaultHook | null = null;
   const rules = new Map<RootName, FileNameRule>();
   let stampQuality: StampQuality | null = null;
+  let canClone = false;
+  let lastCloneCall = 0;
   let calls = 0;
   let volumeWrite: string | null = null;
   let handleCount = 2; // Handles start at 3, like file descriptors.
@@ -196,7 +204,7 @@ export function createDiskCalls(
   function write({ handle, offset, bytes: input }: Extract<FsCall, { readonly call: "write" }>): void {
     if (input.length === 0) return;
     const node = writable(handle, "io");
-    const bytes = crypto.shared(input);
+    const bytes = extents.unshared(crypto.shared(input));
     const end = offset + bytes.length;
     isRewritten = end <= node.bytes.size && equalBytesFast(sliceOf(node.bytes, offset, end), bytes);
     node.bytes = withWrite(node.bytes, offset, bytes);
@@ -453,6 +461,24 @@ export function createDiskCalls(
       case "export_verified":
       case "import_verified":
         return verified.perform(call);
+      case "clone_range": {
+        const [target, source] = [writable(call.handle, "io"), file(call.source)];
+        if (!canClone) return fail("unsupported");
+        if (target.device !== source.device) return fail("other_device");
+        if (!extents.clone(target, call.offset, source, call.sourceOffset, call.length)) fail("unsupported");
+        lastCloneCall = calls;
+        return touch(target, true);
+      }
+      case "list_shared": {
+        const node = canClone ? file(call.handle) : fail("unsupported");
+        const files = [...allNodes(node.device)].filter((each) => each.kind === "file");
+        return extents.list(
+          node,
+          call.offset,
+          call.length,
+          files.filter(({ links }) => links > 0),
+        );
+      }
       case "checkpoint":
         return undefined;
       default:
@@ -552,11 +578,13 @@ export function createDiskCalls(
     setFaultHook(next) {
       hook = next;
     },
+    enableCloning: () => void (canClone = true),
     setStampQuality: (quality) => void (stampQuality = quality),
     setNames(root, rule) {
       rules.set(root, rule);
     },
     hasRewritten: () => isRewritten,
+    hasCloned: () => lastCloneCall === calls,
     loseWrites(isErrorConsumed) {
       for (const device of new Set(Array.from(roots.values(), (root) => root.device))) {
         loseAllWrites(device);

@@ -26,6 +26,7 @@ import type { SimDisk } from "../disk.ts";
 import type { Content, ContentEntry } from "./content-types.ts";
 import { drawnEntriesOf } from "./drawn-entries.ts";
 import { EDITED_CONTENTS, editedTreeOf } from "./edited-trees.ts";
+import { PAGED_CONTENTS, pagedTreeOf } from "./paged-trees.ts";
 
 export type { Content, ContentEntry };
 
@@ -79,6 +80,8 @@ function fixedTreeOf(number: number, files: number, bytesMax: number, label: num
     return renamedTree(number, files, bytesMax);
   if (number >= EDITED_CONTENTS.from && number < EDITED_CONTENTS.from + EDITED_CONTENTS.count)
     return editedTreeOf(number, files, bytesMax);
+  if (number >= PAGED_CONTENTS.from && number < PAGED_CONTENTS.from + PAGED_CONTENTS.count)
+    return pagedTreeOf(number, files, bytesMax);
   const bits = number - SMALL_CHANGE_CONTENTS.from;
   if (bits >= 0 && bits < 2 ** SMALL_CHANGE_CONTENTS.bits) return treeWithChanges(bits, files, bytesMax);
   const content = new Map<string, ContentEntry>();

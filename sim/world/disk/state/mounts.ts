@@ -97,6 +97,7 @@ function pathFrom(top: DirectoryNode, dir: DirectoryNode, suffix: string): strin
 export function handleModifiedBy(call: FsCall): Handle | null {
   switch (call.call) {
     case "write":
+    case "clone_range":
     case "truncate":
     case "set_mode":
     case "set_times":

@@ -59,8 +59,12 @@ function downloadTree({
       if (effect.kind === "dial") events.push({ ...effect, kind: "conn_open", side: "dialled", offer });
       if (effect.kind === "disk") {
         if (effect.request.kind === "copy_block") written.push(effect.request.offset);
-        const value: DiskValue =
-          effect.request.kind === "check_index" ? { kind: "index", index: INDEX } : { kind: "done" };
+        let value: DiskValue = { kind: "done" };
+        if (effect.request.kind === "check_index") value = { kind: "index", index: INDEX };
+        if (effect.request.kind === "copy_blocks") {
+          written.push(...effect.request.offsets);
+          value = { kind: "found", found: prefixBitmap(effect.request.offsets.length) };
+        }
         events.push({ kind: "disk_done", op: effect.op, result: { ok: true, value } });
       }
       if (effect.kind !== "send_frame") continue;

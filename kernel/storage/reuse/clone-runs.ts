@@ -1,0 +1,48 @@
+/**
+ * Clones runs of blocks into a staged file, on a file system that can share extents between files (reflinks).
+ *
+ * A clone is the same data on disk, so it is trusted where a hard link is: if the verified-file cache has a record of the
+ * source both before and after the cloning. Any other clone must be read and verified in the stage.
+ */
+import type { PackedIndex } from "../../core/index/packed.ts";
+import type { CloneMode } from "../disk-requests.ts";
+import type { Handle, StorageRoutine } from "../io/syscall-types.ts";
+import { checkpoint, cloneRange, orElse } from "../io/syscalls.ts";
+import { writeVerifiedRanges } from "../staging/block-io.ts";
+import { type BlockRun, rangeOfRun, splitRuns } from "../../core/index/blocks/block-runs.ts";
+import { type StagedEntry, usingStagedFile } from "./copy-runs.ts";
+import { inspectOpenFile } from "./verified-files.ts";
+
+/** The largest range of one call. Its time grows with the number of extents, of which each block may be one. */
+const CLONE_BYTES_MAX = 32 * 1024 * 1024;
+
+/** An open file of a committed image. */
+type CloneSource = { readonly file: Handle; readonly index: PackedIndex; readonly entry: number };
+
+export type ClonedRuns = { readonly runs: readonly BlockRun[]; readonly isTrusted: boolean };
+
+/** Stops at the first range that cannot be cloned, for whatever reason. The caller copies the remaining blocks. */
+export function* cloneRuns(
+  source: CloneSource,
+  staged: StagedEntry,
+  runs: readonly BlockRun[],
+  mode: CloneMode,
+): StorageRoutine<ClonedRuns> {
+  const wasRecorded = mode === "trust" && (yield* isRecorded(source));
+  const cloned: BlockRun[] = [];
+  yield* usingStagedFile(staged, true, function* (file) {
+    for (const run of splitRuns(staged.index, runs, CLONE_BYTES_MAX)) {
+      const { offset, length } = rangeOfRun(staged.index, run);
+      if ((yield* orElse(null, cloneRange(file, offset, source.file, run.sourceOffset, length))) === null)
+        break;
+      cloned.push(run);
+      yield* checkpoint();
+    }
+    yield* writeVerifiedRanges(file, []);
+  });
+  return { runs: cloned, isTrusted: wasRecorded && cloned.length > 0 && (yield* isRecorded(source)) };
+}
+
+function* isRecorded({ file, index, entry }: CloneSource): StorageRoutine<boolean> {
+  return (yield* inspectOpenFile(file, index, entry))?.files[0]?.isVerified === true;
+}
