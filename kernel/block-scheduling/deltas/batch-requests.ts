@@ -50,7 +50,7 @@ export function requestGuesses(scope: BatchScope): DownloadOutput | null {
   const guessed: BlockPlan[] = [];
   for (const plan of scope.batch.plans) {
     const alignment = plan.alignments[attempt];
-    if (alignment === undefined || alignment.offset < 0) continue;
+    if (alignment === undefined || alignment.offset < 0 || plan.isInPlace) continue;
     // Had the block been at its own position, the stage would have reused it.
     if (alignment.file === plan.file && alignment.offset === plan.offset) continue;
     plan.copies = [{ start: 0, end: plan.length, ...alignment }];

@@ -35,6 +35,8 @@ export type BlockPlan = {
   readonly anchors: number[];
   /** The ranges that were found in the old version, in ascending order and without overlaps. */
   copies: OldCopy[];
+  /** True while the block is assumed to have changed in place, so that it need not be located. */
+  isInPlace: boolean;
 };
 
 /** The bytes [`start`, `end`) of a planned block. */
@@ -51,6 +53,7 @@ export function createBlockPlan(index: PackedIndex, block: number): BlockPlan {
     alignments: [],
     anchors: [],
     copies: [],
+    isInPlace: false,
   };
 }
 

@@ -1,7 +1,7 @@
 /**
  * Block deltas: fetches a batch of blocks from one source by rebuilding them from the old version.
  *
- *   shared -> locate -> guess (copy shifted blocks whole) -> coarse -> probe -> fine -> literals (fetch and rebuild)
+ *   shared -> inPlace -> locate -> guess (copy shifted blocks whole) -> coarse -> probe -> fine -> literals (fetch and rebuild)
  *
  * The first step requests the recipes that the source itself used. Only blocks without one go through the search, whose
  * rounds `rounds.ts` describes, so a cluster searches for each block about once.
@@ -58,6 +58,7 @@ import {
 } from "./block-plan.ts";
 import { isDeltaCandidate, STRIKES_MAX, isLinkFasterThanSearch, shouldMeasureLink } from "./delta-policy.ts";
 import type { ActiveDeltas, DeltaBatch } from "./delta-state.ts";
+import { assumeInPlace, concludeInPlace } from "./in-place.ts";
 import { declineDeltas, requestBasis } from "./prepare-basis.ts";
 import { type IndexedBasis, recordAnchors, ROUNDS, selectRelatedBlocks } from "./rounds.ts";
 import {
@@ -100,7 +101,8 @@ const MISSES_BEFORE_SKIP = 64;
 const SAMPLED_LEFTOVERS_MAX = 8;
 
 const NEXT_STEP = {
-  shared: "locate",
+  shared: "inPlace",
+  inPlace: "locate",
   locate: "guess",
   guess: "reguess",
   reguess: "coarse",
@@ -134,11 +136,12 @@ export function startDeltaBatch(
     plans: [],
     settled: [],
     isSampled: false,
-    step: !source.client && view.supports(source.holder, "delta-recipes") ? "shared" : "locate",
+    step: !source.client && view.supports(source.holder, "delta-recipes") ? "shared" : "inPlace",
     pending: null,
   };
   const scope: BatchScope = { download, deltas, slots, index, batch, view };
   batch.plans = gatherBlocks(scope, chosen, candidates).map((block) => createBlockPlan(index, block));
+  assumeInPlace(download, batch.plans);
   deltas.batches.set(batch.id, batch);
   occupyWindow(download, source, BATCH_CREDIT_UNITS);
   const request = nextRequestOf(scope, Infinity);
@@ -207,7 +210,8 @@ function nextRequestOf(scope: BatchScope, literalBytesMax: number): DownloadOutp
   if (isLinkFasterThanSearch(download, batch.holder, scope.view)) deltas.pieceSearch = "stopped";
   for (; batch.step !== "literals"; completeStep(scope)) {
     if (batch.step === "coarse" && needsFullBasis(scope)) restartSearch(scope);
-    if (batch.step === "locate" && isAwaitingBasis(deltas) && batch.plans.length > 0) {
+    if (isAwaitingBasis(scope)) {
+      if (batch.step === "probe") deltas.maySample = false;
       if (!deltas.isExhausted) return requestBasis(download, deltas);
       fetchWhole(scope, batch.plans);
       batch.plans = [];
@@ -238,14 +242,19 @@ function restartSearch(scope: BatchScope): void {
   batch.step = "locate";
 }
 
-function isAwaitingBasis({ basis, maySample }: ActiveDeltas): boolean {
-  return basis === null || (basis.isSample && !maySample);
+/** Returns true if the batch's next round looks up anchors, and their table has yet to be built. */
+function isAwaitingBasis({ deltas, batch: { step, plans, isSampled } }: BatchScope): boolean {
+  const { basis, maySample, pieceSearch } = deltas;
+  if (basis?.isSample === false) return false;
+  if (step === "locate") return (basis === null || !maySample) && plans.some(({ isInPlace }) => !isInPlace);
+  return step === "probe" && !isSampled && pieceSearch !== "stopped" && ROUNDS.probe.select(plans).length > 0;
 }
 
 function completeStep(scope: BatchScope): void {
   const { batch } = scope;
   batch.pending = null;
   if (batch.step === "literals") return;
+  if (batch.step === "inPlace") concludeInPlace(batch.plans);
   batch.step = NEXT_STEP[batch.step];
   if (batch.step !== "literals") return;
   batch.plans = [...batch.plans, ...batch.settled].sort((a, b) => a.block - b.block);
@@ -287,12 +296,10 @@ export function handleDeltaData(download: Download, id: OpId, data: Uint8Array, 
     return void view.out.push(requestRebuild(scope, pending.plans, data.slice()));
   if (step === "shared") return adoptRecipes(scope, data);
   const { basis } = deltas;
-  assert(
-    pending?.kind === "summary" && !isGuess(step) && step !== "literals" && basis !== null,
-    "the batch awaits a summary",
-  );
+  assert(pending?.kind === "summary" && !isGuess(step) && step !== "literals", "the batch awaits a summary");
   const { kind, size, marginBytes } = ROUNDS[step];
   if (kind === "anchors") {
+    assert(basis !== null, "anchors are requested only once the basis is built");
     recordAnchors(basis, pending.ranges, size, data);
     if (step === "locate") setAsideUnrelatedBlocks(scope, basis, pending.ranges);
     return completeStep(scope);
@@ -343,7 +350,7 @@ export function handleDeltaDiskResult(
     recordRebuiltBlocks(scope, pending, result.value.found);
   else {
     assert(pending?.kind === "search" && result.value.kind === "matches", "the batch awaits its search");
-    assert(step === "coarse" || step === "fine", "only checksums are searched for");
+    assert(step === "inPlace" || step === "coarse" || step === "fine", "only checksums are searched for");
     recordMatches(pending.searches, ROUNDS[step].size, result.value);
   }
   completeStep(scope);

@@ -1,13 +1,14 @@
 /**
  * The rounds of a block delta: which ranges each round requests a summary of, and what its anchors reveal.
  *
+ *   inPlace  a checksum per 2 KiB           is an isolated block still partly at its position? (then skip the next two)
  *   locate   one anchor per block           where does the block lie in the old version? (then try to copy it whole)
  *   coarse   a checksum per 2 KiB           which pieces lie near that position?
  *   probe    an anchor per 2 KiB of a gap   does a long gap come from somewhere else, or is it new?
  *   fine     a checksum per 256 bytes       which pieces of the gaps are unchanged?
  *
- * Each round is spent only where the earlier ones found evidence of old data. New data therefore costs only the first
- * round, which is at most 6 bytes per 4 KiB.
+ * Each round is spent only where the earlier ones found evidence of old data. A long run of new data therefore costs only
+ * `locate`, which is at most 6 bytes per 4 KiB.
  */
 import type { ByteString } from "../../core/base/text.ts";
 import { type Basis, findAnchor, segmentNear } from "../../core/delta/basis.ts";
@@ -17,7 +18,8 @@ import { BLOCK_BYTES } from "../../core/index/packed.ts";
 import { addAlignment, type BlockPlan, gapsOf, lengthOf, type PlanRange } from "./block-plan.ts";
 
 const COARSE_BYTES = 2_048;
-/** Blocks below this size count as small. The first round samples one of them for each such amount of data. */
+const COARSE_MARGIN_BYTES = 8 * 1024;
+/** Blocks below this size count as small. `locate` samples one of them for each such amount of data. */
 const SAMPLED_BYTES = 4_096;
 /** A gap of up to this size in a block with an alignment gets fine checksums without a probe. */
 const SHORT_GAP_BYTES = 2 * COARSE_BYTES;
@@ -40,12 +42,19 @@ type Round = SummaryFormat & {
 };
 
 export const ROUNDS = {
+  inPlace: {
+    kind: "checksums",
+    size: COARSE_BYTES,
+    marginBytes: COARSE_MARGIN_BYTES,
+    select: (plans) => selectGaps(plans, ({ plan }) => plan.isInPlace),
+  },
   locate: { kind: "anchors", size: BLOCK_BYTES, marginBytes: 0, select: sampleBlocks },
   coarse: {
     kind: "checksums",
     size: COARSE_BYTES,
-    marginBytes: 8 * 1024,
-    select: (plans) => selectGaps(plans, (gap) => lengthOf(gap) >= COARSE_BYTES && isAligned(gap)),
+    marginBytes: COARSE_MARGIN_BYTES,
+    select: (plans) =>
+      selectGaps(plans, (gap) => lengthOf(gap) >= COARSE_BYTES && isAligned(gap) && !gap.plan.isInPlace),
   },
   probe: {
     kind: "anchors",
@@ -67,6 +76,7 @@ function sampleBlocks(plans: readonly BlockPlan[]): readonly PlanRange[] {
   const ranges: PlanRange[] = [];
   let smallBytes = SAMPLED_BYTES;
   for (const plan of plans) {
+    if (plan.isInPlace) continue;
     if (isSmall(plan)) {
       smallBytes += plan.length;
       if (smallBytes < SAMPLED_BYTES || plan.length < RANGE_UNIT_BYTES) continue;
@@ -127,7 +137,7 @@ export function recordAnchors(
 }
 
 /**
- * Concludes the first round. Returns the blocks that deserve further rounds, and gives each of them the alignments that
+ * Concludes `locate`. Returns the blocks that deserve further rounds, and gives each of them the alignments that
  * its neighbours in the file and its own path suggest. Small and large blocks are judged separately, so that a large
  * new file does not hide the edits in small ones.
  */
@@ -147,9 +157,11 @@ export function selectRelatedBlocks(
     block,
     entry,
     offset,
+    isInPlace,
     alignments: [found],
   } of plans)
-    if (found !== undefined) located.set(block, { entry, file: found.file, shift: found.offset - offset });
+    if (found !== undefined && !isInPlace)
+      located.set(block, { entry, file: found.file, shift: found.offset - offset });
   const reach = basis.isSparse ? SPARSE_REACH_BLOCKS : 1;
   return plans.filter((plan) => {
     for (const direction of [-1, 1]) {
