@@ -132,6 +132,7 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   "hostile/closed-cluster": [debian("tcpdump")],
   "hostile/memory-cgroup": [MEMORY_CGROUP],
   "hunt-workflow": [debian("git")],
+  "large-files": [...LOOP_DISKS, debian("xfsprogs", "mkfs.xfs"), debian("btrfs-progs", "mkfs.btrfs")],
   "large-rollback": [LARGE_DISK],
   "mutation-score": [debian("git")],
   "names/": [

@@ -1,5 +1,5 @@
 /**
- * Crash-consistency test on real ext4. For each system call that modifies the disk, it kills the server just before
+ * Crash-consistency test on a real file system. For each system call that modifies the disk, it kills the server just before
  * that call and discards all unsynced data, once with and once without committing the journal.
  *
  * `check.py`, which shares no code with the server, inspects the disk three times: after the cut, after a restart

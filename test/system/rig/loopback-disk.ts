@@ -1,19 +1,31 @@
 /**
- * An ext4 file system in a loopback image file, on which tests can simulate a power cut. Requires root, losetup,
- * mkfs.ext4 and python3.
+ * A file system in a loopback image file, on which tests can simulate a power cut. Requires root, losetup, mkfs and
+ * python3. The variable `FILE_SYSTEM` replaces the default of ext4.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** Delays journal commits for five minutes, so that a power cut loses everything that was not explicitly synced. */
-const MOUNT_OPTIONS = "loop,commit=300,noatime";
-const IMAGE_MEGABYTES = 24; // Default size of a disk image.
+export const FILE_SYSTEMS = ["ext4", "xfs", "btrfs"] as const;
+type FileSystemType = (typeof FILE_SYSTEMS)[number];
+/**
+ * `commit` delays journal commits for five minutes, so that a power cut loses everything that was not explicitly synced.
+ * `nouuid` allows several copies of one image to be mounted. The sizes are the defaults, and near each type's minimum.
+ */
+const FORMATS = {
+  ext4: { megabytes: 24, mkfs: ["-F", "-J", "size=4"], mount: "commit=300" },
+  xfs: { megabytes: 320, mkfs: ["-f"], mount: "nouuid" },
+  btrfs: { megabytes: 128, mkfs: ["-f"], mount: "commit=300" },
+} as const;
+export const SELECTED_FILE_SYSTEM = FILE_SYSTEMS.find((type) => type === process.env["FILE_SYSTEM"]);
+if (SELECTED_FILE_SYSTEM === undefined && process.env["FILE_SYSTEM"] !== undefined)
+  throw new Error(`FILE_SYSTEM must be one of ${FILE_SYSTEMS.join(", ")}`);
+const DEFAULT_TYPE: FileSystemType = SELECTED_FILE_SYSTEM ?? "ext4";
 /** Use Debian's interpreter directly, because the first `python3` on PATH may be a slow wrapper script. */
 const PYTHON = "/usr/bin/python3";
 
-/** Whether the ext4 journal is lost or flushed at a power cut. See `cut.py`. */
+/** Whether the journal is lost or flushed at a power cut. See `cut.py`. */
 export type JournalFate = "lost" | "written";
 
 export type LoopbackDisk = {
@@ -34,9 +46,9 @@ export function runPython(script: string, ...args: readonly string[]): string {
   return execFileSync(PYTHON, ["-B", "-S", file, ...args], { encoding: "utf8" });
 }
 
-export function makeDiskImage(file: string, megabytes = IMAGE_MEGABYTES): void {
-  execFileSync("truncate", ["-s", `${megabytes}M`, file]);
-  execFileSync("mkfs.ext4", ["-q", "-F", "-J", "size=4", file]);
+export function makeDiskImage(file: string, megabytes = 0, type = DEFAULT_TYPE): void {
+  execFileSync("truncate", ["-s", `${Math.max(megabytes, FORMATS[type].megabytes)}M`, file]);
+  execFileSync(`mkfs.${type}`, ["-q", ...FORMATS[type].mkfs, file]);
 }
 
 /** Copies a disk image into the given directory and mounts the copy. */
@@ -62,8 +74,9 @@ export function diskImageCopyIn(directory: string): string {
   return join(directory, "disk.img");
 }
 
-export function mountDiskImage(file: string, root: string): LoopbackDisk {
-  const mount = (): void => void execFileSync("mount", ["-o", MOUNT_OPTIONS, file, root]);
+export function mountDiskImage(file: string, root: string, type = DEFAULT_TYPE): LoopbackDisk {
+  const mount = (): void =>
+    void execFileSync("mount", ["-o", `loop,noatime,${FORMATS[type].mount}`, file, root]);
   mkdirSync(root, { recursive: true });
   mount();
   let isClosed = false;

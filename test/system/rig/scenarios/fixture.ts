@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { newKeyPair } from "../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
 import { freePort } from "../../../support/rig/test-network.ts";
 import { writeFileTree } from "../../../support/rig/cluster-rig.ts";
-import { type LoopbackDisk, mountDiskImageCopy } from "../loopback-disk.ts";
+import { type LoopbackDisk, mountDiskImageCopy, SELECTED_FILE_SYSTEM } from "../loopback-disk.ts";
 import { computeTreeImageId } from "../disk-inspection.ts";
 import { TracedServer, type StraceOptions } from "../strace/traced-server.ts";
 
@@ -31,6 +31,12 @@ export const SENTINEL_CONTENT = "not ours";
 /** Image IDs of the source trees, as computed by `check.py`. */
 export type ScenarioImageIds = { readonly old: string; readonly young: string; readonly beside: string };
 
+/** With `FILE_SYSTEM`, both versions have a file that is large enough to be cloned, and differs in its middle. */
+function largeFileWith(word: string): Readonly<Record<string, string>> {
+  const lines = Array.from({ length: 1_100 }, (_, at) => (at === 500 ? word : String(at)).padEnd(1_000));
+  return SELECTED_FILE_SYSTEM === undefined ? {} : { large: lines.join("") };
+}
+
 export class CrashFixture {
   readonly directory: string;
   readonly keyFile: string;
@@ -50,8 +56,13 @@ export class CrashFixture {
     this.keyFile = join(this.directory, "key");
     writeFileSync(this.keyFile, keys.private, { mode: 0o600 });
     const same = "the same in both ".repeat(3_000);
-    writeFileTree(this.tree("old"), { same, changes: "before", gone: "gone" });
-    writeFileTree(this.tree("young"), { same, changes: "after", "in/new": "new ".repeat(20_000) });
+    writeFileTree(this.tree("old"), { same, changes: "before", gone: "gone", ...largeFileWith("old") });
+    writeFileTree(this.tree("young"), {
+      same,
+      changes: "after",
+      "in/new": "new ".repeat(20_000),
+      ...largeFileWith("new"),
+    });
     writeFileTree(this.tree("beside"), { same });
     const [old = "", young = "", beside = ""] = ["old", "young", "beside"].map((name) =>
       computeTreeImageId(this.tree(name)),
