@@ -57,7 +57,7 @@ Options:
   --only ROW,...   run only these rows: a name from the list below, part of a title, or "${TRAFFIC}"
   --quick          smoke test: one round at a fortieth of each size
   --files N        number of files in the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
-  --megabytes N    size of the file that is sent to a swarm, 1 to 10000 (default: ${SWARM_MEGABYTES})
+  --megabytes N    size of the file for a swarm (default: ${SWARM_MEGABYTES}) and of the data file (1024), up to 20000
   --changes N      number of changes in the server-soak row, 50 to 200000 (default: ${SOAK_CHANGES})
   --round-trip MS  round-trip time in the distance rows, 1 to 1000 (default: ${ROUND_TRIP_MS})
   --before DIR     another built checkout, which alternates with this one in the first, large, swarm, catch-up, distance and rate-limited rows
@@ -83,8 +83,8 @@ export function parseOptions(args: readonly string[]): ParsedBenchOptions {
   if (files !== null && !(Number.isInteger(files) && files >= 100 && files <= 2_000_000))
     return usageError(`--files ${values.files}: give a number from 100 to 2000000`);
   const megabytes = values.megabytes === undefined ? null : Number(values.megabytes);
-  if (megabytes !== null && !(Number.isInteger(megabytes) && megabytes >= 1 && megabytes <= 10_000))
-    return usageError(`--megabytes ${values.megabytes}: give a number from 1 to 10000`);
+  if (megabytes !== null && !(Number.isInteger(megabytes) && megabytes >= 1 && megabytes <= 20_000))
+    return usageError(`--megabytes ${values.megabytes}: give a number from 1 to 20000`);
   const changes = values.changes === undefined ? null : Number(values.changes);
   if (changes !== null && !(Number.isInteger(changes) && changes >= 50 && changes <= 200_000))
     return usageError(`--changes ${values.changes}: give a number from 50 to 200000`);

@@ -9,6 +9,7 @@ import { smallFileCopyBenchmarks } from "./rows/small-file-copy.ts";
 import { insertionBenchmark } from "./rows/mid-file-insertion.ts";
 import { uploadKeysBenchmark } from "./rows/many-upload-keys.ts";
 import { largeFileBenchmark } from "./rows/large-file.ts";
+import { largeFileUpdateBenchmarks } from "./rows/large-file-updates.ts";
 import { secondLargeFileBenchmarks } from "./rows/second-large-file.ts";
 import { rateLimitedLinksBenchmark } from "./rows/rate-limited-links.ts";
 import { fileCountBenchmark } from "./rows/file-count-scaling.ts";
@@ -36,6 +37,7 @@ export const BENCHMARK_GROUPS: readonly BenchmarkGroup[] = [
   steadyDeploymentsBenchmark,
   largeFileBenchmark,
   ...secondLargeFileBenchmarks,
+  ...largeFileUpdateBenchmarks,
   insertionBenchmark,
   ...realDataBenchmarks,
   clusterUpdateBenchmark,
