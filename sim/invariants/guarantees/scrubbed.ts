@@ -16,6 +16,8 @@ const ENTRY_BYTES = 4_096;
 
 export function scrubbed({ model, world, limits }: CheckedRun): Invariant {
   const isScrubDue = limits.scrubAfterMs + limits.scrubEveryMs <= SCRUB_INTERVAL_MAX_MS;
+  /** Edits of a stage whose timestamps the server's own writes have replaced, and that have gone live. They are like bit rot. */
+  const maskedEdits = new WeakSet<object>();
 
   function isUnnoticed(host: string, path: string): boolean {
     const { tree, version, isDamageKnown, download } = model.replica(host, path);
@@ -42,10 +44,11 @@ export function scrubbed({ model, world, limits }: CheckedRun): Invariant {
     const bytes = files.reduce((sum, { content }) => sum + content.size, ENTRY_BYTES * (entries.length + 1));
     const damage = files.flatMap(({ inode }) => model.host(host).damage.get(inode) ?? []);
     const isCached = bytes >= limits.verifiedCacheBytesMin;
+    for (const fault of damage) if (fault.isEdit && fault.at >= since) maskedEdits.add(fault);
     if (
       !model.excuse(
         "unchanged_file_unread",
-        damage.some(({ at, isEdit }) => at >= since || (isCached && !isEdit)),
+        damage.some((fault) => fault.at >= since || (isCached && (!fault.isEdit || maskedEdits.has(fault)))),
       ) &&
       !model.excuse("spare_unread", !isCached && entries.length + 1 >= limits.spareEntriesMin)
     )
