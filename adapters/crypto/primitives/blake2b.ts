@@ -35,11 +35,6 @@ export async function hasherName(): Promise<HasherName> {
   return isSodiumAllowed() && (await findSodium()) !== null ? "libsodium" : "webassembly";
 }
 
-/** Returns true if installing libsodium would make this process hash faster. */
-export async function wouldUseSodium(): Promise<boolean> {
-  return isSodiumAllowed() && (await hasNativeBindings()) && (await findSodium()) === null;
-}
-
 function isSodiumAllowed(): boolean {
   return process.env["CIRUELA_NO_SODIUM"] === undefined;
 }

@@ -1,11 +1,14 @@
 /** Names the machines that hash without libsodium. That is a note and not a warning, because everything works. */
 import type { ExaminedServer } from "../../../client/diagnosis/cluster-facts.ts";
 import { listOf } from "../../../client/diagnosis/findings.ts";
-import type { HasherName } from "../../../crypto/primitives/blake2b.ts";
+import { type HasherName, hasherName } from "../../../crypto/primitives/blake2b.ts";
+import { hasNativeBindings } from "../../../process/native-bindings.ts";
 
 const SLOW_HASHER: HasherName = "webassembly";
 
-export function explainSlowHashing(up: readonly ExaminedServer[], isClientSlow: boolean): string | null {
+export async function explainSlowHashing(up: readonly ExaminedServer[]): Promise<string | null> {
+  // Without the native bindings, as on macOS and Windows, the library would not help.
+  const isClientSlow = (await hasNativeBindings()) && (await hasherName()) === SLOW_HASHER;
   const servers = up.filter(({ diagnostics }) => diagnostics?.hasher === SLOW_HASHER);
   const names = [...(isClientSlow ? ["this machine"] : []), ...servers.map(({ name }) => name)];
   if (names.length === 0) return null;

@@ -9,7 +9,6 @@ import {
   CHECKS,
   type Finding,
 } from "../../../client/diagnosis/findings.ts";
-import { wouldUseSodium } from "../../../crypto/primitives/blake2b.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
 import type { Reporter } from "../../../client/report/reporter.ts";
 import type { AccessOptions, GlobalOptions } from "../../args/options.ts";
@@ -88,7 +87,7 @@ export async function runDoctor(
   const { results, pairNote, up } = examined;
   for (const check of CHECKS) printCheck(check, results[check], reporter);
   if (pairNote !== null) reporter.note(pairNote);
-  const hashingNote = explainSlowHashing(up, await wouldUseSodium());
+  const hashingNote = await explainSlowHashing(up);
   if (hashingNote !== null) reporter.note(hashingNote);
   if (destination !== null)
     reporter.note(

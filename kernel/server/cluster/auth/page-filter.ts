@@ -62,7 +62,17 @@ const overview = objectFilter({
 });
 const relayed = objectFilter({ ...unchanged("address", "name", "state", "heard"), page: overview });
 const diagnostics = objectFilter({
-  ...unchanged("hostname", "machine_id", "version", "mode", "fingerprint", "now", "generation", "peers"),
+  ...unchanged(
+    "hostname",
+    "machine_id",
+    "version",
+    "hasher",
+    "mode",
+    "fingerprint",
+    "now",
+    "generation",
+    "peers",
+  ),
   directories: byKey,
 });
 const changes = objectFilter({ ...unchanged("last", "later"), changes: rows });
