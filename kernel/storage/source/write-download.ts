@@ -73,7 +73,7 @@ export function* copyBlocks(copy: LocalCopyTarget & HashedBlocks): StorageRoutin
   });
   const top = yield* root(copy.root);
   yield* using(openOrCreateDirectory(top, stageName(copy.name, copy.stage)), function* (dir) {
-    for (const { folders, parts } of groups) yield* writeParts(dir, folders, parts);
+    for (const { directories, parts } of groups) yield* writeParts(dir, directories, parts);
   });
   return bitmapOf(valid);
 }

@@ -39,7 +39,7 @@ const HASH_BYTES = 32;
 const BATCH_PARTS_MIN = 4;
 
 /** The blocks to write into one directory, with the blocks of each file next to each other. */
-type DirectoryBatch = { readonly folders: readonly FileName[]; readonly parts: FilePart[] };
+type DirectoryBatch = { readonly directories: readonly FileName[]; readonly parts: FilePart[] };
 
 /**
  * Writes a batch of blocks. Each directory and file is opened once, and adjacent blocks are merged into one write. All
@@ -76,7 +76,8 @@ export function groupByDirectory(request: Omit<HashedBlocks, "hashes">): readonl
     const file = files[at] as ByteString;
     const slash = file.lastIndexOf("/");
     const parentPath = file.slice(0, slash);
-    if (parentPath !== directory) groups.push({ folders: partsOfPath(parentPath as ByteString), parts: [] });
+    if (parentPath !== directory)
+      groups.push({ directories: partsOfPath(parentPath as ByteString), parts: [] });
     directory = parentPath;
     const block = bytes.subarray(end, (end += lengths[at] ?? 0));
     const name = parseFileName(file.slice(slash + 1) as ByteString);
@@ -87,7 +88,7 @@ export function groupByDirectory(request: Omit<HashedBlocks, "hashes">): readonl
 }
 
 function* writeGroups(stage: Handle, groups: readonly DirectoryBatch[]): StorageRoutine<void> {
-  for (const { folders: directories, parts } of groups) yield* writeInCreatedPath(stage, directories, parts);
+  for (const { directories, parts } of groups) yield* writeInCreatedPath(stage, directories, parts);
 }
 
 function* writeInCreatedPath(

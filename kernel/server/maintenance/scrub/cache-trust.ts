@@ -6,8 +6,8 @@
  * prepared if there is a reason to suspect damage, and just before a `check` hook, which might otherwise reject a valid
  * version. A commit can always trust the cache, because an earlier step has renewed or removed any doubtful record.
  *
- * Cloned blocks follow the same rules. Where damage is suspected, blocks are copied instead, so that the new file does not
- * share failing sectors.
+ * Cloned blocks follow the same rules. Where damage is known, blocks are copied instead, so that the new file does not
+ * share failing sectors. A mere suspicion, as after a crash, must not cost the space of a copy.
  */
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import { BLOCK_BYTES } from "../../../core/index/packed.ts";
@@ -33,8 +33,9 @@ export function withVerifiedCache(
   // Retained versions are not scrubbed, so nothing would have noticed bit rot in them. A large one is scrubbed after its
   // restore instead, unless a damaged file could make a `check` hook reject it.
   const mustReadRetained = request.kept !== undefined && (hasCheckHook || !isLarge(node, download));
-  const mustRead = mustReadRetained || isSuspect(node, download, request);
-  if (mustRead) return { ...request, verifiedCache: "refresh" };
+  if (isDamageKnown(node, download, request)) return { ...request, verifiedCache: "refresh" };
+  if (mustReadRetained || request.sources.some(({ path }) => imageFor(node, path, "reuse") === null))
+    return { ...request, verifiedCache: "refresh", clones: "verify" };
   return { ...request, verifiedCache: "trust", clones: hasCheckHook ? "verify" : "trust" };
 }
 
@@ -50,8 +51,13 @@ export function usesVerifiedCache({ config }: NodeState, { index }: Download): b
   );
 }
 
-function isSuspect(node: NodeState, download: Download, { sources }: DiskRequest<"prepare_stage">): boolean {
+function isDamageKnown(
+  node: NodeState,
+  download: Download,
+  { sources }: DiskRequest<"prepare_stage">,
+): boolean {
   const isRepair = getEntry(node.catalog, download.path).committed?.image === download.pending.image;
-  const hasDoubtfulSource = sources.some(({ path }) => imageFor(node, path, "reuse") === null);
-  return download.failures > 0 || isRepair || hasDoubtfulSource;
+  return (
+    download.failures > 0 || isRepair || sources.some(({ path }) => imageFor(node, path, "count") === null)
+  );
 }

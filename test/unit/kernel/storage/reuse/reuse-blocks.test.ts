@@ -119,21 +119,21 @@ function createServer(canClone: boolean) {
 const DATA = fileName("data");
 const writing = (change: (file: Handle) => StorageRoutine<void>) => (dir: Handle) =>
   calls.using(calls.openForWrite(dir, DATA), change);
-/** What another program may do to the live file, and the blocks that it spoils. */
+/** What another program may do to the live file, and the blocks that it damages. */
 const TAMPERINGS = [
   {
     name: "edited",
-    spoils: [30],
+    damages: [30],
     change: writing((file) => calls.write(file, 30 * BLOCK_BYTES, Uint8Array.of(0))),
   },
   {
     name: "truncated",
-    spoils: [38, 39],
+    damages: [38, 39],
     change: writing((file) => calls.truncate(file, 38 * BLOCK_BYTES + 1)),
   },
   {
     name: "replaced",
-    spoils: [30],
+    damages: [30],
     *change(dir: Handle) {
       yield* calls.durableReplace(dir, DATA, Buffer.from(fileWith([30]), "latin1"), "other");
     },
@@ -143,10 +143,10 @@ const TAMPERINGS = [
 describe.each([true, false])("if cloning is possible: %s", (canClone) => {
   test.each(TAMPERINGS)(
     "a source that was $name before the update does not go live",
-    ({ spoils, change }) => {
+    ({ damages, change }) => {
       const server = createServer(canClone);
       server.changeLive(change);
-      expect(server.update([3]).fetched).toEqual([3, ...spoils]);
+      expect(server.update([3]).fetched).toEqual([3, ...damages]);
     },
   );
 

@@ -71,6 +71,26 @@ test("an update reads every linked file while the live version is being verified
   expect(cacheModeOf(rig, "prepare_stage")).toBe("refresh");
 });
 
+test.each([
+  ["intact", "trust", () => {}],
+  [
+    "being verified",
+    "verify",
+    (rig: Rig) => {
+      rig.upload(2, 1, "a", imageOf(1), START_WALL_MS);
+      rig.done("put_state");
+    },
+  ],
+  ["damaged", undefined, (rig: Rig) => markDamaged(rig.node, pathOf("a"), { wrong: "bit rot" })],
+])("if the live version is %s, an update has the clone mode %s", (_, mode, prepare) => {
+  const rig = startWithImages();
+  prepare(rig);
+  upload(rig, 3);
+  expect(
+    rig.pending.flatMap(({ request }) => (request.kind === "prepare_stage" ? [request.clones] : [])),
+  ).toEqual([mode]);
+});
+
 test("a download reads every linked file after a disk error", () => {
   const rig = startWithImages();
   upload(rig, 3);
