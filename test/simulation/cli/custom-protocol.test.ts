@@ -29,9 +29,9 @@ beforeAll(async () => {
 afterAll(() => rm(directory, { recursive: true }));
 
 test("the simulator runs a generated scenario against the custom protocol in a --cast file instead of Ciruela's kernel", async () => {
-  const { code, out, err } = await sim("--seed", "7", ...TOY);
+  const { code, out, err } = await sim("--seed", "8", ...TOY);
   expect(code, err).toBe(0);
-  expect(out).toMatch(/^seed 7: passed/);
+  expect(out).toMatch(/^seed 8: passed/);
   expect(out).toMatch(/^trace marks: accepted \d+, .*signed \d+/m);
   expect(out).not.toContain("upload_accepted"); // Only Ciruela's own kernel emits this trace event.
 });
