@@ -145,7 +145,11 @@ export const STORAGE_FEATURES: FeatureTable = {
     phases: ["preparing", "fetching", "committing"],
     nodes: [1, 1, 2, 3],
     trees: ({ pick, below }) => ({
-      size: pick("files=1 bytes=200000", "files=2 bytes=131072"),
+      size: pick(
+        ...Array<string>(3).fill("files=1 bytes=200000"),
+        ...Array<string>(3).fill("files=2 bytes=131072"),
+        "files=1 bytes=1100000",
+      ),
       first: PAGED_CONTENTS.from + below(PAGED_CONTENTS.count - 20),
     }),
     settings: ({ pick }) =>
