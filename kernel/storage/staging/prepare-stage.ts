@@ -84,9 +84,9 @@ import { recycleSpareTree } from "../reuse/recycle-tree.ts";
 import { inspectOpenFile, recordVerdicts, type VerifiedCacheMode } from "../reuse/verified-files.ts";
 import { usingDatabaseIfPresent } from "../io/database-directory.ts";
 import { isWorthWatching } from "../commit/sync-tree.ts";
-import { attachTree, type Base, liveTree, openTree, treeOf } from "../io/trees.ts";
+import { type Base, liveTree, openTree, treeOf } from "../io/trees.ts";
 import { findAddedFiles } from "./added-files.ts";
-import { isResumable, renameRealPath, resetStage } from "./stage-reuse.ts";
+import { assignRealPath, isResumable, resetStage } from "./stage-reuse.ts";
 
 /**
  * The mode of a stage directory until its commit, which changes it before the first sync. Linux reports lost writes
@@ -181,8 +181,7 @@ function* prepareIn(base: Base, preparation: Preparation): StorageRoutine<void> 
     yield* resetStage(base, tree, stage);
     yield* makeDirectory(base.hidden, tree.entry);
   }
-  if (base.linkPrefix !== null)
-    yield* isNew ? attachTree(base, tree, image, stage) : renameRealPath(base, tree, image, stage);
+  if (base.linkPrefix !== null) yield* assignRealPath(base, tree, image, stage, isNew);
   yield* using(openTree(base, tree), (dir) => apart(fillStage(base, dir, isNew ? null : top, preparation)));
 }
 

@@ -22,13 +22,22 @@ export function* isResumable(base: Base, tree: Tree, image: ImageId): StorageRou
   });
 }
 
-/** Gives a resumed stage a new real path, because a switch that a power failure undid may have published the old one. */
-export function* renameRealPath(base: Base, tree: Tree, image: ImageId, stage: string): StorageRoutine<void> {
-  const found = yield* locateTree(base, tree);
-  if (found.isLinked) yield* detachTree(base, tree, found.entry);
+/**
+ * Gives a stage an unused real path. A switch that a power failure undid may have published an earlier one of the same
+ * stage, even if that tree has been deleted since, so the tag includes the time of the directory.
+ */
+export function* assignRealPath(
+  base: Base,
+  tree: Tree,
+  image: ImageId,
+  stage: string,
+  isNew: boolean,
+): StorageRoutine<void> {
+  const found = isNew ? null : yield* locateTree(base, tree);
+  if (found?.isLinked === true) yield* detachTree(base, tree, found.entry);
   const { changedMs } = yield* statName(base.hidden, tree.entry);
-  yield* attachTree(base, tree, image, `${stage}r${Math.floor(changedMs).toString(36)}`);
-  yield* sync(base.hidden);
+  yield* attachTree(base, tree, image, `${stage}${isNew ? "" : "r"}${Math.floor(changedMs).toString(36)}`);
+  if (!isNew) yield* sync(base.hidden);
 }
 
 /** Frees the stage's name. A tree that is in use gets another temporary name, under which the next start finds it. */

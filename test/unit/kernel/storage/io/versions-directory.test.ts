@@ -53,7 +53,7 @@ test("keeps a replaced version at its real path, and shows only the link in the 
   const [first, second] = [deploy(1), deploy(2)];
   expect([read(first), read(second)]).toEqual(["v1", "v2"]);
   expect(fs.readdirSync(base())).toEqual(["app"]);
-  expect(fs.readlinkSync(live())).toMatch(/^\.\.\/\.\.\/versions\/group\/app\.[0-9a-f]{12}\.s2$/);
+  expect(fs.readlinkSync(live())).toMatch(/^\.\.\/\.\.\/versions\/group\/app\.[0-9a-f]{12}\.s2[0-9a-z]{8}$/);
   deleteOld("s2");
   expect(fs.readdirSync(dirname(second)).map((name) => `${dirname(second)}/${name}`)).toEqual([second]);
 });
