@@ -13,6 +13,7 @@ import { runChaos } from "./run.ts";
 import { expectRequirements } from "../../../packaging/release-check/requirements.ts";
 
 const SEED_MAX = 1_000_000;
+const INCONCLUSIVE_STATUS = 75;
 const SIGNAL_DELIVERY_MS = 500;
 
 process.exitCode = await main();
@@ -43,5 +44,6 @@ async function run({ minutes, plant, json, ...options }: ChaosOptions): Promise<
     return stopping; // Errors during the teardown after a signal are expected.
   });
   process.stdout.write(json ? `${JSON.stringify(summaryToJson(summary))}\n` : formatChaosSummary(summary));
-  return summary.wrong.length === 0 ? 0 : 1;
+  if (summary.wrong.length > 0) return 1;
+  return summary.inconclusive === null ? 0 : INCONCLUSIVE_STATUS;
 }

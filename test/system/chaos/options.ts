@@ -29,7 +29,7 @@ converge on the newest versions. Needs root and Debian's iproute2, util-linux, e
   --json          print the summary as one JSON object
   --help          print this help
 
-Exit status: 0 no violations, 1 a violation, 64 usage error, 130 interrupted (after cleaning up).
+Exit status: 0 no violations, 1 a violation, 64 usage error, 75 too few uploads to judge, 130 interrupted (after cleaning up).
 `;
 
 export function parseOptions(args: readonly string[]): ChaosOptions {

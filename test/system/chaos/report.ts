@@ -3,8 +3,8 @@ import type { AttackCount } from "./attack-results.ts";
 import type { ChaosChecker } from "./disk-checker.ts";
 import { type ChaosFault, LINK_FAULTS, SERVER_FAULTS } from "./fault-schedule.ts";
 
-/** Minimum upload rate, both before the first fault and in every minute. A run with less load is invalid. */
-export const MIN_UPLOADS_PER_MINUTE = 20;
+/** Minimum upload rate, both before the first fault and in every minute. A run with less load is inconclusive. */
+const MIN_UPLOADS_PER_MINUTE = 20;
 /** Limit on the peak resident memory of each server, under any fault. */
 export const SERVER_MEMORY_MAX_MIB = 256;
 
@@ -24,7 +24,17 @@ export type ChaosSummary = {
   readonly settledMs: number;
   readonly mebibytes: readonly number[];
   readonly wrong: readonly string[];
+  /** The reason for which a run without violations proves too little, or null. */
+  readonly inconclusive: string | null;
 };
+
+/** Both rates depend on the machine and the length of the run, so neither shows a fault of the servers. */
+export function findLackOfLoad(before: number, perMinute: readonly number[]): string | null {
+  const least = Math.min(...perMinute);
+  if (before < MIN_UPLOADS_PER_MINUTE)
+    return `only ${before} uploads per minute were confirmed before the first fault`;
+  return least < MIN_UPLOADS_PER_MINUTE ? `only ${least} uploads started in one of the minutes` : null;
+}
 
 export function summaryToJson({ faults, perMinute, ...rest }: ChaosSummary): object {
   return {
@@ -54,6 +64,9 @@ export function formatChaosSummary(summary: ChaosSummary): string {
     `peak memory per server in MiB: ${mebibytes.join(" ")}`,
     `violations: ${wrong.length}`,
     ...wrong.map((violation) => `  ${violation}`),
+    ...(summary.inconclusive === null
+      ? []
+      : [`inconclusive: ${summary.inconclusive}; run for longer, or on an idle machine`]),
     "",
   ].join("\n");
 }

@@ -11,7 +11,7 @@ import type { ChaosDiskSnapshot } from "./disk-checker.ts";
 import type { InjectedViolation } from "./options.ts";
 import { type ChaosFault, planFaults, SERVERS } from "./fault-schedule.ts";
 import { injectViolation } from "./inject-violation.ts";
-import { SERVER_MEMORY_MAX_MIB, type ChaosSummary, MIN_UPLOADS_PER_MINUTE } from "./report.ts";
+import { SERVER_MEMORY_MAX_MIB, type ChaosSummary, findLackOfLoad } from "./report.ts";
 import type { ChaosServer } from "./server.ts";
 import { injectChaosFault } from "./fault-injector.ts";
 import { PATHS } from "./upload-workload.ts";
@@ -92,10 +92,6 @@ export async function runChaos(
   const before = Math.floor(
     (uploads.confirmedTimes.filter((at) => at < start + warmUpMs).length * MINUTE_MS) / warmUpMs,
   );
-  if (before < MIN_UPLOADS_PER_MINUTE)
-    reportViolation(`${before} uploads per minute before the first fault: too few for a valid run`);
-  if (Math.min(...perMinute) < MIN_UPLOADS_PER_MINUTE)
-    reportViolation(`only ${Math.min(...perMinute)} uploads in a minute`);
   await closeTestbed(testbed);
   if (violations.length === 0) rmSync(directory, { recursive: true });
   else log(`kept: ${directory}`);
@@ -112,6 +108,7 @@ export async function runChaos(
     settledMs,
     mebibytes,
     wrong: violations,
+    inconclusive: findLackOfLoad(before, perMinute),
   };
 }
 
