@@ -34,10 +34,17 @@ export { commitMountChanges } from "./client/update/mount-commit.ts";
 export { routineFor } from "./storage/request-table.ts";
 export { runRoutine } from "./storage/io/interpreter.ts";
 
+// A program that embeds the kernel needs these too. See `docs/dev/plug-ins.md`.
+export { defaultConfig, PLAIN_FEATURES } from "./boundary/default-config.ts";
+export { formatFeaturesHeader } from "./core/features/handshake-header.ts";
+export { statusPage } from "./server/monitoring/status/status.ts";
+
 export type { Config } from "./boundary/config.ts";
 export type { Effect } from "./boundary/effect.ts";
 export type { Event } from "./boundary/event.ts";
-export type { Now } from "./core/model/ids.ts";
+export type { UploaderReport } from "./boundary/upload-events.ts";
+export type { PublicKey } from "./signatures/public-key.ts";
+export type { Address, ConnId, Now, VPath } from "./core/model/ids.ts";
 export type { DiskRequest } from "./storage/disk-requests.ts";
 export type { DiskResult } from "./storage/disk-results.ts";
-export type { FileSystem } from "./storage/io/syscall-types.ts";
+export type { FileSystem, RootName } from "./storage/io/syscall-types.ts";

@@ -11,7 +11,7 @@ import type { Address, ConnId, Digest, OpId } from "../../kernel/core/model/ids.
 import type { DiskResult } from "../../kernel/storage/disk-results.ts";
 import type { Machine, Ports } from "./ports.ts";
 
-export type Driver = { feed(event: Event): void };
+export type Driver = { readonly feed: (event: Event) => void };
 
 export function createDriver(machine: Machine, ports: Ports): Driver {
   const queue: Event[] = [];

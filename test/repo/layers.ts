@@ -103,6 +103,7 @@ const ADAPTER_LAYERS = [
   "crypto",
   "disk",
   "net",
+  "embedding",
   "daemon",
   "client",
   "mount",
