@@ -1,5 +1,6 @@
 /** Options for running a script: observer callbacks, and switches for determinism checks and benchmarks. */
 import type { TraceFields } from "../../kernel/boundary/log-events.ts";
+import type { InvariantFactory } from "../invariants/invariant.ts";
 import type { Crypto } from "../world/determinism/cached-crypto.ts";
 import type { NetworkFault } from "../world/network/network.ts";
 import type { TraceListener } from "../world/determinism/trace.ts";
@@ -14,6 +15,8 @@ export type RunOptions = {
   readonly marked?: (host: string, mark: string, fields: TraceFields) => void;
   /** Observes each step, with its datagrams in plaintext, and each file-system call. */
   readonly observer?: Pick<HostObserver, "stepped" | "performed">;
+  /** Receives the facts of the run through the handlers of an invariant, and must not throw. */
+  readonly witness?: InvariantFactory;
   readonly reader?: TraceListener;
   /** Called for each message that a network fault affects. `cause` is the ID of the event that sent it. */
   readonly onNetworkFault?: (fault: NetworkFault, cause: number) => void;

@@ -9,7 +9,8 @@ import { generateTasks, createWorkload } from "../workers/workload.ts";
 const DEMO_MUTANT = "reported_early";
 const SEEDS = { kind: "seeds", from: 1, to: 12 } as const;
 const SHRINK_RUNS_MAX = 200;
-const MESSAGE_LINE_PATTERN = /^ *\S+ {2}(?:! .*|\S+ sends \w+(?: response)? to .*)$/;
+const MESSAGE_LINE_PATTERN =
+  /^ *\S+ {2}(?:! .*|\+ \S+ (?:database|hidden).*|\S+ sends \w+(?: response)? to .*)$/;
 
 export const demo = defineCommand({
   summary: "Find, reduce and explain a planted bug (the default)",
@@ -54,7 +55,7 @@ async function runDemo({ file, before, after }: Mutant, jobs: number | null): Pr
   const explained = await runTask(workerOptions, { of: { script: shrunkScript }, story: true });
   const traceLines = (explained.story ?? []).filter((sentence) => !MESSAGE_LINE_PATTERN.test(sentence));
   printLine(
-    `What happened (* marks a script line; network messages are omitted):\n\n${traceLines.join("\n")}\n`,
+    `What happened (* marks a script line, and + a change on disk; messages and database files are omitted):\n\n${traceLines.join("\n")}\n`,
   );
 
   const unmutated = await runTask({}, { of: { script: shrunkScript } });

@@ -40,7 +40,7 @@ export function createCausePanel(store: ReportStore): HTMLElement {
     if (failure === null) return [];
     const traceItems = story.map(({ text, time, entry, hit }) => {
       const kind = hit ? "hit" : text.startsWith("* ") ? "script" : "said";
-      return renderItem(kind, time, text.replace(/^[*!] /, ""), entry);
+      return renderItem(kind, time, text.replace(/^[*!+] /, ""), entry);
     });
     return [...traceItems, renderItem("broken", failure.time, verdict, entries.length - 1)];
   }

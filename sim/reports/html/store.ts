@@ -114,9 +114,9 @@ export function hasRecordedState({ whole, states }: RunRecording, host: string):
   return whole || states[host] !== undefined;
 }
 
-/** Returns the entry that is selected initially: the failing event, or the last entry if the run passed. */
-export function initialEntry({ failing, entries }: RunRecording): number {
-  return failing ?? entries.length - 1;
+/** Returns the entry that is selected initially: the first difference or the failing event, or else the last entry. */
+export function initialEntry({ divergence, failing, entries }: RunRecording): number {
+  return divergence ?? failing ?? entries.length - 1;
 }
 
 function initialSelection(

@@ -6,7 +6,7 @@ import { describeEventPosition } from "./timeline.ts";
 import { formatSimTime, describeRecordingEntry } from "../trace/format.ts";
 import type { RecordingEntry } from "../recording/run-recording.ts";
 import { setChildren, h } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
-import type { ReportState, ReportStore } from "./store.ts";
+import { initialEntry, type ReportState, type ReportStore } from "./store.ts";
 import { note } from "./elements.ts";
 
 const LISTED_ITEMS_MAX = 8; // effects or trace events listed per event
@@ -50,25 +50,29 @@ export function createReportHeader(store: ReportStore): HTMLElement {
 
 export function createVerdictPanel(store: ReportStore): HTMLElement {
   const element = h("section", { class: "verdict", "aria-label": "Verdict" });
-  store.onChange(({ recording: { failure, verdict, promise, failing, entries } }) => {
+  store.onChange(({ recording }) => {
+    const { failure, verdict, promise, divergence, finalState, entries } = recording;
     element.className = `verdict ${failure === null ? "good" : "bad"}`;
     if (failure === null) return setChildren(element, h("h2", {}, "Passed"), h("p", {}, verdict));
-    const event = failing === null ? undefined : entries[failing];
+    const event = entries[initialEntry(recording)];
     setChildren(
       element,
       h(
         "div",
         { class: "tools" },
         h("h2", {}, h("code", { id: "oracle" }, failure.code), ` at ${formatSimTime(failure.time)}`),
-        h("span", { class: "quiet" }, "failing event"),
+        h("span", { class: "quiet" }, divergence === null ? "failing event" : "the servers differ since"),
         h(
           "button",
-          { type: "button", id: "failing", onclick: () => store.choose(failing ?? 0) },
+          { type: "button", id: "failing", onclick: () => store.choose(initialEntry(recording)) },
           describeFailingEvent(event),
         ),
       ),
       h("p", { id: "detail" }, `${failure.detail.split("\n")[0]?.replace(/^\w+: /, "")}.`),
       h("p", {}, `Invariant violated: ${promise}.`),
+      ...(finalState.length === 0
+        ? []
+        : [h("pre", { id: "final-state", tabindex: "0" }, finalState.join("\n").trim())]),
     );
   });
   return element;

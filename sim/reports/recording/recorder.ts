@@ -49,6 +49,8 @@ export function recordRun(
   const { failure, digest, steps, time } = runScript(script, protocol, {
     crypto: options.crypto,
     built: (world) => recorder.built(world),
+    observer: tracer.observer,
+    witness: tracer.witness,
     reader: {
       moment(tracedEvent, hash) {
         tracer.reader.moment?.(tracedEvent, hash);
@@ -89,9 +91,12 @@ export function buildRunRecording(
   const causalTrace = failure === null ? null : tracer.explain(failure);
   const verdict = causalTrace?.verdict ?? passedVerdict;
   recorder.end(time, failure?.host ?? null, verdict);
+  const divergence = causalTrace?.divergence ?? null;
   return {
     ...run,
     verdict,
+    finalState: causalTrace?.finalState ?? [],
+    divergence: divergence === null ? null : recorder.positionOf(divergence.id, false),
     promise: failure === null ? null : INVARIANTS[failure.code],
     failing: failure === null ? null : recorder.lastContentOf(failure.host),
     story: (causalTrace?.sentences ?? []).map(({ id, time: at, hit, text }) => ({

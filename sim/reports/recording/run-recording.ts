@@ -96,6 +96,10 @@ export type RunRecording = {
   readonly promise: string | null;
   /** Index of the last entry at the host that violated the invariant, or null if the run passed. */
   readonly failing: number | null;
+  /** For a failure of liveness, the index of the entry since which the servers have differed. */
+  readonly divergence: number | null;
+  /** For a failure of liveness, a table with one row for each server. */
+  readonly finalState: readonly string[];
   readonly story: readonly RecordedTraceLine[];
   /** Indices of the entries that causally precede the failure, in order. */
   readonly past: readonly number[];

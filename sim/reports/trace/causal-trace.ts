@@ -3,7 +3,8 @@
  * violated the invariant.
  *
  * An event has two direct causes: the event that triggered it, and the previous event at the same host. Events with no
- * causal path to the failure are omitted.
+ * causal path to the failure are omitted. A failure of liveness is about events that did not happen, so its trace covers
+ * every host.
  */
 import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Crypto } from "../../world/determinism/cached-crypto.ts";
@@ -13,25 +14,16 @@ import { type RunFailure, runScript } from "../../runner/run.ts";
 import { printRoundedTime, type Script } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
 import type { TraceStep, TraceNote, TraceListener } from "../../world/determinism/trace.ts";
-import { abbreviateIds } from "../recording/flatten-state.ts";
+import type { RunOptions } from "../../runner/run-options.ts";
 import { messageLabelOf } from "../recording/message-labels.ts";
+import { describeCustomEvent, describeKernelEffect } from "./describe-effect.ts";
+import { foldRepeats } from "./fold-repeats.ts";
+import { createStateHistory } from "./state-history.ts";
+import type { CausalTraceLine, Description } from "./trace-line.ts";
 
 type TraceItem =
   | { readonly kind: "moment"; readonly moment: TraceStep }
   | { readonly kind: "note"; readonly note: TraceNote };
-
-/** One line of a causal trace. */
-export type CausalTraceLine = {
-  /** Simulated time, in microseconds. */
-  readonly time: number;
-  /**
-   * ID of the event or fault that the line describes. For a network fault, the ID of the event that sent the message.
-   */
-  readonly id: number;
-  /** True if the line describes a message that a network fault affected. */
-  readonly hit: boolean;
-  readonly text: string;
-};
 
 export type CausalTrace = {
   /** The lines of the trace, in chronological order. */
@@ -40,45 +32,17 @@ export type CausalTrace = {
   readonly verdict: string;
   /** IDs of all events and faults that causally precede the failure, including those that have no line. */
   readonly past: ReadonlySet<number>;
+  /** For a failure of liveness, a table with one row for each server. Otherwise it is empty. */
+  readonly finalState: readonly string[];
+  /** For a failure of liveness, the change since which the servers have differed. */
+  readonly divergence: CausalTraceLine | null;
 };
 
-/** Observes a run, and afterwards explains its failure. */
-export type CausalTracer = {
+/** Observes a run, and afterwards explains its failure. Its other fields are options of that run. */
+export type CausalTracer = Required<Pick<RunOptions, "observer" | "witness">> & {
   readonly reader: TraceListener;
   readonly onNetworkFault: (fault: NetworkFault, cause: number) => void;
   explain(failure: RunFailure): CausalTrace;
-};
-
-const CUSTOM_EVENTS_MAX = 4;
-
-const TRACE_EVENT_PHRASES: Readonly<Record<string, string>> = {
-  upload_accepted: "accepts",
-  upload_refused: "rejects",
-  download_started: "starts downloading",
-  download_done: "has committed",
-  download_aborted: "aborts the download of",
-  download_superseded: "cancels the superseded download of",
-  download_resting: "backs off after a disk error while downloading",
-  download_stalled: "finds no source for",
-  block_refused: "receives a corrupt block of",
-  block_retried: "retries a block of",
-  delta_refused: "rebuilds wrong blocks from a delta for",
-  difference_refused: "receives an invalid index delta for",
-  index_refused: "receives an invalid index for",
-  listing_asked: "requests the listing of",
-  image_missing: "has lost",
-  image_damaged: "detects damage in",
-  disk_failed: "gets a disk error while storing",
-  signing: "signs",
-  reading_done: "has read",
-  reading_failed: "fails to read",
-  block_read: "reads a block of",
-  block_missed: "fails to read a block of",
-  recovered: "has recovered its state from disk",
-  last_run_cut: "was not shut down cleanly and verifies its images",
-  looks_again: "could not scan all of its disk and will retry",
-  start_failed: "cannot start",
-  problem: "reports a problem:",
 };
 
 /** Runs a script and returns the lines of its causal trace, or an empty list if it passes. */
@@ -88,20 +52,16 @@ export function explainFailure(
   crypto: Crypto,
 ): readonly string[] {
   const tracer = createCausalTracer(protocol.speaks);
-  const { failure } = runScript(script, protocol, {
-    crypto,
-    reader: tracer.reader,
-    onNetworkFault: tracer.onNetworkFault,
-  });
+  const { failure } = runScript(script, protocol, { crypto, ...tracer });
   return failure === null ? [] : formatCausalTrace(tracer.explain(failure), failure);
 }
 
-/** Formats a causal trace, collapsing consecutive identical lines into one. */
 export function formatCausalTrace(
-  { sentences, verdict }: CausalTrace,
-  { time }: RunFailure,
+  { sentences, verdict, finalState }: CausalTrace,
+  failure: RunFailure,
 ): readonly string[] {
-  return [...collapseRepeats(sentences), `${printRoundedTime(time).padStart(8)}  ${verdict}`];
+  const lines = [...sentences, { time: failure.time, text: verdict }];
+  return [...lines.map(({ time, text }) => `${printRoundedTime(time).padStart(8)}  ${text}`), ...finalState];
 }
 
 /**
@@ -113,6 +73,7 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
   const previousAtHost = new Map<number, number>(); // maps an event to the previous one at its host
   const lastAt = new Map<string, number>();
   const networkFaults: { readonly fault: NetworkFault; readonly time: number; readonly cause: number }[] = [];
+  const history = createStateHistory();
   let now = 0;
   const add = (id: number, host: string | null, each: TraceItem): void => {
     itemsById.set(id, each);
@@ -122,6 +83,8 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
     lastAt.set(host, id);
   };
   return {
+    observer: history.observer,
+    witness: history.witness,
     reader: {
       moment(moment) {
         now = moment.time;
@@ -140,28 +103,32 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
     },
     onNetworkFault: (fault, cause) => void networkFaults.push({ fault, time: now, cause }),
     explain(failure) {
-      const past = causalPastOf(failure.host, lastAt, itemsById, previousAtHost);
+      const ending = isKernelProtocol ? history.endingOf(failure) : null;
+      const host = ending === null ? failure.host : null;
+      const past = causalPastOf(host, lastAt, itemsById, previousAtHost);
       const images = nameImages(itemsById);
       const describeEffect = isKernelProtocol
-        ? (host: string, effect: Effect) => describeKernelEffect(host, effect, images)
+        ? (of: string, effect: Effect) => describeKernelEffect(of, effect, images)
         : describeCustomEvent;
-      const all = [...past]
+      const eventLines = [...past]
         .filter((id) => !repeatsScriptLine(itemsById.get(id), itemsById.get(id - 1)))
-        .toSorted((a, b) => a - b)
         .flatMap((id) => describeItem(id, itemsById.get(id), describeEffect));
-      const eventLines = isKernelProtocol ? all : limitRepeats(all);
-      const messageLines = summariseMessages(past, itemsById, !isKernelProtocol);
-      const faultLines = summariseNetworkFaults(networkFaults, failure.host);
-      const sentences = isKernelProtocol
-        ? [
-            ...describeLastDiskError(itemsById, failure.host, all),
-            ...eventLines,
-            ...messageLines,
-            ...faultLines,
-          ]
-        : [...messageLines, ...eventLines, ...faultLines];
-      const inOrder = sentences.toSorted((a, b) => a.time - b.time || a.id - b.id);
-      return { sentences: inOrder, verdict: formatVerdict(failure), past };
+      const stateLines = history.lines.filter(
+        (line) => line.host === host || past.has(line.id) || host === null,
+      );
+      const inOrder = [
+        ...summariseMessages(past, itemsById, !isKernelProtocol),
+        ...eventLines,
+        ...stateLines,
+        ...summariseNetworkFaults(networkFaults, host),
+      ].toSorted((a, b) => a.time - b.time || a.id - b.id);
+      return {
+        sentences: foldRepeats(inOrder),
+        verdict: formatVerdict(failure),
+        past,
+        finalState: ending?.table ?? [],
+        divergence: ending?.divergence ?? null,
+      };
     },
   };
 }
@@ -221,84 +188,14 @@ function nameImages(itemsById: ReadonlyMap<number, TraceItem>): ReadonlyMap<stri
 function describeItem(
   id: number,
   each: TraceItem | undefined,
-  describeEffect: (host: string, effect: Effect) => readonly string[],
+  describeEffect: (host: string, effect: Effect) => Description | null,
 ): readonly CausalTraceLine[] {
   if (each === undefined) return [];
   if (each.kind === "note") return [{ id, time: each.note.time, hit: false, text: `* ${each.note.text}` }];
   const { host, effects, time } = each.moment;
   return effects
-    .flatMap((effect) => describeEffect(host, effect))
-    .map((text) => ({ id, time, hit: false, text }));
-}
-
-function describeCustomEvent(host: string, effect: Effect): readonly string[] {
-  if (effect.kind !== "trace") return [];
-  const fields = Object.entries(effect.fields).map(
-    ([name, value]) =>
-      `${name}=${abbreviateIds(typeof value === "string" ? value : (JSON.stringify(value) ?? ""))}`,
-  );
-  return [[`${host} ${effect.mark}`, ...fields].join(" ")];
-}
-
-/**
- * Keeps only the last few occurrences of each trace event per host, because a custom protocol may emit one in every
- * round.
- */
-function limitRepeats(sentences: readonly CausalTraceLine[]): readonly CausalTraceLine[] {
-  const keyOf = ({ text }: CausalTraceLine): string => text.split(" ", 2).join(" ");
-  const left = new Map<string, number>();
-  for (const each of sentences) left.set(keyOf(each), (left.get(keyOf(each)) ?? 0) + 1);
-  const all = new Map(left);
-  return sentences.flatMap((each) => {
-    const [count = 0, rest = 0] = [all.get(keyOf(each)), left.get(keyOf(each))];
-    left.set(keyOf(each), rest - 1);
-    if (each.text.startsWith("* ") || rest < CUSTOM_EVENTS_MAX || count <= CUSTOM_EVENTS_MAX) return [each];
-    return rest === CUSTOM_EVENTS_MAX
-      ? [{ ...each, text: `${each.text} (after ${count - rest} such marks)` }]
-      : [];
-  });
-}
-
-function describeKernelEffect(
-  host: string,
-  effect: Effect,
-  images: ReadonlyMap<string, string>,
-): readonly string[] {
-  if (effect.kind === "report") {
-    const { report } = effect;
-    if (report.type === "received") return [`${host} receives a confirmation from ${report.host}`];
-    return report.type === "rejected" ? [`${host} is rejected by ${report.host}: ${report.reason}`] : [];
-  }
-  if (effect.kind !== "trace") return [];
-  const phrase = TRACE_EVENT_PHRASES[effect.mark];
-  if (phrase === undefined) return [];
-  const { path, image, reason, base, code, what, detail } = effect.fields;
-  const about = images.get(String(image)) ?? path ?? image ?? base ?? "";
-  const error = [what, reason ?? code, detail].filter((part) => part !== undefined && part !== "").join(": ");
-  const parts = [host, phrase, about, error === "" || effect.mark === "problem" ? error : `(${error})`];
-  return [parts.filter((part) => part !== "").join(" ")];
-}
-
-/** Describes the last failed disk request of the failed host, unless one of the `lines` already has its error. */
-function describeLastDiskError(
-  itemsById: ReadonlyMap<number, TraceItem>,
-  host: string | null,
-  lines: readonly CausalTraceLine[],
-): readonly CausalTraceLine[] {
-  const requests = new Map<number, string>();
-  let last: readonly CausalTraceLine[] = [];
-  for (const [id, each] of itemsById) {
-    if (each.kind !== "moment" || each.moment.host !== host) continue;
-    const { event, effects, time } = each.moment;
-    // A server looks for the index of every new image on its disk first, so `index_missing` is routine.
-    if (event.kind === "disk_done" && !event.result.ok && event.result.code !== "index_missing") {
-      const error = `${event.result.code}: ${event.result.detail}`;
-      const text = `${host}'s disk request ${requests.get(event.op)} fails (${error})`;
-      last = lines.some((line) => line.text.includes(error)) ? [] : [{ id, time, hit: false, text }];
-    }
-    for (const effect of effects) if (effect.kind === "disk") requests.set(effect.op, effect.request.kind);
-  }
-  return last;
+    .flatMap((effect) => describeEffect(host, effect) ?? [])
+    .map((description) => ({ id, time, hit: false, ...description }));
 }
 
 /**
@@ -375,21 +272,6 @@ function summariseNetworkFaults(
     id,
     hit: true,
   }));
-}
-
-function collapseRepeats(sentences: readonly CausalTraceLine[]): readonly string[] {
-  const out: string[] = [];
-  let count = 1;
-  for (const [position, { time, text }] of sentences.entries()) {
-    if (sentences[position - 1]?.text === text) {
-      count += 1;
-      out[out.length - 1] = `${(out.at(-1) ?? "").replace(/ \(\d+ times\)$/, "")} (${count} times)`;
-      continue;
-    }
-    count = 1;
-    out.push(`${printRoundedTime(time).padStart(8)}  ${text}`);
-  }
-  return out;
 }
 
 function formatVerdict({ code, detail }: RunFailure): string {

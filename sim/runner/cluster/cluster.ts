@@ -70,12 +70,12 @@ export function createCluster(
     crypto,
     ...(script.cluster.turn === undefined ? {} : { turn: script.cluster.turn }),
     observer: {
-      performed(host, call, request, op) {
-        hostHistory?.performed(host, call, request, op);
+      performed(host, call, request, op, error) {
+        options.observer?.performed?.(host, call, request, op, error);
+        hostHistory?.performed(host, call, request, op, error);
         coverage.performed(host.name, call, request, op);
         triggers.performed(host.name, call.call, request);
         monitor.onFsCall(host, call, request);
-        options.observer?.performed?.(host, call, request, op);
       },
       started({ name }) {
         clusterAuth.started(name, nodes.get(name)?.security ?? OPEN_SECURITY, world.timeline.now());
@@ -158,7 +158,7 @@ export function createCluster(
   }
 
   const run = { model, world, crypto, limits, clients };
-  const monitor = createMonitor(run, protocol.speaks);
+  const monitor = createMonitor(run, protocol, options.witness);
   const cluster: SimulatedCluster = {
     ...run,
     script,

@@ -3,12 +3,13 @@ import type { Effect } from "../../../kernel/boundary/effect.ts";
 import type { Event } from "../../../kernel/boundary/event.ts";
 import { combineHandlers, createStepDecoder, parseTraceEvent } from "../../invariants/dispatch.ts";
 import { GUARANTEES, TREE_GUARANTEES } from "../../invariants/guarantees/all.ts";
-import type { CheckedRun, Invariant, Pending } from "../../invariants/invariant.ts";
+import type { CheckedRun, Invariant, InvariantFactory, Pending } from "../../invariants/invariant.ts";
 import { PROTOCOL_INVARIANTS } from "../../invariants/protocol/all.ts";
 import type { Fact, Impairment } from "../../model/facts.ts";
 import { recordCluster } from "../../model/membership.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
+import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
 import { recordServerStep } from "./server-facts.ts";
 import { createTreeWatcher, type TreeWatcher } from "./tree-watcher.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
@@ -25,15 +26,23 @@ export type Monitor = Required<
   readonly onStep: (host: Host, event: Event, effects: readonly Effect[]) => void;
 };
 
-/** @param runsKernel false for a custom protocol, whose messages and database are opaque */
-export function createMonitor(run: CheckedRun, runsKernel: boolean): Monitor {
+/** A protocol with the invariants of `--invariant`, which run after the built-in ones. */
+type CheckedProtocol = ProtocolUnderTest & { readonly invariants?: readonly InvariantFactory[] };
+
+/** @param witness sees everything before the invariants do, and so also sees the fact that violates one */
+export function createMonitor(
+  run: CheckedRun,
+  protocol: CheckedProtocol,
+  witness?: InvariantFactory,
+): Monitor {
+  // The messages and the database of a custom protocol are opaque.
+  const { speaks: runsKernel, invariants: own = [] } = protocol;
   const { model } = run;
   // Only a client's endpoint has port 0.
   const clientAt = (address: string): string | null =>
     run.world.network.endpointAt(address.replace(/:\d+$/, ":0") as Address)?.name ?? null;
-  const invariants = (runsKernel ? [...GUARANTEES, ...PROTOCOL_INVARIANTS] : TREE_GUARANTEES).map((create) =>
-    create(run),
-  );
+  const checks = runsKernel ? [...GUARANTEES, ...PROTOCOL_INVARIANTS] : TREE_GUARANTEES;
+  const invariants = [witness, ...checks, ...own].flatMap((create) => create?.(run) ?? []);
   const onFact = combineHandlers(invariants, "onFact");
   const onDiskResult = combineHandlers(invariants, "onDiskResult");
   const onLog = combineHandlers(invariants, "onLog");

@@ -42,6 +42,8 @@ export type SimDisk = FileSystem &
   Omit<DiskCalls, "perform" | "handles" | "closeAllHandles"> & {
     /** Returns the root directory through which a handle was opened. */
     rootOf(handle: Handle): RootName | null;
+    /** Returns a present path of an open file or directory, or null if it has none. This searches the whole disk. */
+    pathOf(handle: Handle): string | null;
     /** Returns the inode number of an open file. */
     inodeOf(handle: Handle): number | null;
     /** Returns the hard link count of an open file, or 0 if the handle is not a regular file. */
@@ -186,6 +188,14 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
             Object.assign(file, { bytes: file.durable, errors: NO_WRITEBACK_ERRORS });
     },
     rootOf: (handle) => handles.get(handle)?.under ?? null,
+    pathOf(handle) {
+      const open = handles.get(handle)?.node;
+      for (const [root, dir] of roots) {
+        const found = dir === open ? "" : descendants(dir).find(({ node }) => node === open)?.path;
+        if (found !== undefined) return found === "" ? root : `${root}/${found}`;
+      }
+      return null;
+    },
     inodeOf: (handle) => handles.get(handle)?.node.id ?? null,
     linksOf(handle) {
       const node = handles.get(handle)?.node;

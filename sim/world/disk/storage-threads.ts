@@ -13,6 +13,7 @@ import type { OpId } from "../../../kernel/core/model/ids.ts";
 import {
   type Barrier,
   type FsCall,
+  type FsCode,
   FsFailure,
   type FsValue,
   type Handle,
@@ -61,7 +62,7 @@ export type StorageOptions = {
    */
   readonly isUserProtocol?: boolean;
   /** Called after each file-system call, before the routine resumes. */
-  readonly performed: (call: FsCall, request: DiskRequest["kind"], op: OpId) => void;
+  readonly performed: (call: FsCall, request: DiskRequest["kind"], op: OpId, error: FsCode | null) => void;
   /** Returns the injected extra latency of a call, in microseconds. */
   readonly stallOf: (call: FsCall) => number;
   /** Called when a request is queued or completes. */
@@ -281,7 +282,8 @@ export function createSimStorage(options: StorageOptions): SimStorage {
       if (!(failure instanceof FsFailure) && options.isUserProtocol !== true) throw failure;
       answer = { failure };
     }
-    options.performed(call, job.kind, job.op);
+    const error = "failure" in answer && answer.failure instanceof FsFailure ? answer.failure.code : null;
+    options.performed(call, job.kind, job.op, error);
     return answer;
   }
 

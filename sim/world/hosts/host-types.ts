@@ -12,7 +12,7 @@ import type { Address, ConnId, Now, OpId } from "../../../kernel/core/model/ids.
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
 import type { KeyedMode, AuthProof, Security } from "../../../kernel/boundary/security-mode.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
-import type { FsCall } from "../../../kernel/storage/io/syscall-types.ts";
+import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { HttpHandler } from "../network/http-relay.ts";
 import type { HostClock } from "./clock.ts";
@@ -102,7 +102,14 @@ export type HostObserver = {
   readonly ending?: (host: Host) => void;
   /** Called after the state machine has handled an event and returned its effects. */
   readonly stepped?: (host: Host, event: Event, effects: readonly Effect[]) => void;
-  readonly performed?: (host: Host, call: FsCall, request: DiskRequest["kind"], op: OpId) => void;
+  /** Called after each file-system call. `error` is null if it has succeeded. */
+  readonly performed?: (
+    host: Host,
+    call: FsCall,
+    request: DiskRequest["kind"],
+    op: OpId,
+    error: FsCode | null,
+  ) => void;
   /** Called when the host's activity, and therefore its phase, may have changed. */
   readonly changed?: (host: Host) => void;
   /** Called when one event makes the host send several consecutive datagrams to the same address. */

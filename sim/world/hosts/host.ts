@@ -515,7 +515,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
         disk,
         programOf: process.programOf,
         isUserProtocol: process.hasOwnDisk === true,
-        performed: (call, request, op) => observer.performed?.(host, call, request, op),
+        performed: (call, request, op, error) => observer.performed?.(host, call, request, op, error),
         stallOf,
         changed: () => observer.changed?.(host),
       });
