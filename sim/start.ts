@@ -1,6 +1,6 @@
 /** Entry point of `npm run sim`: bundles the simulator, then runs the bundle in this process. */
 import { exitOnClosedPipe } from "./cli/closed-pipe.ts";
-import { EXIT } from "./cli/command-spec.ts";
+import { exitOnStopSignals } from "./cli/interruption.ts";
 import { createBundle } from "./cli/workers/bundle.ts";
 
 const removePipeHandler = exitOnClosedPipe();
@@ -17,7 +17,7 @@ This demo plants a bug in a copy of the code, then finds, reduces and explains i
 }
 
 const { program } = await createBundle(new URL("./main.ts", import.meta.url), null);
-process.once("SIGINT", () => process.exit(EXIT.interrupted));
+exitOnStopSignals();
 // npm runs scripts in the project root. Return to the user's directory, so that relative paths work as typed.
 const { INIT_CWD, npm_lifecycle_event: script } = process.env;
 if (INIT_CWD !== undefined && script?.startsWith("sim") === true) process.chdir(INIT_CWD);

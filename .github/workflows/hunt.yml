@@ -30,12 +30,9 @@ jobs:
         shell: bash # Naming the shell enables pipefail.
         env:
           MINUTES: ${{ inputs.minutes || '60' }}
-        # The first seed grows by 100 a second, which is faster than a hunt uses seeds up, so no two hunts overlap.
         run: |
-          first=$(($(date +%s) * 100))
           mkdir hunt
-          echo "commit $GITHUB_SHA, first seed $first" | tee hunt/summary.txt
-          npm run --silent sim -- hunt --first "$first" --minutes "$MINUTES" --keep-going --save hunt | tee -a hunt/summary.txt
+          npm run --silent sim -- hunt --first fresh --minutes "$MINUTES" --keep-going --save hunt | tee hunt/summary.txt
       - name: Keep the scripts of the failures
         if: ${{ failure() || cancelled() }}
         uses: actions/upload-artifact@v7

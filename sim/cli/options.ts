@@ -12,7 +12,10 @@ export type ScriptFile = {
   readonly file: string;
   readonly seeds?: SeedRange;
   readonly hasCast?: true;
+  readonly hasInvariant?: true;
 };
+/** The user's files that a run loads: a custom protocol in place of the kernel, or another invariant for the kernel. */
+export type PlugIns = { readonly cast?: string | null; readonly invariant?: string | null };
 export type RunTarget = SeedRange | ScriptFile;
 /**
  * One part of a range of seeds that is split into `of` parts. Part number `at` takes the seeds at offsets `at`,
@@ -37,6 +40,13 @@ export function asInteger(min: number, max: number): OptionParser<number> {
 }
 
 export const asSeed = asInteger(0, SEED_MAX);
+
+/** Also accepts `fresh`, which grows with the time faster than a hunt uses seeds up, so that no two hunts overlap. */
+export const asFirstSeed: OptionParser<number> = (option, text) =>
+  text === "fresh"
+    ? Date.now()
+    : (parseInteger(text, 0, SEED_MAX) ??
+      rejectOption(option, text, `neither \`fresh\` nor a whole number from 0 to ${SEED_MAX}`));
 
 export const asMinutes: OptionParser<number> = (option, text) =>
   /^\d{1,5}(\.\d+)?$/.test(text) ? Number(text) : rejectOption(option, text, "not a number");
@@ -96,6 +106,7 @@ export const MUTANT_OPTION = {
 export const PROTOCOL_OPTIONS = {
   ...MUTANT_OPTION,
   "--cast": optional("FILE", asText, "simulate another protocol (see docs/dev/own-protocol.md)"),
+  "--invariant": optional("FILE", asText, "also check the invariant in this file (see docs/dev/plug-ins.md)"),
 };
 export const MULTI_SEED_OPTIONS = {
   ...PROTOCOL_OPTIONS,
@@ -114,11 +125,11 @@ export const SINGLE_RUN_OPTIONS = {
   ...SCRIPT_OPTION,
 };
 
-type RunTargetOptions = OptionValues<typeof SCRIPT_OPTION> & {
-  readonly seed?: number | null;
-  readonly seeds?: SeedRange | null;
-  readonly cast?: string | null;
-};
+type RunTargetOptions = OptionValues<typeof SCRIPT_OPTION> &
+  PlugIns & {
+    readonly seed?: number | null;
+    readonly seeds?: SeedRange | null;
+  };
 
 /** Determines from the options whether to run seeds or a script. Throws `SimUsageError` if they conflict or select nothing. */
 export function parseRunTarget({
@@ -127,6 +138,7 @@ export function parseRunTarget({
   seed = null,
   seeds: seedRange = null,
   cast = null,
+  invariant = null,
 }: RunTargetOptions): RunTarget {
   if (seed !== null && seedRange !== null) throw new SimUsageError("--seed cannot be combined with --seeds");
   const seeds: SeedRange | null = seed === null ? seedRange : { kind: "seeds", from: seed, to: seed };
@@ -138,6 +150,7 @@ export function parseRunTarget({
     kind: "script",
     file,
     ...(cast === null ? {} : { hasCast: true }),
+    ...(invariant === null ? {} : { hasInvariant: true }),
     ...(seeds === null ? {} : { seeds }),
   };
 }

@@ -18,7 +18,7 @@ test("the scheduled hunt fails on a bug, and leaves a reduced script that replay
   const search = steps.find(({ name }) => name === "Search for failures")?.run ?? "";
   const planted = search
     .replace("npm run", 'npm --prefix "$CHECKOUT" run')
-    .replace('--first "$first" --minutes "$MINUTES"', "--seeds 1..1 --mutant reported_early --jobs 1");
+    .replace('--first fresh --minutes "$MINUTES"', "--seeds 1..1 --mutant reported_early --jobs 1");
   const env = { ...process.env, CHECKOUT: process.cwd() };
   const { status, stderr } = spawnSync("bash", ["-eo", "pipefail", "-c", planted], {
     cwd: directory,

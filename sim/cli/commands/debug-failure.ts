@@ -29,8 +29,8 @@ import {
   parseRunTarget,
 } from "../options.ts";
 import { isRecording, saveRegressionRecording, replayRecordingFile } from "./replay-recording.ts";
-import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
-import { describeRunFailure } from "../output/run-summary.ts";
+import { formatFailingScript } from "../output/script-header.ts";
+import { describeRunFailure, describeSimulator } from "../output/run-summary.ts";
 import { HTML_OPTION, showViews } from "../output/run-views.ts";
 import { createWorkload } from "../workers/workload.ts";
 
@@ -53,12 +53,12 @@ export const property = defineCommand({
   },
   async run(args) {
     const report = await runTask(args, { of: { runs: args.runs, drawnFrom: args.first } });
-    const { defect, script } = report;
+    const { defect } = report;
     const detail = defect?.kind === "violation" ? defect.failure.detail : "";
     if (defect === null) printLine(`// ${args.runs} scripts passed`);
     else
       process.stdout.write(
-        `${detail.replace(/^/gm, "// ")}\n// found by fast-check with --first ${args.first}\n// fails: ${failureCodeOf(report)}\n${script}`,
+        `${detail.replace(/^/gm, "// ")}\n// found by fast-check with --first ${args.first}\n${formatFailingScript(report, args)}`,
       );
     return exitStatusOfRun(report);
   },
@@ -90,6 +90,7 @@ status is 1 if the current code fails, and 2 if it behaves differently from the 
       if (code === null && args.mutant === null && args.cast === null)
         printLine("if the failure needed --mutant or --cast, repeat that option");
     }
+    printLine(describeSimulator());
     printLine(`digest ${report.digest}`);
     await showViews(args, of, name);
     return exitStatusOfRun(report);
@@ -110,8 +111,7 @@ Prints the reduced script to standard output. A script whose \`expect\` line fai
     if (report.defect === null) printLine("the run passed, so there is nothing to shrink");
     else {
       const script = smallestScriptOf(report);
-      const cast = args.cast === null ? "" : `// cast: ${quoteShellArgument(args.cast)}\n`;
-      process.stdout.write(`// fails: ${failureCodeOf(report)}\n${cast}${script}`);
+      process.stdout.write(formatFailingScript(report, args));
       await showViews(args, { script }, `${work.nameOf(0)}, shrunk`);
     }
     return exitStatusOfRun(report);
@@ -121,8 +121,9 @@ Prints the reduced script to standard output. A script whose \`expect\` line fai
 export const why = defineCommand({
   summary: "Explain the events that led to a failure",
   examples: ["--seed 1 --mutant reported_early"],
-  about: `Explains a failure by listing the events that led to it. The last line is the violated invariant.
-Lines with * come from the script, and lines with ! are messages that a fault affected.`,
+  about: `Explains a failure by listing the events that led to it. The last event is the violated invariant, and a failure
+to converge adds a row for each server. Lines with * come from the script, lines with + are changes on a disk, and lines
+with ! are messages or disk calls that failed. Repeated lines are folded.`,
   words: FILE_ARGUMENT,
   options: { ...SINGLE_RUN_OPTIONS, ...PROTOCOL_OPTIONS, ...HTML_OPTION },
   derive: (values) => ({ what: parseRunTarget(values) }),
@@ -131,7 +132,7 @@ Lines with * come from the script, and lines with ! are messages that a fault af
     const report = await runTask(args, { of: work.of(0), story: true });
     if (report.defect === null) printLine(`${work.nameOf(0)}: passed, so there is nothing to explain`);
     else {
-      printLine((report.story ?? []).join("\n"));
+      printLine([describeSimulator(), ...(report.story ?? [])].join("\n"));
       await showViews(args, work.of(0), work.nameOf(0));
     }
     return exitStatusOfRun(report);
@@ -174,11 +175,11 @@ of a real server that crashed, it is saved as test/integration/recording/regress
     const report = await runTask({ mutant }, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX });
     if (report.defect?.kind !== "violation")
       throw new SimUsageError(`${work.nameOf(0)} does not fail, so there is nothing to keep`);
-    const { detail, code } = report.defect.failure;
+    const { detail } = report.defect.failure;
     const found = `${work.nameOf(0)}${mutant === null ? "" : ` with ${mutant} planted`}`;
     await writeFile(
       file,
-      `// Found by ${found}: ${detail.split("\n")[0]}\n// fails: ${code}\n${smallestScriptOf(report)}`,
+      `// Found by ${found}: ${detail.split("\n")[0]}\n${formatFailingScript(report, {})}`,
     );
     printLine(`saved as ${file}, which npm test now runs`);
     return EXIT.ok;

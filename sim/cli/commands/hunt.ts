@@ -8,12 +8,12 @@ import { PHASES } from "../../scenarios/script/server-phases.ts";
 import { exitStatusOfRun } from "../output/failure-code.ts";
 import { defineCommand, EXIT, flag, optional, printLine, SimUsageError } from "../command-spec.ts";
 import { describeFailureGroups, groupFailures, summarizeFailure } from "../output/failure-groups.ts";
-import { runTasks, type WorkerOptions } from "../workers/task-runner.ts";
+import { runSearch, runTasks, type WorkerOptions } from "../workers/task-runner.ts";
 import { describeHunt, huntSummaryJson } from "../output/hunt-summary.ts";
 import { scheduleSeedsAndScripts, scheduleSeeds } from "./hunt-schedule.ts";
 import {
   asMinutes,
-  asSeed,
+  asFirstSeed,
   asSeeds,
   asText,
   MULTI_SEED_OPTIONS,
@@ -27,7 +27,14 @@ import { type SeedResult, toSeedResult } from "../output/seed-result.ts";
 import { mergeResults, readResultFiles, writeResultFile } from "../output/result-files.ts";
 import { createFailureSaver } from "../output/save-failures.ts";
 import { formatAlignedTable } from "../output/table.ts";
-import { describeRunFailure, type ReproductionArgs, shrinkCommand } from "../output/run-summary.ts";
+import {
+  describeInterruption,
+  describeRunFailure,
+  describeSimulator,
+  type ReproductionArgs,
+  shrinkCommand,
+} from "../output/run-summary.ts";
+import { currentBuild } from "../current-build.ts";
 import { generateTasks, createWorkload } from "../workers/workload.ts";
 import type { SimTask } from "../workers/worker.ts";
 
@@ -37,14 +44,19 @@ const SHRINK_RUNS_MAX = 150;
 
 export const hunt = defineCommand({
   summary: "Search for failures for a given time, and report coverage",
-  examples: ["--minutes 5", "--seeds 1000..1999 --keep-going"],
+  examples: ["--minutes 5 --first fresh", "--seeds 1000..1999 --keep-going"],
   about: `Searches for failures: alternates new seeds, scripts that fast-check draws and the regression scripts in
 test/simulation/regressions/ until the time is up or a run fails. New seeds get at least half of the CPU time, and the
 others a quarter each. The seeds of fast-check start at 67000000000. The summary gives an upper bound on the failure
-rate, and lists the marks, faults, phases and kernel functions that the search did not cover.`,
+rate, and lists the marks, faults, phases and kernel functions that the search did not cover. An interrupted
+search prints the summary of its finished runs.`,
   options: {
     "--minutes": optional("N", asMinutes, "how long to search (default: 1)"),
-    "--first": optional("SEED", asSeed, "the first seed (default: 1)"),
+    "--first": optional(
+      "SEED",
+      asFirstSeed,
+      "the first seed, or `fresh` for one that no earlier hunt has run (default: 1)",
+    ),
     "--seeds": optional("A..B", asSeeds, "run exactly these seeds, with no time limit"),
     "--keep-going": flag(
       "continue after a failure, and group the failures by invariant; only --save reduces scripts",
@@ -89,7 +101,8 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
         };
     }
     let reach: KernelCoverage | null = null;
-    const reports = await runTasks(args, tasks(), {
+    const total = args.seeds === null ? Infinity : work.count;
+    const search = await runSearch(args, tasks(), {
       all: keepGoing,
       // Report each failure at once, so that an interrupted hunt does not lose it.
       failed(runReport, at) {
@@ -97,31 +110,39 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
           process.stderr.write(`${summarizeFailure(toSeedResult(work.nameOf(at), runReport))}\n`);
         saver?.save(work.nameOf(at), runReport);
       },
-      ...(args.seeds === null ? {} : { count: work.count }),
+      count: total,
+      unit: args.seeds === null ? "runs" : "seeds",
       spent: work.spent,
       ...(fast ? {} : { reached: (of: KernelCoverage) => (reach = of) }),
       branches: json,
     });
     const seconds = (performance.now() - startedAt) / 1000;
-    const results = reports.map((runReport, at) => ({
-      ...toSeedResult(work.nameOf(at), runReport),
+    const isInterrupted = search.interruption !== null;
+    const results = search.runs.map(({ at, report }) => ({
+      ...toSeedResult(work.nameOf(at), report),
       ...(work.isKept(at) ? { isKept: true as const } : {}),
     }));
     const summary = [results, seconds, reach, work.shares()] as const;
-    printLine(json ? JSON.stringify(huntSummaryJson(...summary)) : describeHunt(...summary));
+    const origin = { simulator: currentBuild(), firstSeed: args.range.from, interrupted: isInterrupted };
+    printLine(
+      json
+        ? JSON.stringify({ ...huntSummaryJson(...summary), ...origin })
+        : `${describeHunt(...summary)}\n${describeSimulator()}, from seed ${args.range.from}`,
+    );
     if (out !== null) await writeResultFile(out, { results, reach });
-    if (!fast) await saver?.reduce();
-    const firstFailedAt = reports.findIndex(({ defect }) => defect !== null);
-    const firstFailure = reports[firstFailedAt];
-    if (firstFailure === undefined || json) return exitStatusOfRun(firstFailure);
-    const reproductionOf = (at: number): ReproductionArgs => ({ ...args, what: work.argumentsOf(at) });
-    const failureText = keepGoing
-      ? describeFailureGroups(groupFailures(results), (run) =>
-          shrinkCommand(reproductionOf(results.indexOf(run))),
-        )
-      : describeRunFailure(work.nameOf(firstFailedAt), firstFailure, reproductionOf(firstFailedAt));
-    printLine(`\n${failureText}`);
-    return exitStatusOfRun(firstFailure);
+    if (!fast && !isInterrupted) await saver?.reduce();
+    const failure = search.runs.find(({ report }) => report.defect !== null);
+    const reproductionOf = (at = 0): ReproductionArgs => ({ ...args, what: work.argumentsOf(at) });
+    if (failure !== undefined && !json) {
+      const failureText = keepGoing
+        ? describeFailureGroups(groupFailures(results), (run) =>
+            shrinkCommand(reproductionOf(search.runs[results.indexOf(run)]?.at)),
+          )
+        : describeRunFailure(work.nameOf(failure.at), failure.report, reproductionOf(failure.at));
+      printLine(`\n${failureText}`);
+    }
+    if (isInterrupted && !json) printLine(describeInterruption(search, work, total));
+    return isInterrupted ? EXIT.interrupted : exitStatusOfRun(failure?.report);
   },
 });
 

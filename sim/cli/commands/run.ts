@@ -4,7 +4,7 @@ import type { RunReport } from "../../runner/checking/check-script.ts";
 import { exitStatusOfRun } from "../output/failure-code.ts";
 import { defineCommand, EXIT, flag, optional, printLine, SimUsageError } from "../command-spec.ts";
 import { ClosedPipeError } from "../workers/pool.ts";
-import { runTask, runTasks } from "../workers/task-runner.ts";
+import { runSearch, runTask } from "../workers/task-runner.ts";
 import {
   asOneOf,
   asSeeds,
@@ -15,7 +15,13 @@ import {
 } from "../options.ts";
 import { toSeedResult } from "../output/seed-result.ts";
 import { writeResultFile } from "../output/result-files.ts";
-import { describePassedRuns, describeIneffectiveLines, describeRunFailure } from "../output/run-summary.ts";
+import {
+  describePassedRuns,
+  describeIneffectiveLines,
+  describeInterruption,
+  describeRunFailure,
+  describeSimulator,
+} from "../output/run-summary.ts";
 import { HTML_OPTION, showViews } from "../output/run-views.ts";
 import { generateTasks, createWorkload } from "../workers/workload.ts";
 
@@ -73,22 +79,31 @@ runs twice to check determinism. You can omit the word \`run\` before an option.
       twice: check || at % DETERMINISM_CHECK_INTERVAL === 0,
       shrinkRunsMax: shrink ? SHRINK_RUNS_MAX : 0,
     }));
-    const reports = await runTasks(args, tasks, { count: work.count });
-    const last = reports.length - 1;
-    const lastReport = reports[last];
-    if (lastReport?.defect == null) {
-      printLine(describePassedRuns(work.name, reports, (performance.now() - startedAt) / 1000));
+    const search = await runSearch(args, tasks, { count: work.count });
+    const reports = search.runs.map(({ report }) => report);
+    const failure = search.runs.find(({ report }) => report.defect !== null);
+    const name = search.interruption === null ? work.name : `${reports.length} runs of ${work.name}`;
+    if (failure !== undefined)
+      printLine(
+        describeRunFailure(work.nameOf(failure.at), failure.report, {
+          ...args,
+          what: work.argumentsOf(failure.at),
+        }),
+      );
+    else if (search.interruption === null || reports.length > 0) {
+      printLine(describePassedRuns(name, reports, (performance.now() - startedAt) / 1000));
       if (what.kind === "script") for (const line of describeIneffectiveLines(reports)) printLine(line);
-    } else
-      printLine(describeRunFailure(work.nameOf(last), lastReport, { ...args, what: work.argumentsOf(last) }));
+    }
+    printLine(describeSimulator());
+    const results = search.runs.map(({ at, report }) => toSeedResult(work.nameOf(at), report));
+    if (out !== null) await writeResultFile(out, { results, reach: null });
+    if (search.interruption !== null) {
+      printLine(describeInterruption(search, work, work.count));
+      return EXIT.interrupted;
+    }
     printLine(`digest ${combinedDigest(reports)}`);
     await showViews(args, work.of(0), work.nameOf(0));
-    if (out !== null)
-      await writeResultFile(out, {
-        results: reports.map((each, at) => toSeedResult(work.nameOf(at), each)),
-        reach: null,
-      });
-    return exitStatusOfRun(lastReport);
+    return exitStatusOfRun(failure?.report);
   },
 });
 

@@ -8,10 +8,11 @@ import { gzipSync } from "node:zlib";
 import type { ReportPayload } from "../../reports/recording/report-payload.ts";
 import type { RunRecording } from "../../reports/recording/run-recording.ts";
 import { readMutant } from "../mutation/mutant-file.ts";
+import type { PlugIns } from "../options.ts";
 import { bundleToText } from "../workers/bundle.ts";
 import { writeUserFile } from "../user-files.ts";
 
-export type HtmlReportInput = {
+export type HtmlReportInput = PlugIns & {
   readonly name: string;
   readonly recording: RunRecording;
   /**
@@ -19,8 +20,6 @@ export type HtmlReportInput = {
    */
   readonly digest: string;
   readonly mutant: string | null;
-  /** Path of the custom protocol that was run instead of the kernel, if any. */
-  readonly cast?: string | null;
 };
 
 const REPORT_BYTES_MAX = 5_000_000;
@@ -43,11 +42,11 @@ export async function writeHtmlReport(file: string, page: HtmlReportInput): Prom
  * recompute.
  */
 async function buildHtmlReport(input: HtmlReportInput): Promise<string> {
-  const { name, recording, digest, cast = null } = input;
+  const { name, recording, digest, cast = null, invariant = null } = input;
   const bug = input.mutant === null ? null : readMutant(input.mutant);
   const mutant = bug && { name: bug.name, file: bug.file, before: bug.before, after: bug.after };
   const [simulator, script, style] = await Promise.all([
-    bundleToText(SIMULATOR_ENTRY, bug, BROWSER_BUILD_OPTIONS, { cast }),
+    bundleToText(SIMULATOR_ENTRY, bug, BROWSER_BUILD_OPTIONS, { cast, invariant }),
     bundleToText(REPORT_ENTRY, null, BROWSER_BUILD_OPTIONS),
     readFile(STYLESHEET, "utf8"),
   ]);

@@ -2,20 +2,27 @@
 import { clearInterval, setInterval } from "node:timers";
 import type { ShrinkProgress } from "../../runner/checking/check-script.ts";
 
-export type SeedProgress = { count(done: number): void; end(): void };
+export type SeedProgress = { count(done: number, failed?: number): void; end(): void };
 export type ShrinkDisplay = { update(progress: ShrinkProgress): void; end(): void };
 
 const LINE_INTERVAL_MS = 10_000;
 const BAR_INTERVAL_MS = 100;
 const BAR_CHARACTERS = 30;
 
+/** `total` is Infinity if it is unknown. */
 export function startProgress(total: number, stream: NodeJS.WriteStream, unit = "seeds"): SeedProgress {
-  let done = 0;
+  let [done, failures] = [0, ""];
   const end = startStatusLine(stream, (seconds) => {
+    const counts = `${unit}${failures}, ${Math.round(seconds)} s`;
+    if (total === Infinity) return `${done} ${counts}`;
     const bar = "#".repeat(Math.floor((done * BAR_CHARACTERS) / total)).padEnd(BAR_CHARACTERS, ".");
-    return `${stream.isTTY ? `[${bar}] ` : ""}${done} of ${total} ${unit}, ${Math.round(seconds)} s`;
+    return `${stream.isTTY ? `[${bar}] ` : ""}${done} of ${total} ${counts}`;
   });
-  return { count: (completed) => void (done = completed), end: () => void end() };
+  return {
+    count: (completed, failed) =>
+      void ([done, failures] = [completed, failed === undefined ? "" : `, ${failed} failed`]),
+    end: () => void end(),
+  };
 }
 
 /** Displays the progress of shrinking a script, and finally prints its result and duration. */

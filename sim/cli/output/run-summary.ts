@@ -3,6 +3,11 @@ import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import type { RunReport, CustomProtocolChecks } from "../../runner/checking/check-script.ts";
 import { countOccurrences, formatCounts, sumCounts, sumBy } from "../../runner/checking/counters.ts";
 import type { CoverageCounts } from "../../runner/faults/fault-coverage.ts";
+import { describeBuild, formatProvenance } from "../../scenarios/script/provenance.ts";
+import { currentBuild } from "../current-build.ts";
+import type { PlugIns } from "../options.ts";
+import type { SearchResult } from "../workers/task-runner.ts";
+import type { SimWorkload } from "../workers/workload.ts";
 import { countScriptLines } from "./failure-code.ts";
 import { createHistogram } from "../../experiments/performance/histogram.ts";
 import { INVARIANTS } from "../../invariants/violation.ts";
@@ -10,11 +15,10 @@ import { ALWAYS_DUE } from "../../runner/protocols/custom-invariants.ts";
 import { printTime } from "../../scenarios/script/print-time.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 
-/** The arguments that reproduce a run: its seed or script (`what`), and any mutant or custom protocol. */
-export type ReproductionArgs = {
+/** The arguments that reproduce a run: its seed or script (`what`), and any mutant or plug-in. */
+export type ReproductionArgs = PlugIns & {
   readonly what: string;
   readonly mutant: string | null;
-  readonly cast?: string | null;
 };
 
 export function describePassedRuns(name: string, reports: readonly RunReport[], seconds: number): string {
@@ -123,7 +127,7 @@ function describeShrunkScript(shrunk: string, reproduction: ReproductionArgs): r
   const lines = countScriptLines(shrunk);
   return [
     `reduced to ${lines} ${lines === 1 ? "line" : "lines"}; to run the reduced script:`,
-    `npm run sim -- --script -${protocolFlags(reproduction)} <<'END'\n${shrunk}END`,
+    `npm run sim -- --script -${protocolFlags(reproduction)} <<'END'\n${formatProvenance(currentBuild())}\n${shrunk}END`,
   ];
 }
 
@@ -131,8 +135,28 @@ export function shrinkCommand(reproduction: ReproductionArgs): string {
   return `npm run sim -- shrink ${reproduction.what}${protocolFlags(reproduction)}`;
 }
 
-function protocolFlags({ mutant, cast = null }: ReproductionArgs): string {
-  return `${mutant === null ? "" : ` --mutant ${mutant}`}${cast === null ? "" : ` --cast ${quoteShellArgument(cast)}`}`;
+function protocolFlags({ mutant, cast = null, invariant = null }: ReproductionArgs): string {
+  const flag = (name: string, value: string | null): string =>
+    value === null ? "" : ` ${name} ${quoteShellArgument(value)}`;
+  return flag("--mutant", mutant) + flag("--cast", cast) + flag("--invariant", invariant);
+}
+
+/** Names the code under test, because a seed gives the same run only on that code. */
+export function describeSimulator(): string {
+  return `simulator ${describeBuild(currentBuild())}`;
+}
+
+/** Returns the verdict of a search that a signal has ended. `total` is Infinity for a search with a time limit. */
+export function describeInterruption(
+  { runs, interruption }: SearchResult,
+  work: SimWorkload,
+  total: number,
+): string {
+  const failed = runs.filter(({ report }) => report.defect !== null).length;
+  const reducing = interruption?.reducing ?? null;
+  const unreported =
+    reducing === null ? "" : `; ${work.nameOf(reducing)} has also failed, but its reduction was unfinished`;
+  return `interrupted after ${runs.length}${total === Infinity ? "" : ` of ${total}`} runs: ${failed} failed${unreported}`;
 }
 
 function indent(text: string): string {

@@ -1,12 +1,12 @@
 /** Saves the failures of a hunt as script files, which `replay`, `why` and `keep` accept. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
-import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import type { RunReport } from "../../runner/checking/check-script.ts";
 import { SimUsageError } from "../command-spec.ts";
 import { runTask, type WorkerOptions } from "../workers/task-runner.ts";
 import { failureCodeOf, smallestScriptOf } from "./failure-code.ts";
 import { summarizeFailure } from "./failure-groups.ts";
+import { formatFailingScript } from "./script-header.ts";
 import { toSeedResult } from "./seed-result.ts";
 
 export type FailureSaver = {
@@ -30,9 +30,8 @@ export function createFailureSaver(directory: string, options: WorkerOptions): F
   function write(name: string, report: RunReport): string {
     const code = failureCodeOf(report);
     const file = join(directory, `${code}-${basename(name).replace(/(\.sim)?\W+/g, "-")}.sim`);
-    const cast = options.cast == null ? "" : `// cast: ${quoteShellArgument(options.cast)}\n`;
     const origin = summarizeFailure(toSeedResult(name, report));
-    writeFileSync(file, `// Found by ${origin}\n// fails: ${code}\n${cast}${smallestScriptOf(report)}`);
+    writeFileSync(file, `// Found by ${origin}\n${formatFailingScript(report, options)}`);
     return file;
   }
   return {

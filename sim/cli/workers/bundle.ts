@@ -12,6 +12,7 @@ import { CONSTANT_MODULES, instrumentConstants } from "../../scenarios/script/ke
 import type { MutantSwitches } from "../mutation/mutant-switching.ts";
 import { redirectLegacyImports } from "./legacy-imports.ts";
 import { SimUsageError } from "../command-spec.ts";
+import type { PlugIns } from "../options.ts";
 import { type SourceChange, mutate } from "../mutation/mutant-file.ts";
 
 /**
@@ -56,9 +57,7 @@ export type BundleFile = { readonly program: URL; readonly remove: () => void };
 const NODE_BUILD_OPTIONS: BuildOptions = { format: "esm", platform: "node", packages: "external" };
 
 /** Replacements for parts of this project's sources in a bundle. */
-export type SourceOverrides = {
-  /** Path of a file that exports `cast`, a custom protocol to run instead of the kernel. */
-  readonly cast?: string | null;
+export type SourceOverrides = PlugIns & {
   /** Path of another checkout, or of its `kernel/` directory, to use instead of our kernel. */
   readonly kernel?: string | null;
   /** Rewrites functions into several variants, so that mutants can be switched on at run time. */
@@ -71,7 +70,12 @@ export async function createBundle(
   own: SourceOverrides = {},
 ): Promise<BundleFile> {
   return writeBundle(
-    await bundleToText(entry, mutant, own.cast == null ? NODE_BUILD_OPTIONS : sourceMapOptions(), own),
+    await bundleToText(
+      entry,
+      mutant,
+      (own.cast ?? own.invariant) == null ? NODE_BUILD_OPTIONS : sourceMapOptions(),
+      own,
+    ),
   );
 }
 
@@ -143,8 +147,12 @@ async function runEsbuild(
   own: SourceOverrides,
   options: BuildOptions,
 ): Promise<readonly string[]> {
-  if (own.cast != null && !existsSync(own.cast))
-    throw new SimUsageError(`${resolve(own.cast)}: no such file`);
+  if (own.cast != null && own.invariant != null)
+    throw new SimUsageError(
+      "--invariant cannot be combined with --cast: export `check` from the protocol's file",
+    );
+  const plugIn = own.cast ?? own.invariant ?? null;
+  if (plugIn !== null && !existsSync(plugIn)) throw new SimUsageError(`${resolve(plugIn)}: no such file`);
   const { outputFiles } = await trackedBuild({
     ...options,
     absWorkingDir: PROJECT_ROOT,
@@ -157,9 +165,9 @@ async function runEsbuild(
     plugins: [createSourcePlugin(mutant, own)],
   }).catch((error: unknown) => {
     // If the user supplied a protocol or a kernel, a build error is in their code, so report it as a usage error.
-    if (own.cast == null && own.kernel == null) throw error;
+    if (plugIn === null && own.kernel == null) throw error;
     throw new SimUsageError(
-      `${own.cast ?? own.kernel} is not compatible with the simulator: ${firstBuildError(error)}`,
+      `${plugIn ?? own.kernel} is not compatible with the simulator: ${firstBuildError(error)}`,
     );
   });
   return outputFiles.map(({ text }) => text);
@@ -178,7 +186,7 @@ function firstBuildError(error: unknown): string {
  */
 function createSourcePlugin(
   mutant: MutantSelection,
-  { cast = null, kernel = null, switches }: SourceOverrides,
+  { cast = null, invariant = null, kernel = null, switches }: SourceOverrides,
 ): Plugin {
   const otherKernel = kernel === null ? null : findKernelDirectory(kernel);
   const bugs = mutant === null ? [] : [mutant].flat();
@@ -212,6 +220,12 @@ function createSourcePlugin(
         if (cast !== null && path === PROTOCOL_MODULE_PATH) {
           return { contents: generateProtocolModule(resolve(cast)), loader: "ts", resolveDir: PROJECT_ROOT };
         }
+        if (invariant !== null && path === PROTOCOL_MODULE_PATH)
+          return {
+            contents: generateInvariantModule(resolve(invariant)),
+            loader: "ts",
+            resolveDir: PROJECT_ROOT,
+          };
         const text = await readFile(path, "utf8");
         const projectPath =
           otherKernel === null || !path.startsWith(otherKernel)
@@ -236,6 +250,14 @@ import { playedOf } from "./sim/runner/protocols/custom-protocol.ts";
 let played;
 export const castOf = () => (played ??= playedOf({ ...own, cast })).cast;
 export const suited = (script) => (castOf(), played.suited(script));`;
+}
+
+function generateInvariantModule(file: string): string {
+  return `import { invariant } from ${JSON.stringify(file)};
+import { kernelProtocolWith } from "./sim/runner/protocols/kernel-protocol.ts";
+import { loadUserInvariant } from "./sim/runner/protocols/user-invariant.ts";
+export const castOf = (limits) => ({ ...kernelProtocolWith(limits), invariants: [loadUserInvariant(invariant)] });
+export const suited = (script) => script;`;
 }
 
 /** Returns the kernel directory of a checkout. Throws `SimUsageError` if there is none. */

@@ -4,7 +4,7 @@
  */
 import { type ChildProcess, fork } from "node:child_process";
 import type { ShrinkProgress } from "../../runner/checking/check-script.ts";
-import { EXIT, SimUsageError } from "../command-spec.ts";
+import { EXIT } from "../command-spec.ts";
 import { COVERAGE_REQUEST, type WorkerCoverage } from "../coverage/worker-protocol.ts";
 import { type BundleFile, BUNDLE_V8_FLAGS } from "./bundle.ts";
 import type { SimTaskResponse, SimTask } from "./worker.ts";
@@ -25,6 +25,9 @@ export type SimWorkerPool<Task = SimTask, Result = SimTaskResult> = {
 
 /** A worker has exited because the reader of its output closed the pipe. */
 export class ClosedPipeError extends Error {}
+
+/** The file of `--cast` or `--invariant` misuses its API. */
+export class PlugInError extends Error {}
 
 export class WorkerExitedError extends Error {
   /** The worker's exit status, or the name of the signal that ended it. */
@@ -57,7 +60,7 @@ export function createSimWorkerPool<Task extends object = SimTask, Result = SimT
       const response = (await sendRequest(child, task, onShrinkRun)) as SimTaskResponse;
       idle.push(child);
       if (response.ok) return response as Result;
-      if (response.isMistake === true) throw new SimUsageError(`invalid --cast file: ${response.error}`);
+      if (response.isMistake === true) throw new PlugInError(response.error);
       throw new Error(`the simulator failed: ${response.error}`);
     },
     collectCoverage: () =>

@@ -8,26 +8,26 @@ import { EXIT, SimUsageError } from "../command-spec.ts";
 import { COVERAGE_FLAGS } from "../coverage/worker-protocol.ts";
 import { type SourceChange, readMutant } from "../mutation/mutant-file.ts";
 import { createBundle, createCoverageBundle } from "./bundle.ts";
-import { createSimWorkerPool, type SimWorkerPool, WorkerExitedError } from "./pool.ts";
+import { createSimWorkerPool, PlugInError, type SimWorkerPool, WorkerExitedError } from "./pool.ts";
 import { type ShrinkDisplay, startProgress, startShrinkDisplay } from "../output/progress.ts";
 import { createCoverageAccumulator, type KernelCoverage } from "../coverage/kernel-coverage.ts";
+import { onStopSignal, STOP_SIGNALS } from "../interruption.ts";
+import type { PlugIns } from "../options.ts";
 import { forEachInParallel } from "./parallel.ts";
 import type { SimTask } from "./worker.ts";
 
 /** Selects the code under test and the number of worker processes. */
-export type WorkerOptions = {
+export type WorkerOptions = PlugIns & {
   /** The mutants to apply: either comma-separated names or the source changes themselves. */
   readonly mutant?: string | readonly SourceChange[] | null;
   /** Number of parallel worker processes. The default is one per CPU. */
   readonly jobs?: number | null;
-  /** Path of a file that exports a custom protocol to run instead of the kernel. */
-  readonly cast?: string | null;
   /** Path of another checkout whose kernel is tested instead of ours. */
   readonly kernel?: string | null;
 };
 
 export type RunTasksOptions = {
-  /** Total number of tasks. If it is set, progress is displayed. */
+  /** Total number of tasks, or Infinity if it is unknown. If it is set, progress is displayed. */
   readonly count?: number;
   /** The name of the tasks in that display. The default is "seeds". */
   readonly unit?: string;
@@ -75,22 +75,42 @@ export async function withWarmWorkers<Value>(
   }
 }
 
-/**
- * Runs the tasks and returns their reports, up to the first failure. A task is taken from the iterator only when a
- * worker is free.
- */
+export type SearchResult = {
+  /** The finished runs in task order, each with the index of its task. An interruption can leave gaps. */
+  readonly runs: readonly { readonly at: number; readonly report: RunReport }[];
+  /** Set if a signal has ended the search. `reducing` is a task that had failed, and whose script was being reduced. */
+  readonly interruption: { readonly reducing: number | null } | null;
+};
+
+/** Runs the tasks and returns their reports, up to the first failure. Exits the process on a stop signal. */
 export async function runTasks(
   workerOptions: WorkerOptions,
   tasks: Iterable<SimTask>,
   options: RunTasksOptions = {},
 ): Promise<readonly RunReport[]> {
+  const { runs, interruption } = await runSearch(workerOptions, tasks, options);
+  if (interruption !== null) process.exit(EXIT.interrupted); // the exit handler deletes the bundle
+  return runs.map(({ report }) => report);
+}
+
+/**
+ * Runs the tasks up to the first failure, or until a stop signal arrives. A task is taken from the iterator only when a
+ * worker is free.
+ */
+export async function runSearch(
+  workerOptions: WorkerOptions,
+  tasks: Iterable<SimTask>,
+  options: RunTasksOptions = {},
+): Promise<SearchResult> {
   const { pool, versions, finish, end } = await acquirePool(workerOptions, options);
   const progress =
     options.count === undefined ? null : startProgress(options.count, process.stderr, options.unit);
-  const exitInterrupted = (): never => process.exit(EXIT.interrupted); // the exit handler deletes the bundle
-  process.once("SIGINT", exitInterrupted);
-  const reports: RunReport[] = [];
-  let [reportLimit, done] = [Infinity, 0];
+  const runs: SearchResult["runs"][number][] = [];
+  let [reportLimit, failures] = [Infinity, 0];
+  let stopListening = (): void => {};
+  const signalled = new Promise<"interrupted">(
+    (resolve) => (stopListening = onStopSignal(() => resolve("interrupted"))),
+  );
   // Several workers may be shrinking at once. Only the earliest failure is reported, so display that one.
   let shrinking = null as { readonly at: number; readonly display: ShrinkDisplay } | null;
   function onShrinkRun(at: number, shrunk: ShrinkProgress): void {
@@ -107,27 +127,44 @@ export async function runTasks(
       yield [at++, task];
     }
   }
+  function resultOf(isInterrupted: boolean): SearchResult {
+    const reducing = runs.some(({ at }) => at === shrinking?.at) ? null : (shrinking?.at ?? null);
+    return {
+      runs: runs.filter(({ at }) => at < reportLimit).toSorted((a, b) => a.at - b.at),
+      interruption: isInterrupted ? { reducing } : null,
+    };
+  }
   try {
-    await forEachInParallel(numbered(), workerOptions.jobs ?? null, async ([at, task]) => {
+    const work = forEachInParallel(numbered(), workerOptions.jobs ?? null, async ([at, task]) => {
       const { finding, seconds } = await pool.run({ ...task, versions: versions ?? [] }, (shrunk) =>
         onShrinkRun(at, shrunk),
       );
-      reports[at] = finding;
-      if (options.all !== true && finding.defect !== null) reportLimit = Math.min(reportLimit, at + 1);
-      if (finding.defect !== null) options.failed?.(finding, at);
-      progress?.count((done += 1));
+      runs.push({ at, report: finding });
+      if (finding.defect !== null) {
+        if (options.all !== true) reportLimit = Math.min(reportLimit, at + 1);
+        failures += 1;
+        options.failed?.(finding, at);
+      }
+      progress?.count(runs.length, failures);
       options.spent?.(seconds, at);
     });
-    await finish?.();
-    return reports.slice(0, reportLimit);
+    return resultOf((await Promise.race([work.then(finish), signalled])) === "interrupted");
   } catch (error) {
-    if (workerOptions.cast == null || !(error instanceof WorkerExitedError)) throw error;
-    throw new SimUsageError(`${workerOptions.cast} could not be run (${error.message}); see the error above`);
+    // A signal to the process group can end a worker before it reaches this process.
+    if (error instanceof WorkerExitedError && STOP_SIGNALS.some((signal) => signal === error.status))
+      return resultOf(true);
+    const { cast = null, invariant = null } = workerOptions;
+    if (error instanceof PlugInError)
+      throw new SimUsageError(
+        `invalid ${invariant === null ? "--cast" : "--invariant"} file: ${error.message}`,
+      );
+    if ((cast ?? invariant) === null || !(error instanceof WorkerExitedError)) throw error;
+    throw new SimUsageError(`${cast ?? invariant} could not be run (${error.message}); see the error above`);
   } finally {
     reportLimit = 0;
     progress?.end();
     shrinking?.display.end();
-    process.off("SIGINT", exitInterrupted);
+    stopListening();
     end?.();
   }
 }
@@ -151,13 +188,13 @@ type AcquiredPool = {
 };
 
 async function acquirePool(
-  { mutant, cast = null, kernel = null }: WorkerOptions,
+  { mutant, cast = null, invariant = null, kernel = null }: WorkerOptions,
   { reached, branches }: RunTasksOptions,
 ): Promise<AcquiredPool> {
   const bugs = typeof mutant === "string" ? mutant.split(",").map(readMutant) : (mutant ?? []);
-  // Collect coverage and reuse idle workers only when testing this checkout's kernel, not a custom protocol or another
-  // checkout.
-  const isOwnKernel = cast === null && kernel === null;
+  // Collect coverage and reuse idle workers only when testing this checkout's kernel without a plug-in.
+  const hasPlugIn = (cast ?? invariant) !== null;
+  const isOwnKernel = !hasPlugIn && kernel === null;
   if (isOwnKernel && reached !== undefined) {
     const bundle = await createCoverageBundle(WORKER_ENTRY, bugs);
     const pool = createSimWorkerPool(bundle, [
@@ -172,9 +209,9 @@ async function acquirePool(
   }
   if (!isOwnKernel || warm === null) {
     const pool = createSimWorkerPool(
-      await createBundle(WORKER_ENTRY, bugs, { cast, kernel }),
+      await createBundle(WORKER_ENTRY, bugs, { cast, invariant, kernel }),
       [],
-      cast === null ? [] : ["--enable-source-maps"],
+      hasPlugIn ? ["--enable-source-maps"] : [],
     );
     return { pool, end: () => pool.end() };
   }

@@ -2,6 +2,8 @@
 import { text as textOf } from "node:stream/consumers";
 import { parseScript } from "../../scenarios/script/parse-script.ts";
 import { printScript } from "../../scenarios/script/script.ts";
+import { describeMismatch, parseProvenance } from "../../scenarios/script/provenance.ts";
+import { currentBuild } from "../current-build.ts";
 import { SimUsageError } from "../command-spec.ts";
 import { type ScriptFile, type SeedRange, type Shard, type RunTarget, SINGLE_SHARD } from "../options.ts";
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
@@ -75,11 +77,16 @@ async function scriptWorkload(target: ScriptFile, shard: Shard): Promise<SimWork
 
 /**
  * Reads a script. Rejects a custom protocol's script if `--cast` is missing, because it would misleadingly pass on the
- * kernel.
+ * kernel, and likewise for `--invariant`. Warns if other code has saved the script.
  */
-export async function readScript({ file, hasCast }: ScriptFile): Promise<string> {
+export async function readScript({ file, hasCast, hasInvariant }: ScriptFile): Promise<string> {
   const script = await (file === "-" ? textOf(process.stdin) : readUserFile(file));
-  const marker = /^\/\/ cast: (.+)/m.exec(script) ?? /^\/\/ fails: own_\w+/m.exec(script);
+  const mismatch = describeMismatch(parseProvenance(script), currentBuild());
+  if (mismatch !== null) process.stderr.write(`warning: ${mismatch}\n`);
+  const [, invariant] = /^\/\/ invariant: (.+)/m.exec(script) ?? [];
+  if (invariant !== undefined && hasInvariant !== true)
+    throw new SimUsageError(`${file} fails only with a user's invariant: pass --invariant ${invariant}`);
+  const marker = /^\/\/ cast: (.+)/m.exec(script) ?? /^\/\/ fails: own_(?!invariant)\w+/m.exec(script);
   if (marker === null || hasCast === true) return script;
   throw new SimUsageError(
     `${file} is a script for another protocol (\`${marker[0]}\`): pass --cast ${marker[1] ?? "FILE"} to run, replay, shrink or why`,

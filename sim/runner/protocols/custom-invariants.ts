@@ -36,7 +36,7 @@ export type CustomInvariants = {
   returnedFor(machine: Machine): unknown;
 };
 
-/** Reports that a `--cast` file misuses the API. This is not a protocol failure, so there is no script to shrink. */
+/** Reports that a `--cast` or `--invariant` file misuses the API. This is not a protocol failure, so there is no script to shrink. */
 export class ProtocolApiError extends Error {}
 
 export type CustomInvariantChecker = { stepped(): void; checkAtEnd(): void };
@@ -77,7 +77,7 @@ export function createCustomInvariantChecker(
     try {
       verdict = invariant(servers, WALL_ZERO_MS + Math.floor(time / MILLISECOND), clockOf);
     } catch (error) {
-      if (!BUILT_IN_ERRORS.some((errorType) => error instanceof errorType))
+      if (!isProgrammingError(error))
         throw new Violation(code, error instanceof Error ? error.message : describeUserValue(error));
       const down = Object.keys(servers).filter((each) => servers[each] === null);
       const hint = down.length === 0 ? "" : `. A server that is down is null (currently ${down.join(", ")})`;
@@ -100,6 +100,10 @@ export function createCustomInvariantChecker(
       runInvariant("atEnd", "own_end");
     },
   };
+}
+
+export function isProgrammingError(error: unknown): boolean {
+  return BUILT_IN_ERRORS.some((errorType) => error instanceof errorType);
 }
 
 export function throwApiError(message: string): never {
