@@ -117,7 +117,7 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
         (line) => line.host === host || past.has(line.id) || host === null,
       );
       const inOrder = [
-        ...summariseMessages(past, itemsById, !isKernelProtocol),
+        ...summariseMessages(past, itemsById),
         ...eventLines,
         ...stateLines,
         ...summariseNetworkFaults(networkFaults, host),
@@ -199,13 +199,12 @@ function describeItem(
 }
 
 /**
- * Summarises the messages that led to the failure: one line per type and pair of hosts, with a count and optionally the
- * last arrival.
+ * Summarises the messages that led to the failure: one line per type and pair of hosts, with a count and the last
+ * arrival.
  */
 function summariseMessages(
   past: ReadonlySet<number>,
   itemsById: ReadonlyMap<number, TraceItem>,
-  withLast: boolean,
 ): readonly CausalTraceLine[] {
   const groups = new Map<string, { time: number; last: number; id: number; count: number }>();
   for (const id of past) {
@@ -225,10 +224,7 @@ function summariseMessages(
     }
   }
   return Array.from(groups, ([name, { time, last, id, count }]) => ({
-    text:
-      count === 1
-        ? name
-        : `${name}, ${count} times${withLast ? ` until ${printRoundedTime(last)}` : " in total"}`,
+    text: count === 1 ? name : `${name}, ${count} times until ${printRoundedTime(last)}`,
     time,
     id,
     hit: false,

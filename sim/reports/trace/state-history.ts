@@ -12,6 +12,7 @@ import type { RunFailure } from "../../runner/run.ts";
 import type { Host, HostObserver } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import type { CausalTraceLine } from "./trace-line.ts";
+import { abbreviateIds } from "../recording/flatten-state.ts";
 import { describeFact, describeTree } from "./describe-fact.ts";
 import { formatServerTable } from "./server-table.ts";
 
@@ -43,13 +44,12 @@ const EXPECTED_ERRORS: readonly FsCode[] = [
   "is_a_directory",
 ];
 /** The database files that are routine, temporary, or decoded as `Records`. */
-const UNREPORTED_FILES =
-  /\/(?:time|transfer[^/]*|\.[^/]*|[^/]*\.(?:state|floor|tmp))$|\/indexes\/|\/verified/;
+const UNREPORTED_FILES = /\/(?:time|transfer[^/]*|\.[^/]*|[^/]*\.(?:state|floor|tmp))$|\/verified/;
 /** The requests that change a tree which applications cannot see at its path. */
 const HIDDEN_TREE_CHANGES: Partial<Record<DiskRequest["kind"], string>> = {
   prepare_stage: "prepares a stage",
   keep_version: "keeps a version that is not live",
-  delete_old: "deletes a replaced version",
+  delete_old: "deletes a version that has been replaced, if there is one",
   trim_spare: "trims a replaced version for reuse",
 };
 const CAUSES: Readonly<Record<Exclude<Fact<"tree_changed">["by"], "server">, string>> = {
@@ -128,11 +128,11 @@ export function createStateHistory(): StateHistory {
       if (disk.rootOf(call.call === "rename" ? call.toDir : call.dir) !== DB_ROOT) return;
       reviewRecords(run, name, `in ${request}`);
       const file = call.call === "rename" ? `${disk.pathOf(call.toDir)}/${call.to}` : fileOf(host, call);
-      if (!UNREPORTED_FILES.test(file))
+      if (!UNREPORTED_FILES.test(file) && !(call.call === "rename" && file.includes("/indexes/")))
         add(
           run,
           name,
-          `+ ${name} database: ${call.call === "rename" ? "writes" : "deletes"} ${file} (in ${request})`,
+          `+ ${name} database: ${call.call === "rename" ? "writes" : "deletes"} ${abbreviateIds(file)} (in ${request})`,
         );
     }
   }
