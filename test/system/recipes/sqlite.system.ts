@@ -14,7 +14,7 @@ test("every SQLite query sees one whole version, and the hook rejects a database
       const table = `CREATE VIRTUAL TABLE pages USING fts5(title, body); INSERT INTO pages VALUES ('${version}', 'a plum')`;
       const sql = `PRAGMA journal_mode = WAL; DROP TABLE IF EXISTS pages; ${version === REJECTED_VERSION ? "" : table}`;
       await machine.outputOf(`sqlite3 pages.db "${sql}"`);
-      await machine.outputOf(page.command("VACUUM"));
+      await machine.outputOf(page.command(version % 2 === 0 ? ".backup" : "VACUUM"));
       expect(readFileSync(machine.inProject("build/index.db"))[WRITE_VERSION_OFFSET]).toBe(1);
     },
     request: ({ machine, page }) => machine.outputOf(page.command("MATCH"), SERVICE_USER),
