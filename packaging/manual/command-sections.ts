@@ -44,26 +44,6 @@ const EXPLAINED_IN: Readonly<Partial<Record<string, string>>> = {
   voters: "[Voters](voters.md#commands)",
 } satisfies Partial<Record<keyof typeof COMMANDS, string>>;
 
-/** The help of these commands explains each failure status with examples of what the overview of statuses already says. */
-const USUAL_FAILURES: readonly string[] = [
-  "approve",
-  "cat",
-  "diff",
-  "edit",
-  "get",
-  "history",
-  "init",
-  "ls",
-  "mount",
-  "patch",
-  "promote",
-  "put-file",
-  "release",
-  "rollback",
-  "sync",
-  "voters",
-] satisfies (keyof typeof COMMANDS)[];
-
 /** The first words of the remarks that repeat another page, and the summary that replaces each. */
 const REPEATED_REMARKS: readonly (readonly [start: string, summary: string])[] = [
   ["The change is a compare-and-swap", "The change is [conditional](../guarantees.md#conditional-changes)."],
@@ -143,7 +123,6 @@ function commandSection(
     statusList(
       statuses,
       earlier.map(({ name, help }) => [name, help.statuses]),
-      USUAL_FAILURES.includes(command.name),
     ),
   ]);
 }

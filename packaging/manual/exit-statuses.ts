@@ -64,14 +64,10 @@ export function statusOverview(commands: readonly StatusDescriptions[]): string 
   );
 }
 
-/**
- * Lists the statuses of a command, but refers to the overview or to an earlier command instead of repeating a description.
- * With `hasUsualFailures`, it refers to the overview for every status except 0.
- */
+/** Lists the statuses of a command, but refers to the overview or to an earlier command instead of repeating a description. */
 export function statusList(
   statuses: StatusDescriptions,
   earlier: readonly (readonly [command: string, statuses: StatusDescriptions])[],
-  hasUsualFailures = false,
 ): string {
   const byText = new Map<string, readonly string[]>();
   const shared: string[] = [];
@@ -80,8 +76,7 @@ export function statusList(
     const hasMeaning = (other: StatusDescriptions): boolean => other[parseInt(status)] === meaning;
     const [first] = earlier.find(([, other]) => hasMeaning(other)) ?? [];
     const text = first === undefined ? sentence(meaning) : `As for ${commandLink(first)}.`;
-    const isUsualFailure = hasUsualFailures && parseInt(status) !== EXIT.ok;
-    if (isUsualFailure || [DEFAULT_STATUSES, LEGACY_STATUSES].some(hasMeaning)) shared.push(status);
+    if ([DEFAULT_STATUSES, LEGACY_STATUSES].some(hasMeaning)) shared.push(status);
     else byText.set(text, [...(byText.get(text) ?? []), status]);
   }
   const items = [...byText].map(([text, numbers]) =>

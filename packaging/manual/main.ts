@@ -1,4 +1,4 @@
-/** `npm run manual`: regenerates `packaging/man/`, its list in `package.json`, and the generated sections of `docs/reference/`. */
+/** `npm run manual`: regenerates `packaging/man/`, its list in `package.json`, and the generated sections of `docs/`. */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { readVersion } from "../../adapters/process/package-version.ts";
 import { expectNoArguments } from "./script-arguments.ts";
@@ -9,7 +9,7 @@ const MAN_DIRECTORY = "packaging/man";
 
 const status = expectNoArguments(
   "manual",
-  `Regenerates the manual pages in ${MAN_DIRECTORY} and the tables in docs/reference from the source code.`,
+  `Regenerates the manual pages in ${MAN_DIRECTORY} and the tables in docs from the source code.`,
 );
 if (status === null) {
   rmSync(MAN_DIRECTORY, { recursive: true, force: true });

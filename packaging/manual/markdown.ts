@@ -1,11 +1,6 @@
 /** Markdown formatting for the generated sections of the reference. Each function returns whole blocks without a final newline. */
 
 const COLUMNS = 140;
-/**
- * Maximum number of words in a table cell. Longer text is hard to read there, so it moves to a paragraph below the
- * table.
- */
-const CELL_WORDS_MAX = 30;
 
 export type MarkdownRow = readonly string[];
 
@@ -54,13 +49,8 @@ export function paragraph(text: string): string {
 }
 
 export function table(head: MarkdownRow, rows: readonly MarkdownRow[]): string {
-  const isLong = (cell: string): boolean => cell.split(" ").length > CELL_WORDS_MAX;
-  const line = (row: MarkdownRow): string =>
-    `| ${row.map((cell) => (isLong(cell) ? "See below." : cell.replaceAll("|", "\\|"))).join(" | ")} |`;
-  const notes = rows.flatMap(([name, ...cells]) =>
-    cells.filter(isLong).map((cell) => paragraph(`${head[0]} ${name}: ${cell}`)),
-  );
-  return blocks([[head, head.map(() => "---"), ...rows].map(line).join("\n"), ...notes]);
+  const line = (row: MarkdownRow): string => `| ${row.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`;
+  return [head, head.map(() => "---"), ...rows].map(line).join("\n");
 }
 
 /** Joins the rows that differ only in their first cell. */

@@ -63,33 +63,32 @@ const DISK_REJECTIONS: readonly (keyof typeof DISK_ERROR_EXPLANATIONS)[] = [
   "too_many_open",
 ];
 
-/** Remedies that only refer to the message, as the introduction of the page does. */
-const SEE_MESSAGE =
-  /^(?:(?:follow the advice|fix the problem described|fix the line given) in the message|see the message for the cause)$/;
+/** Abort reasons for which the client has no explanation, so that it prints only the code. */
+const UNEXPLAINED_ABORTS: Reasons = {
+  cant_fetch_index: [
+    "no client or server supplied the version's index in time",
+    "deploy again, and keep the client running until it reports that it is safe to disconnect",
+  ],
+};
 
-/**
- * The client prints the remedy of a rejection, or of a source, read, patch or voter error, together with its meaning.
- * A reader who looks up such a code has therefore seen the remedy already.
- */
-const MEANING_ONLY = ["Code", "Meaning"];
-const WITH_REMEDY = [...MEANING_ONLY, "What to do"];
+const HEAD = ["Code", "Meaning", "What to do"];
 
 export function reasonSections(): Readonly<Record<string, string>> {
   return {
     "server rejections": errorTableExcept(
-      UPLOAD_REASONS,
+      { ...UPLOAD_REASONS, ...UNEXPLAINED_ABORTS },
       DISK_REJECTIONS,
       "[disk codes](server.md#disk-codes), which a retry does not fix",
     ),
-    "source errors": errorTable(MEANING_ONLY, SOURCE_REASONS),
-    "read errors": errorTable(MEANING_ONLY, READ_REASONS),
+    "source errors": errorTable(SOURCE_REASONS),
+    "read errors": errorTable(READ_REASONS),
     "patch errors": errorTableExceptReads(CHANGE_REASONS),
     "voter errors": errorTableExceptReads(VOTERS_REASONS),
-    "command errors": errorTable(WITH_REMEDY, COMMAND_REASONS),
-    warnings: table(WITH_REMEDY, Object.entries<ReasonText>(WARNING_REASONS).map(explanationRow)),
+    "command errors": errorTable(COMMAND_REASONS),
+    warnings: table(HEAD, Object.entries<ReasonText>(WARNING_REASONS).map(explanationRow)),
     "upload outcomes": blocks([
       table(
-        MEANING_ONLY,
+        ["Code", "Meaning"],
         Object.entries(OUTCOMES).map(([name, meaning]) => [code(name), meaning]),
       ),
       ...retryNote(Object.entries(OUTCOME_RETRY_ADVICE)),
@@ -97,10 +96,10 @@ export function reasonSections(): Readonly<Record<string, string>> {
   };
 }
 
-function errorTable(head: MarkdownRow, reasons: Reasons): string {
+function errorTable(reasons: Reasons): string {
   const entries = Object.entries(reasons);
   return blocks([
-    table(head, mergeEqualRows(entries.map((entry) => explanationRow(entry).slice(0, head.length)))),
+    table(HEAD, mergeEqualRows(entries.map(explanationRow))),
     ...retryNote(entries.map(([name, [, , advice]]) => [name, advice])),
   ]);
 }
@@ -109,7 +108,7 @@ function errorTable(head: MarkdownRow, reasons: Reasons): string {
 function errorTableExcept(reasons: Reasons, omitted: readonly string[], home: string): string {
   const own = Object.fromEntries(Object.entries(reasons).filter(([name]) => !omitted.includes(name)));
   return blocks([
-    errorTable(MEANING_ONLY, own),
+    errorTable(own),
     paragraph(`The other codes are ${home}: ${omitted.map(code).join(", ")}.`),
   ]);
 }
@@ -126,7 +125,7 @@ function errorTableExceptReads(reasons: Reasons): string {
 }
 
 function explanationRow([name, [meaning, remedy]]: readonly [string, ReasonText]): MarkdownRow {
-  return [code(name), sentence(meaning), SEE_MESSAGE.test(remedy) ? "" : sentence(remedy)];
+  return [code(name), sentence(meaning), sentence(remedy)];
 }
 
 /** Returns a paragraph that names the codes after which a retry may succeed, if there are any. */

@@ -1,10 +1,11 @@
 /** The generated sections of `docs/reference/server.md`: metrics, problems, disk codes and log events. */
-import { PROBLEM_CODES } from "../../kernel/boundary/status/problem-codes/catalog.ts";
+import { PROBLEM_CODES, type ProblemCode } from "../../kernel/boundary/status/problem-codes/catalog.ts";
 import { PROBLEMS } from "../../kernel/boundary/status/problem-catalog.ts";
 import { logEventSpecOf } from "../../kernel/boundary/log-events.ts";
 import { DISK_ERROR_EXPLANATIONS } from "../../kernel/storage/io/error-messages.ts";
 import { LOG_EVENT_MEANINGS } from "./log-event-meanings.ts";
 import { blocks, code, type MarkdownRow, mergeEqualRows, sentence, table } from "./markdown.ts";
+import { PROBLEM_CODE_MEANINGS } from "./problem-code-meanings.ts";
 import { sampleMetrics } from "./sample-metrics.ts";
 
 /** The labels of the metrics for which an idle server has no sample. */
@@ -16,23 +17,18 @@ export async function serverSections(): Promise<Readonly<Record<string, string>>
   return {
     metrics: table(["Metric", "Labels", "Meaning"], await metricRows()),
     problems: table(["Problem", "Cause", "What to do"], remedyRows(PROBLEMS)),
-    "problem codes": table(["Problem", "Code", "Fields"], problemCodeRows()),
+    "problem codes": table(["Code", "Meaning", "Problem", "Fields"], problemCodeRows()),
     "disk codes": table(["Code", "Cause", "What to do"], mergeEqualRows(remedyRows(DISK_ERROR_EXPLANATIONS))),
     "log events": logEventTables(),
   };
 }
 
-/** Lists the codes by kind of problem, and joins those that have the same fields. */
 function problemCodeRows(): readonly MarkdownRow[] {
-  const rows = Object.entries(PROBLEM_CODES).map(([name, { kinds, fields }]) => [
+  return Object.entries(PROBLEM_CODES).map(([name, { kinds, fields }]) => [
     code(name),
+    PROBLEM_CODE_MEANINGS[name as ProblemCode],
     kinds.map(code).join(", "),
     fields.map(code).join(", "),
-  ]);
-  return mergeEqualRows(rows).map(([codes = "", kinds = "", fields = ""], at, all) => [
-    all[at - 1]?.[1] === kinds ? "" : kinds,
-    codes,
-    fields,
   ]);
 }
 

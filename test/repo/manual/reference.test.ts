@@ -1,11 +1,12 @@
 /** Checks that the generated sections of `docs/reference/` are up to date, and tests their Markdown formatting. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { paragraph, sentence, table } from "../../../packaging/manual/markdown.ts";
+import { sentence, table } from "../../../packaging/manual/markdown.ts";
 import { referencePages, withSections } from "../../../packaging/manual/reference.ts";
 import { findSharedOptions, optionBlocks } from "../../../packaging/manual/option-tables.ts";
 import { DEFAULT_STATUSES } from "../../../adapters/cli/session/exit-status.ts";
 import { statusList, statusOverview } from "../../../packaging/manual/exit-statuses.ts";
+import { codeSpansOf, tableBelow } from "../../support/doc-tables.ts";
 
 const pages = await referencePages();
 
@@ -17,6 +18,20 @@ test("the reference has the labels of a metric without samples, and log fields u
   const page = pages.get("docs/reference/server.md");
   expect(page).toContain("| `ciruela_available_voters` | `directory` |");
   expect(page).toContain("| `record_accepted` | `kind`, `path`, `time_`,");
+});
+
+test.each([
+  ["Server rejections", "signature_mismatch"],
+  ["Source errors", "source_changed"],
+  ["Read errors", "not_signed"],
+  ["Patch errors", "into_itself"],
+  ["Voter errors", "not_master_key"],
+  ["Command errors", "project"],
+  ["Warnings", "slow_clock"],
+])("the reference gives a meaning and a remedy for each code under %s", (heading, example) => {
+  const rows = tableBelow("docs/reference/reasons.md", heading);
+  expect(rows.flatMap(([names]) => codeSpansOf(names))).toContain(example);
+  expect(rows.filter(([, meaning, remedy]) => !meaning || !remedy)).toEqual([]);
 });
 
 const marked = (name: string, text: string): string =>
@@ -50,14 +65,6 @@ test("the manual generator names the exit statuses of a command, and describes o
   ]);
 });
 
-test("the manual generator describes only the success of a command whose failures the overview covers", () => {
-  expect(statusList({ 0: "done", 65: "invalid", 74: "disk full" }, [], true).split("\n")).toEqual([
-    "Exit statuses, besides [65, 74](#exit-statuses):",
-    "",
-    "- 0: Done.",
-  ]);
-});
-
 test("the manual generator keeps a command's own meaning or default of a shared option", () => {
   const usual = { short: null, long: "--wait", form: null, value: null, about: "wait", defaultText: "1s" };
   const slow = { ...usual, defaultText: "1h" };
@@ -80,9 +87,7 @@ test.each([
   expect(sentence(fragment)).toBe(expected);
 });
 
-test("the manual generator moves a long table cell below its table and escapes | in cells", () => {
-  const long = "word ".repeat(31).trim();
-  expect(table(["A", "B"], [["`x|y`", long]])).toBe(
-    `| A | B |\n| --- | --- |\n| \`x\\|y\` | See below. |\n\n${paragraph(`A \`x|y\`: ${long}`)}`,
-  );
+test("the manual generator keeps a long cell in its row, and escapes | in cells", () => {
+  const long = "word ".repeat(60).trim();
+  expect(table(["A", "B"], [["`x|y`", long]])).toBe(`| A | B |\n| --- | --- |\n| \`x\\|y\` | ${long} |`);
 });
