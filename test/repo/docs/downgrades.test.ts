@@ -5,6 +5,8 @@ import { DIRECTORY_OPTIONS } from "../../../adapters/daemon/config/directory-fil
 import { SERVER_OPTIONS } from "../../../adapters/daemon/config/server-file.ts";
 import { codeSpansOf, tableBelow } from "../../support/doc-tables.ts";
 
+const PAGES = ["docs/migrate.md", "docs/reference/early-builds.md"];
+
 /** `original` has the keys of the first release that read the file. Never extend it: add a row to the manual. */
 const FILES = [
   {
@@ -30,7 +32,7 @@ test.each(FILES)(
   "the downgrade steps remove exactly the keys that were added to $file",
   ({ file, keys, original }) => {
     const removal = new RegExp(`^Remove (.*) from \`${file}\``);
-    const removed = tableBelow("docs/migrate.md", "Downgrades").flatMap(([, change = ""]) =>
+    const removed = PAGES.flatMap((page) => tableBelow(page, "Downgrades")).flatMap(([, change = ""]) =>
       codeSpansOf(removal.exec(change)?.[1]),
     );
     expect(new Set([...original.split(/\s+/), ...removed])).toEqual(new Set(keys));
