@@ -4,7 +4,9 @@ import { slug } from "github-slugger";
 import { defineConfig, type MarkdownRenderer, type Plugin } from "vitepress";
 import { buildSidebar, buildTopBar } from "./navigation.ts";
 import { INDEX_OPTIONS } from "./search.ts";
+import { splitIntoDocuments } from "./search-documents.ts";
 import { readText, stagePages } from "./stage-pages.ts";
+import { markTables } from "./tables.ts";
 
 const PAGES = join(import.meta.dirname, "pages");
 const { description } = JSON.parse(readText("package.json")) as { readonly description: string };
@@ -19,6 +21,14 @@ const useManualSearch: Plugin = {
     id === "minisearch" && importer?.includes("VPLocalSearchBox") === true
       ? join(import.meta.dirname, "search.ts")
       : null,
+  // The dialog collects excerpts only from headings. This adds the rows of entries.
+  transform(source, id) {
+    if (!id.endsWith("VPLocalSearchBox.vue")) return null;
+    const unmount = "app.unmount()";
+    if (!source.includes(unmount)) throw new Error("the theme's search dialog has changed");
+    const collectRows = `div.querySelectorAll('tr[id]').forEach((row) => map!.set(row.id, '<table class="prose">' + row.outerHTML.replace(/ id="[^"]*"/, '') + '</table>'))`;
+    return source.replace(unmount, `${collectRows}; ${unmount}`);
+  },
 };
 
 /** Stops Vue from changing the text. */
@@ -45,7 +55,7 @@ export default defineConfig({
     anchor: { slugify: (heading) => slug(heading) },
     attrs: { disable: true },
     linkify: false,
-    config: keepTextLiteral,
+    config: (markdown) => markdown.use(keepTextLiteral).use(markTables),
   },
   vite: { plugins: [useManualSearch] },
   themeConfig: {
@@ -53,6 +63,12 @@ export default defineConfig({
     nav: buildTopBar(["Tutorial", "Guides", "Reference", "Development"]),
     sidebar: buildSidebar(),
     outline: [2, 3],
-    search: { provider: "local", options: { detailedView: true, miniSearch: { options: INDEX_OPTIONS } } },
+    search: {
+      provider: "local",
+      options: {
+        detailedView: true,
+        miniSearch: { options: INDEX_OPTIONS, _splitIntoSections: splitIntoDocuments },
+      },
+    },
   },
 });

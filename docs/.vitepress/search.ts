@@ -2,10 +2,12 @@
  * Ranks search results in the browser, for keywords as well as for whole questions.
  *
  * Each section of a page is one document. MiniSearch scores the sections with BM25 over stemmed words, and the results
- * list the best section of each page. The build and the browser must both use `INDEX_OPTIONS`.
+ * list the best section of each page. If the query names a code, an option or a setting, its entries come first.
+ * The build and the browser must both use `INDEX_OPTIONS`.
  */
 import MiniSearch, { type Options, type SearchResult } from "minisearch";
 import { stemmer } from "stemmer";
+import { isEntryUrl, namesOf } from "./entries.ts";
 
 const STOP_WORDS = new Set(
   `a about although am an and are as at be been but by can could did do does for from had has have how i if in into is it its
@@ -30,6 +32,14 @@ const PAGE_WEIGHTS: readonly (readonly [url: RegExp, weight: number])[] = [
 /** A page's second-best section counts for this share of its score, the third for the square of it, and so on. */
 const SECTION_DECAY = 0.5;
 const TYPING_ERRORS_PER_LETTER = 0.25;
+/** If several pages define a name, their entries appear in this order, before those of other pages. */
+const ENTRY_PAGES = ["configuration", "project-file", "setup", "reasons", "server", "cli"].map(
+  (name) => `/reference/${name}.html`,
+);
+/** An option such as `--dry-run` has an entry for each command, and those must leave space for the guides. */
+const ENTRIES_MAX = 6;
+/** Matches a word that cannot be ordinary English, such as `--retain`, `no_space` or `keep-versions`. */
+const IDENTIFIER = /^-|\w[-_]\w/;
 
 /** Splits text into words. A name such as `keep-versions` or `peers.txt` counts both as a whole and as its parts. */
 function tokenise(text: string): string[] {
@@ -70,7 +80,31 @@ function toHighlights(match: SearchResult["match"], query: string): SearchResult
   return Object.fromEntries(Object.entries(match).map(([term, fields]) => [words.get(term) ?? term, fields]));
 }
 
-function search(index: MiniSearch, query: string): SearchResult[] {
+/** Finds the entries that the whole query names, or else an identifier in it, as in a pasted error message. */
+function findEntries(entries: readonly SearchResult[], query: string): readonly SearchResult[] {
+  const words: readonly string[] = query.match(/[\w-]+/g) ?? [];
+  const named = (names: readonly string[]): readonly SearchResult[] =>
+    entries.filter((entry) => namesOf(String(entry["title"])).some((name) => names.includes(name)));
+  const exact = named([query.trim()]);
+  const found = exact.length > 0 ? exact : named(words.filter((word) => IDENTIFIER.test(word)));
+  // In `rollback --to`, the other word selects one command's entry.
+  const isInNamedSection = ({ titles }: SearchResult): number =>
+    Number(
+      exact.length === 0 &&
+        String(titles.at(-1))
+          .split(" ")
+          .some((word) => words.includes(word)),
+    );
+  const pageRank = ({ id }: SearchResult): number => {
+    const rank = ENTRY_PAGES.findIndex((page) => String(id).includes(page));
+    return rank < 0 ? ENTRY_PAGES.length : rank;
+  };
+  return found
+    .toSorted((a, b) => isInNamedSection(b) - isInNamedSection(a) || pageRank(a) - pageRank(b))
+    .slice(0, ENTRIES_MAX);
+}
+
+function findPages(index: MiniSearch, query: string): SearchResult[] {
   const pages = new Map<string, [SearchResult, ...SearchResult[]]>();
   for (const section of findSections(index, query)) {
     const page = String(section.id).replace(/#.*/, "");
@@ -90,6 +124,9 @@ function search(index: MiniSearch, query: string): SearchResult[] {
 export default {
   loadJSON(json: string, options: Options): { search(query: string): SearchResult[] } {
     const index = MiniSearch.loadJSON(json, { ...options, ...INDEX_OPTIONS });
-    return { search: (query) => search(index, query) };
+    const entries = index.search(MiniSearch.wildcard, { filter: ({ id }) => isEntryUrl(String(id)) });
+    // Entries would distort the word statistics by which sections are ranked.
+    index.removeAll(entries.map(({ id, title, titles }) => ({ id, title, titles, text: "" })));
+    return { search: (query) => [...findEntries(entries, query), ...findPages(index, query)] };
   },
 };

@@ -5,7 +5,16 @@
  * code. Staging follows those links from the README, gives every target a page, and rewrites the links to match. The site
  * therefore needs no access to the repository, and a link to a missing file fails the build.
  */
-import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join, posix } from "node:path";
 import { listManualFiles } from "../../adapters/demo/manual-files.ts";
 
@@ -13,10 +22,13 @@ export const REPOSITORY = join(import.meta.dirname, "../..");
 /** The prefix of the pages that show a source file or list a directory. */
 export const SOURCE_PREFIX = "source/";
 
+const ARCHITECTURE_PAGE = "docs/dev/architecture.md";
 const EXAMPLE_PAGE = /^examples\/[^/]+\/README\.md$/;
 const IMAGE = /\.(?:png|svg)$/;
 /** Matches code, which stays unchanged, or else the target of a link. */
 const CODE_OR_LINK = /^ *(`{3,})[^]*?^ *\1 *$|(`+)[^`][^]*?\2|\]\((?![a-z]+:|#)([^)#\s]+)/gm;
+/** Matches inline code that names a source file. */
+const SOURCE_PATH = /^`((?:kernel|adapters|sim|test|packaging)\/[\w./-]+\.\w+)`$/;
 /** Maps file extensions to the highlighter's languages. Other files are shown as plain text. */
 const LANGUAGES: Readonly<Record<string, string>> = {
   ".conf": "nginx",
@@ -69,8 +81,18 @@ function listExampleFiles(readme: string): string {
   return `\n## All files\n\n${items.join("")}`;
 }
 
+/** Links the source files that a page names. The Markdown itself cannot, because the packages ship it without the sources. */
+function linkSourcePaths(path: string, text: string): string {
+  return text.replaceAll(CODE_OR_LINK, (match: string, _fence, _ticks, _link, at: number) => {
+    const [, source] = SOURCE_PATH.exec(match) ?? [];
+    if (source === undefined || text[at - 1] === "[" || !existsSync(join(REPOSITORY, source))) return match;
+    return `[${match}](${posix.relative(posix.dirname(path), source)})`;
+  });
+}
+
 function markdownOf(path: string): string {
   if (EXAMPLE_PAGE.test(path)) return readText(path) + listExampleFiles(path);
+  if (path === ARCHITECTURE_PAGE) return linkSourcePaths(path, readText(path));
   if (path.endsWith(".md")) return readText(path);
   const header = `---\nsearch: false\naside: false\nprev: false\nnext: false\n---\n\n# \`${path}\`\n\n`;
   if (isDirectory(path)) {

@@ -49,7 +49,8 @@ export function paragraph(text: string): string {
 }
 
 export function table(head: MarkdownRow, rows: readonly MarkdownRow[]): string {
-  const line = (row: MarkdownRow): string => `| ${row.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`;
+  const line = (row: MarkdownRow): string =>
+    `| ${row.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`;
   return [head, head.map(() => "---"), ...rows].map(line).join("\n");
 }
 

@@ -8,19 +8,25 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
   key_file_missing: "A name in `upload-keys` has no file in `keys/`.",
   key_name_has_extension: "A name in `upload-keys` ends in `.key`. Write it without the extension.",
   signer_unknown: "A peer has a version whose key was not valid on this server when it was signed.",
-  levels_differ: "A peer has another `num-levels` for the base directory, so its versions are not replicated.",
-  too_few_deploy_keys: "The directory has fewer deploy keys than `required-signatures`, so nothing can be deployed.",
+  levels_differ:
+    "A peer has another `num-levels` for the base directory, so its versions are not replicated.",
+  too_few_deploy_keys:
+    "The directory has fewer deploy keys than `required-signatures`, so nothing can be deployed.",
   policy_unsupported: "Peers run a release that ignores `required-signatures` and `environment`.",
-  keep_list_unusable: "The [keep list](configuration.md#keep-lists) cannot be used, so `auto-clean` is paused.",
+  keep_list_unusable:
+    "The [keep list](configuration.md#keep-lists) cannot be used, so `auto-clean` is paused.",
   foreign_cluster: "A listed address belongs to a server with another [cluster ID](voters.md#cluster-id).",
   voters_differ: "The voter list differs from the one that `server.yaml` pins.",
   majority_lost: "No majority of the voters is available, so conditional changes are blocked.",
   majority_at_risk: "One more failure of a voter would block conditional changes.",
   clock_skewed: "This server's clock differs from those of most of its peers.",
   clock_jumped: "The clock has jumped, so `auto-clean` is paused for `pause_s` seconds.",
-  clock_before_last_run: "The clock is behind the server's last run, so `auto-clean` is paused until it catches up.",
-  last_run_long_ago: "The clock is far ahead of the server's last run, so `auto-clean` is paused for `pause_s` seconds.",
-  last_run_unknown: "The time of the last run is unreadable, so `auto-clean` is paused for `pause_s` seconds.",
+  clock_before_last_run:
+    "The clock is behind the server's last run, so `auto-clean` is paused until it catches up.",
+  last_run_long_ago:
+    "The clock is far ahead of the server's last run, so `auto-clean` is paused for `pause_s` seconds.",
+  last_run_unknown:
+    "The time of the last run is unreadable, so `auto-clean` is paused for `pause_s` seconds.",
   machine_id_shared: "The servers in each of `groups` have the same machine ID, and ignore each other.",
   udp_blocked: "No datagram arrives from any other server.",
   tcp_blocked: "Other servers are reachable over UDP, but none over TCP.",
@@ -28,7 +34,8 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
   peer_tcp_only: "A listed server is reachable over TCP, but not over UDP.",
   peer_udp_only: "A listed server is reachable over UDP, but not over TCP.",
   name_unresolved: "A name in `peers.txt` does not resolve. Any previous addresses stay in use.",
-  too_many_addresses: "A name resolves to more addresses than the server uses. Spread them over several names.",
+  too_many_addresses:
+    "A name resolves to more addresses than the server uses. Spread them over several names.",
   too_many_peers: "`peers.txt` resolves to more addresses than the server uses. Remove some entries.",
   peer_list_emptied: "`peers.txt` no longer lists any server. The previous peers stay active for one minute.",
   cantal_failed: "The list of peers from `--cantal` is unavailable or incomplete.",
@@ -53,15 +60,19 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
   state_unusable: "The start-up scan found a file or directory that it cannot read or use.",
   path_not_loaded: "A stored path exceeds a [limit](limits.md#servers) of the server, and was not loaded.",
   version_reappeared: "A removed version is on the disk again. Deploy it again to keep it, or delete it.",
-  older_version_reappeared: "A version older than the removed one is on the disk. Deploy it again to keep it, or delete it.",
-  state_missing: "The state file of the last deployed version is missing. The server downloads the version from a peer.",
-  version_outdated: "The version on the disk is older than the last deployed one. The server downloads that from a peer.",
+  older_version_reappeared:
+    "A version older than the removed one is on the disk. Deploy it again to keep it, or delete it.",
+  state_missing:
+    "The state file of the last deployed version is missing. The server downloads the version from a peer.",
+  version_outdated:
+    "The version on the disk is older than the last deployed one. The server downloads that from a peer.",
   download_failed: "A disk error has interrupted a download, or has ended it if `aborted` is true.",
   offer_unstorable: "Other servers have a version that this server cannot store.",
   offer_forbidden: "A peer offers a version that this server's [policy](records.md#policies) rejects.",
   version_too_large: "The version needs more bytes or inodes than are free above the reserve.",
   quota_exceeded: "A write has failed because the disk or a quota is full.",
-  name_not_utf8: "A file name is not valid UTF-8, and a listed server may run 0.6.12, which crashes on such names.",
+  name_not_utf8:
+    "A file name is not valid UTF-8, and a listed server may run 0.6.12, which crashes on such names.",
   no_source: "Neither the client nor any server has supplied an intact copy of a file or of the index.",
   stalled_by_disk: "A download has stalled because the disk is not responding.",
   stalled_by_network: "A download has stalled because of the network fault whose code is `reason`.",
@@ -73,16 +84,21 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
   rollout_stalled: "A rollout is not advancing, because the canary `server` has not passed the version.",
   peer_version_halted: "A peer serves a version whose rollout has failed or was stopped.",
   peer_version_future: "A peer has a version that is dated ahead of this server's clock.",
-  peer_version_deleted: "A peer still serves a removed path, because it does not support deletions and expiries.",
+  peer_version_deleted:
+    "A peer still serves a removed path, because it does not support deletions and expiries.",
   peer_version_replayed: "A peer serves a version that this server has already replaced or removed.",
-  trees_unverified: "Paths may hold another version than the database records, as after a restore, and have not been read yet.",
+  trees_unverified:
+    "Paths may hold another version than the database records, as after a restore, and have not been read yet.",
   tree_unrecorded: "The path has [files that belong to no version](#trees-without-a-record) in the database.",
   state_unknown: "A disk error prevents the server from finding out whether the path has files.",
   removal_failed: "A disk error prevents the server from removing a path.",
-  removal_refused: "A peer has removed the path because of a record that this server's keys or policy reject.",
-  expiry_unconfirmed: "A peer has let the path expire, but this server has no evidence that the expiring version went live.",
+  removal_refused:
+    "A peer has removed the path because of a record that this server's keys or policy reject.",
+  expiry_unconfirmed:
+    "A peer has let the path expire, but this server has no evidence that the expiring version went live.",
   cleanup_failed: "A disk error prevents the deletion of a replaced version or an aborted download.",
-  foreign_files_kept: "Files that the server did not write or cannot identify were moved to a [foreign tree](#foreign-trees).",
+  foreign_files_kept:
+    "Files that the server did not write or cannot identify were moved to a [foreign tree](#foreign-trees).",
   lock_overridden: "A replaced version was deleted although a program had locked it.",
   private_file_reset: "A deployed file was made private, and the repair makes it readable again.",
   volume_in_path: "A volume is mounted inside a version.",

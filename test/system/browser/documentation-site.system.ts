@@ -8,7 +8,7 @@
  */
 import { spawn } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { listManualFiles } from "../../../adapters/demo/manual-files.ts";
@@ -18,24 +18,27 @@ import { collectOutput } from "../../support/rig/child-processes.ts";
 import { ClusterRig } from "../../support/rig/cluster-rig.ts";
 import { launchChromium } from "./chromium.ts";
 import { startLoadBalancer, startWebServer } from "./nginx.ts";
-import { FURTHER_QUERIES } from "./search-queries.ts";
+import { FURTHER_QUERIES, listEntryQueries, SECTION_QUERIES } from "./search-queries.ts";
 
 const SERVERS = [1, 2, 3];
 const LOAD_BALANCER = 4;
 const BASE = "/docs/";
 const TIMEOUT_MS = 600_000;
 const DESKTOP = { name: "desktop", width: 1440, height: 900 };
+/** The narrowest kind of screen that shows both sidebars. */
+const LAPTOP = { name: "laptop", width: 1300, height: 800 };
 const PHONE = { name: "phone", width: 375, height: 740 };
 const RESULT = ".VPLocalSearchBox a.result";
 
 type Screen = typeof DESKTOP;
+type SearchIndex = { search(query: string): readonly { readonly id: string; readonly title: string }[] };
 type PageReport = {
   readonly links: readonly string[];
   readonly ids: readonly string[];
   readonly defects: readonly string[];
 };
 
-/** Runs in the browser, and is a string because test code has no DOM types. Code blocks and tables may scroll by themselves. */
+/** Runs in the browser, and is a string because test code has no DOM types. Only code blocks, and tables of short cells on a phone, may scroll. */
 const INSPECT_PAGE = `(async () => {
   const all = (selector) => [...document.querySelectorAll(selector)];
   const defects = [];
@@ -43,6 +46,10 @@ const INSPECT_PAGE = `(async () => {
   if (document.documentElement.scrollWidth > width) defects.push("the page scrolls sideways");
   for (const element of all(".vp-doc *:not(pre *, table *)"))
     if (element.getBoundingClientRect().right > width + 1) defects.push("outside the screen: " + element.textContent.slice(0, 40));
+  for (const table of all(width > 640 ? ".vp-doc table" : ".vp-doc table.prose"))
+    if (table.scrollWidth > table.clientWidth + 1) defects.push("a table scrolls sideways: " + table.textContent.slice(0, 40));
+  const ids = all(".vp-doc [id]").map(({ id }) => id);
+  for (const id of ids.filter((id, at) => ids.indexOf(id) !== at)) defects.push("repeated anchor: " + id);
   for (const image of all("img")) await image.decode().catch(() => defects.push("broken image: " + image.src));
   if (all(".vp-doc h1").length !== 1) defects.push("the page does not have one title");
   return { links: all("a[href]").map(({ href }) => href), ids: all("[id]").map(({ id }) => id), defects };
@@ -134,10 +141,40 @@ async function saveScreenshot(page: Page, name: string): Promise<void> {
 }
 
 function urlOf(site: string, markdownFile: string): string {
-  return site + markdownFile.replace(/^docs\//, "").replace(/\.md$/, ".html");
+  return site + markdownFile.replace(/^docs\//, "").replace(/\.md(?=#|$)/, ".html");
 }
 
-test.each([DESKTOP, PHONE])(
+/** Types a query into the open search dialog, and returns the URLs of the first three results. */
+async function search(page: Page, query: string): Promise<readonly string[]> {
+  await page.locator("#localsearch-input").fill("");
+  await page.locator(RESULT).first().waitFor({ state: "detached" });
+  await page.locator("#localsearch-input").fill(query);
+  await page.locator(`${RESULT} .excerpt`).first().waitFor();
+  const links = await page.evaluate<string[]>(
+    `[...document.querySelectorAll("${RESULT}")].map(({ href }) => href)`,
+  );
+  return links.slice(0, 3);
+}
+
+/**
+ * Loads the deployed search index with the code that the dialog uses. The dialog waits 200 ms after each keystroke, which is
+ * too slow for hundreds of queries.
+ */
+async function loadSearchIndex(): Promise<SearchIndex> {
+  const chunks = join(rig.rootOf(1), "docs/assets/chunks");
+  const file = readdirSync(chunks).find((name) => name.startsWith("@localSearchIndexroot."));
+  const chunk = readFileSync(join(chunks, file ?? ""));
+  const { default: json } = (await import(`data:text/javascript;base64,${chunk.toString("base64")}`)) as {
+    readonly default: string;
+  };
+  // A static import would need the site's packages before `beforeAll` has installed them.
+  const { default: searcher } = (await import(resolve("docs/.vitepress/search.ts"))) as {
+    readonly default: { loadJSON(json: string, options: object): SearchIndex };
+  };
+  return searcher.loadJSON(json, { fields: ["title", "titles", "text"], storeFields: ["title", "titles"] });
+}
+
+test.each([LAPTOP, PHONE])(
   "on a $name, every page is reachable and fits the screen, and no link or anchor is broken",
   async (screen) => {
     const { page, site } = await openSite(screen);
@@ -190,14 +227,7 @@ test.each([DESKTOP, PHONE])(
     await page.getByRole("button", { name: "Search" }).click();
     const misses: string[] = [];
     for (const [query, section] of [...FURTHER_QUERIES, ...USER_QUESTIONS]) {
-      await page.locator("#localsearch-input").fill("");
-      await page.locator(RESULT).first().waitFor({ state: "detached" });
-      await page.locator("#localsearch-input").fill(query);
-      await page.locator(`${RESULT} .excerpt`).first().waitFor();
-      const links = await page.evaluate<string[]>(
-        `[...document.querySelectorAll("${RESULT}")].map(({ href }) => href)`,
-      );
-      const found = links.slice(0, 3).map((link) => link.replace(/#.*/, ""));
+      const found = (await search(page, query)).map((link) => link.replace(/#.*/, ""));
       if (!found.includes(urlOf(site, section.replace(/#.*/, ""))))
         misses.push(`${query} found ${found.join(", ")}`);
     }
@@ -209,3 +239,70 @@ test.each([DESKTOP, PHONE])(
   },
   TIMEOUT_MS,
 );
+
+test(
+  "a search for any code, option or setting finds its entry among the first three results",
+  async () => {
+    const index = await loadSearchIndex();
+    const queries = await listEntryQueries();
+    expect(queries.length).toBeGreaterThan(500);
+    const misses = queries.flatMap(([name, url]) => {
+      const results = index.search(name).slice(0, 3);
+      const isEntry = ({ id, title }: (typeof results)[number]): boolean => {
+        const [file = "", anchor] = id.slice(BASE.length).split("#");
+        const isRow = (): boolean =>
+          readFileSync(join(rig.rootOf(1), "docs", file), "utf8").includes(`<tr id="${anchor}"`);
+        const hasName = title.split(", ").some((each) => each === name || each.startsWith(`${name} `));
+        return url.test(id) && hasName && isRow();
+      };
+      return results.some(isEntry) ? [] : [`${name} found ${results.map(({ id }) => id).join(", ")}`];
+    });
+    expect(misses).toEqual([]);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a search for a topic or a pasted message finds its section among the first three results",
+  async () => {
+    const { page, site } = await openSite(DESKTOP);
+    await page.getByRole("button", { name: "Search" }).click();
+    for (const [query, section] of SECTION_QUERIES)
+      expect.soft(await search(page, query), query).toContain(urlOf(site, section));
+  },
+  TIMEOUT_MS,
+);
+
+test.each([LAPTOP, PHONE])(
+  "on a $name, a search for a reason code previews its remedy, and opens the page at its row",
+  async (screen) => {
+    const { page } = await openSite(screen);
+    await page.getByRole("button", { name: "Search" }).click();
+    await search(page, "signature_mismatch");
+    const remedy = "Add your public key";
+    expect(await page.locator(`${RESULT} .excerpt`).first().textContent()).toContain(remedy);
+    await saveScreenshot(page, `${screen.name}-entry-search`);
+    await page.keyboard.press("Enter");
+    await page.waitForFunction(`(() => {
+      const box = document.getElementById("server-rejections.signature_mismatch")?.getBoundingClientRect();
+      return box !== undefined && box.top >= 0 && box.top < innerHeight / 3 && box.right <= innerWidth;
+    })()`);
+    await saveScreenshot(page, `${screen.name}-entry`);
+  },
+  TIMEOUT_MS,
+);
+
+test("the architecture page links to every source file that it names", async () => {
+  const { page, site } = await openSite(DESKTOP);
+  await visit(page, `${site}dev/architecture.html`);
+  const files = (selector: string) =>
+    page
+      .locator(selector)
+      .filter({ hasText: /^\w+\/\S+\.ts$/ })
+      .allTextContents();
+  const linked = await files(".vp-doc a > code");
+  expect(linked).toEqual(await files(".vp-doc :not(pre) > code"));
+  expect(linked).toContain("kernel/api.ts");
+  await page.getByRole("link", { name: "kernel/api.ts" }).click();
+  await page.getByRole("heading", { name: "kernel/api.ts" }).waitFor();
+});

@@ -1,4 +1,27 @@
-/** Searches beyond the manual's twenty questions, each with the page that it must find. */
+/** Searches beyond the manual's twenty questions. */
+import { loadAllCommands } from "../../../adapters/cli/args/command-line.ts";
+import { buildHelpModel } from "../../../adapters/cli/args/help-model.ts";
+import { TARGET_KEYS } from "../../../adapters/client/project/project-file.ts";
+import {
+  CHANGE_REASONS,
+  COMMAND_REASONS,
+  READ_REASONS,
+  SOURCE_REASONS,
+  UPLOAD_OUTCOME_TEXTS,
+  UPLOAD_REASONS,
+  VOTERS_REASONS,
+} from "../../../adapters/client/report/reason-codes.ts";
+import { WARNING_REASONS } from "../../../adapters/client/report/warning-codes.ts";
+import { defineServerCommand } from "../../../adapters/daemon/config/command-line/server-options.ts";
+import { DIRECTORY_OPTIONS } from "../../../adapters/daemon/config/directory-file.ts";
+import { SERVER_OPTIONS } from "../../../adapters/daemon/config/server-file.ts";
+import { PROBLEM_CODES } from "../../../kernel/boundary/status/problem-codes/catalog.ts";
+import { PROBLEMS } from "../../../kernel/boundary/status/problem-catalog.ts";
+import { DISK_ERROR_EXPLANATIONS } from "../../../kernel/storage/io/error-messages.ts";
+import { LOG_EVENT_MEANINGS } from "../../../packaging/manual/log-event-meanings.ts";
+import { INVARIANTS } from "../../../sim/invariants/violation.ts";
+
+/** A query, and the page that it must find. */
 export type SearchQuery = readonly [query: string, page: string];
 
 // biome-ignore format: a table
@@ -14,3 +37,54 @@ export const FURTHER_QUERIES: readonly SearchQuery[] = [
   ["troublesh", "docs/troubleshooting.md"],
   ["kuberentes", "docs/containers.md"],
 ];
+
+/** Queries that must find one particular section or entry. */
+// biome-ignore format: a table
+export const SECTION_QUERIES: readonly SearchQuery[] = [
+  ["server lost its database", "docs/cluster.md#recover-from-a-lost-database"],
+  ["how much RAM does a server need", "docs/performance.md#memory-ram"],
+  ["chaos test", "docs/dev/testing.md#chaos-test"],
+  ["split brain", "docs/how-it-works.md#outages-and-partitions"],
+  ["rejected by web1: signature_mismatch", "docs/reference/reasons.md#server-rejections.signature_mismatch"],
+  ["rollback --dry-run", "docs/reference/cli.md#ciruela-rollback.--dry-run"],
+  ["-i", "docs/reference/cli.md#shared-options.--identity"],
+];
+
+/** A name from the source code, and a pattern for the URL of its entry. */
+export type EntryQuery = readonly [name: string, url: RegExp];
+
+/** Returns every code, setting and option. The names come from the programs, so one that the manual omits is not found. */
+export async function listEntryQueries(): Promise<readonly EntryQuery[]> {
+  const describeClient = await loadAllCommands();
+  const programs = [
+    buildHelpModel((write) => describeClient("0", write)),
+    buildHelpModel((write) => defineServerCommand("0", write)),
+  ];
+  const options = programs
+    .flatMap((program) => [program, ...program.commands])
+    .flatMap((command) => command.options.map(({ long }) => long));
+  const reasons = [
+    UPLOAD_REASONS,
+    SOURCE_REASONS,
+    READ_REASONS,
+    CHANGE_REASONS,
+    VOTERS_REASONS,
+    COMMAND_REASONS,
+    WARNING_REASONS,
+    UPLOAD_OUTCOME_TEXTS,
+  ].flatMap((table) => Object.keys(table));
+  const groups: readonly (readonly [names: readonly string[], url: RegExp])[] = [
+    [reasons, /reference\/(?:reasons\.html#|server\.html#disk-codes\.)/],
+    [Object.keys(PROBLEM_CODES), /reference\/server\.html#problem-codes\./],
+    [Object.keys(PROBLEMS), /reference\/server\.html#problems\./],
+    [Object.keys(LOG_EVENT_MEANINGS), /reference\/server\.html#level-/],
+    [Object.keys(DISK_ERROR_EXPLANATIONS), /reference\/(?:reasons\.html#|server\.html#disk-codes\.)/],
+    [SERVER_OPTIONS, /reference\/configuration\.html#serveryaml\./],
+    [DIRECTORY_OPTIONS, /reference\/configuration\.html#configsnameyaml\./],
+    [TARGET_KEYS, /reference\/project-file\.html#keys\./],
+    [["fingerprint", "servers", "private"], /reference\/setup\.html#/],
+    [options, /reference\/cli\.html#/],
+    [Object.keys(INVARIANTS), /dev\/oracle-codes\.html#/],
+  ];
+  return groups.flatMap(([names, url]) => Array.from(new Set(names), (name) => [name, url] as const));
+}
