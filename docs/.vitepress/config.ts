@@ -6,7 +6,7 @@ import { buildSidebar, buildTopBar } from "./navigation.ts";
 import { INDEX_OPTIONS } from "./search.ts";
 import { splitIntoDocuments } from "./search-documents.ts";
 import { readText, stagePages } from "./stage-pages.ts";
-import { markTables } from "./tables.ts";
+import { allowLineBreaks, markTables } from "./tables.ts";
 
 const PAGES = join(import.meta.dirname, "pages");
 const { description } = JSON.parse(readText("package.json")) as { readonly description: string };
@@ -37,7 +37,7 @@ function keepTextLiteral(markdown: MarkdownRenderer): void {
   markdown.renderer.rules["softbreak"] = () => " ";
   // It would also evaluate `{{ }}` in inline code, as in the expressions of GitHub Actions and Helm.
   markdown.renderer.rules["code_inline"] = (tokens, at) =>
-    `<code v-pre>${markdown.utils.escapeHtml(tokens[at]?.content ?? "")}</code>`;
+    `<code v-pre>${allowLineBreaks(markdown.utils.escapeHtml(tokens[at]?.content ?? ""))}</code>`;
 }
 
 stagePages(PAGES);

@@ -11,7 +11,13 @@ const ENTRY_HEADING = /^(?:Alert|Code|Event|Key|Key of .*|Metric|Option|Problem|
 /** A table with a longer cell is prose, which a phone shows as one block per row. */
 const SHORT_CELL_LENGTH_MAX = 60;
 /** A table with more columns needs smaller type to fit beside both sidebars. */
-const NARROW_TABLE_COLUMNS_MAX = 5;
+const COLUMNS_MAX = { prose: 3, figures: 5 };
+const LONG_WORD = /\S{25,}/g;
+
+/** Lets a long path or name wrap after its separators, so that it does not take the width of the other columns. */
+export function allowLineBreaks(escapedText: string): string {
+  return escapedText.replaceAll(LONG_WORD, (word) => word.replaceAll(/(?<=\w[/\\_])/g, "<wbr>"));
+}
 
 function textOf({ content }: Cell): string {
   return (content.children ?? []).map((child) => child.content).join("");
@@ -25,9 +31,10 @@ function markTable(table: Token, [head, ...body]: readonly Row[], section: strin
   const labels = head?.cells.map(textOf) ?? [];
   const hasEntries = ENTRY_HEADING.test(labels[0] ?? "");
   const cells = body.flatMap((row) => row.cells);
-  if (hasEntries || cells.some((cell) => textOf(cell).length > SHORT_CELL_LENGTH_MAX))
-    table.attrJoin("class", "prose");
-  if (labels.length > NARROW_TABLE_COLUMNS_MAX) table.attrJoin("class", "wide");
+  const kind =
+    hasEntries || cells.some((cell) => textOf(cell).length > SHORT_CELL_LENGTH_MAX) ? "prose" : "figures";
+  table.attrJoin("class", kind);
+  if (labels.length > COLUMNS_MAX[kind]) table.attrJoin("class", "wide");
   for (const row of body) {
     for (const [at, { open }] of row.cells.entries()) open.attrSet("data-label", labels[at] ?? "");
     const title = hasEntries && row.cells[0] !== undefined ? codeSpansOf(row.cells[0]).join(", ") : "";

@@ -25,7 +25,7 @@ const LOAD_BALANCER = 4;
 const BASE = "/docs/";
 const TIMEOUT_MS = 600_000;
 const DESKTOP = { name: "desktop", width: 1440, height: 900 };
-/** The narrowest kind of screen that shows both sidebars. */
+/** Both sidebars are visible at this width, which leaves tables the least space. */
 const LAPTOP = { name: "laptop", width: 1300, height: 800 };
 const PHONE = { name: "phone", width: 375, height: 740 };
 const RESULT = ".VPLocalSearchBox a.result";

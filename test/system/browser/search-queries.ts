@@ -43,6 +43,8 @@ export const FURTHER_QUERIES: readonly SearchQuery[] = [
 export const SECTION_QUERIES: readonly SearchQuery[] = [
   ["server lost its database", "docs/cluster.md#recover-from-a-lost-database"],
   ["how much RAM does a server need", "docs/performance.md#memory-ram"],
+  ["write my own adapter", "docs/dev/plug-ins.md#write-your-own-transport-adapter"],
+  ["add an invariant", "docs/dev/plug-ins.md#add-an-invariant"],
   ["chaos test", "docs/dev/testing.md#chaos-test"],
   ["split brain", "docs/how-it-works.md#outages-and-partitions"],
   ["rejected by web1: signature_mismatch", "docs/reference/reasons.md#server-rejections.signature_mismatch"],
