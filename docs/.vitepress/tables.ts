@@ -12,7 +12,7 @@ const ENTRY_HEADING = /^(?:Alert|Code|Event|Key|Key of .*|Metric|Option|Problem|
 const SHORT_CELL_LENGTH_MAX = 60;
 /** A table with more columns needs smaller type to fit beside both sidebars. */
 const COLUMNS_MAX = { prose: 3, figures: 5 };
-const LONG_WORD = /\S{25,}/g;
+const LONG_WORD = /\S{24,}/g;
 
 /** Lets a long path or name wrap after its separators, so that it does not take the width of the other columns. */
 export function allowLineBreaks(escapedText: string): string {
