@@ -17,6 +17,10 @@ export type RunOptions = {
   readonly observer?: Pick<HostObserver, "stepped" | "performed">;
   /** Receives the facts of the run through the handlers of an invariant, and must not throw. */
   readonly witness?: InvariantFactory;
+  /** Called after the action of a script line has taken effect. */
+  readonly acted?: () => void;
+  /** Called just before the runner ends all faults. */
+  readonly healing?: () => void;
   readonly reader?: TraceListener;
   /** Called for each message that a network fault affects. `cause` is the ID of the event that sent it. */
   readonly onNetworkFault?: (fault: NetworkFault, cause: number) => void;

@@ -124,6 +124,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
         if (left === count) ineffectiveLines.push(`fail ${host} ${call} ${code}: no such call was made`);
       }
     }
+    options.healing?.();
     healCluster(cluster);
     return { convergedAfter: awaitConvergence(cluster), excused: findUnavailablePaths(cluster) };
   }
@@ -133,6 +134,7 @@ function runDeterministically(script: Script, protocol: ProtocolUnderTest, optio
     const execute = (): void => {
       world.trace.note(printVerb(action), hostOf(action));
       if (!performAction(cluster, action)) ineffectiveLines.push(printLine(line));
+      options.acted?.();
     };
     if (line.verb.kind === "when") triggers.arm(line.verb, printLine(line), execute);
     else execute();

@@ -23,7 +23,7 @@ const FNV_PRIME = 0x01000193;
 
 export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockIdentifier {
   const names = new Map<string, { readonly images: Set<string>; readonly block: string }>();
-  const lengths = new Set<number>();
+  const isKnownLength = new Uint8Array(BLOCK_BYTES + 1);
   for (const { verb } of lines) {
     if (verb.kind !== "upload") continue;
     for (const [path, entry] of contentOf(verb.content, verb.files, verb.bytes)) {
@@ -34,7 +34,7 @@ export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockId
         getOrCreate(names, key, () => ({ images: new Set<string>(), block })).images.add(
           `${verb.path} #${verb.content}`,
         );
-        lengths.add(Math.min(BLOCK_BYTES, entry.bytes.length - at));
+        isKnownLength[Math.min(BLOCK_BYTES, entry.bytes.length - at)] = 1;
       }
     }
   }
@@ -57,7 +57,7 @@ export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockId
     let longest: Piece | null = null;
     for (let at = 0; at < bytes.length; at++) {
       hash = fnvStep(hash, bytes[at] as number);
-      const found = lengths.has(at + 1) ? names.get(fingerprintKey(at + 1, hash)) : undefined;
+      const found = isKnownLength[at + 1] === 1 ? names.get(fingerprintKey(at + 1, hash)) : undefined;
       if (found === undefined) continue;
       longest = { name: { image: [...found.images].join(", "), block: found.block }, length: at + 1 };
     }
@@ -70,7 +70,9 @@ export function createBlockIdentifier({ lines }: Pick<Script, "lines">): BlockId
  * script.
  */
 function fingerprint(bytes: Uint8Array): string {
-  return fingerprintKey(bytes.length, bytes.reduce(fnvStep, FNV_OFFSET));
+  let hash = FNV_OFFSET;
+  for (let at = 0; at < bytes.length; at++) hash = fnvStep(hash, bytes[at] as number);
+  return fingerprintKey(bytes.length, hash);
 }
 
 function fnvStep(hash: number, byte: number): number {

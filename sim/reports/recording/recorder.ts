@@ -12,6 +12,7 @@ import type { NetworkFault } from "../../world/network/network.ts";
 import type { BlockArrival, RecordingEntry, MessageFaultKind, RunRecording } from "./run-recording.ts";
 import { createSnapshotLog, snapshotDisk, escapeControlCharacters } from "./change-log.ts";
 import { runScript } from "../../runner/run.ts";
+import type { RunOptions } from "../../runner/run-options.ts";
 import { printScript, type Script } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest } from "../../runner/protocols/protocol-interface.ts";
 import { INVARIANTS } from "../../invariants/violation.ts";
@@ -37,6 +38,12 @@ export type RecordRunOptions = {
   readonly states: HostSelection;
   /** Called after each event with the number of events so far. */
   readonly progress?: (steps: number) => void;
+  /** A further observer of the same run. It must not modify anything. */
+  readonly observer?: RunObserver;
+};
+
+export type RunObserver = Required<Pick<RunOptions, "built" | "acted" | "healing">> & {
+  readonly stepped: (step: TraceStep) => void;
 };
 
 export function recordRun(
@@ -48,13 +55,19 @@ export function recordRun(
   const recorder = createRunRecorder(createBlockIdentifier(script), options);
   const { failure, digest, steps, time } = runScript(script, protocol, {
     crypto: options.crypto,
-    built: (world) => recorder.built(world),
     observer: tracer.observer,
     witness: tracer.witness,
+    built(world) {
+      recorder.built(world);
+      options.observer?.built(world);
+    },
+    acted: () => options.observer?.acted(),
+    healing: () => options.observer?.healing(),
     reader: {
       moment(tracedEvent, hash) {
         tracer.reader.moment?.(tracedEvent, hash);
         recorder.moment(tracedEvent);
+        options.observer?.stepped(tracedEvent);
         options.progress?.(tracedEvent.step);
       },
       file: (id, path) => tracer.reader.file?.(id, path),

@@ -14,9 +14,9 @@ export type ReportPayload = {
 
 /** A request from the report to its embedded simulator to run a script. */
 export type BrowserRunRequest = { readonly script: string; readonly states: HostSelection };
-export type BrowserRunMessage =
+export type BrowserRunMessage<Recording = RunRecording> =
   | { readonly kind: "progress"; readonly steps: number }
-  | { readonly kind: "done"; readonly recording: RunRecording }
+  | { readonly kind: "done"; readonly recording: Recording }
   /** The script is invalid. `line` counts from 1, and `what` describes the error. */
   | { readonly kind: "refused"; readonly line: number; readonly what: string }
   /** The simulator itself threw an error. */
