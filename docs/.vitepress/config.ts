@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { slug } from "github-slugger";
 import { defineConfig, type MarkdownRenderer, type Plugin } from "vitepress";
 import { buildSidebar, buildTopBar } from "./navigation.ts";
+import { PLAYGROUND_LINK } from "./playground-page.ts";
 import { INDEX_OPTIONS } from "./search.ts";
 import { splitIntoDocuments } from "./search-documents.ts";
 import { readText, stagePages } from "./stage-pages.ts";
@@ -60,7 +61,7 @@ export default defineConfig({
   vite: { plugins: [useManualSearch] },
   themeConfig: {
     logo: ICON_URL,
-    nav: buildTopBar(["Tutorial", "Guides", "Reference", "Development"]),
+    nav: [PLAYGROUND_LINK, ...buildTopBar(["Tutorial", "Guides", "Reference", "Development"])],
     sidebar: buildSidebar(),
     outline: [2, 3],
     search: {

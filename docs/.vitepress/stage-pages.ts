@@ -17,6 +17,7 @@ import {
 } from "node:fs";
 import { dirname, join, posix } from "node:path";
 import { listManualFiles } from "../../adapters/demo/manual-files.ts";
+import { embedPlayground, PLAYGROUND_PAGE } from "./playground-page.ts";
 
 export const REPOSITORY = join(import.meta.dirname, "../..");
 /** The prefix of the pages that show a source file or list a directory. */
@@ -93,6 +94,7 @@ function linkSourcePaths(path: string, text: string): string {
 function markdownOf(path: string): string {
   if (EXAMPLE_PAGE.test(path)) return readText(path) + listExampleFiles(path);
   if (path === ARCHITECTURE_PAGE) return linkSourcePaths(path, readText(path));
+  if (path === PLAYGROUND_PAGE) return embedPlayground(readText(path));
   if (path.endsWith(".md")) return readText(path);
   const header = `---\nsearch: false\naside: false\nprev: false\nnext: false\n---\n\n# \`${path}\`\n\n`;
   if (isDirectory(path)) {

@@ -1,0 +1,42 @@
+/** Lists the state of the invariants at the current moment, and the verdict on the whole run. */
+import { h, setChildren } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
+import { type InvariantStatus, invariantsAt } from "../invariant-status.ts";
+import type { Scene } from "../scene.ts";
+import { formatSeconds, setText } from "./elements.ts";
+import type { Player } from "./player.ts";
+
+export function createInvariantsPanel(player: Player): HTMLElement {
+  const [list, verdict] = [h("ul", { class: "invariants" }), h("p", { class: "verdict" })];
+  let drawn = "";
+  player.onChange(({ run, time }) => {
+    if (run === null) return;
+    const invariants = invariantsAt(run.scene, time);
+    const states = invariants.map(({ state }) => state).join();
+    if (states !== drawn) setChildren(list, ...invariants.map(drawInvariant));
+    drawn = states;
+    setText(verdict, describeVerdict(run.scene));
+    verdict.classList.toggle("violated", run.scene.failure !== null);
+  });
+  return h(
+    "section",
+    { class: "panel", "aria-label": "Invariants" },
+    h("strong", {}, "Invariants"),
+    list,
+    verdict,
+  );
+}
+
+function drawInvariant({ name, meaning, state }: InvariantStatus): HTMLElement {
+  return h(
+    "li",
+    {},
+    h("span", { class: `state ${state}` }, state),
+    h("span", {}, h("b", {}, name), `: ${meaning}`),
+  );
+}
+
+function describeVerdict({ failure, verdict, steps }: Scene): string {
+  if (failure !== null)
+    return `At ${formatSeconds(failure.time)}: ${verdict}. To find the cause, save the script and run: npm run sim -- why FILE`;
+  return `No violation in ${steps} events. After the last line, the simulator heals all faults and checks that the servers converge.`;
+}

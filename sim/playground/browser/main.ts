@@ -1,0 +1,66 @@
+/** Entry point of the playground: assembles its panels, and keeps the page's address and the script in step. */
+import { h, setChildren } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
+import type { Build } from "../../scenarios/script/provenance.ts";
+import type { Script } from "../../scenarios/script/script.ts";
+import { decodeAddress, encodeAddress } from "../address.ts";
+import { PRESETS } from "../presets.ts";
+import { createInvariantsPanel } from "./invariants-panel.ts";
+import { createPlayer, type Player } from "./player.ts";
+import { createScriptPanel } from "./script-panel.ts";
+import { createStage } from "./stage.ts";
+import { createTimeControls } from "./time-controls.ts";
+import { createActionBar, createPresetBar, createStatusLine } from "./toolbars.ts";
+import { createSimulator } from "./worker-client.ts";
+
+const DAMAGED_ADDRESS =
+  "The script in this address is damaged. Check that you have the whole link, or choose a preset.";
+
+/** Fills `root` with the playground. Aborting `signal` stops its worker, its animation and its listeners. */
+export function mountPlayground(root: HTMLElement, build: Build, signal: AbortSignal): void {
+  const simulator = createSimulator();
+  signal.addEventListener("abort", () => simulator.cancel());
+  const player = createPlayer(simulator, build, !matchMedia("(prefers-reduced-motion: reduce)").matches);
+  const legend = h(
+    "p",
+    { class: "legend" },
+    h("span", { class: "block-key" }, "file block"),
+    h("span", { class: "message-key" }, "gossip or request"),
+  );
+  setChildren(
+    root,
+    h(
+      "div",
+      { class: "cluster" },
+      createPresetBar(player),
+      h("div", { class: "board" }, createStatusLine(player), createStage(player), legend),
+      createTimeControls(player, signal),
+      createActionBar(player),
+    ),
+    h("div", { class: "side" }, createInvariantsPanel(player), createScriptPanel(player)),
+  );
+  player.onChange(({ pending }) => (root.dataset["running"] = String(pending !== null)));
+  followAddress(player, signal);
+}
+
+function followAddress(player: Player, signal: AbortSignal): void {
+  /** The script that the address has opened. Its first display leaves the address as the visitor received it. */
+  let received: Script | null = null;
+  let shown = player.get().run;
+
+  function openAddress(): void {
+    const address = decodeAddress(location.hash);
+    if (address.kind === "damaged") player.set({ notice: { kind: "error", text: DAMAGED_ADDRESS } });
+    else if (address.kind === "script" && address.text !== shown?.text) player.open(address.text);
+    else if (shown === null && player.get().pending === null) player.open(PRESETS[0].script);
+    else return;
+    received = player.get().pending;
+  }
+
+  player.onChange(({ run }) => {
+    if (run === null || run === shown) return;
+    if (run.script !== received) history.replaceState(history.state, "", encodeAddress(run.text));
+    [shown, received] = [run, null];
+  });
+  addEventListener("hashchange", openAddress, { signal });
+  openAddress();
+}

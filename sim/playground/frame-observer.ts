@@ -1,0 +1,125 @@
+/**
+ * Observes a run, and keeps a frame whenever the visible state of the cluster changes. A server's version comes from the
+ * files on its disk, so a frame shows what an application would read. Observing must not change the run's digest.
+ */
+import type { UploaderReport } from "../../kernel/boundary/upload-events.ts";
+import { progressOf } from "../../kernel/server/monitoring/status/status.ts";
+import { getOrCreate } from "../invariants/tables.ts";
+import type { RunObserver } from "../reports/recording/recorder.ts";
+import { runningStateOf, subtreeAt } from "../runner/observation/inspect-server.ts";
+import { describeTreeDifference } from "../runner/observation/tree-difference.ts";
+import type { Script } from "../scenarios/script/script.ts";
+import { contentOf } from "../world/disk/content/generated-trees.ts";
+import type { Subtree } from "../world/disk/state/subtree-cache.ts";
+import type { Host } from "../world/hosts/host-types.ts";
+import type { World } from "../world/hosts/world.ts";
+import { TRAFFIC_KINDS } from "../world/network/network.ts";
+import { endOf, SITE_PATH, uploadsOf } from "./limits.ts";
+import { type ClientView, type Frame, type HostPair, pairsOf, type ServerView } from "./scene.ts";
+
+export function createFrameObserver(script: Script): RunObserver & { readonly frames: readonly Frame[] } {
+  const frames: Frame[] = [];
+  const end = endOf(script);
+  const uploads = uploadsOf(script).map((upload) => ({
+    ...upload,
+    tree: contentOf(upload.content, upload.files, upload.bytes),
+  }));
+  const treeVersions = new WeakMap<Subtree, number | null>();
+  const imageVersions = new Map<string, number | null>();
+  const results = new Map<string, "done" | "failed">();
+  let world: World | null = null;
+  let previous = "";
+  let isHealing = false;
+
+  /** The runner names the host of a client's second upload like `c1x2`, where 2 counts all uploads. */
+  function versionOfClient(name: string): number | null {
+    const [client, count] = name.split("x");
+    const upload = count === undefined ? uploads.find((each) => each.client === client) : uploads[+count - 1];
+    return upload?.content ?? null;
+  }
+
+  function versionOnDisk(host: Host): number | null {
+    const subtree = subtreeAt(host, SITE_PATH);
+    if (subtree === null) return null;
+    const identify = (): number | null =>
+      uploads.find(({ tree }) => describeTreeDifference(subtree, tree, () => false) === null)?.content ??
+      null;
+    return getOrCreate(treeVersions, subtree, identify);
+  }
+
+  function viewDownload(host: Host): ServerView["download"] {
+    const node = runningStateOf(host);
+    const [download] = node?.downloads.running.values() ?? [];
+    if (node === null || download === undefined) return null;
+    const progress = progressOf(node, download);
+    const [all, missing] = [Number(progress["new_blocks"]), Number(progress["missing_blocks"])];
+    return {
+      version: imageVersions.get(download.pending.image) ?? null,
+      percent: all === 0 ? 0 : Math.floor((100 * (all - missing)) / all),
+    };
+  }
+
+  function viewServer(host: Host): ServerView {
+    const power = {
+      running: "up",
+      paused: "paused",
+      down: host.station.state === "off" ? "off" : "stopped",
+    } as const;
+    return {
+      name: host.name,
+      power: power[host.state()],
+      version: versionOnDisk(host),
+      download: viewDownload(host),
+    };
+  }
+
+  function viewClient(host: Host): ClientView {
+    const status = results.get(host.name) ?? (host.state() === "down" ? "dead" : "uploading");
+    return { name: host.name, version: versionOfClient(host.name), status };
+  }
+
+  function onReport(name: string, report: UploaderReport): void {
+    if (report.type === "scanned") imageVersions.set(report.image, versionOfClient(name));
+    if (report.type === "finished") results.set(name, report.ok ? "done" : "failed");
+    if (report.type === "error") results.set(name, "failed");
+  }
+
+  function isBlocked(observed: World, pair: HostPair): boolean {
+    const [a, b] = pair.map((name) => observed.host(name)?.station);
+    return (
+      a !== undefined &&
+      b !== undefined &&
+      TRAFFIC_KINDS.some((kind) => !observed.network.connects(a, b, kind))
+    );
+  }
+
+  function sample(): void {
+    const observed = world;
+    if (observed === null || isHealing || observed.timeline.now() > end) return;
+    const servers = observed.hosts().filter(({ station }) => station.listens);
+    const clients = observed.hosts().filter(({ station }) => !station.listens);
+    const view = {
+      servers: servers.map(viewServer),
+      clients: clients.map(viewClient),
+      cuts: pairsOf(servers).filter((pair) => isBlocked(observed, pair)),
+    };
+    const text = JSON.stringify(view);
+    if (text !== previous) frames.push({ time: observed.timeline.now(), ...view });
+    previous = text;
+  }
+
+  return {
+    frames,
+    built(built) {
+      world = built;
+    },
+    acted: sample,
+    stepped({ host, effects }) {
+      for (const effect of effects) if (effect.kind === "report") onReport(host, effect.report);
+      sample();
+    },
+    healing() {
+      isHealing = true;
+    },
+  };
+}

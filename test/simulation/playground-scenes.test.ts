@@ -1,0 +1,97 @@
+/**
+ * Runs the playground's presets, and checks that each shows what its caption says. A change to the kernel can shift the
+ * timing of a preset: then adjust the times in `sim/playground/presets.ts`.
+ */
+import { expect, test } from "vitest";
+import { invariantsAt } from "../../sim/playground/invariant-status.ts";
+import { checkScript } from "../../sim/playground/limits.ts";
+import { PRESETS } from "../../sim/playground/presets.ts";
+import { recordScene } from "../../sim/playground/record-scene.ts";
+import { frameAt, type Scene } from "../../sim/playground/scene.ts";
+import { kernelCast } from "../../sim/runner/protocols/kernel-protocol.ts";
+import { runScript } from "../../sim/runner/run.ts";
+import { createCrypto } from "../../sim/world/determinism/cached-crypto.ts";
+import { SECOND } from "../../sim/world/hosts/timeline.ts";
+
+const crypto = createCrypto();
+
+/** Also checks that observing the run leaves its digest unchanged. */
+function play(text: string): Scene {
+  const checked = checkScript(text);
+  if (!checked.ok) throw new Error(checked.reason);
+  const scene = recordScene(checked.script, { crypto });
+  expect(scene.digest).toBe(runScript(checked.script, kernelCast, { crypto }).digest);
+  return scene;
+}
+
+/** Also returns the last moment before the action of the preset's last line with this verb. */
+function playPreset(title: string, verb = "upload"): { readonly scene: Scene; readonly before: number } {
+  const text = PRESETS.find((preset) => preset.title === title)?.script ?? "missing";
+  const [scene, checked] = [play(text), checkScript(text)];
+  expect(scene.failure).toBeNull();
+  const line = checked.ok ? checked.script.lines.findLast((each) => each.verb.kind === verb) : undefined;
+  return { scene, before: (line?.at ?? 0) - 1 };
+}
+
+function versionsAt({ frames }: Scene, time: number): readonly (number | null)[] {
+  return frameAt(frames, time).servers.map(({ version }) => version);
+}
+
+function blockSendersTo({ flights }: Scene, host: string): readonly string[] {
+  const blocks = flights.filter(({ kind, to }) => kind === "block" && to === host);
+  return [...new Set(blocks.map(({ from }) => from))].toSorted();
+}
+
+function unusualInvariantsAt(scene: Scene, time: number): readonly string[] {
+  return invariantsAt(scene, time).flatMap(({ name, state }) =>
+    state === "holds" ? [] : `${name} ${state}`,
+  );
+}
+
+test("in the upload, a server gets blocks from the client and from its peers", () => {
+  const { scene } = playPreset("Upload");
+  expect(blockSendersTo(scene, "n3")).toEqual(["c1", "n1", "n2"]);
+  expect(versionsAt(scene, scene.end)).toEqual([1, 1, 1]);
+  expect(frameAt(scene.frames, scene.end).clients).toEqual([{ name: "c1", version: 1, status: "done" }]);
+});
+
+test("the client dies before any server has the version, and all of them finish", () => {
+  const { scene, before } = playPreset("Client dies", "crash");
+  expect(versionsAt(scene, before)).toEqual([null, null, null]);
+  expect(frameAt(scene.frames, before + 1).clients[0]?.status).toBe("dead");
+  expect(versionsAt(scene, scene.end)).toEqual([1, 1, 1]);
+});
+
+test("the partitioned server misses the version, and catches up over the one healed link", () => {
+  const { scene, before } = playPreset("Partition", "heal");
+  expect(versionsAt(scene, before)).toEqual([1, 1, null]);
+  expect(blockSendersTo(scene, "n3")).toEqual(["n2"]);
+  expect(versionsAt(scene, scene.end)).toEqual([1, 1, 1]);
+  expect(frameAt(scene.frames, scene.end).cuts).toEqual([["n1", "n3"]]);
+});
+
+test("the new server fetches the version without a client", () => {
+  const { scene, before } = playPreset("New server", "join");
+  expect(versionsAt(scene, before)).toEqual([1, 1, 1]);
+  expect(blockSendersTo(scene, "n4")).not.toContain("c1");
+  expect(versionsAt(scene, scene.end)).toEqual([1, 1, 1, 1]);
+});
+
+test("faults last to the end of a scene, although the runner then heals them", () => {
+  const scene = play(
+    "cluster 3\ncut n1 n2\nat 1s crash n3\nat 2s upload c1 /site/current #7 to n1\nrun until 30s",
+  );
+  const { servers, cuts } = scene.frames.at(-1) ?? expect.unreachable();
+  expect([scene.end, scene.failure, cuts]).toEqual([30 * SECOND, null, [["n1", "n2"]]]);
+  expect(servers[2]).toEqual({ name: "n3", power: "off", version: null, download: null });
+  expect(unusualInvariantsAt(scene, scene.end)).toEqual(["Convergent pending"]);
+});
+
+test("a violation ends the scene, and marks its row from that moment", () => {
+  const scene = play("cluster 2\nat 3s expect n1 tree /site/current content=#1\nrun until 30s");
+  expect([scene.end, scene.failure?.code]).toEqual([3 * SECOND, "expectation_failed"]);
+  expect(unusualInvariantsAt(scene, scene.end - 1)).toEqual([]);
+  expect(unusualInvariantsAt(scene, scene.end)).toEqual(["All others violated"]);
+  const mixed = { ...scene, failure: scene.failure && { ...scene.failure, code: "mixed_tree" as const } };
+  expect(unusualInvariantsAt(mixed, scene.end)).toEqual(["Atomic violated"]);
+});
