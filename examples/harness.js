@@ -17,6 +17,8 @@ const LOCAL_CLUSTER = join(CHECKOUT, "dist/code/local-cluster.js");
 const SERVERS = [1, 2, 3];
 const WAIT_MS_MAX = 60_000;
 const SIGNAL_STATUSES = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 };
+/** A signal to the process group also ends the current step, whose failure can arrive before our own signal does. */
+const SIGNAL_GRACE_MS = 500;
 /** Variables that could send the example's requests to a proxy or to a real cluster. */
 const FOREIGN_VARIABLE = /^CIRUELA_|_proxy$/i;
 
@@ -52,6 +54,7 @@ export async function runExample(source, programs, steps) {
     await steps(example);
     if (keep) await example.keepRunning();
   } catch (error) {
+    if (!interruption.signal.aborted) await sleep(SIGNAL_GRACE_MS);
     if (!interruption.signal.aborted) console.error(`\nThe example ${name} failed: ${error.message}`);
     process.exitCode ??= 1;
   } finally {
