@@ -12,10 +12,13 @@ import { aroundAll, expect, test } from "vitest";
 import { detectByScript, hasScript } from "../../../sim/cli/mutation/script-detection.ts";
 import { withWarmWorkers } from "../../../sim/cli/workers/task-runner.ts";
 import { allMutants, readMutant } from "../../../sim/cli/mutation/mutant-file.ts";
+import { currentBuild } from "../../../sim/cli/current-build.ts";
+import { formatProvenance } from "../../../sim/scenarios/script/provenance.ts";
 import { runSimulatorInProcess, setUpSimulator } from "../cli/run-simulator.ts";
 
 const { simWithInput } = setUpSimulator();
 
+const PROVENANCE = formatProvenance(currentBuild());
 const BUGS = allMutants().filter(hasScript);
 
 aroundAll((tests) => withWarmWorkers(BUGS, tests));
@@ -149,7 +152,9 @@ test("prints a reduced script and the command that reproduces a failing run", as
   expect(err).toMatch(/^reduced the script from \d+ to \d+ lines? in \d+ runs and [\d.]+ s$/m);
   expect(out).toMatch(/^seed \d+: false_success: n\d confirmed the upload of c[\dx]+, but has /);
   expect(out).toMatch(/^at step \d+, \d+(us|ms|s) of simulated time$/m);
-  expect(out).toContain(`npm run sim -- --script - --mutant reported_early <<'END'\nseed ${seed}\ncluster`);
+  expect(out).toContain(
+    `npm run sim -- --script - --mutant reported_early <<'END'\n${PROVENANCE}\nseed ${seed}\ncluster`,
+  );
   expect(out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
 });
 
@@ -195,7 +200,7 @@ test("replays a mutant's counterexample from a file and from standard input", {
   const mutantArgs = ["--mutant", "reported_early"];
   const found = await runSimulatorInProcess("property", ...mutantArgs);
   expect(found.code).toBe(1);
-  expect(found.out).toMatch(/^\/\/ (\w+): [^]*\n\/\/ fails: \1\nseed \d+\ncluster /);
+  expect(found.out).toMatch(/^\/\/ (\w+): [^]*\n\/\/ fails: \1\n\/\/ simulator: .+\nseed \d+\ncluster /);
   const directory = await mkdtemp(join(tmpdir(), "ciruela-found-"));
   try {
     const file = join(directory, "found.sim");
