@@ -43,8 +43,9 @@ const CLIENT = [
 
 /** The slowest test files. They start first and in this order, because a run that ended with one of them would leave a CPU idle. */
 const SLOWEST = [
-  "regression-scripts",
   "command-sequences",
+  "regression-scripts-1",
+  "regression-scripts-2",
   "mutant-detection",
   "behaviour-scripts",
   "websocket-and-udp",

@@ -9,11 +9,11 @@ import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
 
 const crypto = createCrypto(await createFastCrypto());
 
-export function testFixedScripts(group: "regressions" | "behaviour"): void {
+export function testFixedScripts(group: "regressions" | "behaviour", { shard = 1, shards = 1 } = {}): void {
   const directory = new URL(`../${group}/`, import.meta.url);
-  const files = readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((name) =>
-    name.endsWith(".sim"),
-  );
+  const files = readdirSync(directory, { recursive: true, encoding: "utf8" })
+    .filter((name) => name.endsWith(".sim"))
+    .filter((_, at) => at % shards === shard - 1);
 
   test.each(files)("%s violates no invariant and meets its expectations", (name) => {
     const text = readFileSync(new URL(name, directory), "utf8");

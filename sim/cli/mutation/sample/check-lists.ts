@@ -28,7 +28,8 @@ export type FixedScript = {
 const REGRESSIONS = "test/simulation/regressions";
 const BEHAVIOUR = "test/simulation/behaviour";
 const SCRIPT_TESTS = [
-  "test/simulation/regression-scripts.test.ts",
+  "test/simulation/regression-scripts-1.test.ts",
+  "test/simulation/regression-scripts-2.test.ts",
   "test/simulation/behaviour-scripts.test.ts",
 ];
 const SEQUENCES_TEST = "test/simulation/command-sequences.test.ts";
