@@ -53,15 +53,15 @@ export function markTables(markdown: MarkdownRenderer): void {
   };
   markdown.core.ruler.push("mark_tables", ({ tokens }) => {
     let section = "";
-    let table: Token | undefined;
-    let rows: Row[] = [];
+    let table: { readonly open: Token; readonly rows: Row[] } | undefined;
     for (const [at, token] of tokens.entries()) {
       const content = tokens[at + 1];
       if (token.type === "heading_open") section = token.attrGet("id") ?? "";
-      else if (token.type === "table_open") [table, rows] = [token, []];
-      else if (token.type === "tr_open") rows.push({ open: token, cells: [] });
-      else if (/^t[hd]_open$/.test(token.type) && content) rows.at(-1)?.cells.push({ open: token, content });
-      else if (token.type === "table_close" && table) markTable(table, rows, section);
+      else if (token.type === "table_open") table = { open: token, rows: [] };
+      else if (token.type === "tr_open") table?.rows.push({ open: token, cells: [] });
+      else if (/^t[hd]_open$/.test(token.type) && content)
+        table?.rows.at(-1)?.cells.push({ open: token, content });
+      else if (token.type === "table_close" && table) markTable(table.open, table.rows, section);
     }
   });
 }
