@@ -3,11 +3,16 @@ import { EXIT } from "./command-spec.ts";
 
 export const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
+/** npm forwards stop signals, so a signal to the process group, such as Ctrl-C, arrives twice within this time. */
+const DUPLICATE_WINDOW_MS = 2_000;
+
 /** Exits on a stop signal, unless a search is listening for it in order to print its summary first. */
 export function exitOnStopSignals(): void {
+  let deferredAt = -Infinity;
   for (const signal of STOP_SIGNALS)
     process.on(signal, () => {
-      if (process.listenerCount(signal) === 1) process.exit(EXIT.interrupted);
+      if (process.listenerCount(signal) > 1) deferredAt = performance.now();
+      else if (performance.now() - deferredAt > DUPLICATE_WINDOW_MS) process.exit(EXIT.interrupted);
     });
 }
 

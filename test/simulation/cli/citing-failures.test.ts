@@ -48,7 +48,7 @@ test.each([
 });
 
 test.each([
-  ["SIGTERM", "the process", false],
+  ["SIGTERM", "npm", false],
   ["SIGINT", "the process group", true],
 ])("a hunt prints its failures and its summary after %s to %s", async (signal, _, isGroup) => {
   const search = [
@@ -62,7 +62,7 @@ test.each([
     "--mutant",
     "reported_early",
   ];
-  const child = spawn(process.execPath, ["--import", "tsx", "sim/start.ts", ...search], { detached: true });
+  const child = spawn("npm", ["run", "--silent", "sim", "--", ...search], { detached: true });
   let [out, err] = ["", ""];
   child.stdout.on("data", (bytes) => (out += bytes));
   child.stderr.on("data", (bytes) => (err += bytes));
