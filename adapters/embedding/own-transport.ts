@@ -3,7 +3,7 @@
  *
  *   npx tsx adapters/embedding/own-transport.ts SOURCE OUTPUT
  *
- * The client can reach only the first server, so the second one gets the files by replication.
+ * The client is given only the first server, discovers the second one through it, and waits until both have the files.
  */
 import { randomBytes } from "node:crypto";
 import { mkdirSync } from "node:fs";
@@ -37,17 +37,15 @@ function deliver(to: Endpoint | undefined, event: kernel.Event): void {
 }
 
 /** The transport. It copies every message, because the receiving kernel takes ownership of the bytes. */
-function networkOf(self: Endpoint, canReach: (address: kernel.Address) => boolean): NetworkPorts {
-  const find = (address: kernel.Address): Endpoint | undefined =>
-    canReach(address) ? listening.get(address) : undefined;
+function networkOf(self: Endpoint): NetworkPorts {
   return {
     datagrams: {
       send: (to, bytes) =>
-        deliver(find(to), { kind: "datagram", from: self.address, bytes: Uint8Array.from(bytes) }),
+        deliver(listening.get(to), { kind: "datagram", from: self.address, bytes: Uint8Array.from(bytes) }),
     },
     links: {
       dial(conn, address) {
-        const peer = find(address);
+        const peer = listening.get(address);
         if (peer === undefined) return deliver(self, { kind: "conn_closed", conn, why: "refused" });
         const accepted = (2 * ++acceptedCount) as kernel.ConnId; // The kernel uses the odd IDs for the connections that it dials.
         self.links.set(conn, { peer, conn: accepted });
@@ -78,7 +76,7 @@ function networkOf(self: Endpoint, canReach: (address: kernel.Address) => boolea
     },
     pages: {
       get(address, path, done) {
-        const page = find(address)?.page?.(path) ?? null;
+        const page = listening.get(address)?.page?.(path) ?? null;
         setImmediate(() => done(page === null ? null : Buffer.from(JSON.stringify(page))));
       },
     },
@@ -109,7 +107,7 @@ async function startServer(
       { step: (event, at) => kernel.server.step(node, event, at), wakeAt: () => kernel.server.wakeAt(node) },
       {
         ...ports,
-        ...networkOf(self, () => true),
+        ...networkOf(self),
         ready,
         failed: (code, detail) => reject(new Error(`${name}: ${code}: ${detail}`)),
         stopped: () => onStopped(),
@@ -145,6 +143,7 @@ async function upload(source: string, signer: ReturnType<typeof generateSigner>)
   const config = {
     ...uploader.UPLOADER_DEFAULTS,
     features: kernel.PLAIN_FEATURES,
+    confirm: SERVERS.length, // By default, the client waits only for the servers that it has discovered.
     uploads: [job],
     clusters: [{ name: "example", entryPoints }],
   };
@@ -160,7 +159,7 @@ async function upload(source: string, signer: ReturnType<typeof generateSigner>)
       { step: (event, at) => uploader.step(state, event, at), wakeAt: () => uploader.wakeAt(state) },
       {
         ...ports,
-        ...networkOf(self, (address) => entryPoints.includes(address)),
+        ...networkOf(self),
         signer,
         reporter: { report },
         stopped,
