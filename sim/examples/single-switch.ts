@@ -1,7 +1,7 @@
 /**
  * An example for `--invariant`: no server switches a path to the same image twice.
  *
- * Ciruela does not promise that, because a power cut can undo a switch. A hunt soon finds such a run.
+ * Ciruela does not promise that, because an image can be deployed again, and a power cut can undo a switch. A hunt soon finds such a run.
  */
 import type { UserInvariantFactory } from "../api.ts";
 

@@ -111,7 +111,7 @@ export const INVARIANTS = {
   recording_differs: "replaying a server's recording reproduces its behaviour exactly",
   own_promise: "the protocol's `check` holds after every step",
   own_end: "the protocol's `atEnd` holds one minute after the last fault",
-  own_invariant: "the invariant of the `--invariant` file holds",
+  own_invariant: "no handler of the `--invariant` file reports a violation",
   link_dangles: "a deployed path that is a link always leads to a version",
   real_path_changed: "the real path of a version shows that whole version or nothing",
   reader_robbed: "a replaced tree stays intact for a grace period, for applications that have it open",

@@ -1,6 +1,7 @@
 /** Adds the invariant of an `--invariant` file to the checks of Ciruela's kernel. `docs/dev/plug-ins.md` documents this API. */
 import type { CheckedRun, Invariant, InvariantFactory } from "../../invariants/invariant.ts";
 import { Violation } from "../../invariants/violation.ts";
+import { ForbiddenCallError } from "../../world/hosts/determinism-guard.ts";
 import { callUserCode, describeUserValue, isProgrammingError, throwApiError } from "./custom-invariants.ts";
 
 const HANDLERS = [
@@ -57,7 +58,8 @@ function messageOf(name: string, call: () => unknown): string | null {
   try {
     result = call();
   } catch (error) {
-    if (isProgrammingError(error)) throwApiError(`\`${name}\` throws ${describeUserValue(error)}`);
+    if (isProgrammingError(error) || error instanceof ForbiddenCallError)
+      throwApiError(`\`${name}\` throws ${describeUserValue(error)}`);
     return error instanceof Error ? error.message : describeUserValue(error);
   }
   if (result === undefined || result === null) return null;

@@ -184,6 +184,9 @@ function guardedDate(): DateConstructor {
   });
 }
 
+/** A use of the real clock, randomness or environment. */
+export class ForbiddenCallError extends Error {}
+
 function throwForbidden(name: string): never {
-  throw new Error(`invariant broken: ${name} inside a simulated run`);
+  throw new ForbiddenCallError(`invariant broken: ${name} inside a simulated run`);
 }

@@ -75,6 +75,7 @@ test.each([
   ["is no function", {}, "`invariant` is an object"],
   ["has no handler", () => ({}), "return some of the handlers onFact"],
   ["misspells a handler", () => ({ onFacts() {} }), "`onFacts` is not one of the handlers"],
+  ["reads the real clock", () => ({ onFact: () => void Date.now() }), "Date.now inside a simulated run"],
   ["returns a boolean", () => ({ onFsCall: () => true }), "`onFsCall` returns true"],
 ])("refuses an invariant that %s", (_, create, message) => {
   expect(() => runWith(create)).toThrow(message);
