@@ -215,6 +215,7 @@ test("the viewer's timeline shows each fault from its start to its end, with one
     fault("heal n2>n3"),
     fault("start n1"),
     fault("heal all"),
+    fault("pause n3"),
     fault("crash n3 kept"),
     { kind: "end", time: 0, host: null, text: "" },
   ];
@@ -224,7 +225,8 @@ test("the viewer's timeline shows each fault from its start to its end, with one
   ]);
   expect(shown).toEqual([
     ["partitions", "1-7", "2-5"],
-    ["down", "3-6", "8-9"],
+    ["down", "3-6", "9-10"],
+    ["paused", "8-9"],
     ["links", "0-7"],
   ]);
 });

@@ -131,10 +131,8 @@ with ! are messages or disk calls that failed. Repeated lines are folded.`,
     const work = await createWorkload(args.what);
     const report = await runTask(args, { of: work.of(0), story: true });
     if (report.defect === null) printLine(`${work.nameOf(0)}: passed, so there is nothing to explain`);
-    else {
-      printLine([describeSimulator(), ...(report.story ?? [])].join("\n"));
-      await showViews(args, work.of(0), work.nameOf(0));
-    }
+    else printLine([describeSimulator(), ...(report.story ?? [])].join("\n"));
+    await showViews(args, work.of(0), work.nameOf(0));
     return exitStatusOfRun(report);
   },
 });

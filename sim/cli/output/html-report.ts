@@ -5,6 +5,7 @@
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { gzipSync } from "node:zlib";
+import { currentBuild } from "../current-build.ts";
 import type { ReportPayload } from "../../reports/recording/report-payload.ts";
 import type { RunRecording } from "../../reports/recording/run-recording.ts";
 import { readMutant } from "../mutation/mutant-file.ts";
@@ -50,7 +51,7 @@ async function buildHtmlReport(input: HtmlReportInput): Promise<string> {
     bundleToText(REPORT_ENTRY, null, BROWSER_BUILD_OPTIONS),
     readFile(STYLESHEET, "utf8"),
   ]);
-  const embedded: ReportPayload = { recording, name, digest, mutant };
+  const embedded: ReportPayload = { recording, name, build: currentBuild(), digest, mutant };
   const fullHtml = renderDocument(embedded, { simulator, script, style });
   if (fullHtml.length < REPORT_BYTES_MAX) return fullHtml;
   const withoutStates = { ...embedded, recording: { ...recording, states: {}, disks: {}, whole: false } };

@@ -7,6 +7,7 @@ import { formatSimTime, describeRecordingEntry } from "../trace/format.ts";
 import type { RecordingEntry } from "../recording/run-recording.ts";
 import { setChildren, h } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
 import { initialEntry, type ReportState, type ReportStore } from "./store.ts";
+import { describeBuild } from "../../scenarios/script/provenance.ts";
 import { note } from "./elements.ts";
 
 const LISTED_ITEMS_MAX = 8; // effects or trace events listed per event
@@ -25,6 +26,7 @@ export function createReportHeader(store: ReportStore): HTMLElement {
       `${recording.hosts.length} hosts`,
       `${recording.steps} events`,
       formatSimTime(recording.time),
+      `simulator ${describeBuild(embedded.build)}`,
     ].join(" \u00b7 ");
     digest.hidden = recording.digest === ""; // a real server's recording has no digest
     const equal = recording.digest === embedded.digest;
@@ -61,7 +63,13 @@ export function createVerdictPanel(store: ReportStore): HTMLElement {
         "div",
         { class: "tools" },
         h("h2", {}, h("code", { id: "oracle" }, failure.code), ` at ${formatSimTime(failure.time)}`),
-        h("span", { class: "quiet" }, divergence === null ? "failing event" : "the servers differ since"),
+        h(
+          "span",
+          { class: "quiet" },
+          divergence === null
+            ? "failing event"
+            : `the servers have differed since ${formatSimTime(event?.time ?? 0)}`,
+        ),
         h(
           "button",
           { type: "button", id: "failing", onclick: () => store.choose(initialEntry(recording)) },

@@ -1,4 +1,5 @@
 /** The data that is embedded in an HTML report, and the messages between the report and its embedded simulator. */
+import type { Build } from "../../scenarios/script/provenance.ts";
 import type { HostSelection } from "./recorder.ts";
 import type { RunRecording } from "./run-recording.ts";
 
@@ -6,6 +7,8 @@ export type ReportPayload = {
   readonly recording: RunRecording;
   /** The name of the run: a seed such as `seed 7`, or the name of a script. */
   readonly name: string;
+  /** The code that ran the script, and that the report embeds. */
+  readonly build: Build;
   /** The hash of the run's trace, as Node.js computed it in a separate run of this script. */
   readonly digest: string;
   /** The mutant that is applied to the report's kernel, or null if the kernel is unmodified. */

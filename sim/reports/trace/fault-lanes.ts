@@ -65,8 +65,10 @@ export function computeFaultLanes(entries: readonly RecordingEntry[]): readonly 
     if (verb === "cut") begin(`cut ${pair}`, lane, at, text);
     else if (verb === "heal") {
       endAll(at, (key) => (first === "" || first === "all" ? isEndedByHealAll(key) : key === `cut ${pair}`));
-    } else if (verb === "crash") begin(`down ${first}`, lane, at, text);
-    else if (verb === "start") end(`down ${first}`, at);
+    } else if (verb === "crash") {
+      end(`paused ${first}`, at);
+      begin(`down ${first}`, lane, at, text);
+    } else if (verb === "start") end(`down ${first}`, at);
     else if (verb === "pause") begin(`paused ${first}`, lane, at, text);
     else if (verb === "resume") end(`paused ${first}`, at);
     else if (LASTING_VERBS.includes(verb)) begin(text, lane, at, text);
