@@ -21,6 +21,7 @@ export type Action =
 export type Continuation = { readonly text: string; readonly at: number; readonly dropped: number };
 
 const TIME_STEP_MICROS = 10 * MILLISECOND;
+const DEPLOYMENT_GAP_MICROS = 500 * MILLISECOND;
 /** How long a script continues after an action, and how much `extendScript` adds. */
 export const RUN_ON_SECONDS = 20;
 
@@ -52,8 +53,11 @@ export function linesAt(time: number, verbs: readonly string[]): string {
  * because they describe a future without the action.
  */
 export function appendAction(script: Script, time: number, frame: Frame, action: Action): Continuation {
-  const at = Math.ceil(time / TIME_STEP_MICROS) * TIME_STEP_MICROS;
   const lines = withoutEnd(script);
+  // Two uploads that start together can get the same timestamp, and the second need not win then.
+  const isTied =
+    action.kind === "deploy" && lines.some((line) => line.at === time && line.verb.kind === "upload");
+  const at = Math.ceil(time / TIME_STEP_MICROS) * TIME_STEP_MICROS + (isTied ? DEPLOYMENT_GAP_MICROS : 0);
   const past = { seed: script.seed, cluster: script.cluster, lines: lines.filter((line) => line.at <= time) };
   const text = printScript(past) + linesAt(at, verbsOf(action, past, frame)) + runOnFrom(at);
   return { text, at, dropped: lines.length - past.lines.length };

@@ -26,7 +26,7 @@ export function createFrameObserver(script: Script): RunObserver & { readonly fr
   }));
   const treeVersions = new WeakMap<Subtree, number | null>();
   const imageVersions = new Map<string, number | null>();
-  const results = new Map<string, "done" | "failed">();
+  const results = new Map<string, Pick<ClientView, "status" | "reason">>();
   let world: World | null = null;
   let previous = "";
   let isHealing = false;
@@ -74,14 +74,15 @@ export function createFrameObserver(script: Script): RunObserver & { readonly fr
   }
 
   function viewClient(host: Host): ClientView {
-    const status = results.get(host.name) ?? (host.state() === "down" ? "dead" : "uploading");
-    return { name: host.name, version: versionOfClient(host.name), status };
+    const result = results.get(host.name) ?? { status: host.state() === "down" ? "dead" : "uploading" };
+    return { name: host.name, version: versionOfClient(host.name), ...result };
   }
 
   function onReport(name: string, report: UploaderReport): void {
     if (report.type === "scanned") imageVersions.set(report.image, versionOfClient(name));
-    if (report.type === "finished") results.set(name, report.ok ? "done" : "failed");
-    if (report.type === "error") results.set(name, "failed");
+    if (report.type === "finished")
+      results.set(name, report.ok ? { status: "done" } : { status: "failed", reason: report.why });
+    if (report.type === "error") results.set(name, { status: "failed", reason: report.code });
   }
 
   function isBlocked(observed: World, pair: HostPair): boolean {

@@ -33,16 +33,19 @@ const GROUPS: readonly Group[] = [
   OTHERS,
 ];
 
-/** A violation ends the scene, and one that follows the script's last line also counts at the scene's end. */
+/**
+ * A violation ends the scene, and one that follows the script's last line also counts at the scene's end. An unmet
+ * `expect` line is the visitor's own claim, and violates none of these.
+ */
 export function invariantsAt({ frames, failure, end }: Scene, time: number): readonly InvariantStatus[] {
   const violated =
-    failure === null || time < end
+    failure === null || time < end || failure.code === "expectation_failed"
       ? null
       : (GROUPS.find(({ codes }) => codes.includes(failure.code)) ?? OTHERS);
-  const { servers } = frameAt(frames, time);
-  const isPending = servers.some(
-    ({ version, download }) => download !== null || version !== servers[0]?.version,
-  );
+  const { servers, clients } = frameAt(frames, time);
+  const isPending =
+    clients.some(({ status }) => status === "uploading") ||
+    servers.some(({ version, download }) => download !== null || version !== servers[0]?.version);
   return GROUPS.map((group) => ({
     name: group.name,
     meaning: group.meaning,

@@ -54,13 +54,17 @@ const QUOTE_CHARACTERS_MAX = 200;
 
 export type CheckedScript =
   | { readonly ok: true; readonly script: Script }
-  | { readonly ok: false; readonly reason: string };
+  | { readonly ok: false; readonly reason: string; readonly line?: number };
 
 export function checkScript(text: string): CheckedScript {
   if (text.length > LIMITS.characters) return refuse(exceeds(text.length, LIMITS.characters, "characters"));
   const parsed = parseScript(text);
   if (!parsed.ok)
-    return { ok: false, reason: `Line ${parsed.line}: ${parsed.what.slice(0, QUOTE_CHARACTERS_MAX)}.` };
+    return {
+      ok: false,
+      reason: `Line ${parsed.line}: ${parsed.what.slice(0, QUOTE_CHARACTERS_MAX)}`,
+      line: parsed.line,
+    };
   const problem = findUnsupported(parsed.script) ?? findExcess(parsed.script);
   return problem === null ? parsed : refuse(problem);
 }

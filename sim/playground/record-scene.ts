@@ -18,9 +18,9 @@ const BLOCK_GAP_MICROS = 50 * MILLISECOND;
 export function recordScene(script: Script, options: BrowserRunOptions): Scene {
   const observer = createFrameObserver(script);
   const recording = recordRun(script, castOf({}), { ...options, states: [], observer });
-  const { digest, steps, failure, verdict } = recording;
+  const { digest, steps, failure, verdict, idle = [] } = recording;
   const [{ frames }, end] = [observer, Math.min(endOf(script), failure?.time ?? Infinity)];
-  return { digest, steps, failure, verdict, end, frames, flights: listFlights(recording, frames, end) };
+  return { digest, steps, failure, verdict, idle, end, frames, flights: listFlights(recording, frames, end) };
 }
 
 function listFlights(

@@ -14,6 +14,8 @@ export type ClientView = {
   readonly name: string;
   readonly version: number | null;
   readonly status: "uploading" | "done" | "failed" | "dead";
+  /** The reason code, if the upload has failed. */
+  readonly reason?: string;
 };
 
 export type HostPair = readonly [string, string];
@@ -47,6 +49,8 @@ export type Scene = {
   readonly flights: readonly Flight[];
   readonly failure: RunFailure | null;
   readonly verdict: string;
+  /** The lines of the script that had no effect, such as a crash of a server that does not exist. */
+  readonly idle: readonly string[];
 };
 
 export const EMPTY_FRAME: Frame = { time: 0, servers: [], clients: [], cuts: [] };

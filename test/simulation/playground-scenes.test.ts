@@ -3,11 +3,12 @@
  * timing of a preset: then adjust the times in `sim/playground/presets.ts`.
  */
 import { expect, test } from "vitest";
+import { appendAction } from "../../sim/playground/actions.ts";
 import { invariantsAt } from "../../sim/playground/invariant-status.ts";
 import { checkScript } from "../../sim/playground/limits.ts";
 import { PRESETS } from "../../sim/playground/presets.ts";
 import { recordScene } from "../../sim/playground/record-scene.ts";
-import { frameAt, type Scene } from "../../sim/playground/scene.ts";
+import { EMPTY_FRAME, frameAt, type Scene } from "../../sim/playground/scene.ts";
 import { kernelCast } from "../../sim/runner/protocols/kernel-protocol.ts";
 import { runScript } from "../../sim/runner/run.ts";
 import { createCrypto } from "../../sim/world/determinism/cached-crypto.ts";
@@ -87,11 +88,23 @@ test("faults last to the end of a scene, although the runner then heals them", (
   expect(unusualInvariantsAt(scene, scene.end)).toEqual(["Convergent pending"]);
 });
 
-test("a violation ends the scene, and marks its row from that moment", () => {
+test("a failure ends the scene, and marks a row unless it is only an unmet expectation", () => {
   const scene = play("cluster 2\nat 3s expect n1 tree /site/current content=#1\nrun until 30s");
   expect([scene.end, scene.failure?.code]).toEqual([3 * SECOND, "expectation_failed"]);
-  expect(unusualInvariantsAt(scene, scene.end - 1)).toEqual([]);
-  expect(unusualInvariantsAt(scene, scene.end)).toEqual(["All others violated"]);
+  expect(unusualInvariantsAt(scene, scene.end)).toEqual([]);
   const mixed = { ...scene, failure: scene.failure && { ...scene.failure, code: "mixed_tree" as const } };
+  expect(unusualInvariantsAt(mixed, scene.end - 1)).toEqual([]);
   expect(unusualInvariantsAt(mixed, scene.end)).toEqual(["Atomic violated"]);
+});
+
+test("the last of several deployments at one moment wins", () => {
+  let [text, at] = [PRESETS[0].script, 390_000];
+  for (let click = 0; click < 2; click++)
+    ({ text, at } = appendAction(checkScript(text).script, at, EMPTY_FRAME, { kind: "deploy" }));
+  const scene = play(`${text}run until 60s`);
+  expect(versionsAt(scene, scene.end)).toEqual([3, 3, 3]);
+});
+
+test("lists the lines that have no effect", () => {
+  expect(play("cluster 2\nat 1s start n1\nrun until 2s").idle).toEqual(["at 1s start n1"]);
 });

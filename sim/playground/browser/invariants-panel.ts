@@ -36,6 +36,8 @@ function drawInvariant({ name, meaning, state }: InvariantStatus): HTMLElement {
 }
 
 function describeVerdict({ failure, verdict, steps }: Scene): string {
+  if (failure?.code === "expectation_failed")
+    return `At ${formatSeconds(failure.time)}, an expect line of your script is not met: ${failure.detail.replace(/^\w+: /, "")}`;
   if (failure !== null)
     return `At ${formatSeconds(failure.time)}: ${verdict}. To find the cause, save the script and run: npm run sim -- why FILE`;
   return `No violation in ${steps} events. After the last line, the simulator heals all faults and checks that the servers converge.`;

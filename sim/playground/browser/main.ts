@@ -46,9 +46,13 @@ function followAddress(player: Player, signal: AbortSignal): void {
   /** The script that the address has opened. Its first display leaves the address as the visitor received it. */
   let received: Script | null = null;
   let shown = player.get().run;
+  /** The last fragment that carried a script. A link to a heading must not replace it, or a reload would lose the run. */
+  let fragment: string | null = null;
 
   function openAddress(): void {
     const address = decodeAddress(location.hash);
+    if (address.kind === "script") fragment = location.hash;
+    if (address.kind === "none" && fragment !== null) return restoreFragment();
     if (address.kind === "damaged") player.set({ notice: { kind: "error", text: DAMAGED_ADDRESS } });
     else if (address.kind === "script" && address.text !== shown?.text) player.open(address.text);
     else if (shown === null && player.get().pending === null) player.open(PRESETS[0].script);
@@ -56,9 +60,15 @@ function followAddress(player: Player, signal: AbortSignal): void {
     received = player.get().pending;
   }
 
+  /** Waits for the next frame, so that the browser scrolls to the heading first. */
+  function restoreFragment(): void {
+    requestAnimationFrame(() => signal.aborted || history.replaceState(history.state, "", fragment));
+  }
+
   player.onChange(({ run }) => {
     if (run === null || run === shown) return;
-    if (run.script !== received) history.replaceState(history.state, "", encodeAddress(run.text));
+    if (run.script !== received)
+      history.replaceState(history.state, "", (fragment = encodeAddress(run.text)));
     [shown, received] = [run, null];
   });
   addEventListener("hashchange", openAddress, { signal });

@@ -88,12 +88,14 @@ export function createPlayer(simulator: Simulator, build: Build, autoplays: bool
       if (result.kind === "failed")
         return set({ pending: null, notice: { kind: "error", text: result.reason } });
       const replaced = state.run === null ? [] : [{ run: state.run, time: state.time }];
+      const [idle] = result.scene.idle;
+      const notice = warning ?? (idle === undefined ? null : `This line has no effect: ${idle}`);
       set({
         run: { script, text, scene: result.scene },
         pending: null,
         history: [...state.history, ...replaced].slice(-HISTORY_MAX),
         time: Math.min(time, result.scene.end),
-        notice: warning === null ? state.notice : { kind: "warning", text: warning },
+        notice: notice === null ? state.notice : { kind: "warning", text: notice },
       });
     });
   }

@@ -2,6 +2,7 @@
 import { h, setChildren } from "../../../adapters/daemon/dashboard/browser/components/dom.ts";
 import { button } from "../../reports/html/elements.ts";
 import { encodeAddress } from "../address.ts";
+import { checkScript } from "../limits.ts";
 import { setText } from "./elements.ts";
 import type { Player, Run } from "./player.ts";
 
@@ -23,10 +24,12 @@ export function createScriptPanel(player: Player): HTMLElement {
     "aria-label": "Script to run",
     hidden: true,
   });
+  /** On a narrow screen, the status line above the stage is out of sight while the visitor edits. */
+  const error = h("p", { class: "edit-error", role: "alert", hidden: true });
   const digest = h("code", { class: "digest" });
   const edit = button(() => {
     if (editor.hidden) setEditing(true);
-    else player.open(editor.value);
+    else runEdited();
   }, "Edit");
   const discard = button(() => {
     setEditing(false);
@@ -37,9 +40,23 @@ export function createScriptPanel(player: Player): HTMLElement {
 
   function setEditing(isEditing: boolean): void {
     [listing.hidden, editor.hidden, discard.hidden] = [isEditing, !isEditing, !isEditing];
+    error.hidden = true;
     setText(edit, isEditing ? "Run" : "Edit");
     editor.value = drawn?.text ?? "";
     if (isEditing) editor.focus();
+  }
+
+  /** Runs the editor's script, or shows its error and selects the faulty line. */
+  function runEdited(): void {
+    const checked = checkScript(editor.value);
+    error.hidden = checked.ok;
+    if (checked.ok) return player.open(editor.value);
+    setText(error, checked.reason);
+    if (checked.line === undefined) return;
+    const lines = editor.value.split("\n").slice(0, checked.line);
+    const end = lines.join("\n").length;
+    editor.focus();
+    editor.setSelectionRange(end - (lines.at(-1)?.length ?? 0), end);
   }
 
   async function copyLink(): Promise<void> {
@@ -86,6 +103,7 @@ export function createScriptPanel(player: Player): HTMLElement {
     h("strong", {}, "Script"),
     listing,
     editor,
+    error,
     h("div", { class: "buttons" }, edit, discard, button(save, "Save"), share),
     h("p", {}, h("code", {}, `npm run sim -- run ${FILE_NAME}`), " replays it, with the digest ", digest),
   );

@@ -137,11 +137,11 @@ function describeServer({ name, power, version, download }: ServerView, place: P
   };
 }
 
-function describeClient({ name, version, status }: ClientView, place: Point): Control {
+function describeClient({ name, version, status, reason }: ClientView, place: Point): Control {
   return {
     key: name,
     classes: `host client ${status}`,
-    label: `Client ${name}: v${version}, ${status}${status === "uploading" ? ". Kill it" : ""}`,
+    label: `Client ${name}: v${version}, ${status}${reason === undefined ? "" : ` (${reason})`}${status === "uploading" ? ". Kill it" : ""}`,
     place,
     action: status === "uploading" ? { kind: "kill_client", host: name } : null,
     children: [

@@ -53,7 +53,7 @@ export function recordRun(
 ): RunRecording {
   const tracer = createCausalTracer(protocol.speaks);
   const recorder = createRunRecorder(createBlockIdentifier(script), options);
-  const { failure, digest, steps, time } = runScript(script, protocol, {
+  const { failure, digest, steps, time, idle } = runScript(script, protocol, {
     crypto: options.crypto,
     observer: tracer.observer,
     witness: tracer.witness,
@@ -86,7 +86,7 @@ export function recordRun(
     tracer,
     recorder,
   );
-  return protocol.speaks ? recording : { ...recording, isOwn: true };
+  return protocol.speaks ? { ...recording, idle } : { ...recording, idle, isOwn: true };
 }
 
 /**

@@ -109,6 +109,8 @@ export type RunRecording = {
   readonly disks: ChangesByHost;
   /** True if the state of every host was recorded. Otherwise only the hosts in `states` were. */
   readonly whole: boolean;
+  /** The lines of the script that had no effect. A real server's recording has no script. */
+  readonly idle?: readonly string[];
   /** True for a run of a custom protocol, which has no block transfers to display. */
   readonly isOwn?: true;
 };

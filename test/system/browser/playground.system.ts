@@ -295,16 +295,32 @@ test("the largest cluster with three clients fits a phone", async () => {
   expect(await textOf(page, ".listing")).toContain("at 1500ms crash c2");
 });
 
-test("an edited script runs, and its violation is shown", async () => {
+test("an edited script shows its error beside the editor, and then its unmet expectation", async () => {
   const page = await openPlayground(DESKTOP, encodeAddress("cluster 2\nrun until 5s"));
   await control(page, "Edit").click();
+  await page.getByRole("textbox").fill("cluster 2\nat 1s crsh n1\nrun until 5s");
+  await control(page, "Run").click();
+  expect(await textOf(page, ".edit-error")).toContain("Line 2: crsh is not a verb");
+  expect(
+    await page.evaluate("[document.activeElement.selectionStart, document.activeElement.selectionEnd]"),
+  ).toEqual([10, 23]);
+  await checkLayout(page, "desktop-typo");
   await page.getByRole("textbox").fill("cluster 2\nat 3s expect n1 tree /site/current content=#1");
   await control(page, "Run").click();
   await waitForRun(page);
   await seek(page, 3);
-  expect(await textsOf(page, ".state")).toContain("violated");
-  expect(await textOf(page, ".verdict")).toMatch(/^At 3\.0 s: .*expectation_failed/);
+  expect(await textsOf(page, ".state")).not.toContain("violated");
+  expect(await textOf(page, ".verdict")).toMatch(/^At 3\.0 s, an expect line of your script is not met/);
   await checkLayout(page, "desktop-violation");
+});
+
+test("a link to a heading scrolls there, and keeps the script in the address", async () => {
+  const fragment = encodeAddress("cluster 2\nat 1s crash n9\nrun until 5s");
+  const page = await openPlayground(DESKTOP, fragment);
+  expect(await textOf(page, ".status-line")).toContain("This line has no effect: at 1s crash n9");
+  await page.evaluate(`document.querySelector("#limits a").click()`);
+  await expect.poll(() => page.evaluate("scrollY")).toBeGreaterThan(500);
+  await expect.poll(() => new URL(page.url()).hash).toBe(fragment);
 });
 
 test("without reduced motion, a script that is pasted into the address plays by itself", async () => {

@@ -42,7 +42,7 @@ test.each([
 });
 
 test("shortens a syntax error that quotes a long word", () => {
-  expect(reasonOf("x".repeat(7_000))).toMatch(/^Line 1: x{200}\.$/);
+  expect(reasonOf("x".repeat(7_000))).toMatch(/^Line 1: x{200}$/);
 });
 
 test("the playground's page lists every limit and every allowed verb", () => {
