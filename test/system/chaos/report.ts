@@ -29,7 +29,7 @@ export type ChaosSummary = {
 };
 
 /** Both rates depend on the machine and the length of the run, so neither shows a fault of the servers. */
-export function findLackOfLoad(before: number, perMinute: readonly number[]): string | null {
+export function describeInsufficientLoad(before: number, perMinute: readonly number[]): string | null {
   const least = Math.min(...perMinute);
   if (before < MIN_UPLOADS_PER_MINUTE)
     return `only ${before} uploads per minute were confirmed before the first fault`;

@@ -11,7 +11,7 @@ import type { ChaosDiskSnapshot } from "./disk-checker.ts";
 import type { InjectedViolation } from "./options.ts";
 import { type ChaosFault, planFaults, SERVERS } from "./fault-schedule.ts";
 import { injectViolation } from "./inject-violation.ts";
-import { SERVER_MEMORY_MAX_MIB, type ChaosSummary, findLackOfLoad } from "./report.ts";
+import { SERVER_MEMORY_MAX_MIB, type ChaosSummary, describeInsufficientLoad } from "./report.ts";
 import type { ChaosServer } from "./server.ts";
 import { injectChaosFault } from "./fault-injector.ts";
 import { PATHS } from "./upload-workload.ts";
@@ -108,7 +108,7 @@ export async function runChaos(
     settledMs,
     mebibytes,
     wrong: violations,
-    inconclusive: findLackOfLoad(before, perMinute),
+    inconclusive: describeInsufficientLoad(before, perMinute),
   };
 }
 

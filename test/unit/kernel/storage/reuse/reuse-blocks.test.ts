@@ -119,7 +119,7 @@ function createServer(canClone: boolean) {
 const DATA = fileName("data");
 const writing = (change: (file: Handle) => StorageRoutine<void>) => (dir: Handle) =>
   calls.using(calls.openForWrite(dir, DATA), change);
-/** What another program may do to the live file, and the blocks that it damages. */
+/** The edits of the live file by another program, each with the blocks that it damages. */
 const TAMPERINGS = [
   {
     name: "edited",
