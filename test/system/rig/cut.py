@@ -7,8 +7,11 @@ Refuses anything but the mount point of the loop device that is backed by the fi
 
 `lost` discards everything that is only in memory, including the journal. `written` first flushes the journal, which
 preserves names and sizes but not unsynced file data. A real power cut can leave either state.
+
+Prints `unsupported` and changes nothing if the file system cannot be shut down, like Btrfs on Linux 6.18.
 """
 
+import errno
 import fcntl
 import struct
 import sys
@@ -19,4 +22,10 @@ FS_IOC_SHUTDOWN = 0x8004587D
 FLAGS = {"written": 1, "lost": 2}
 
 mount_point, image, journal = sys.argv[1:]
-fcntl.ioctl(open_loop_mount(mount_point, image), FS_IOC_SHUTDOWN, struct.pack("I", FLAGS[journal]))
+mount = open_loop_mount(mount_point, image)
+try:
+    fcntl.ioctl(mount, FS_IOC_SHUTDOWN, struct.pack("I", FLAGS[journal]))
+except OSError as error:
+    if error.errno != errno.ENOTTY:
+        raise
+    print("unsupported")

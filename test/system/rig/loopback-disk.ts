@@ -3,7 +3,7 @@
  * python3. The variable `FILE_SYSTEM` replaces the default of ext4.
  */
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdirSync, renameSync, rmSync, statSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -89,13 +89,17 @@ export function mountDiskImage(file: string, root: string, type = DEFAULT_TYPE):
     root,
     cut(journal) {
       assertMounted();
-      runPython("cut.py", root, file, journal);
-      execFileSync("umount", [root]);
-      if (isAttached(file)) {
-        // For the same inode, `mount` would reuse the file system that was shut down, on which every read fails.
-        copyDiskImage(file, `${file}.new`);
-        renameSync(`${file}.new`, file);
+      const survivor = `${file}.new`;
+      const isShutDown = runPython("cut.py", root, file, journal).trim() !== "unsupported";
+      if (!isShutDown) {
+        // Keep what has reached the disk so far, because the unmount flushes the rest.
+        if (journal === "written") execFileSync("sync", ["-f", root]);
+        copyDiskImage(file, survivor);
       }
+      execFileSync("umount", [root]);
+      // For the same inode, `mount` would reuse the file system that was shut down, on which every read fails.
+      if (isShutDown && isAttached(file)) copyDiskImage(file, survivor);
+      if (existsSync(survivor)) renameSync(survivor, file);
       mount();
     },
     fill(name) {
