@@ -22,9 +22,8 @@ FS_IOC_SHUTDOWN = 0x8004587D
 FLAGS = {"written": 1, "lost": 2}
 
 mount_point, image, journal = sys.argv[1:]
-mount = open_loop_mount(mount_point, image)
 try:
-    fcntl.ioctl(mount, FS_IOC_SHUTDOWN, struct.pack("I", FLAGS[journal]))
+    fcntl.ioctl(open_loop_mount(mount_point, image), FS_IOC_SHUTDOWN, struct.pack("I", FLAGS[journal]))
 except OSError as error:
     if error.errno != errno.ENOTTY:
         raise
