@@ -8,6 +8,7 @@ import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { baseOf, directoryKeyOf, serves } from "../../model/configuration.ts";
 import { imageOf, isOlder } from "../../model/facts.ts";
 import { listEachOther } from "../../model/membership.ts";
+import { isSelectedForCleanup } from "../../model/retention.ts";
 import { runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { InvariantFactory, Pending } from "../invariant.ts";
 import { keeps, type Offer, verdictOn } from "../../model/verdict.ts";
@@ -43,6 +44,8 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
       return `${onDisk} on its disk, ${inDatabase} in its database and ${inCatalog} in its catalog`;
     if (!model.config(host).append) return null;
     const rival = healthy.find((peer) => {
+      // A peer does not list a version that it is about to remove, so only that peer can see and report the conflict.
+      if (isSelectedForCleanup(model, peer, path)) return false;
       const image = imageOf(model.replica(peer, path).tree);
       const isRecorded = image === model.env.records(peer, path).committed?.image;
       return (
