@@ -5,6 +5,7 @@
 import { type Fact, isSame, type SignedStatement } from "../../model/facts.ts";
 import * as records from "../../model/records.ts";
 import * as retention from "../../model/retention.ts";
+import { isCoveredByMount } from "../../runner/observation/inspect-server.ts";
 import type { AutoCleanRules } from "../../scenarios/script/retention-rules.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
@@ -13,9 +14,11 @@ import { Violation } from "../violation.ts";
 /** The time between the two evaluations. */
 const PASS_MICROS = retention.FAST_CLOCK_SHARE * 10 * SECOND;
 
-export function retained({ model }: CheckedRun): Invariant {
+export function retained({ model, world }: CheckedRun): Invariant {
   /** By server, the time at which it decided its latest removals. */
   const decidedAt = new Map<string, number>();
+  /** The removals of paths that show a volume instead of their image. Like any foreign tree, it is set aside first. */
+  const covered = new Set<string>();
 
   function findObjection(
     { host, path, version, isQueued }: Fact<"removing">,
@@ -106,10 +109,14 @@ export function retained({ model }: CheckedRun): Invariant {
       const { removing, version } = model.replica(host, path);
       const hasTombstone = removing !== null && isSame(model.env.records(host, path).removed, removing);
       if (fact.kind === "tree_changed") {
-        if (fact.by === "server" && fact.tree.kind === "absent" && version !== null && !hasTombstone)
+        const isImage = version !== null && !covered.has(`${host} ${path}`);
+        if (fact.by === "server" && fact.tree.kind === "absent" && isImage && !hasTombstone)
           throw new Violation("came_back", `${host} removed ${path} without first writing a tombstone`);
         return;
       }
+      const server = world.host(host);
+      if (server !== undefined && isCoveredByMount(server, path)) covered.add(`${host} ${path}`);
+      else covered.delete(`${host} ${path}`);
       // The tombstone makes a removal final, so a retry is not a new decision.
       if (hasTombstone && isSame(removing, fact.version)) return;
       const now = model.env.now();

@@ -26,6 +26,12 @@ export function subtreeAt({ disk }: Host, path: string, stage: string | null = n
   return disk.subtree(root, base + stageName(nameOf(path as VPath), stage));
 }
 
+/** Returns true if a volume is mounted on the root of a path's tree, so that applications see only that volume. */
+export function isCoveredByMount({ disk }: Host, path: string): boolean {
+  const [root, real] = disk.realPathOf(...diskPathOf(path));
+  return disk.mountPoints(root).includes(`/${real}`);
+}
+
 export function versionIn({ image, signatures }: StoredUploadRecord["state"]): Version {
   return { image, timestamp: Math.max(...signatures.map(({ timestamp }) => timestamp)) };
 }
