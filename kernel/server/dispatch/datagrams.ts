@@ -357,6 +357,9 @@ function handleComplete(
   // Acknowledge the peer's `Complete` message only if we forwarded it as a receipt. Without an acknowledgement the peer
   // sends it again, by which time it has checked its files or rerun its hook.
   if (!forwardReceipt(node, peer, path, image, hookResults)) return;
+  // An acknowledgement ends the watch at the peer, which would then not report the version that the client is waiting for.
+  const awaited = node.receipts.paths.has(path) ? headOf(getEntry(node.catalog, path))?.image : undefined;
+  if (awaited !== undefined && awaited !== image) return;
   // In a large cluster or in bulk mode, send an acknowledgement only if the peer may think that a client is waiting here.
   if (
     senderAwaitsAck ||

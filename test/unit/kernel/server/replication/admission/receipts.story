@@ -28,6 +28,15 @@ failed @1
   to c1: ReceivedImage /site/a A
   to n1: CompleteAck /site/a
 
+# does not acknowledge a peer's old image while a client waits for the new one
+has a B@-1; start; upload a A@0; done put_promise; watch CompleteAck
+gossip n1 Complete image=B // After an ack, the peer would not report its next version.
+----
+  nothing
+says n1
+----
+  to n1: CompleteAck /site/a
+
 # sends a new receipt when a peer announces a different image at the path
 uploaded; says n1; gossip n1 Complete image=B
 ----

@@ -78,19 +78,22 @@ test.each([
 });
 
 test.each([
-  [1, { timestamp: T + 10 }, 1],
-  [1, {}, 1],
-  [1, { timestamp: T + 9 }, 0],
-  [1, { timestamp: T + 9, image: B }, 1],
-  [1, { path: "/site" }, 0],
-  [9, {}, 0],
-])("forwards and acknowledges only a listed peer's current Complete message (%#)", (from, fields, count) => {
-  const effects = uploaded().rig.gossip(from, { type: "Complete", path: PATH, image: A, ...fields });
-  expect(sentFrames(effects).filter(({ notification }) => notification?.forwarded)).toHaveLength(count);
-  expect(sentPackets(effects).filter(({ packet }) => packet.message.type === "CompleteAck")).toHaveLength(
-    count,
-  );
-});
+  [1, { timestamp: T + 10 }, 1, 1],
+  [1, {}, 1, 1],
+  [1, { timestamp: T + 9 }, 0, 0],
+  [1, { timestamp: T + 9, image: B }, 1, 0],
+  [1, { path: "/site" }, 0, 0],
+  [9, {}, 0, 0],
+])(
+  "forwards and acknowledges only a listed peer's current Complete message (%#)",
+  (from, fields, count, acks) => {
+    const effects = uploaded().rig.gossip(from, { type: "Complete", path: PATH, image: A, ...fields });
+    expect(sentFrames(effects).filter(({ notification }) => notification?.forwarded)).toHaveLength(count);
+    expect(sentPackets(effects).filter(({ packet }) => packet.message.type === "CompleteAck")).toHaveLength(
+      acks,
+    );
+  },
+);
 
 test.each([
   ["", "gossip n1 features=all", true],
