@@ -10,6 +10,7 @@ import { actionsOf, type Line, printScript, type Script } from "../scenarios/scr
 import { existingServers } from "../runner/checking/server-references.ts";
 import { MILLISECOND, SECOND } from "../world/hosts/timeline.ts";
 import { endOf, LIMITS, SITE_PATH, uploadsOf } from "./limits.ts";
+import { linesToHealLinks } from "./link-faults.ts";
 import { type Frame, type HostPair, isCut } from "./scene.ts";
 
 export type Action =
@@ -99,6 +100,7 @@ function verbsOf(action: Action, past: Script, frame: Frame): readonly string[] 
     case "heal_all":
       return [
         ...(frame.cuts.length > 0 ? ["heal"] : []),
+        ...linesToHealLinks(past, Infinity),
         ...frame.servers.filter(({ power }) => power !== "up").map(({ name }) => togglePower(frame, name)),
       ];
     case "toggle_power":

@@ -3,6 +3,7 @@ import { h } from "../../../adapters/daemon/dashboard/browser/components/dom.ts"
 import { button } from "../../reports/html/elements.ts";
 import { printScript } from "../../scenarios/script/script.ts";
 import { checkScript, LIMITS } from "../limits.ts";
+import { linesToHealLinks } from "../link-faults.ts";
 import { PRESETS } from "../presets.ts";
 import { frameAt } from "../scene.ts";
 import { setAvailable, setText } from "./elements.ts";
@@ -47,7 +48,9 @@ export function createActionBar(player: Player): HTMLElement {
   const canAddServer = (state: PlayerState): boolean =>
     state.run !== null && frameOf(state).servers.length < LIMITS.servers;
   const hasFault = (state: PlayerState): boolean =>
-    frameOf(state).cuts.length > 0 || frameOf(state).servers.some(({ power }) => power !== "up");
+    frameOf(state).cuts.length > 0 ||
+    frameOf(state).servers.some(({ power }) => power !== "up") ||
+    (state.run !== null && linesToHealLinks(state.run.script, state.time).length > 0);
   return h(
     "div",
     { class: "buttons actions", role: "group", "aria-label": "Actions" },

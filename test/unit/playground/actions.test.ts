@@ -66,6 +66,20 @@ test("heals one link of a cut with a wildcard by cutting the others again", () =
   expect(text).toContain("cut n3 *\nat 1s heal\nat 1s cut n2 n3\nrun until");
 });
 
+test.each([
+  ["link n1>n2 loss=1/4 mtu=500 delay=1ms..2ms", ["link *>* loss=0/1 mtu=65535"]],
+  ["link *>* dup=1/2\nlink n1>n2 dup=0/2", ["link *>* dup=0/1"]],
+  ["link n1>n2 loss=1/4 corrupt=1/9\nlink n1>* loss=0/4", ["link *>* corrupt=0/1"]],
+  ["link *>* delay=200ms..250ms", []],
+  ["at 2s link n1>n2 loss=1/4", []],
+])("heals the link faults that are active in the script %j, and only once", (lines, verbs) => {
+  const frame = { ...FRAME, servers: [], cuts: [] };
+  const heal = (text: string) => appendAction(scriptOf(text), 1_000_000, frame, { kind: "heal_all" }).text;
+  const healed = heal(lines);
+  expect(healed.match(/(?<=^at 1s ).*/gm) ?? []).toEqual(verbs);
+  expect(heal(healed)).toBe(healed);
+});
+
 test("extends a script without healing it, up to the limit of simulated time", () => {
   expect(extendScript(scriptOf(`${HEAD}cut n1 n2\nrun until 20s`))).toBe(`${HEAD}cut n1 n2\nrun until 40s\n`);
   expect(extendScript(scriptOf(`${HEAD}run until 590s`))).toBe(`${HEAD}run until 600s\n`);
