@@ -167,7 +167,7 @@ async function runEsbuild(
     // If the user supplied a protocol or a kernel, a build error is in their code, so report it as a usage error.
     if (plugIn === null && own.kernel == null) throw error;
     throw new SimUsageError(
-      `${plugIn ?? own.kernel} is not compatible with the simulator: ${firstBuildError(error)}`,
+      `cannot load ${plugIn ?? own.kernel} into the simulator: ${firstBuildError(error)}`,
     );
   });
   return outputFiles.map(({ text }) => text);

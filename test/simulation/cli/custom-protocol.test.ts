@@ -53,7 +53,7 @@ test("the simulator explains the error when a --cast file has no `cast` export, 
   await writeFile(file, "export const other = 1;\n");
   const without = await runSimulatorInProcess("--seed", "1", "--cast", file);
   expect(without.code).toBe(64);
-  expect(without.err).toContain("is not compatible with the simulator");
+  expect(without.err).toContain(`cannot load ${file} into the simulator`);
   expect(without.err).toContain('import "cast"');
   const empty = await runSimulatorInProcess("compare", "--b", `kernel=${directory}`, "--seeds", "1..1");
   expect(empty.code).toBe(64);
