@@ -7,11 +7,10 @@
  * Everything outside the markers is maintained in the page itself.
  */
 import { readFileSync } from "node:fs";
-import { INVARIANTS } from "../../sim/invariants/violation.ts";
 import { commandSections } from "./command-sections.ts";
-import { code, sentence, table } from "./markdown.ts";
 import { reasonSections } from "./reason-sections.ts";
 import { serverSections } from "./server-sections.ts";
+import { oracleCodeTable, simulatorCommandSections } from "./simulator-sections.ts";
 
 type Sections = Readonly<Record<string, string>>;
 
@@ -24,6 +23,7 @@ export async function referencePages(): Promise<ReadonlyMap<string, string>> {
     "docs/reference/reasons.md": reasonSections(),
     "docs/reference/server.md": await serverSections(),
     "docs/dev/oracle-codes.md": { "oracle codes": oracleCodeTable() },
+    "docs/dev/simulator-commands.md": { commands: simulatorCommandSections() },
   };
   return new Map(
     Object.entries(pages).map(([path, sections]) => [
@@ -31,11 +31,6 @@ export async function referencePages(): Promise<ReadonlyMap<string, string>> {
       withSections(readFileSync(path, "utf8"), sections),
     ]),
   );
-}
-
-function oracleCodeTable(): string {
-  const rows = Object.entries(INVARIANTS).map(([name, rule]) => [code(name), sentence(rule)]);
-  return table(["Code", "Invariant"], rows);
 }
 
 /**

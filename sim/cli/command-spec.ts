@@ -94,8 +94,12 @@ type SimCommandSpec<Table extends OptionTable> = {
   readonly options: Table;
 };
 
+/** `written` is the option with its placeholder, as the help shows it. */
+type DescribedOption = SimOption<unknown> & { readonly written: string };
+
 export type SimCommand = {
   readonly summary: string;
+  readonly options: readonly DescribedOption[];
   readonly examples: readonly string[];
   readonly usage: (name: string) => string;
   /** Parses the arguments, and throws `SimUsageError` if they are invalid. */
@@ -114,6 +118,7 @@ export function defineCommand<Table extends OptionTable, More extends object = o
 ): SimCommand {
   return {
     summary: spec.summary,
+    options: describeOptions(spec.options),
     examples: spec.examples ?? [],
     usage: (name) => formatUsage(spec, name),
     prepare(argv, name) {
@@ -153,14 +158,18 @@ function parseOptionValues(
   return { ...Object.fromEntries(values), words };
 }
 
+function describeOptions(options: OptionTable): readonly DescribedOption[] {
+  return Object.entries(options).map(([option, each]) => ({
+    ...each,
+    written: each.placeholder === null ? option : `${option} ${each.placeholder}`,
+  }));
+}
+
 function formatUsage(
   { about, examples = [], words, options }: SimCommandSpec<OptionTable>,
   name: string,
 ): string {
-  const all = Object.entries(options).map(([option, each]) => ({
-    ...each,
-    written: each.placeholder === null ? option : `${option} ${each.placeholder}`,
-  }));
+  const all = describeOptions(options);
   const invocation = `npm run sim -- ${name}`;
   const synopsis = [
     invocation,

@@ -19,6 +19,7 @@ import { PROBLEM_CODES } from "../../../kernel/boundary/status/problem-codes/cat
 import { PROBLEMS } from "../../../kernel/boundary/status/problem-catalog.ts";
 import { DISK_ERROR_EXPLANATIONS } from "../../../kernel/storage/io/error-messages.ts";
 import { LOG_EVENT_MEANINGS } from "../../../packaging/manual/log-event-meanings.ts";
+import { COMMANDS } from "../../../sim/cli/dispatch.ts";
 import { INVARIANTS } from "../../../sim/invariants/violation.ts";
 
 /** A query, and the page that it must find. */
@@ -31,6 +32,7 @@ export const FURTHER_QUERIES: readonly SearchQuery[] = [
   ["Which alerts should I set up in Prometheus?", "docs/monitoring.md"],
   ["How do I leave .git out of a deployment?", "docs/deploy.md"],
   ["How can I see who deployed the current version?", "docs/teams.md"],
+  ["playground", "docs/playground.md"],
   // An option, a configuration key, an unfinished word and a typing error
   ["--rollback-on-failure", "docs/versions.md"],
   ["keep-versions", "docs/versions.md"],
@@ -45,6 +47,7 @@ export const SECTION_QUERIES: readonly SearchQuery[] = [
   ["how much RAM does a server need", "docs/performance.md#memory-ram"],
   ["write my own adapter", "docs/dev/plug-ins.md#write-your-own-transport-adapter"],
   ["add an invariant", "docs/dev/plug-ins.md#add-an-invariant"],
+  ["hunt --first", "docs/dev/simulator-commands.md#hunt.--first"],
   ["chaos test", "docs/dev/testing.md#chaos-test"],
   ["split brain", "docs/how-it-works.md#outages-and-partitions"],
   ["rejected by web1: signature_mismatch", "docs/reference/reasons.md#server-rejections.signature_mismatch"],
@@ -65,6 +68,10 @@ export async function listEntryQueries(): Promise<readonly EntryQuery[]> {
   const options = programs
     .flatMap((program) => [program, ...program.commands])
     .flatMap((command) => command.options.map(({ long }) => long));
+  // If a product's option has the same name, its entries come first.
+  const simulatorOptions = [...COMMANDS.values()]
+    .flatMap((command) => command.options.map(({ written }) => written.replace(/ .*/, "")))
+    .filter((name) => !options.includes(name));
   const reasons = [
     UPLOAD_REASONS,
     SOURCE_REASONS,
@@ -86,6 +93,7 @@ export async function listEntryQueries(): Promise<readonly EntryQuery[]> {
     [TARGET_KEYS, /reference\/project-file\.html#keys\./],
     [["fingerprint", "servers", "private"], /reference\/setup\.html#/],
     [options, /reference\/cli\.html#/],
+    [simulatorOptions, /dev\/simulator-commands\.html#/],
     [Object.keys(INVARIANTS), /dev\/oracle-codes\.html#/],
   ];
   return groups.flatMap(([names, url]) => Array.from(new Set(names), (name) => [name, url] as const));
