@@ -12,8 +12,8 @@ import { BenchCluster } from "../harness/cluster.ts";
 import { type BenchmarkGroup, CostsByTool, meetsTarget, type TargetCheck } from "../results.ts";
 
 export const SOAK_CHANGES = 50_000;
-/** The first half must fill the log (10,000 entries), and then contain a cycle of index collection. */
-const DATABASE_CHANGES_MIN = 25_000;
+/** The first half must reach the first compaction of the change log (20,000 entries), and a peak of the index collection. */
+const DATABASE_CHANGES_MIN = 50_000;
 /** Enough to see the peak of a cycle, which takes about 1,000 versions. */
 const SAMPLES = 500;
 const [ID, TITLE, PATH] = ["server-soak", "servers during many changes of one path", "/site/flags"];
