@@ -21,6 +21,7 @@ export function resumeDirectory(node: NodeState, directory: DirectoryConfig, ima
   invalidateReconciledDirectory(node.antiEntropy, key);
   resumeAfterHooks(node, key);
   resumeReceipts(node, key);
+  node.votes.isDirty = true; // The planner arms no timer for a directory that is not served.
   logEvent(node, "directory_added", { directory: key, images });
 }
 
