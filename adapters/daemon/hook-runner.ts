@@ -1,7 +1,6 @@
 /**
  * Runs the operator's hook commands, without a shell and as the server's user. Each command gets its own process group,
- * so that a timeout also kills its child processes. The services of `restart` and `reload` are the first steps of the
- * `after` hook, so the kernel sees one hook with one outcome.
+ * so that a timeout also kills its child processes. `systemctl` runs in the same way.
  */
 import { delimiter, isAbsolute, join } from "node:path";
 import type { HookRun } from "../../kernel/boundary/effect.ts";
@@ -12,6 +11,7 @@ import { HOOK_OUTPUT_LENGTH_MAX } from "../../kernel/core/wire/limits.ts";
 import { variablesOf } from "../../kernel/core/model/record.ts";
 import type { HookRunner } from "../runtime/ports.ts";
 import { type RunningProcess, sendSignal, startProgramWithRetry } from "../process/spawn.ts";
+import { parseSystemctlResult, systemctlArgumentsOf } from "./systemctl.ts";
 import { treeOf } from "../../kernel/storage/io/trees.ts";
 
 const KILL_GRACE_MS = 5_000;
@@ -31,15 +31,34 @@ export function createHookRunner(killGraceMs = KILL_GRACE_MS): ClosableHookRunne
   const running = new Map<OpId, AbortController>();
   let isClosed = false;
 
+  function start(op: OpId, command: Command, done: (end: HookOutcome) => void): void {
+    if (isClosed) return;
+    const stop = new AbortController();
+    running.set(op, stop);
+    const { timeoutMs } = command;
+    const timer = setTimeout(() => stop.abort(`timed out after ${timeoutMs / 1_000} s`), timeoutMs);
+    void runCommand(command, stop.signal, killGraceMs).then((end) => {
+      clearTimeout(timer);
+      running.delete(op);
+      if (!isClosed) done(end);
+    });
+  }
+
   return {
     run(op, run, done) {
-      if (isClosed) return;
-      const stop = new AbortController();
-      running.set(op, stop);
-      void runHook(run, stop, killGraceMs).then((end) => {
-        running.delete(op);
-        if (!isClosed) done(end);
-      });
+      start(op, hookCommandOf(run), done);
+    },
+    systemctl(op, request, done) {
+      const command = {
+        argv: systemctlArgumentsOf(request),
+        cwd: "/",
+        env: { ...process.env, LC_ALL: "C" }, // A refusal is recognised by its message.
+        input: new Uint8Array(),
+        timeoutMs: request.timeoutMs,
+      };
+      start(op, command, (end) =>
+        done(parseSystemctlResult(request, end, Number(process.hrtime.bigint()) / 1e6)),
+      );
     },
     end(op) {
       running.get(op)?.abort("cancelled by the server");
@@ -52,43 +71,18 @@ export function createHookRunner(killGraceMs = KILL_GRACE_MS): ClosableHookRunne
   };
 }
 
-/** Runs one hook to completion. Aborting `stop` kills it early, and the abort reason is reported as the cause. */
-async function runHook(run: HookRun, stop: AbortController, killGraceMs: number): Promise<HookOutcome> {
-  const { timeoutMs } = run.hook;
-  const timer = setTimeout(() => stop.abort(`timed out after ${timeoutMs / 1_000} s`), timeoutMs);
-  let end: HookOutcome = { kind: "ok", how: "", output: "" };
-  for (const step of stepsOf(run)) {
-    end = await runStep(step, stop.signal, killGraceMs);
-    if (end.kind === "ok") continue;
-    end = { ...end, how: step.failurePrefix + end.how };
-    break;
-  }
-  clearTimeout(timer);
-  return end;
-}
-
-/** One process of a hook. */
-type HookStep = {
+type Command = {
   readonly argv: readonly string[];
   readonly cwd: string;
   readonly env: NodeJS.ProcessEnv;
   readonly input: Uint8Array;
-  readonly failurePrefix: string;
+  readonly timeoutMs: number;
 };
 
-function* stepsOf(run: HookRun): Generator<HookStep> {
-  const { command, units = [], directory } = run.hook;
-  for (const { verb, unit } of units)
-    yield {
-      argv: ["systemctl", "--no-ask-password", verb, unit],
-      cwd: "/",
-      env: process.env,
-      input: new Uint8Array(),
-      failurePrefix: `${verb} of ${unit}: `,
-    };
-  if (command.length === 0) return;
+function hookCommandOf(run: HookRun): Command {
+  const { command, directory, timeoutMs } = run.hook;
   const imageDirectory = imageDirectoryOf(run);
-  yield {
+  return {
     argv: command.map((word) => word.replaceAll(PLACEHOLDER, imageDirectory)),
     cwd: directory ?? imageDirectory,
     env: {
@@ -97,16 +91,16 @@ function* stepsOf(run: HookRun): Generator<HookStep> {
       ...environmentOf(run, imageDirectory),
     },
     input: run.changes,
-    failurePrefix: "",
+    timeoutMs,
   };
 }
 
-async function runStep(
-  { argv, cwd, env, input }: HookStep,
+/** Runs one command to completion. Aborting `stop` kills it early, and the abort reason is reported as the cause. */
+async function runCommand(
+  { argv, cwd, env, input }: Command,
   stop: AbortSignal,
   killGraceMs: number,
 ): Promise<HookOutcome> {
-  if (stop.aborted) return { kind: "failed", how: String(stop.reason), output: "" };
   // `detached` starts a new process group.
   const started = await startProgramWithRetry(argv, { cwd, env, detached: true }, stop);
   return started.ok
@@ -184,7 +178,7 @@ function imageDirectoryOf({ place: { root, path }, stage, realPath }: HookRun): 
 }
 
 function environmentOf(
-  { event, place: location, image, old, annotations = {} }: HookRun,
+  { event, place: location, image, old, isRepair, annotations = {} }: HookRun,
   imageDirectory: string,
 ): NodeJS.ProcessEnv {
   return {
@@ -193,6 +187,7 @@ function environmentOf(
     CIRUELA_DIR: imageDirectory,
     CIRUELA_IMAGE: image,
     CIRUELA_OLD_IMAGE: old ?? "",
+    CIRUELA_REPAIR: isRepair ? "1" : "",
     ...variablesOf(annotations),
     PYTHONDONTWRITEBYTECODE: "1", // Stray `.pyc` files would make the tree differ from its index.
   };

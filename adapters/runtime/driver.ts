@@ -115,6 +115,11 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
         assert(ports.hooks !== undefined, "only a server runs hooks");
         return ports.hooks.run(op, run, (end) => feed({ kind: "hook_done", op, end }));
       }
+      case "systemctl": {
+        const { kind: _, op, ...request } = effect;
+        assert(ports.hooks !== undefined, "only a server acts on services");
+        return ports.hooks.systemctl(op, request, (result) => feed({ kind: "systemctl_done", op, result }));
+      }
       case "end_hook":
         return ports.hooks?.end(effect.op);
       case "sign":

@@ -8,6 +8,7 @@ import type { SignatureCheck } from "../../kernel/signatures/payload.ts";
 import type { Effect, HookRun, TraceEventName } from "../../kernel/boundary/effect.ts";
 import type { HookOutcome } from "../../kernel/core/model/hook-report.ts";
 import type { TraceFields } from "../../kernel/boundary/log-events.ts";
+import type { SystemctlRequest, SystemctlResult } from "../../kernel/boundary/systemd.ts";
 import type { Event } from "../../kernel/boundary/event.ts";
 import type { Address, ConnId, Digest, MonoMs, Now, OpId, UnixMs } from "../../kernel/core/model/ids.ts";
 import type { ResponseInfo } from "../../kernel/boundary/status/relay.ts";
@@ -80,9 +81,10 @@ export type HttpPort = {
   ): void;
 };
 
-/** Runs the operator's hook commands. `done` is called exactly once for each run, even after `end`. */
+/** Runs the operator's hook commands and `systemctl`. `done` is called exactly once for each run, even after `end`. */
 export type HookRunner = {
   run(op: OpId, run: HookRun, done: (end: HookOutcome) => void): void;
+  systemctl(op: OpId, request: SystemctlRequest, done: (result: SystemctlResult) => void): void;
   end(op: OpId): void;
 };
 

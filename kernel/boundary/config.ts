@@ -143,12 +143,17 @@ export type UnitAction = { readonly verb: UnitVerb; readonly unit: string };
 export type Hook = {
   /** Empty if the hook consists only of `units`. */
   readonly command: readonly string[];
-  /** The services to restart or reload before the command. They share its timeout and its outcome. */
+  /** The services to restart or reload before the command. They share its outcome, and each has its own timeout. */
   readonly units?: readonly UnitAction[];
+  /** The time for which each of `units` must stay up. The default is `DEFAULT_SETTLE_MS`. */
+  readonly settleMs?: number;
   readonly timeoutMs: number;
   /** Absolute path of the hook's working directory. Defaults to the directory of the version. */
   readonly directory?: string;
 };
+
+/** Long enough for an interpreter to load an application, and too long for our restarts to reach systemd's default start limit. */
+export const DEFAULT_SETTLE_MS = 2_000;
 
 export const DEFAULT_KEEP_LOG = 10_000;
 

@@ -10,6 +10,7 @@ import type { LogLine, TraceFields } from "./log-events.ts";
 import type { UploaderReport } from "./upload-events.ts";
 import type { Result } from "../core/base/result.ts";
 import type { KeyedMode } from "./security-mode.ts";
+import type { SystemctlRequest } from "./systemd.ts";
 import type { SignatureCheck } from "../signatures/payload.ts";
 import type { DiskRequest, ImageLocation } from "../storage/disk-requests.ts";
 import type { ByteString } from "../core/base/text.ts";
@@ -74,7 +75,9 @@ export type Effect =
     }
   /** Runs a hook command. Completes with `hook_done`. */
   | ({ readonly kind: "run_hook"; readonly op: OpId } & HookRun)
-  /** Stops a running hook. A `hook_done` event still follows. */
+  /** Queries or commands a systemd service. Completes with `systemctl_done`. */
+  | ({ readonly kind: "systemctl"; readonly op: OpId } & SystemctlRequest)
+  /** Stops a running hook or `systemctl`. The event that completes it still follows. */
   | { readonly kind: "end_hook"; readonly op: OpId }
   /** Emits a structured log event, which the simulator also observes. It has no effect on the protocol. */
   | LogLine
@@ -149,6 +152,8 @@ export type HookRun = {
   readonly image: ImageId;
   /** The previous image at the path, or null if there was none. */
   readonly old: ImageId | null;
+  /** Set if the hook runs again for the live version, because a repair or a restore has replaced its tree. */
+  readonly isRepair?: true;
   /** The version's message and metadata, if it has any. */
   readonly annotations?: Annotations;
   /** The list of changed files, as returned by the `list_changes` disk request. */

@@ -13,6 +13,7 @@ import type { FsCode, RootName } from "../storage/io/syscall-types.ts";
 import type { AuthProof, DatagramSeal, Security } from "./security-mode.ts";
 import type { ByteString } from "../core/base/text.ts";
 import type { DiskResult } from "../storage/disk-results.ts";
+import type { SystemctlResult } from "./systemd.ts";
 
 export type Event =
   /** A UDP datagram arrived. If `seal` is set, it was encrypted with a cluster key and `bytes` is the plaintext. */
@@ -78,6 +79,7 @@ export type Event =
       readonly date?: UnixMs;
     })
   | { readonly kind: "hook_done"; readonly op: OpId; readonly end: HookOutcome }
+  | { readonly kind: "systemctl_done"; readonly op: OpId; readonly result: SystemctlResult }
   | { readonly kind: "keys_changed"; readonly keys: KeyRing }
   /** `ciruela setup` has applied a configuration. Null, as at the start, if the server has no record of one. */
   | { readonly kind: "applied_changed"; readonly applied: AppliedConfig | null }

@@ -2,6 +2,7 @@
 import { isAbsolute, resolve } from "node:path";
 import { isMap, isScalar, type Node } from "yaml";
 import {
+  DEFAULT_SETTLE_MS,
   type DirectorySettings,
   type Hook,
   type ServerSettings,
@@ -32,6 +33,7 @@ import { readVoterSettings, VOTER_OPTIONS, type VoterSettings } from "./voter-se
 export const IMAGE_OPTIONS = [
   ...HOOK_EVENTS,
   ...UNIT_VERBS,
+  "service-settle-time",
   "hook-timeout",
   "hook-directory",
   "keep-versions",
@@ -45,6 +47,7 @@ const OPTION_SPELLINGS = optionSpellings(IMAGE_OPTIONS);
 
 const DEFAULT_HOOK_TIMEOUT_MS = 60_000;
 const HOOK_TIMEOUT_MS_MAX = 24 * 3_600_000;
+const SETTLE_MS_MAX = 600_000;
 const RETAINED_VERSIONS_MAX = 100;
 /** Matches shell metacharacters, which we reject in a command given as one string because hooks run without a shell. */
 const SHELL_METACHARACTERS = /["'`$&|;<>()*?\\]/;
@@ -59,6 +62,7 @@ export type ImageSettings = Pick<ServerSettings, "everywhere" | "directories">;
 type RawImageSettings = {
   readonly commands: ByHookEvent<readonly string[] | null>;
   readonly units: readonly UnitAction[];
+  readonly settleMs: number;
   readonly timeoutMs: number;
   readonly directory: string | null;
   readonly keepVersions: number;
@@ -69,6 +73,7 @@ type RawImageSettings = {
 const DEFAULT_RAW_SETTINGS: RawImageSettings = {
   commands: byHookEvent(() => null),
   units: [],
+  settleMs: DEFAULT_SETTLE_MS,
   timeoutMs: DEFAULT_HOOK_TIMEOUT_MS,
   directory: null,
   keepVersions: 0,
@@ -120,12 +125,14 @@ export function readImageSettings<Other extends string>(
 }
 
 function resolveSettings(raw: RawImageSettings): DirectorySettings {
-  const { commands, units, timeoutMs, directory, keepVersions, mtimeStepMs, voting, records } = raw;
+  const { commands, units, settleMs, timeoutMs, directory, keepVersions, mtimeStepMs, voting, records } = raw;
   const hookOf = (command: readonly string[] | null): Hook | null =>
     command === null ? null : { command, timeoutMs, ...(directory === null ? {} : { directory }) };
   return {
     ...byHookEvent((event) => hookOf(commands[event])),
-    ...(units.length > 0 && { after: { command: [], timeoutMs, ...hookOf(commands.after), units } }),
+    ...(units.length > 0 && {
+      after: { command: [], timeoutMs, ...hookOf(commands.after), units, settleMs },
+    }),
     keepVersions,
     ...(mtimeStepMs !== null && { mtimeStepMs }),
     ...voting,
@@ -172,6 +179,7 @@ function readRawSettings<Other extends string>(
   return {
     commands: byHookEvent(commandAt),
     units: readUnitActions(values, report, inherited.units),
+    settleMs: number("service-settle-time", parseSettleTime) ?? inherited.settleMs,
     timeoutMs: number("hook-timeout", parseTimeout) ?? inherited.timeoutMs,
     directory:
       directory === null
@@ -205,6 +213,12 @@ function parseTimeout(text: string): Result<number, string> {
   const duration = parseDuration(text);
   if (!duration.ok || (duration.value >= 1_000 && duration.value <= HOOK_TIMEOUT_MS_MAX)) return duration;
   return errorResult("bad_duration", "use a duration from 1 second to 1 day");
+}
+
+function parseSettleTime(text: string): Result<number, string> {
+  const duration = parseDuration(text);
+  if (!duration.ok || duration.value <= SETTLE_MS_MAX) return duration;
+  return errorResult("bad_duration", "use a duration from 0s to 10 minutes");
 }
 
 function parseMtimeStep(text: string): Result<number, string> {

@@ -327,6 +327,8 @@ function handle(node: NodeState, event: Event): void {
         handleHookExit(node, event.op, waiting, event.end);
       return;
     }
+    case "systemctl_done":
+      return;
     case "datagram_unopened":
       return handleUndecryptableDatagram(node, event.from);
     case "security_changed":
