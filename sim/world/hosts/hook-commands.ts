@@ -1,11 +1,15 @@
 /**
- * Simulates the hook commands of one host. Each command takes virtual time, and dies with the process that started it.
+ * Simulates the hook commands and `systemctl` of one host. Each command takes virtual time, and dies with the process that
+ * started it. A job that has reached systemd continues.
  */
 import type { HookRunner } from "../../../adapters/runtime/ports.ts";
 import type { HookRun } from "../../../kernel/boundary/effect.ts";
 import type { HookOutcome } from "../../../kernel/core/model/hook-report.ts";
 import type { OpId } from "../../../kernel/core/model/ids.ts";
-import type { Prng } from "../../../kernel/core/base/prng.ts";
+import { assert } from "../../../kernel/core/base/assert.ts";
+import { type Prng, randomBelow } from "../../../kernel/core/base/prng.ts";
+import type { SimSystemd } from "./systemd.ts";
+import { MILLISECOND } from "./timeline.ts";
 
 /** The behaviour of one hook command: `end` returns its result after `micros`, unless the server cancels it first. */
 export type SimHookCommand = { readonly micros: number; readonly end: () => HookOutcome };
@@ -13,6 +17,7 @@ export type HookCommandFactory = (run: HookRun, draw: Prng) => SimHookCommand;
 
 export type HookEnvironment = {
   readonly commandOf: HookCommandFactory;
+  readonly systemd: SimSystemd | undefined;
   readonly draw: () => Prng;
   /** Schedules a callback, which is dropped if the process exits first. */
   readonly after: (micros: number, run: () => void) => void;
@@ -25,9 +30,11 @@ export type HookEnvironment = {
 export type SimHookRunner = HookRunner & { count(): number };
 
 const CANCEL_MICROS = 2_000; // time that a cancelled command takes to exit
+/** The longest time that `systemctl` takes to reach systemd, and again to exit. */
+const SYSTEMCTL_MICROS_MAX = 15_000;
 
 export function createSimHookRunner(environment: HookEnvironment): SimHookRunner {
-  const { commandOf, draw, after, whenRunning, changed } = environment;
+  const { commandOf, systemd, draw, after, whenRunning, changed } = environment;
   const running = new Map<OpId, (end: HookOutcome) => void>();
 
   function remove(op: OpId): boolean {
@@ -46,6 +53,22 @@ export function createSimHookRunner(environment: HookEnvironment): SimHookRunner
         const result = end(); // The command finishes now, even if a paused server receives the result later.
         whenRunning(() => done(result));
       });
+    },
+    systemctl(op, request, done) {
+      assert(systemd !== undefined, "a server lists only installed units");
+      const prng = draw();
+      const finish: typeof done = (result) => void (remove(op) && whenRunning(() => done(result)));
+      running.set(op, done);
+      changed();
+      after(randomBelow(prng, SYSTEMCTL_MICROS_MAX), () => {
+        if (!running.has(op)) return;
+        systemd.execute(request, (result) =>
+          after(randomBelow(prng, SYSTEMCTL_MICROS_MAX), () => finish(result)),
+        );
+        changed();
+      });
+      const how = `timed out after ${request.timeoutMs / 1_000} s`;
+      after(request.timeoutMs * MILLISECOND, () => finish({ kind: "failed", how, output: "" }));
     },
     end(op) {
       const done = running.get(op);

@@ -17,6 +17,7 @@ import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { HttpHandler } from "../network/http-relay.ts";
 import type { HostClock } from "./clock.ts";
 import type { HookCommandFactory } from "./hook-commands.ts";
+import type { SimSystemd } from "./systemd.ts";
 import type { ServerMemory } from "../../../kernel/client/pool/server-memory.ts";
 import type { CpuModel } from "./cpu-model.ts";
 import type { Crypto } from "../determinism/cached-crypto.ts";
@@ -84,6 +85,8 @@ export type HostSpec = {
   readonly boot: (start: Start) => Process;
   /** Simulates the operator's hook commands on this host. If it is absent, processes cannot run hooks. */
   readonly commandOf?: HookCommandFactory;
+  /** The host's services, if it has any. */
+  readonly systemd?: SimSystemd;
 };
 
 /**
@@ -178,7 +181,7 @@ export type Host = {
   /** Starts a recording. Returns false if no running process supports it, or if one is already in progress. */
   record(): boolean;
   isConnecting(): boolean;
-  /** Returns true while a hook command is running. */
+  /** Returns true while a hook command or `systemctl` is running. */
   isHooking(): boolean;
   isReconciling(): boolean;
 };

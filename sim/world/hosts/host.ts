@@ -258,11 +258,12 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
   }
 
   function createHookRunner(): SimHookRunner | null {
-    const { commandOf } = spec;
+    const { commandOf, systemd } = spec;
     const owner = incarnation;
     if (commandOf === undefined) return null;
     return createSimHookRunner({
       commandOf,
+      systemd,
       draw: () => draws.next("command", name),
       after(micros, run) {
         endpoint.turns.at(timeline.now() + micros, () => {
@@ -408,7 +409,11 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       failed: counting(stop),
       ...(sign === undefined ? {} : { signer: signerOf(sign, user) }),
       ...(commands && {
-        hooks: { run: counting((...args) => commands.run(...args)), end: counting((op) => commands.end(op)) },
+        hooks: {
+          run: counting((...args) => commands.run(...args)),
+          systemctl: counting((...args) => commands.systemctl(...args)),
+          end: counting((op) => commands.end(op)),
+        },
       }),
       reporter: { report: counting((report) => observer.reported?.(host, report)) },
       stopped: counting(stop),
@@ -476,6 +481,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     network.setState(endpoint, how === "kept" ? "closed" : "off");
     observer.changed?.(host);
     if (how === "kept") return disk.kill();
+    spec.systemd?.powerOff();
     if (typeof how === "object") {
       disk.restore(how.disk);
       observer.replaced?.(host, how.name);
@@ -499,6 +505,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
       if (running !== null) return;
       incarnation += 1;
       clock.boot();
+      spec.systemd?.boot();
       const now = clock.now();
       const seed = `${environment.seed}/${name}/${incarnation}`;
       const process = spec.boot({ host: name, seed, now, crypto });
@@ -536,6 +543,7 @@ export function createHost(spec: HostSpec, environment: HostEnvironment): Host {
     crash(how) {
       if (running === null) {
         if (typeof how !== "object") return;
+        spec.systemd?.powerOff();
         disk.restore(how.disk);
         return observer.replaced?.(host, how.name);
       }
