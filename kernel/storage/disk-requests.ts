@@ -41,6 +41,7 @@ import type { DigestCacheLookup, ScanCacheLocation } from "./source/digest-cache
 import type { AppliedExclusions, ExclusionRules } from "./source/exclusions.ts";
 import type { Observations } from "./source/stat-fingerprints.ts";
 import type { StartCheck } from "./recovery/startup-checks.ts";
+import type { PersistedServices } from "../core/wire/files/services-file.ts";
 
 /** The directory in which the trees of a configured directory have permanent real paths (`io/trees.ts`). */
 export type VersionsDirectory = {
@@ -409,6 +410,8 @@ type DiskRequestFields = {
   save_time: { time: UnixMs; listed: readonly string[] };
   /** Saves the paths that keep lists protect. */
   save_protected: { paths: readonly VPath[] };
+  /** Saves the units that the server owes a start, and whether it is joining. */
+  save_services: { state: PersistedServices };
   /** Saves the verified-file cache and writes the clean-shutdown marker. Sent at shutdown, once no other write is in progress. */
   mark_clean: object;
   /**

@@ -26,6 +26,7 @@ import type {
   RetainedTree,
   RunCopy,
 } from "./disk-requests.ts";
+import type { PersistedServices } from "../core/wire/files/services-file.ts";
 
 /**
  * The result of a disk request. On failure, `code` is an operating system error (`FsCode`) or a storage error
@@ -228,6 +229,8 @@ export type PreviousRunState = {
   readonly listed: readonly string[];
   /** The paths that keep lists protected. Absent if there were none. */
   readonly protectedPaths?: readonly VPath[];
+  /** The file `services`, if there is one. */
+  readonly services?: PersistedServices;
   /** The directories that have voter state. Absent if there are none. */
   readonly voting?: readonly string[];
 } & Pick<DirectoryInventory, "problems" | "complete" | "checks">;

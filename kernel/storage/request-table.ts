@@ -69,6 +69,7 @@ import { findDeletedTrees } from "./recovery/find-deleted-trees.ts";
 import { findModifiedPaths } from "./recovery/detect-hook-writes.ts";
 import type { DiskResult, DiskValue } from "./disk-results.ts";
 import { confirmHookTree, locateHookTree } from "./commit/hook-tree.ts";
+import { saveServices } from "./database/services.ts";
 
 /** Configuration shared by all storage routines. A client has no database, and does not use `db`. */
 export type StorageContext = {
@@ -293,6 +294,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   save_transfer: row(OWN_FILES, WRITES, saveTransfer, done),
   save_time: row(OWN_FILES, WRITES, saveTime, done),
   save_protected: row(OWN_FILES, WRITES, saveProtectedPaths, done),
+  save_services: row(OWN_FILES, WRITES, saveServices, done),
   mark_clean: row(OWN_FILES, WRITES, writeCleanShutdownMarker, done),
   // Scanning and reading a client's source directory.
   walk: row(

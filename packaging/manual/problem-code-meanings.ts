@@ -109,5 +109,9 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
   version_unreadable: "A disk error prevents the server from reading the stored version.",
   check_rejected: "The `check` hook has rejected a version.",
   after_failed: "The `after` hook has failed for a version.",
+  service_down: "A listed service has failed, or is in a crash loop.",
+  repair_hook_failed:
+    "A service or the `after` hook has failed after a repair. The version still counts as healthy.",
+  repair_without_hooks: "A version was repaired again, and its services and `after` hook did not run.",
   hook_results_unreadable: "The hook results in the database are unreadable, so new versions are on hold.",
 };

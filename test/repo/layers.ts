@@ -56,6 +56,7 @@ const SERVER_MODULES = [
   "releases/history/",
   "maintenance/space/",
   "maintenance/scrub/",
+  "releases/services/",
   "releases/hooks/",
   "monitoring/outdated-paths.ts",
   "replication/serving/",

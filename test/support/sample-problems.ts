@@ -135,6 +135,12 @@ const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields
   version_unreadable: ["damage of /site/a", DENIED],
   check_rejected: ["hooks of /site/a", { image: IMAGE, interim: false, detail: "exit code 1" }],
   after_failed: ["hooks of /site/a", { image: IMAGE, interim: false, detail: "exit code 1" }],
+  service_down: [
+    "service app.service",
+    { service: "app.service", detail: "failed", command: "journalctl -u app.service" },
+  ],
+  repair_hook_failed: ["hooks of /site/a", { image: IMAGE, detail: "exit code 1" }],
+  repair_without_hooks: ["hooks of /site/a", { image: IMAGE }],
   hook_results_unreadable: ["hooks of /site", { detail: "read: EIO" }],
 };
 

@@ -181,8 +181,12 @@ export const PROBLEMS = {
     "Stop any program, including the `check` hook, from writing into the path. If there is none, check the disk (`dmesg`, `smartctl`).",
   ],
   "hooks of PATH": [
-    "The `check` hook rejected a version, or the `after` hook failed. Also reported if the server cannot read the hook results from its database.",
+    "The `check` hook rejected a version, or the `after` hook failed, which includes `reload` and `restart`. Also reported if a repeated repair did not run `after`, or if the server cannot read the hook results from its database.",
     "Read the hook's output in the `hook_failed` log event. Deploy a corrected version, or fix the server and run `ciruela release retry`.",
+  ],
+  "service NAME": [
+    "A service in `reload` or `restart` has failed or is in a crash loop, and no `hooks of PATH` problem names it. The server checks at start-up, while it joins and after each action.",
+    "Read the service's journal. Start it, or deploy a corrected version.",
   ],
   "listing of PATH": ["A peer sent an invalid listing for this path.", "Upgrade or restart that peer."],
 } as const satisfies Readonly<Record<string, readonly [happened: string, remedy: string]>>;
@@ -191,9 +195,11 @@ export const PROBLEMS = {
  * A kind of problem, as a key of `PROBLEMS`. In a kind such as `damage of PATH`, the word in capitals is a placeholder.
  */
 export type ProblemKind = keyof typeof PROBLEMS;
-/** Replaces the placeholder in a problem kind (KEY, PATH, PLACE or ADDRESS) with any string. */
+/** Replaces the placeholder in a problem kind (KEY, PATH, PLACE, NAME or ADDRESS) with any string. */
 type WithPlaceholderFilled<Text extends string> =
-  Text extends `${infer Before}${"KEY" | "PATH" | "PLACE" | "ADDRESS"}` ? `${Before}${string}` : Text;
+  Text extends `${infer Before}${"KEY" | "PATH" | "PLACE" | "NAME" | "ADDRESS"}`
+    ? `${Before}${string}`
+    : Text;
 /** Identifies one problem: its kind with the placeholder filled in, such as `damage of /site/current`. */
 export type ProblemSubject = ProblemKind extends infer Each
   ? Each extends string
@@ -202,7 +208,7 @@ export type ProblemSubject = ProblemKind extends infer Each
   : never;
 
 const KINDS = Object.keys(PROBLEMS) as readonly ProblemKind[];
-const KIND_PREFIXES = KINDS.map((kind) => kind.replace(/(KEY|PATH|PLACE|ADDRESS)$/, ""));
+const KIND_PREFIXES = KINDS.map((kind) => kind.replace(/(KEY|PATH|PLACE|NAME|ADDRESS)$/, ""));
 
 /** Splits a subject into its kind and the value of the placeholder. The kind is null if only a later release has it. */
 export function parseSubject(about: string): { readonly kind: ProblemKind | null; readonly name: string } {

@@ -46,7 +46,9 @@ const FIELDS = {
   detail: text,
   /** The messages of further faults with the same subject. Any problem may have this field. */
   also: text,
-  /** A command that fixes the problem. */
+  /** The name of a systemd service. */
+  service: text,
+  /** A command that fixes or explains the problem. */
   command: nullableText,
   address: text,
   /** A server or client, as the message names it. */

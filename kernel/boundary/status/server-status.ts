@@ -159,6 +159,7 @@ const RELEVANCE: Readonly<Partial<Record<ProblemKind, number>>> = {
   "refused connections": 0.5, // peers have reserved connections, so any other cause is more likely
   "keep list of KEY": 0,
   "release of PATH": 0.5, // it blocks nothing, but `status` must show it
+  "service NAME": 0.5,
   "removal of PATH": 0,
   "cleanup of PATH": 0,
   "readers of PATH": 0,
@@ -228,6 +229,7 @@ export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): bo
     problem.about === "refused connections" || // some clients cannot read the version
     problem.about === "applied configuration" || // a revoked key may replace the version
     problem.about === "configuration" || // the server may not survive a restart
+    isOfKind(problem.about, ["service NAME"]) ||
     isRefusedDeletion(problem, path) ||
     isIsolationProblem(problem)
   );

@@ -37,6 +37,8 @@ export type HookOutcome = {
   readonly output: string;
 };
 
+export const HOOK_SUCCESS: HookOutcome = { kind: "ok", how: "", output: "" };
+
 /** Reason code: a version whose `after` hook failed has been replaced by another version. */
 export const AFTER_FAILED = "after_failed";
 /** Reason code for abandoning a version that the `check` hook rejected. */

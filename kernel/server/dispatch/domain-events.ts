@@ -54,8 +54,6 @@ import {
   retryAfterHook,
   hookStateForCommit,
   queueAfterHook,
-  cancelCheckHook,
-  cancelDirectoryHooks,
   discardHookReport,
 } from "../releases/hooks/persistent-state.ts";
 import { completeMessageOf } from "../releases/hooks/report-results.ts";
@@ -90,6 +88,12 @@ import { removalCauseOf } from "../records/removal-rules.ts";
 import { noteFailedVersion } from "../monitoring/problems/failed-versions.ts";
 import type { OldTreeFate } from "../../storage/disk-results.ts";
 import { isRescanning } from "../state/maintenance/directories.ts";
+import {
+  cancelCheckHook,
+  cancelDirectoryHooks,
+  dropHooksOfRemovedPath,
+  dropReplacedHooks,
+} from "../releases/hooks/cancellation.ts";
 
 export type DomainEvent =
   | ChangeEvent
@@ -207,6 +211,7 @@ function notifyReplacedClients(
 
 /** The history and the hooks each read the other's state from before the commit. */
 function updateHistoryAndHooks(node: NodeState, event: EventOfKind<"committed">): void {
+  dropReplacedHooks(node, event.download);
   const hookState = hookStateForCommit(node, event.download);
   updateHistory(node, event);
   queueAfterHook(node, event.download, hookState);
@@ -214,7 +219,10 @@ function updateHistoryAndHooks(node: NodeState, event: EventOfKind<"committed">)
 
 function updateHooks(node: NodeState, event: EventExcept<"committed" | "resigned">): void {
   if (event.kind === "directory_gone") return cancelDirectoryHooks(node, event.directory.key);
-  if (event.kind === "removed") return discardHookReport(node, event.removal);
+  if (event.kind === "removed") {
+    dropHooksOfRemovedPath(node, event.removal.path);
+    return discardHookReport(node, event.removal);
+  }
   cancelCheckHook(node, event.download);
   if (event.kind === "given_up") failCanaryOnAbort(node, event.download.path, event.download.pending);
 }

@@ -29,6 +29,7 @@ import * as space from "../maintenance/space/invariants.ts";
 import * as directories from "../maintenance/directories/invariants.ts";
 import * as history from "../releases/history/invariants.ts";
 import * as hooks from "../releases/hooks/invariants.ts";
+import * as services from "../releases/services/invariants.ts";
 import * as canary from "../releases/canary/invariants.ts";
 import * as problems from "../monitoring/problems/invariants.ts";
 import * as stalls from "../monitoring/stalls/invariants.ts";
@@ -61,6 +62,7 @@ const CHECKS: Readonly<Record<ModuleName, (node: NodeState, work: OutstandingWor
   directories: directories.assertInvariants,
   history: history.assertInvariants,
   hooks: hooks.assertInvariants,
+  services: services.assertInvariants,
   canary: canary.assertInvariants,
   problems: problems.assertInvariants,
   stalls: stalls.assertInvariants,

@@ -35,14 +35,7 @@ import { createCanaryState } from "../state/releases/canary.ts";
 import { createHooksState } from "../state/releases/hooks.ts";
 import { createWatchersState } from "../state/releases/watchers.ts";
 import { reloadSettings } from "../releases/hooks/settings-reload.ts";
-import {
-  handleChangesListed,
-  handleTreeLocated,
-  handleHookExit,
-  handleHookStatePersisted,
-  handleHookStatesLoaded,
-  runHooks,
-} from "../releases/hooks/queue.ts";
+import { handleChangesListed, handleTreeLocated, handleHookExit, runHooks } from "../releases/hooks/queue.ts";
 import { createAdmissionState } from "../state/replication/admission.ts";
 import { refreshDigests, setOwnDigest } from "../replication/anti-entropy/digests.ts";
 import { handlePeerKeys } from "../replication/anti-entropy/revoked-versions.ts";
@@ -157,6 +150,9 @@ import { handleWake } from "./timers.ts";
 import { handleConnectionClosed, handleFrame, routeResponse } from "./connections.ts";
 import { announceHookResults } from "../releases/hooks/report-results.ts";
 import type { DiskResult } from "../../storage/disk-results.ts";
+import { handleServicesSaved, handleSystemctlResult, runServices } from "../releases/services/scheduler.ts";
+import { createServicesState } from "../state/releases/services.ts";
+import { handleHookStatePersisted, handleHookStatesLoaded } from "../releases/hooks/stored-results.ts";
 
 export type { NodeState } from "../state/node-state.ts";
 export { requiresTls } from "../cluster/auth/authenticated-peers.ts";
@@ -193,6 +189,7 @@ export function createNode(config: Config, seed: string, now: Now): NodeState {
     problems: createProblemsState(),
     auth: createAuthState(config.security),
     hooks: createHooksState(),
+    services: createServicesState(),
     canary: createCanaryState(),
     stalls: createStallsState(now),
     watchers: createWatchersState(),
@@ -216,6 +213,7 @@ export function step(node: NodeState, event: Event, now: Now): readonly Effect[]
     advanceVotes(node);
     advanceCanaries(node);
     runHooks(node);
+    runServices(node);
     advanceReconciliation(node);
     if (node.records.isRemovalDue) removeDeletedPaths(node);
     admitOffers(node);
@@ -324,11 +322,15 @@ function handle(node: NodeState, event: Event): void {
     case "hook_done": {
       const waiting = takeOperation(node.runtime.operations, event.op);
       if (waiting?.kind === "hook" && node.runtime.phase === "running")
-        handleHookExit(node, event.op, waiting, event.end);
+        handleHookExit(node, event.op, event.end);
       return;
     }
-    case "systemctl_done":
+    case "systemctl_done": {
+      const waiting = takeOperation(node.runtime.operations, event.op);
+      if (waiting?.kind === "systemctl" && node.runtime.phase === "running")
+        handleSystemctlResult(node, waiting.unit, event.result);
       return;
+    }
     case "datagram_unopened":
       return handleUndecryptableDatagram(node, event.from);
     case "security_changed":
@@ -482,6 +484,7 @@ function handleDiskResult(node: NodeState, waiting: PendingOperation, result: Di
       return handleRetainResult(node, waiting, result);
     case "save":
       if (!result.ok && waiting.what === "save_protected") recordFailedSave(node.retention);
+      if (waiting.what === "save_services") handleServicesSaved(node, result.ok);
       return;
     default:
       return;

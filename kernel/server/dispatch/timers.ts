@@ -8,7 +8,7 @@ import { beginRound, expireDeleted } from "../../gossip/state.ts";
 import { reportLostReleases } from "../records/lost-releases.ts";
 import { reportRevokedApprovals } from "../records/revoked-approvals.ts";
 import { gossipCanaries } from "../releases/canary/canary.ts";
-import { loadHookStates } from "../releases/hooks/queue.ts";
+import { loadHookStates } from "../releases/hooks/stored-results.ts";
 import { gossipRejections } from "../releases/hooks/report-results.ts";
 import { retryBlockedUploads } from "../replication/admission/admission.ts";
 import { retryAfterBackoff } from "../replication/anti-entropy/download-queue.ts";
@@ -67,6 +67,9 @@ import { isScanning } from "../maintenance/directories/scan.ts";
 import { rescanPartlyRead } from "../maintenance/directories/rescan.ts";
 import { scanDueAt } from "../state/maintenance/directories.ts";
 import { reportDifferences } from "../replication/anti-entropy/differences.ts";
+import { updateJoin } from "../replication/anti-entropy/join.ts";
+import { reviewServices } from "../releases/services/scheduler.ts";
+import { servicesWakeAt } from "../state/releases/services.ts";
 
 /** Returns the earliest time at which the server has timed work to do and needs a `wake` event. */
 export function wakeAt(node: NodeState): MonoMs {
@@ -77,7 +80,14 @@ export function wakeAt(node: NodeState): MonoMs {
   const announceAt = node.downloads.subscriptions.announceAt ?? node.gossip.rounds.nextAt;
   const votesAt = node.votes.isDirty ? node.now.mono : (node.votes.wakeAt ?? Infinity);
   const sweepAt = isBusy(node) ? node.runtime.sweepAt : node.gossip.rounds.nextAt;
-  return Math.min(node.gossip.rounds.nextAt, announceAt, sweepAt, pacingWakeAt(node), votesAt) as MonoMs;
+  return Math.min(
+    node.gossip.rounds.nextAt,
+    announceAt,
+    sweepAt,
+    pacingWakeAt(node),
+    votesAt,
+    servicesWakeAt(node.services),
+  ) as MonoMs;
 }
 
 function isBusy(node: NodeState): boolean {
@@ -149,6 +159,8 @@ function updateClusterView(node: NodeState): void {
   // The catch-up waits for a running reconciliation, but not for a log digest that is still queued for `compareLogs`.
   // In the opposite order it could end while a peer has records, such as a deletion, that we have not applied.
   updateCatchUp(node);
+  reviewServices(node);
+  updateJoin(node);
   checkDuplicateIds(node);
   checkPeerKeys(node);
   checkPeerModes(node);

@@ -46,6 +46,7 @@ import type { StallsState, ProbeOperation } from "./monitoring/stalls.ts";
 import type { DiskRequest } from "../../storage/disk-requests.ts";
 import type { AuthState, AuthOperation } from "./cluster/auth.ts";
 import type { Listing } from "../../core/wire/signed-state.ts";
+import type { ServicesOperation, ServicesState } from "./releases/services.ts";
 
 export type NodeState = {
   /** The server's configuration. It is replaced as a whole on reload. */
@@ -76,6 +77,7 @@ export type NodeState = {
   readonly problems: ProblemsState;
   readonly auth: AuthState;
   readonly hooks: HooksState;
+  readonly services: ServicesState;
   readonly canary: CanaryState;
   readonly stalls: StallsState;
   readonly watchers: WatchersState;
@@ -115,6 +117,7 @@ export type PendingOperation =
   | PresenceOperation
   | ExamineOperation
   | HooksOperation
+  | ServicesOperation
   | ProbeOperation
   | AuthOperation
   | VotesOperation

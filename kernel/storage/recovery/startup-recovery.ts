@@ -76,6 +76,7 @@ import type { DirectoryInventory, PreviousRunState } from "../disk-results.ts";
 import { lockDatabase } from "./database-lock.ts";
 import { recoverBase } from "./recover-images.ts";
 import { convertLayout } from "./convert-layout.ts";
+import { loadServices } from "../database/services.ts";
 
 type RecoverRequest = DiskRequest<"recover">;
 type AdoptRequest = DiskRequest<"adopt">;
@@ -101,6 +102,7 @@ export function* recoverDatabase(
       (yield* attempt(recovery, "database", loadTime(top, tag, reportBackup))) ?? UNKNOWN_LAST_RUN;
     const protectedPaths =
       (yield* attempt(recovery, "database", loadProtectedPaths(top, tag, reportBackup))) ?? [];
+    const services = yield* attempt(recovery, "database", loadServices(top, tag, reportBackup));
     yield* attempt(recovery, "database", checkUnconfiguredKeys(recovery, top, keys));
     // If this fails, the state is still loaded when a peer or client first needs it.
     const voting = yield* orElse([], listVotingDirectories(top, keys));
@@ -110,6 +112,7 @@ export function* recoverDatabase(
       ...(voting.length === 0 ? {} : { voting }),
       ...lastRun,
       ...(protectedPaths.length === 0 ? {} : { protectedPaths }),
+      ...(services && { services }),
       problems: recovery.problems,
       complete: recovery.complete,
       ...checksOf(recovery),

@@ -9,9 +9,10 @@
 import type { ProblemField, ProblemFields } from "../problem-fields.ts";
 import { CLUSTER_CODES } from "./cluster.ts";
 import { type CodeDefinition, type Message, textOf } from "./definition.ts";
+import { SERVICE_CODES } from "./services.ts";
 import { STORAGE_CODES } from "./storage.ts";
 
-export const PROBLEM_CODES = { ...CLUSTER_CODES, ...STORAGE_CODES } as const;
+export const PROBLEM_CODES = { ...CLUSTER_CODES, ...STORAGE_CODES, ...SERVICE_CODES } as const;
 export type ProblemCode = keyof typeof PROBLEM_CODES;
 
 export type FieldsOf<Code extends ProblemCode> = Pick<

@@ -19,9 +19,15 @@ const failure = struct({ timestamp: unsigned, image, why: advisory(text), derive
 export type HookFailureRecord = Decoded<typeof failure>;
 /**
  * A version whose `after` hook is pending. `old` is the image it replaced, or an earlier one if that image's hook never
- * ran.
+ * ran. `repair` is set if the hook runs again because the tree was replaced, and orders such runs.
  */
-const pendingHook = struct({ timestamp: unsigned, image, old: orNull(image), passed });
+const pendingHook = struct({
+  timestamp: unsigned,
+  image,
+  old: orNull(image),
+  passed,
+  repair: advisory(unsigned),
+});
 export type PendingAfterHook = Decoded<typeof pendingHook>;
 
 const FILE = struct({
@@ -32,6 +38,10 @@ const FILE = struct({
   failed: orNull(failure),
   /** The image for which the `after` hook last ran, if the committed image is another one of the same release. */
   notified: advisory(image),
+  /** The committed version, if a background repair has already queued its `after` hook once. */
+  repaired: advisory(struct({ timestamp: unsigned, image })),
+  /** The committed version, if its `after` hook has failed after the last repair or, without `why`, was skipped. */
+  stale: advisory(struct({ timestamp: unsigned, image, why: advisory(text) })),
 });
 export type PersistedHookState = Decoded<typeof FILE>;
 
@@ -39,8 +49,8 @@ export type PathHookState = { readonly path: VPath; readonly mark: PersistedHook
 
 export const EMPTY_HOOK_STATE: PersistedHookState = { owed: [], refused: null, failed: null };
 
-export function isEmptyHookState({ owed: pending, refused, failed, notified }: PersistedHookState): boolean {
-  return pending.length === 0 && refused === null && failed === null && notified === undefined;
+export function isEmptyHookState({ owed: pending, ...records }: PersistedHookState): boolean {
+  return pending.length === 0 && Object.values(records).every((each) => each === null || each === undefined);
 }
 
 export function encodeHookState(state: PersistedHookState): Uint8Array<ArrayBuffer> {

@@ -3,7 +3,7 @@ import { keyOf } from "../../../core/model/ids.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import { basesOf, getEntry } from "../../../reconciliation/catalog.ts";
 import { forgetDamage } from "../../monitoring/problems/image-problems.ts";
-import { resumeAfterHooks } from "../../releases/hooks/queue.ts";
+import { resumeAfterHooks } from "../../releases/hooks/stored-results.ts";
 import { resumeReceipts } from "../../releases/hooks/report-results.ts";
 import { incompleteScanAt } from "../../state/maintenance/directories.ts";
 import { resumeIndexGc } from "../../state/maintenance/gc.ts";

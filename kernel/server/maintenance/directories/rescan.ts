@@ -82,7 +82,7 @@ function isIdle({ catalog, downloads, hooks, canary }: NodeState, key: string): 
   const isRestoring = ({ path, pending }: Download): boolean =>
     isMissingAt(catalog, path) && getEntry(catalog, path).committed?.image === pending.image;
   const uploads = [...downloads.running.values()].filter((each) => !isRestoring(each));
-  const paths = [...[...uploads, ...hooks.queue].map(({ path }) => path), ...hooks.running.keys()];
+  const paths = [...uploads, ...hooks.queue, ...hooks.running.map(({ job }) => job)].map(({ path }) => path);
   return canary.running.size === 0 && paths.every((path) => keyOf(path) !== key);
 }
 

@@ -26,6 +26,7 @@ import {
   nextRescanAt,
 } from "./reload.ts";
 import { applyRescan, isBusy, recordCompleteness } from "./rescan.ts";
+import { beginJoinIfEmpty } from "../../replication/anti-entropy/join.ts";
 
 /** Starts the next scan that is due, once its directory has no pending work. */
 export function scanNextDirectory(node: NodeState): void {
@@ -106,6 +107,7 @@ export function finishStartup(node: NodeState): void {
     return failStartup(node, { code: first.code, detail: reasons.map(({ detail }) => detail).join("; ") });
   enterPhase(node.runtime, "running");
   const images = startServing(node, directories);
+  beginJoinIfEmpty(node);
   if (wasClean === false && images > 0) logEvent(node, "last_run_cut", { images });
   scheduleSweep(node.runtime, node.now.mono);
   logProblemChanges(node); // log startup problems before `recovered`

@@ -56,6 +56,7 @@ import { scheduleTreeDeletion } from "../gc/deferred-deletion.ts";
 import { loadRetainedVersions } from "../../releases/history/retained-versions.ts";
 import { noteLoggedPaths } from "../../records/log-store.ts";
 import { scheduleRoundNow } from "../../../gossip/state.ts";
+import { restoreServices } from "../../state/releases/services.ts";
 
 export function handleRecoveryResult(node: NodeState, result: DiskResult): void {
   if (node.runtime.phase !== "starting") return; // the server is shutting down
@@ -66,6 +67,7 @@ export function handleRecoveryResult(node: NodeState, result: DiskResult): void 
   if (!wasClean) startScrubNow(node.scrub, node.now.mono);
   for (const key of listed) markKeepListUsed(node.retention, key);
   inheritProtectedPaths(node.retention, result.value.protectedPaths ?? []);
+  if (result.value.services !== undefined) restoreServices(node.services, result.value.services);
   const clock = checkClockAtStartup(node.retention.clock, ranUntil, node.now);
   if (clock !== null) setProblem(node, "clock", clock);
   reportScanProblems(node, { found: [], kept: [], problems, unread: [], complete, checks });

@@ -106,9 +106,10 @@ function isNeeded(node: NodeState, image: ImageId): boolean {
 
 /** Returns true if a queued, running or future `after` hook needs this image's index to compute its list of changed files. */
 function isNeededByHook({ hooks }: NodeState, image: ImageId): boolean {
-  const jobs = [...hooks.queue, ...Array.from(hooks.running.values(), ({ job }) => job)];
+  const jobs = [...hooks.queue, ...hooks.running.map(({ job }) => job)];
   return (
     jobs.some((due) => due.kind === "after" && due.old === image) ||
+    hooks.running.some(({ subject, request }) => request !== null && subject.image === image) ||
     [...hooks.persisted.values()].some(({ notified }) => notified === image)
   );
 }

@@ -46,6 +46,7 @@ import { cachedIndex } from "../../../core/index/cache.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 import { pathStateAt } from "../../state/path-state.ts";
 import { isRescanning } from "../../state/maintenance/directories.ts";
+import { noteAwaitedRepair } from "../../state/releases/hooks.ts";
 
 /** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
 const REPAIRS_MAX = 5;
@@ -220,8 +221,11 @@ function repair(node: NodeState, path: VPath): void {
  */
 export function recheckUploaded(node: NodeState, path: VPath, image: ImageId): void {
   const { committed, pending } = getEntry(node.catalog, path);
-  if (committed?.image === image && pending === null && imageFor(node, path, "count") === null)
+  if (committed?.image === image && pending === null && imageFor(node, path, "count") === null) {
+    noteAwaitedRepair(node, path);
     return runRepairs(node, [path]);
+  }
+  if (pending?.image === image) noteAwaitedRepair(node, path);
   const directory = directoryAt(node.config, path);
   if (directory === undefined) return;
   const recheck = { path, root: directory.root, image };
@@ -287,5 +291,6 @@ export function handleRecheckResult(
     return confirm(node, path, image);
   }
   markDamaged(node, path, { ...outcome, wrong: outcome.wrong });
+  noteAwaitedRepair(node, path);
   if (imageFor(node, path, "scrub") === image) runRepairs(node, [path]);
 }

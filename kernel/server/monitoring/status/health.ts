@@ -11,6 +11,7 @@ import { levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import { pathsServedElsewhere } from "../../maintenance/scrub/missing-paths.ts";
 import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
+import { joinObstacleOf } from "../../replication/anti-entropy/join.ts";
 
 export type Health = {
   readonly ok: boolean;
@@ -78,7 +79,13 @@ export function caughtUp(node: NodeState, scope: readonly VPath[] | null = null)
   const { isDone, awaited } = node.antiEntropy.catchUp;
   if (isDone || (scope !== null && awaited !== null && ![...awaited].some(matters))) {
     const reason = "missing files: other servers have paths that this server has lost";
-    return { ...(lacking.length === 0 ? ready : { ok: false, reason }), ...details };
+    if (lacking.length > 0) return { ok: false, reason, ...details };
+    const obstacle = joinObstacleOf(node, scope && matters);
+    // `ciruela setup` takes this prefix to mean that the data is complete.
+    return {
+      ...(obstacle === null ? ready : { ok: false, reason: `starting services: ${obstacle}` }),
+      ...details,
+    };
   }
   return {
     ok: false,

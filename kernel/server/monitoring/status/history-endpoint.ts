@@ -113,7 +113,9 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
     ),
     ...recordOf(version),
     ...passedFieldOf(liveHookRecordOf(node, path, version.image)),
-    ...((node.hooks.persisted.get(path)?.owed.length ?? 0) > 0 && { after_pending: true }),
+    ...(node.hooks.persisted.get(path)?.owed.some(({ repair }) => repair === undefined) && {
+      after_pending: true,
+    }),
   });
   return {
     path,

@@ -169,7 +169,9 @@ function summaryPage(node: NodeState): Json {
  */
 function afterPending({ hooks, catalog }: NodeState): Json {
   return [...hooks.persisted]
-    .flatMap(([path, { owed: pendingHooks }]) => pendingHooks.map(({ image }) => ({ path, image })))
+    .flatMap(([path, { owed }]) =>
+      Array.from(new Set(owed.map(({ image }) => image)), (image) => ({ path, image })),
+    )
     .filter(({ path, image }) => getEntry(catalog, path).committed?.image === image)
     .toSorted((a, b) => compareVPath(a.path, b.path))
     .slice(0, AFTER_PENDING_MAX);
@@ -267,11 +269,12 @@ export function commitDelayFieldsOf(
 ): { readonly [key: string]: Json } {
   const canary = canaryOf(node, path, pending);
   const machines = canary === null ? [] : awaitedServers(node, canary);
-  const due = node.hooks.running.get(path)?.job;
   return {
     waits_for: machines.map((machine) => node.gossip.view.peers.get(machine)?.name ?? machine),
     canary: canary === null ? null : canaryStepOf(canary),
-    is_checked: due?.kind === "check" && due.stage === pending.stage,
+    is_checked: node.hooks.running.some(
+      ({ job }) => job.kind === "check" && job.path === path && job.stage === pending.stage,
+    ),
   };
 }
 

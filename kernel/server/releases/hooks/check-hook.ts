@@ -39,12 +39,17 @@ export const CHECK_HOOK_HANDLER: HookHandler<"check"> = {
   /** In a canary release, the `check` hook waits until the servers in earlier steps have succeeded. */
   mustWait(node, job) {
     const download = downloadAwaitingCheck(node, job);
-    return download !== null && !canaryAllowsCommit(node, job.path, download.pending);
+    return (
+      download !== null && !isRepair(node, download) && !canaryAllowsCommit(node, job.path, download.pending)
+    );
   },
   tryResolve(node, job) {
     const download = downloadAwaitingCheck(node, job);
-    if (download === null || !isRejectedByCheck(node, job.path, download.pending)) return false;
-    abortCheckedDownload(node, download, CHECK_REFUSED);
+    if (download === null) return false;
+    if (isRepair(node, download)) proceedToCommit(node, download);
+    else if (isRejectedByCheck(node, job.path, download.pending))
+      abortCheckedDownload(node, download, CHECK_REFUSED);
+    else return false;
     return true;
   },
   onStart(node, job) {
@@ -58,6 +63,11 @@ export const CHECK_HOOK_HANDLER: HookHandler<"check"> = {
     else scanForModifications(node, download, outcome); // `tamper-check.ts` then calls `finishCheckHook`
   },
 };
+
+/** A repair is held only until the directory's hook state has been read. */
+function isRepair({ catalog }: NodeState, { path, pending }: Download): boolean {
+  return getEntry(catalog, path).committed?.image === pending.image;
+}
 
 /** Returns the download that is waiting for this `check` hook, or null if it has ended. */
 export function downloadAwaitingCheck(

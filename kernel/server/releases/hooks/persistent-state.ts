@@ -5,7 +5,7 @@
  * The hook state is persisted in `NAME.hook` before a version becomes visible, so that a restart reruns interrupted
  * hooks but not finished ones.
  */
-import { hookSettingsAt, isHookStateLoaded } from "../../state/releases/hooks.ts";
+import { hasHookStarted, hookSettingsAt, isHookStateLoaded } from "../../state/releases/hooks.ts";
 import { canaryOf } from "../canary/commit-gate.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
@@ -16,9 +16,10 @@ import {
   downloadLocationOf,
   incomingVersionOf,
 } from "../../../block-scheduling/download-state.ts";
-import { keyOf, type VPath } from "../../../core/model/ids.ts";
+import type { VPath } from "../../../core/model/ids.ts";
 import { type NodeState, type PendingOperation, requestDisk } from "../../state/node-state.ts";
 import {
+  type PendingAfterHook,
   type PersistedHookState,
   EMPTY_HOOK_STATE,
   isEmptyHookState,
@@ -31,6 +32,8 @@ import {
 } from "../../../core/model/hook-report.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import { buildHookRecordOf, hookRecordOf } from "../../state/releases/hook-record.ts";
+import { identifiedVersionAt } from "../../state/path-state.ts";
+import { isRollbackAt } from "./rollbacks.ts";
 
 /**
  * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook and its
@@ -43,14 +46,17 @@ export function hookStateForCommit(node: NodeState, download: Download): Persist
   const { committed } = getEntry(node.catalog, path);
   const { timestamp, image } = pending;
   const stillPending = before.owed.filter((each) => isSameOrResigned(committed, each));
-  // A repair of the same image does not rerun the hook.
   const isSameImage = committed?.image === image;
   const replaced = committed?.image ?? null;
   const isNew = replaced !== image;
   const hasHook = hookSettingsAt(node, path).after !== null;
   // The hook runs once for each release. If it has not succeeded yet, a later image of the release takes it over.
   const isSameRelease = committed !== null && !isSameImage && releaseIdOf(committed) === releaseIdOf(pending);
-  const isSettled = stillPending.length === 0 && before.failed === null;
+  const isSettled =
+    stillPending.length === 0 &&
+    before.failed === null &&
+    before.stale === undefined &&
+    identifiedVersionAt(node, path) !== null;
   const needsHook = isNew && hasHook && !(isSameRelease && isSettled);
   const lastRun = before.notified === undefined || before.notified === image ? replaced : before.notified;
   // If the previous version's `after` hook has not started, it is skipped. The new version's hook must then also be
@@ -74,8 +80,78 @@ export function hookStateForCommit(node: NodeState, download: Download): Persist
     refused,
     failed: keepsFailure ? before.failed : null,
     ...(notified && { notified }),
+    // A hook that has not started yet will find the repaired tree.
+    ...(isSameImage &&
+      hasHook &&
+      (skipped ? repairRecordsOf(before) : hookStateForRepair(node, path, pending, stillPending))),
   };
   return isEmptyHookState(hookState) && isEmptyHookState(before) ? null : hookState;
+}
+
+type RepairRecords = Pick<PersistedHookState, "repaired" | "stale">;
+
+export function repairRecordsOf({ repaired, stale }: RepairRecords): RepairRecords {
+  return { ...(repaired && { repaired }), ...(stale && { stale }) };
+}
+
+/**
+ * Queues the `after` hook again for a tree that a repair replaces. A hook or a service may itself cause the damage by writing into
+ * the tree, so background repairs do this only once for each version.
+ */
+function hookStateForRepair(
+  { hooks }: NodeState,
+  path: VPath,
+  { timestamp, image }: VersionRank,
+  owed: readonly PendingAfterHook[],
+): RepairRecords & Pick<PersistedHookState, "owed"> {
+  const { repaired } = hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
+  const version = { timestamp, image };
+  const isBackground = !hooks.awaitedRepairs.has(path);
+  if (isBackground && repaired?.image === image && repaired.timestamp === timestamp)
+    return { owed, repaired, stale: version };
+  return {
+    owed: withRepairHook(owed, version),
+    ...(isBackground ? { repaired: version } : repaired && { repaired }),
+  };
+}
+
+/** The replaced tree may have held anything, so the hook receives every file as added. */
+function withRepairHook(
+  owed: readonly PendingAfterHook[],
+  version: VersionRank,
+): readonly PendingAfterHook[] {
+  const repair = 1 + Math.max(0, ...owed.map((each) => each.repair ?? 0));
+  return [...owed, { ...version, old: null, repair }];
+}
+
+/** Returns true if a run of the hook makes another pending one unnecessary. */
+export function coversHook(run: PendingAfterHook, other: PendingAfterHook): boolean {
+  return (
+    isSameOrResigned(run, other) &&
+    (other.repair ?? 0) <= (run.repair ?? 0) &&
+    (run.repair === undefined) === (other.repair === undefined)
+  );
+}
+
+/** Queues the pending `after` hooks of the live version, unless they are already queued or running. */
+export function queuePendingHooks(
+  node: NodeState,
+  path: VPath,
+  live: VersionRank | null,
+  isRollback = false,
+): void {
+  const { hooks } = node;
+  const owed = hooks.persisted.get(path)?.owed.filter((each) => isSameOrResigned(live, each)) ?? [];
+  if (owed.length === 0) return;
+  const firstRun = owed.findLast(({ repair }) => repair === undefined);
+  const afterRepair = owed.findLast(({ repair }) => repair !== undefined);
+  const jobs = [...hooks.queue, ...hooks.running.flatMap(({ job, isCancelled }) => (isCancelled ? [] : job))];
+  for (const each of [firstRun, afterRepair])
+    if (
+      each !== undefined &&
+      !jobs.some((job) => job.kind === "after" && job.path === path && coversHook(job, each))
+    )
+      hooks.queue.push({ kind: "after", path, ...each, ...(isRollback && { isRollback }) });
 }
 
 /** Drops the failure that `hookStateForCommit` has kept, if the commit has made another version live. */
@@ -88,20 +164,24 @@ export function withoutReplacedFailure(
   return isReplaced ? { ...hookState, failed: null } : hookState;
 }
 
-function hasStarted({ hooks }: NodeState, path: VPath, pendingHook: VersionRank): boolean {
-  const running = hooks.running.get(path);
-  return running?.job.kind === "after" && running.op !== null && isSameOrResigned(running.job, pendingHook);
+function hasStarted({ hooks }: NodeState, path: VPath, pendingHook: PendingAfterHook): boolean {
+  return hooks.running.some(
+    (each) =>
+      each.job.kind === "after" &&
+      each.job.path === path &&
+      hasHookStarted(each) &&
+      coversHook(each.job, pendingHook),
+  );
 }
 
 /**
- * Returns true if a complete tree must wait for a `check` hook or a canary step. An image that is already live is
- * exempt.
+ * Returns true if a complete tree must wait for a `check` hook or a canary step. A repair needs
+ * neither.
  */
 export function mustHoldBeforeCommit(node: NodeState, { path, pending }: Download): boolean {
-  const { committed } = getEntry(node.catalog, path);
-  if (committed?.image === pending.image) return false;
   // Wait until the stored hook state has been read, because this version's commit would overwrite it.
   if (!isHookStateLoaded(node, path)) return true;
+  if (getEntry(node.catalog, path).committed?.image === pending.image) return false;
   return hookSettingsAt(node, path).check !== null || canaryOf(node, path, pending) !== null;
 }
 
@@ -118,14 +198,14 @@ export function queueAfterHook(
 ): void {
   const { hooks } = node;
   const { path, pending } = download;
+  hooks.awaitedRepairs.delete(path);
   if (hookState === null) return;
   cacheHookState(node, path, withoutReplacedFailure(hookState, pending));
   // Drop the queued `after` hooks of replaced versions. If such a version is restored later, it gets a new hook with
   // the correct previous version.
   for (const each of hooks.queue.splice(0))
     if (each.kind !== "after" || each.path !== path || each.image === pending.image) hooks.queue.push(each);
-  const pendingHook = hookState.owed.findLast((each) => isSameOrResigned(pending, each));
-  if (pendingHook !== undefined) hooks.queue.push({ kind: "after", path, ...pendingHook });
+  queuePendingHooks(node, path, pending, isRollbackAt(node, path, pending));
 }
 
 /** Persists a path's hook state. `target.stage` names the download that `check` rejected, and is null for `after`. */
@@ -145,22 +225,28 @@ export function persistHookState(
     ...hookState,
     owed: next?.owed ?? hookState.owed,
     ...(next?.notified && { notified: next.notified }),
+    ...(next && repairRecordsOf(next)),
   };
   requestDisk(node, { kind: "hook_marked", ...target }, { kind: "put_mark", place: location, mark: written });
 }
 
-/** Reruns a failed `after` hook when its version is re-signed, since the cause may have been fixed. */
+/** Reruns a failed or skipped `after` hook when its version is re-signed, since the cause may have been fixed. */
 export function retryAfterHook(node: NodeState, path: VPath, { timestamp, image }: VersionRank): void {
   const hookState = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
-  const { failed } = hookState;
+  const { stale, ...others } = hookState;
+  const { owed, failed } = hookState;
   const directory = directoryAt(node.config, path);
-  if (failed?.image !== image || failed.timestamp >= timestamp || directory === undefined) return;
+  const isEarlier = (each?: VersionRank | null): boolean =>
+    each?.image === image && each.timestamp < timestamp;
+  if (!(isEarlier(failed) || isEarlier(stale)) || directory === undefined) return;
   if (hookSettingsAt(node, path).after === null) return;
-  const pendingHook = { timestamp, image, old: null, ...hookRecordOf(failed) };
-  const next = { ...hookState, owed: [...hookState.owed, pendingHook], failed: null };
+  const next =
+    failed !== null && isEarlier(failed)
+      ? { ...others, owed: [...owed, { timestamp, image, old: null, ...hookRecordOf(failed) }], failed: null }
+      : { ...others, owed: withRepairHook(owed, { timestamp, image }) };
   cacheHookState(node, path, next);
   persistHookState(node, { path, image, stage: null }, next, directory);
-  node.hooks.queue.push({ kind: "after", path, ...pendingHook });
+  queuePendingHooks(node, path, { timestamp, image });
 }
 
 export function cacheHookState({ hooks }: NodeState, path: VPath, hookState: PersistedHookState): void {
@@ -195,16 +281,6 @@ export function discardHookReport(
   else hooks.reports.set(path, others);
 }
 
-/**
- * Kills the running `check` hook of a download that ended without a commit. Must be called before its tree is deleted.
- */
-export function cancelCheckHook(node: NodeState, download: Download): void {
-  const running = node.hooks.running.get(download.path);
-  if (running?.job.kind !== "check" || running.op === null) return;
-  node.effects.push({ kind: "end_hook", op: running.op });
-  scanForModifications(node, download, null);
-}
-
 /** Starts a scan for files that the `check` hook modified. Called however the hook ended. */
 export function scanForModifications(node: NodeState, download: Download, outcome: HookOutcome | null): void {
   if (download.phase.kind !== "held") return;
@@ -217,23 +293,6 @@ export function scanForModifications(node: NodeState, download: Download, outcom
 /** Returns the reason code for aborting a download that the `check` hook rejected or modified. */
 export function checkRejectionReason({ phase }: Download): string {
   return phase.kind === "held" && phase.isTouched ? CHECK_CHANGED : CHECK_REFUSED;
-}
-
-/**
- * Cancels the hooks of a directory that is no longer served. Pending hooks stay on the disk, and run when it is served
- * again.
- */
-export function cancelDirectoryHooks({ hooks, effects }: NodeState, key: string): void {
-  const isInDirectory = (path: VPath): boolean => keyOf(path) === key;
-  for (const running of hooks.running.values()) {
-    if (!isInDirectory(running.job.path)) continue;
-    running.isCancelled = true;
-    if (running.op !== null) effects.push({ kind: "end_hook", op: running.op });
-  }
-  for (const each of hooks.queue.splice(0)) if (!isInDirectory(each.path)) hooks.queue.push(each);
-  for (const paths of [hooks.persisted, hooks.reports])
-    for (const path of paths.keys()) if (isInDirectory(path)) paths.delete(path);
-  hooks.loadStatus.delete(key);
 }
 
 /** Returns true if `version` is the given version, or the same image re-signed with a later timestamp. */

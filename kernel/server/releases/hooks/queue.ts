@@ -1,18 +1,16 @@
 /**
  * The hook queue. It treats all kinds of hook alike, and delegates the specifics to `HANDLERS`.
  *
- *   queued -> its tree is located -> changed files are listed -> process runs -> finished
+ *   queued -> its tree is located -> each service is restarted or reloaded -> changed files are listed -> process runs -> finished
  *
  * Pending hooks and rejections are persisted, so that a restart reruns interrupted hooks but not finished ones.
  * Receipts for a version are sent only after its hooks have finished.
  */
-import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
-import { directoryAt } from "../../../boundary/config.ts";
-import type { HookRun } from "../../../boundary/effect.ts";
+import { DEFAULT_SETTLE_MS, directoryAt, type UnitAction } from "../../../boundary/config.ts";
 import type { HookEvent } from "../../../core/model/hook-events.ts";
-import { type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
-import { compareVPath, keyOf, type OpId, type VPath } from "../../../core/model/ids.ts";
+import { HOOK_SUCCESS, type HookOutcome } from "../../../core/model/hook-report.ts";
+import type { OpId, VPath } from "../../../core/model/ids.ts";
 import {
   type NodeState,
   type PendingOperation,
@@ -21,22 +19,21 @@ import {
 } from "../../state/node-state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
-import { setProblem } from "../../state/monitoring/problems.ts";
+import { requestUnitAction } from "../services/scheduler.ts";
 import { AFTER_HOOK_HANDLER } from "./after-hook.ts";
-import { CHECK_HOOK_HANDLER, downloadAwaitingCheck, abortCheckedDownload } from "./check-hook.ts";
+import { removeRunningHook } from "./cancellation.ts";
+import { CHECK_HOOK_HANDLER, downloadAwaitingCheck } from "./check-hook.ts";
 import type { HookHandler } from "./handler-interface.ts";
+import { isRollbackAt } from "./rollbacks.ts";
 import {
-  isSameOrResigned,
-  storeHookReport,
-  checkRejectionReason,
-  cacheHookState,
-  withoutReplacedFailure,
-} from "./persistent-state.ts";
-import { type HookJob, hookSettingsAt, hasHooks, isHookStateLoaded } from "../../state/releases/hooks.ts";
+  holdsHookSlot,
+  type HookJob,
+  hookSettingsAt,
+  type HookSubject,
+  isHookStateLoaded,
+  type RunningHook,
+} from "../../state/releases/hooks.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
-import { announceHookResults } from "./report-results.ts";
-import { updateHookProblem } from "./report-failures.ts";
-import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
 
 const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
   check: CHECK_HOOK_HANDLER,
@@ -46,94 +43,90 @@ const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
 /** Maximum number of concurrent hooks. Each may occupy a CPU core, and some servers have few. */
 export const CONCURRENT_HOOKS_MAX = 4;
 
-/** Loads the persisted hook state of directories for which it is not yet known. Called once per gossip round. */
-export function loadHookStates(node: NodeState): void {
-  for (const { key } of node.config.directories) {
-    if (!hasHooks(node, key) || node.hooks.loadStatus.has(key)) continue;
-    node.hooks.loadStatus.set(key, "asked");
-    requestDisk(node, { kind: "hook_marks", key }, { kind: "read_marks", key });
-  }
-}
-
-export function handleHookStatesLoaded(
-  node: NodeState,
-  { key }: Extract<PendingOperation, { kind: "hook_marks" }>,
-  result: DiskResult,
-): void {
-  if (!node.hooks.loadStatus.has(key)) return; // the directory is no longer served
-  const subject = `hooks of /${key}` as const;
-  if (!result.ok || result.value.kind !== "marks") {
-    node.hooks.loadStatus.delete(key); // retry in the next gossip round
-    const detail = result.ok ? "" : result.detail;
-    return setProblem(node, subject, problemOf("hook_results_unreadable", { detail }));
-  }
-  setProblem(node, subject, null);
-  node.hooks.loadStatus.set(key, "known");
-  for (const { path, mark } of result.value.marks) {
-    if (node.hooks.persisted.has(path)) continue; // newer state was written since the read
-    const { committed } = getEntry(node.catalog, path);
-    const hookState = withoutReplacedFailure(mark, committed);
-    cacheHookState(node, path, hookState);
-    updateHookProblem(node, path);
-    const { failed, refused } = hookState;
-    if (refused !== null) noteFailedVersion(node, path, refused);
-    const report = { ...EMPTY_HOOK_REPORT, after: "failed", how: failed?.why ?? "" } as const;
-    if (failed !== null) storeHookReport(node, path, failed, report); // for clients that upload the version again
-    queuePendingHook(node, path);
-  }
-  sendWithheldReceipts(node, key);
-}
-
-/** Queues the pending `after` hooks of the images that a rescan has found, which an earlier scan could not read. */
-export function resumeAfterHooks(node: NodeState, key: string): void {
-  const { persisted, running, queue } = node.hooks;
-  const queued = new Set(queue.map(({ path }) => path));
-  for (const path of [...persisted.keys()].toSorted(compareVPath))
-    if (keyOf(path) === key && !running.has(path) && !queued.has(path)) queuePendingHook(node, path);
-}
-
-function queuePendingHook(node: NodeState, path: VPath): void {
-  const { committed } = getEntry(node.catalog, path);
-  const pendingHook = node.hooks.persisted
-    .get(path)
-    ?.owed.findLast((each) => isSameOrResigned(committed, each));
-  if (pendingHook !== undefined) node.hooks.queue.push({ kind: "after", path, ...pendingHook });
-}
-
-/** Sends the receipts that were withheld from clients while the directory's hook state was loading. */
-function sendWithheldReceipts(node: NodeState, key: string): void {
-  for (const path of [...node.receipts.paths.keys()].toSorted(compareVPath)) {
-    const { committed } = getEntry(node.catalog, path);
-    if (keyOf(path) === key && committed !== null) announceHookResults(node, path, committed.image);
-  }
-}
-
-/** Starts every queued hook that is allowed to run now. */
+/** Advances the hooks that wait for services, and starts every hook that is allowed to run now. */
 export function runHooks(node: NodeState): void {
   const { hooks } = node;
-  if (hooks.queue.length === 0) return;
-  for (const job of hooks.queue.splice(0)) {
-    const isFree = hooks.running.size < CONCURRENT_HOOKS_MAX && !hooks.running.has(job.path);
-    if (isFree && isHookStateLoaded(node, job.path) && handlerOf(job).mustWait?.(node, job) !== true)
-      startHook(node, job);
-    else hooks.queue.push(job);
+  for (const running of hooks.running) {
+    const outcome = running.phase === "services" ? (running.request?.outcome ?? null) : null;
+    if (outcome === null) continue;
+    running.hasActed = true;
+    if (outcome.kind === "ok") proceed(node, running);
+    else finishHook(node, running, outcome);
   }
+  if (hooks.queue.length === 0 && !hooks.running.some(({ phase }) => phase === "ready")) return;
+  const slots = hooks.running.filter(holdsHookSlot);
+  const byPath = new Map<VPath, readonly RunningHook[]>();
+  const track = (running: RunningHook): void =>
+    void byPath.set(running.job.path, [...(byPath.get(running.job.path) ?? []), running]);
+  for (const running of hooks.running) {
+    if (running.phase === "ready" && !byPath.has(running.job.path) && slots.length < CONCURRENT_HOOKS_MAX) {
+      listChanges(node, running);
+      slots.push(running);
+    }
+    track(running);
+  }
+  for (const job of hooks.queue.splice(0)) {
+    const isFree = mayStart(node, job, byPath.get(job.path) ?? [], slots);
+    if (!isFree || !isHookStateLoaded(node, job.path) || handlerOf(job).mustWait?.(node, job) === true) {
+      hooks.queue.push(job);
+      continue;
+    }
+    const running = startHook(node, job);
+    if (running !== null) track(running);
+    if (running !== null && holdsHookSlot(running)) slots.push(running);
+  }
+}
+
+/**
+ * The hooks of a path run one at a time. The `after` hook of a faulty build may hang, so a rollback's `check` and its actions on
+ * services wait neither for that hook nor for its slot.
+ */
+function mayStart(
+  node: NodeState,
+  job: HookJob,
+  atPath: readonly RunningHook[],
+  slots: readonly RunningHook[],
+): boolean {
+  const hasUnits = hookSettingsAt(node, job.path)[job.kind]?.units !== undefined;
+  if (atPath.length === 0 && (hasUnits || slots.length < CONCURRENT_HOOKS_MAX)) return true;
+  if (atPath.some((each) => each.job.kind === "check")) return false;
+  if (job.kind === "after") return hasUnits && job.isRollback === true;
+  const download = downloadAwaitingCheck(node, job);
+  const checks = slots.filter((each) => each.job.kind === "check").length;
+  return download !== null && checks < CONCURRENT_HOOKS_MAX && isRollbackAt(node, job.path, download.pending);
 }
 
 function handlerOf({ kind: event }: HookJob): HookHandler<HookEvent> {
   return HANDLERS[event];
 }
 
-function startHook(node: NodeState, job: HookJob): void {
-  const target = hookTargetOf(node, job);
-  if (target === null) return; // the version was replaced while the hook was queued
-  if (handlerOf(job).tryResolve?.(node, job) === true) return;
-  if (hookSettingsAt(node, job.path)[job.kind] === null) return handlerOf(job).onFinish(node, job, null);
-  node.hooks.running.set(job.path, { job, op: null, isCancelled: false });
-  const { place, stage, image, old: before } = target;
+/** Returns null if the job has ended at once. */
+function startHook(node: NodeState, job: HookJob): RunningHook | null {
+  const subject = hookSubjectOf(node, job);
+  // Without a subject, the version was replaced while the hook was queued.
+  if (subject === null || handlerOf(job).tryResolve?.(node, job) === true) return null;
+  const hook = hookSettingsAt(node, job.path)[job.kind];
+  if (hook === null) {
+    handlerOf(job).onFinish(node, job, null);
+    return null;
+  }
+  const running: RunningHook = {
+    job,
+    phase: "locating",
+    units: hook.units ?? [],
+    request: null,
+    hasActed: false,
+    subject,
+    versionName: null,
+    op: null,
+    isCancelled: false,
+  };
+  node.hooks.running = [...node.hooks.running, running];
+  const { place, stage } = subject;
   if (node.directories.linked.has(place.root))
-    return requestDisk(node, { kind: "hook_tree", job }, { kind: "locate_tree", place, stage });
-  requestDisk(node, { kind: "hook_changes", job }, { kind: "list_changes", image, before });
+    requestDisk(node, { kind: "hook_tree", job }, { kind: "locate_tree", place, stage });
+  else proceed(node, running);
+  return running;
 }
 
 /** If the disk fails, an `after` hook still runs, on the deployed path. */
@@ -142,84 +135,100 @@ export function handleTreeLocated(
   { job }: Extract<PendingOperation, { kind: "hook_tree" }>,
   result: DiskResult,
 ): void {
-  const target = hookTargetOf(node, job);
-  if (target === null) return handleChangesListed(node, { kind: "hook_changes", job }, result);
+  const running = resumeHook(node, job);
+  if (running === null) return;
   if (!result.ok) logDiskFailure(node, "locate_tree", result, job.path);
-  const versionName = result.ok && result.value.kind === "located" ? result.value.entry : null;
-  const request = { kind: "list_changes", image: target.image, before: target.old } as const;
-  requestDisk(node, { kind: "hook_changes", job, ...(versionName !== null && { versionName }) }, request);
+  running.versionName = result.ok && result.value.kind === "located" ? result.value.entry : null;
+  proceed(node, running);
+}
+
+/** Requests the action on the next service or, after the last one, prepares the command. */
+function proceed(node: NodeState, running: RunningHook): void {
+  const { job, units } = running;
+  const hook = hookSettingsAt(node, job.path)[job.kind];
+  // A reload of the configuration may have removed a service since the hook began.
+  const isListed = ({ unit, verb }: UnitAction): boolean =>
+    hook?.units?.some((each) => each.unit === unit && each.verb === verb) === true;
+  const [next, ...rest] = units.filter(isListed);
+  running.units = rest;
+  if (hook !== null && next !== undefined) {
+    const { timeoutMs, settleMs = DEFAULT_SETTLE_MS } = hook;
+    const isRollback = job.kind === "after" && job.isRollback === true;
+    running.phase = "services";
+    running.request = requestUnitAction(node, { ...next, timeoutMs, settleMs, isRollback });
+  } else if (running.hasActed && !hook?.command.length) finishHook(node, running, HOOK_SUCCESS);
+  else if (running.hasActed || units.length > 0) running.phase = "ready";
+  else listChanges(node, running);
+}
+
+function listChanges(node: NodeState, running: RunningHook): void {
+  const { image, old: before } = hookSubjectOf(node, running.job) ?? running.subject;
+  running.phase = "listing";
+  requestDisk(node, { kind: "hook_changes", job: running.job }, { kind: "list_changes", image, before });
 }
 
 /** Returns the location and versions to run the hook on, or null if the hook is no longer needed. */
-function hookTargetOf(node: NodeState, job: HookJob): Omit<HookRun, "event" | "hook" | "changes"> | null {
-  const root = directoryAt(node.config, job.path)?.root;
+function hookSubjectOf(node: NodeState, job: HookJob): HookSubject | null {
+  const { path } = job;
+  const root = directoryAt(node.config, path)?.root;
   const target = handlerOf(job).targetOf(node, job);
-  return root === undefined || target === null ? null : { place: { path: job.path, root }, ...target };
+  if (root === undefined || target === null) return null;
+  const download = target.stage === null ? undefined : node.downloads.running.get(path);
+  const version = download?.pending ?? getEntry(node.catalog, path).committed;
+  const annotations = version && versionAnnotationsOf(node, path, version);
+  return { place: { path, root }, ...target, ...(annotations && { annotations }) };
+}
+
+/** Returns the hook whose disk request has ended. Returns null, and removes the hook, if it is no longer needed. */
+function resumeHook(node: NodeState, job: HookJob): RunningHook | null {
+  const running = node.hooks.running.find((each) => each.job === job);
+  if (running === undefined) return null;
+  if (!running.isCancelled && (running.hasActed || hookSubjectOf(node, job) !== null)) return running;
+  removeRunningHook(node, running);
+  return null;
 }
 
 export function handleChangesListed(
   node: NodeState,
-  { job, versionName }: Extract<PendingOperation, { kind: "hook_changes" }>,
+  { job }: Extract<PendingOperation, { kind: "hook_changes" }>,
   result: DiskResult,
 ): void {
-  const { path, kind: event } = job;
-  const running = node.hooks.running.get(path);
-  if (running?.job !== job) return;
-  if (running.isCancelled) return void node.hooks.running.delete(path);
-  const target = hookTargetOf(node, job);
-  const hook = hookSettingsAt(node, path)[event];
-  if (target === null || hook === null) {
-    node.hooks.running.delete(path);
-    node.hooks.queue.push(job); // requeue it, since the hook may no longer be configured
-    return;
+  const running = resumeHook(node, job);
+  if (running === null) return;
+  const hook = hookSettingsAt(node, job.path)[job.kind];
+  if (hook === null || hook.command.length === 0) {
+    // The configuration has changed since the hook began.
+    if (running.hasActed) return finishHook(node, running, HOOK_SUCCESS);
+    removeRunningHook(node, running);
+    return void node.hooks.queue.push(job);
   }
   handlerOf(job).onStart?.(node, job);
   const op = registerOperation(node.runtime.operations, { kind: "hook", job });
+  running.phase = "process";
   running.op = op;
   const changes = result.ok && result.value.kind === "bytes" ? result.value.bytes : new Uint8Array();
-  const { place, stage, image, old } = target;
-  const download = node.downloads.running.get(path);
-  const version =
-    stage === null || download === undefined ? getEntry(node.catalog, path).committed : download.pending;
-  const annotations = version && versionAnnotationsOf(node, path, version);
-  const versions = node.directories.linked.get(place.root)?.versions;
+  const { annotations, ...subject } = hookSubjectOf(node, job) ?? running.subject;
+  const { versionName: name } = running;
+  const versions = node.directories.linked.get(subject.place.root)?.versions;
   node.effects.push({
     kind: "run_hook",
     op,
-    event,
+    event: job.kind,
     hook,
-    place,
-    stage,
-    image,
-    old,
+    ...subject,
     changes,
-    ...(versions && versionName !== undefined && { realPath: { root: versions.root, name: versionName } }),
+    ...(versions && name !== null && { realPath: { root: versions.root, name } }),
     ...(annotations && { annotations }),
+    ...(job.kind === "after" && job.repair !== undefined && { isRepair: true }),
   });
 }
 
-export function handleHookExit(
-  node: NodeState,
-  op: OpId,
-  { job }: Extract<PendingOperation, { kind: "hook" }>,
-  outcome: HookOutcome,
-): void {
-  const { path } = job;
-  const running = node.hooks.running.get(path);
-  if (running?.op !== op) return;
-  node.hooks.running.delete(path);
-  if (running.isCancelled) return;
-  handlerOf(job).onFinish(node, job, outcome);
+export function handleHookExit(node: NodeState, op: OpId, outcome: HookOutcome): void {
+  const running = node.hooks.running.find((each) => each.op === op);
+  if (running !== undefined) finishHook(node, running, outcome);
 }
 
-/** Reports a hook's result once it is persisted, so that a restart will not run the hook again. */
-export function handleHookStatePersisted(
-  node: NodeState,
-  { path, image, stage }: Extract<PendingOperation, { kind: "hook_marked" }>,
-  result: DiskResult,
-): void {
-  if (!result.ok) logDiskFailure(node, "put_mark", result, path);
-  if (stage === null) return announceHookResults(node, path, image);
-  const download = downloadAwaitingCheck(node, { path, stage });
-  if (download !== null) abortCheckedDownload(node, download, checkRejectionReason(download));
+function finishHook(node: NodeState, running: RunningHook, outcome: HookOutcome): void {
+  removeRunningHook(node, running);
+  if (!running.isCancelled) handlerOf(running.job).onFinish(node, running.job, outcome);
 }

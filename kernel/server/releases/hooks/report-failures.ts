@@ -25,7 +25,7 @@ const OUTPUT_CHARACTERS_MAX = 300;
 
 /** Derives the hook problem of a path from the persisted hook state, and a rejection that has not been persisted. */
 export function updateHookProblem(node: NodeState, path: VPath, unsaved?: HookFailureRecord): void {
-  const { refused, failed } = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
+  const { refused, failed, stale } = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
   const { committed } = getEntry(node.catalog, path);
   const isNewer = refused !== null && (committed === null || compareVersions(refused, committed) > 0);
   const isObsolete = isNewer && isRejectionObsolete(node, path, refused);
@@ -34,6 +34,7 @@ export function updateHookProblem(node: NodeState, path: VPath, unsaved?: HookFa
   const [first, ...others] = [
     ...(rejection === null ? [] : [hookProblem("check_rejected", rejection)]),
     ...(isLive ? [hookProblem("after_failed", failed)] : []),
+    ...(stale !== undefined && stale.image === committed?.image ? [repairProblem(stale)] : []),
   ];
   const further = others.map(({ what }) => what);
   setProblem(node, `hooks of ${path}`, first === undefined ? null : withFurtherFaults(first, further));
@@ -66,6 +67,12 @@ function hookProblem(
   { image, why = "", derived }: HookFailureRecord,
 ): Problem {
   return problemOf(code, { image, interim: derived === true, detail: why });
+}
+
+function repairProblem({ image, why }: HookFailureRecord): Problem {
+  return why === undefined
+    ? problemOf("repair_without_hooks", { image })
+    : problemOf("repair_hook_failed", { image, detail: why });
 }
 
 /** Summarises a hook's exit status and last output, for the problem text and the persisted hook state. */

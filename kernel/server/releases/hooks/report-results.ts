@@ -3,7 +3,7 @@ import { getEntry } from "../../../reconciliation/catalog.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
 import { type ImageId, keyOf, type VPath } from "../../../core/model/ids.ts";
-import { isRollbackOf } from "../../../reconciliation/version-role.ts";
+import { isRollbackAt } from "./rollbacks.ts";
 import { canaryOf } from "../canary/commit-gate.ts";
 import { isHalted } from "../../state/releases/halted-rollouts.ts";
 import { imageFor } from "../../state/copy-status.ts";
@@ -43,7 +43,7 @@ function isCancelledByUser(node: NodeState, path: VPath): boolean {
   if (committed === null || hasAfterHookFailed(node, path, committed)) return false;
   if (isHalted(node, path, committed)) return true;
   const hasRolloutFailed = (canaryOf(node, path, committed)?.failed ?? null) !== null;
-  return pending !== null && isRollbackOf(pending, committed) && !hasRolloutFailed;
+  return pending !== null && isRollbackAt(node, path, pending) && !hasRolloutFailed;
 }
 
 export function completeMessageOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {

@@ -2,13 +2,14 @@
  * Remembers whether the `after` hook has ever succeeded for a build, so that an outage does not discredit a healthy release.
  *
  * Success is the default, and costs no write. A pending or failed hook carries the build's earlier result in `passed`, which moves
- * to the retained version when the version is replaced, and back when it is restored.
+ * to the retained version when the version is replaced, and back when it is restored. A run after a repair says nothing about the build.
  */
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { NodeState } from "../node-state.ts";
 import { retainedAt, type RetainedVersion } from "./history.ts";
+import { hasHookStarted } from "./hooks.ts";
 
 /** `passed` is absent if it is unknown, because an older release has stored the failure. */
 export type HookRecord = { readonly passed?: boolean };
@@ -20,16 +21,21 @@ export function hookRecordOf({ passed }: HookRecord): HookRecord {
 /** Returns the record of the live image, or null if its hook is neither pending nor has failed. */
 export function liveHookRecordOf({ hooks }: NodeState, path: VPath, image: ImageId): HookRecord | null {
   const { owed = [], failed = null } = hooks.persisted.get(path) ?? {};
-  const entry = [...owed, failed].find((each) => each?.image === image);
+  const entry = [...owed.filter(({ repair }) => repair === undefined), failed].find(
+    (each) => each?.image === image,
+  );
   return entry ? hookRecordOf(entry) : null;
 }
 
 /** Returns the record of an image while its hook is running, which may outlast its time live. */
 export function runningHookRecordOf({ hooks }: NodeState, path: VPath, image: ImageId): HookRecord | null {
-  const running = hooks.running.get(path);
-  return running?.job.kind === "after" && running.op !== null && running.job.image === image
-    ? hookRecordOf(running.job)
-    : null;
+  for (const running of hooks.running) {
+    const { job } = running;
+    const isFirstRun = job.kind === "after" && job.repair === undefined;
+    if (isFirstRun && job.path === path && job.image === image && hasHookStarted(running))
+      return hookRecordOf(job);
+  }
+  return null;
 }
 
 /** Returns the record of a retained version, or null if its hook has succeeded or it was never live. */

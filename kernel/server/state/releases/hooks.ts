@@ -1,5 +1,10 @@
 /** State of the operator's hooks: which are queued or running, and their results. */
-import { type Config, type DirectorySettings, settingsOf } from "../../../boundary/config.ts";
+import {
+  type Config,
+  type DirectorySettings,
+  settingsOf,
+  type UnitAction,
+} from "../../../boundary/config.ts";
 import { type ImageId, type OpId, type VPath, keyOf } from "../../../core/model/ids.ts";
 import type { PersistedHookState, PendingAfterHook } from "../../../core/wire/files/hook-file.ts";
 import type { VersionRef } from "../../../core/wire/files/floor-file.ts";
@@ -7,12 +12,16 @@ import type { Download } from "../../../block-scheduling/download-state.ts";
 import { type HookEvent, HOOK_EVENTS } from "../../../core/model/hook-events.ts";
 import type { HookOutcome, HookReport } from "../../../core/model/hook-report.ts";
 import type { ByteString } from "../../../core/base/text.ts";
+import type { HookRun } from "../../../boundary/effect.ts";
+import type { UnitRequest } from "./services.ts";
 
 export type HooksState = {
-  /** Queued hooks in execution order. Only one hook runs per path at a time. */
+  /** Queued hooks in execution order. */
   readonly queue: HookJob[];
-  /** The running hook of each path. */
-  readonly running: Map<VPath, RunningHook>;
+  /** The hooks that have left the queue, oldest first. A path has several only during a rollback. */
+  running: readonly RunningHook[];
+  /** The paths whose next repair an uploader has caused, so that it is no background repair. */
+  readonly awaitedRepairs: Set<VPath>;
   /** Hook results for the most recent versions of each path, newest first. */
   readonly reports: Map<VPath, readonly VersionHookReport[]>;
   /** In-memory copy of the hook state that is persisted for each path. */
@@ -42,16 +51,30 @@ export type HookJob<Event extends HookEvent = HookEvent> = {
 type HookArguments = {
   /** Arguments of a `check` hook: the stage of the download that is waiting for it. */
   readonly check: { readonly stage: string };
-  readonly after: PendingAfterHook;
+  readonly after: PendingAfterHook & { readonly isRollback?: true };
 };
 
 export type RunningHook = {
   readonly job: HookJob;
-  /** Operation ID of the hook's process. Null while its list of changed files is being computed. */
+  /** A `ready` hook has finished with its services, and waits for a slot or for an earlier hook of its path. */
+  phase: "locating" | "services" | "ready" | "listing" | "process";
+  /** The services that the hook has yet to request an action for. */
+  units: readonly UnitAction[];
+  /** The current or last request for an action. */
+  request: UnitRequest | null;
+  /** True once an action has ended. */
+  hasActed: boolean;
+  /** The version when the hook left the queue. Once a service has seen it, the command runs even if it has been replaced. */
+  readonly subject: HookSubject;
+  /** The tree's name in a versions directory. */
+  versionName: ByteString | null;
+  /** Operation ID of the hook's process. */
   op: OpId | null;
-  /** True if the directory was taken out of service while the hook ran, so that its result must be ignored. */
+  /** True if the hook waits for a disk request or a process whose result must be ignored. */
   isCancelled: boolean;
 };
+
+export type HookSubject = Pick<HookRun, "place" | "stage" | "image" | "old" | "annotations">;
 
 export type HooksOperation =
   | { readonly kind: "hook_marks"; readonly key: string }
@@ -59,7 +82,7 @@ export type HooksOperation =
   | { readonly kind: "hook_tree"; readonly job: HookJob }
   | { readonly kind: "confirm_pin"; readonly path: VPath }
   /** Computing the list of changed files that is passed to the hook. */
-  | { readonly kind: "hook_changes"; readonly job: HookJob; readonly versionName?: ByteString }
+  | { readonly kind: "hook_changes"; readonly job: HookJob }
   | { readonly kind: "hook"; readonly job: HookJob }
   /**
    * Scanning a stage for files that the `check` hook modified. `end` is the hook's outcome, or null if the server
@@ -82,7 +105,28 @@ export type HooksOperation =
     };
 
 export function createHooksState(): HooksState {
-  return { queue: [], running: new Map(), reports: new Map(), persisted: new Map(), loadStatus: new Map() };
+  return {
+    queue: [],
+    running: [],
+    awaitedRepairs: new Set(),
+    reports: new Map(),
+    persisted: new Map(),
+    loadStatus: new Map(),
+  };
+}
+
+/** Returns true if a service or the hook's command has been given the version. */
+export function hasHookStarted({ phase, hasActed, request }: RunningHook): boolean {
+  return phase === "process" || hasActed || request?.isStarted === true;
+}
+
+/** A hook that acts on services needs no slot until its command is due. */
+export function holdsHookSlot({ phase, units }: RunningHook): boolean {
+  return phase === "listing" || phase === "process" || (phase === "locating" && units.length === 0);
+}
+
+export function noteAwaitedRepair(node: HooksView, path: VPath): void {
+  if (hookSettingsAt(node, path).after !== null) node.hooks.awaitedRepairs.add(path);
 }
 
 type HooksView = { readonly config: Config; readonly hooks: HooksState };

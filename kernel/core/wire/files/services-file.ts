@@ -1,0 +1,20 @@
+/** The format of `services` in the database: the facts about listed services that must survive a restart. Older releases ignore the file. */
+import { encodeCbor } from "../cbor/codec.ts";
+import { type Decoded, decodeFile, orElse, struct, validItemsOf } from "../cbor/schema.ts";
+import { flag, text } from "../cbor/value-codecs.ts";
+
+const FILE = struct({
+  /** True if the server started without data, and `/caught-up` has not succeeded since. */
+  joining: orElse(flag, false),
+  /** The failed units that the server is about to reset and start, with the invocation that failed. */
+  starting: orElse(validItemsOf(struct({ unit: text, invocation: text })), []),
+});
+export type PersistedServices = Decoded<typeof FILE>;
+
+export function encodeServices(state: PersistedServices): Uint8Array<ArrayBuffer> {
+  return encodeCbor(FILE.encode(state));
+}
+
+export function decodeServices(bytes: Uint8Array): PersistedServices | null {
+  return decodeFile(FILE, bytes);
+}

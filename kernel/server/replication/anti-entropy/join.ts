@@ -1,0 +1,84 @@
+/**
+ * Keeps `/caught-up` failing on a new server until its applications run, and not only until it has their files.
+ *
+ *   no data -> catch-up -> each path's first `after` hook has ended -> no listed unit is down -> joined
+ *
+ * A failed `after` command blocks nothing, because it may test something that is outside this server. The join survives a
+ * restart, and so does its end: otherwise one broken build would take every restarted server out of the load balancer.
+ */
+import { settingsOf } from "../../../boundary/config.ts";
+import { keyOf, type VPath } from "../../../core/model/ids.ts";
+import { isUnitDown } from "../../releases/services/scheduler.ts";
+import { heldVersionAt } from "../../state/copy-status.ts";
+import type { NodeState } from "../../state/node-state.ts";
+import { hasPendingHook, isHookStateLoaded } from "../../state/releases/hooks.ts";
+import { type Join, markServicesChanged, unitsOfDirectory } from "../../state/releases/services.ts";
+
+/** Called when the server has scanned its disks, and whenever an empty server begins to catch up again. */
+export function beginJoinIfEmpty({ services, catalog, config }: NodeState): void {
+  if (services.join !== null || catalog.committed > 0) return;
+  if (config.directories.every(({ key }) => settingsOf(config.settings, key).after === null)) return;
+  services.join = { ended: new Set(), awaited: null };
+  markServicesChanged(services);
+}
+
+/** Ends the join once nothing is left to wait for. Called once per gossip round, after `updateCatchUp`. */
+export function updateJoin(node: NodeState): void {
+  const { services, antiEntropy } = node;
+  const { isDone, awaited: missing } = antiEntropy.catchUp;
+  if (!isDone) beginJoinIfEmpty(node);
+  const { join } = services;
+  if (join === null) return;
+  if (missing === null) {
+    join.awaited = null;
+    return;
+  }
+  const awaited = new Set([...missing, ...pathsWithFirstHook(node, join), ...directoriesWithUnitDown(node)]);
+  const before = join.awaited ?? awaited;
+  join.awaited = new Set(
+    [...before, ...awaited].filter((path) => covers(before, path) && covers(awaited, path)),
+  );
+  if (!isDone || awaited.size > 0) return;
+  services.join = null;
+  markServicesChanged(services);
+}
+
+/** Returns true if the set has the path or a directory above it. */
+function covers(paths: ReadonlySet<string>, path: string): boolean {
+  return path !== "" && (paths.has(path) || covers(paths, path.slice(0, path.lastIndexOf("/"))));
+}
+
+function pathsWithFirstHook(node: NodeState, { ended }: Join): readonly VPath[] {
+  const unread = node.catalog.committed === 0 ? [] : [...node.directories.paths];
+  const isPending = (path: VPath): boolean => {
+    const held = heldVersionAt(node, path);
+    return held !== null && !ended.has(path) && hasPendingHook(node, path, held.image);
+  };
+  return [
+    ...unread.filter((path) => !isHookStateLoaded(node, path)),
+    ...[...node.hooks.persisted.keys()].filter(isPending),
+  ];
+}
+
+/** A unit counts as down until its first query. An action changes the answer only once it has ended. */
+function directoriesWithUnitDown(node: NodeState): readonly VPath[] {
+  return [...node.directories.paths].filter((path) =>
+    unitsOfDirectory(node.config, keyOf(path)).some(({ unit: name }) => {
+      const unit = node.services.units.get(name);
+      return unit?.status === undefined || (unit.action?.wasDown ?? isUnitDown(node, unit));
+    }),
+  );
+}
+
+/** Describes what the join is waiting for, or returns null. The text names no path or unit, because it is public. */
+export function joinObstacleOf(node: NodeState, matters: ((path: string) => boolean) | null): string | null {
+  const { join } = node.services;
+  if (join === null || (matters !== null && join.awaited !== null && ![...join.awaited].some(matters)))
+    return null;
+  const isDown = [...node.services.units.values()].some(
+    (unit) => unit.action?.wasDown ?? isUnitDown(node, unit),
+  );
+  return isDown
+    ? "a listed service has failed: see `ciruela status`"
+    : "the first `after` hooks have not ended yet";
+}
