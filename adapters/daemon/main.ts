@@ -87,7 +87,7 @@ async function start(
       fileProblem(clockFile, "not a number of milliseconds", "write one whole number, such as -60000"),
     );
   if (preflightProblems.length > 0) return failWithProblems(preflightProblems);
-  const { loadConfigDirectory } = await import("./config/load-config.ts");
+  const { createVersionsDirectories, loadConfigDirectory } = await import("./config/load-config.ts");
   const { hookWarnings } = await import("./config/warnings/hook-warnings.ts");
   const { baseDirectoryWarnings } = await import("./config/warnings/directory-warnings.ts");
   const { readSavedMode } = await import("./lifecycle/security-mode-file.ts");
@@ -114,6 +114,8 @@ async function start(
     print(STDOUT, `${(hasVerdict ? lines : lines.slice(0, -1)).join("\n")}\n`);
     return EXIT_OK;
   }
+  const uncreated = createVersionsDirectories(path, config);
+  if (uncreated.length > 0) return failWithProblems(uncreated);
   const { DEFAULT_LIMITS } = await import("../../kernel/boundary/config.ts");
   const { createKeyring } = await import("../crypto/auth/keyring.ts");
   const { createLiveConfig } = await import("./watchers/live-config.ts");

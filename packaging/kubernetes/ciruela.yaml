@@ -126,7 +126,9 @@ spec:
                 .filter((name) => name.endsWith(".yaml"))
                 .map((name) => readFileSync(`/configs/${name}`, "utf8"))
                 .flatMap((text) => /^ *directory: *["']?(\/srv\/ciruela\/[^\s"']+)/m.exec(text)?.[1] ?? []);
-              for (const directory of ["/srv/ciruela", "/var/lib/ciruela", ...bases]) {
+              // The server creates a versions directory beside its base directory, so it also owns the parents.
+              const parents = bases.flatMap((base) => base.split("/").map((_, at, names) => names.slice(0, at).join("/")).slice(4));
+              for (const directory of ["/srv/ciruela", "/var/lib/ciruela", ...parents, ...bases]) {
                 mkdirSync(directory, { recursive: true });
                 chownSync(directory, 24783, 24783);
               }

@@ -4,7 +4,7 @@
  * starts.
  */
 import { X509Certificate } from "node:crypto";
-import { accessSync, constants, statSync } from "node:fs";
+import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import {
   type DirectoryConfig,
@@ -174,7 +174,9 @@ function describeHooksAndHistory(key: string, settings: ServerSettings): readonl
     ...(keepVersions === 0 ? [] : [`/${key}: previous versions kept for each path: ${keepVersions}`]),
     ...(own.versionsDirectory === undefined
       ? []
-      : [`/${key}: each path is a symbolic link to a version in ${own.versionsDirectory}`]),
+      : [
+          `/${key}: each path is a symbolic link to a version in ${own.versionsDirectory}${existsSync(own.versionsDirectory) ? "" : ", which the server will create"}`,
+        ]),
     ...(own.mtimeStepMs === 1
       ? [`/${key}: file times may differ by only 1 ms, so HTTP caches can miss a change`]
       : []),

@@ -26,6 +26,7 @@ import {
   type ParsedServerFile,
 } from "./server-file.ts";
 import { listSortedNames, readTextFile, skipDamagedLines } from "../../config/text-file.ts";
+import { createVersionsDirectory } from "./create-versions-directory.ts";
 import { misnamedFileWarnings, misnamedKeyWarnings } from "./warnings/misnamed-files.ts";
 import {
   exposesPrivateFiles,
@@ -107,7 +108,7 @@ export function loadConfigDirectory(path: string, db: string): ConfigLoadResult 
     what,
     remedy,
   });
-  const directories = withVersionsDirectories(configs.directories, settings, reserved, (...problem) =>
+  const directories = withVersionsDirectories(configs.directories, settings, reserved, db, (...problem) =>
     collector.problems.push(versionsProblem(...problem)),
   );
   const exposed = directories
@@ -159,6 +160,20 @@ export function loadConfigDirectory(path: string, db: string): ConfigLoadResult 
     toleratedProblems: [...ignoredFiles, ...toleratedProblems],
     security,
   };
+}
+
+/** Creates the missing versions directories of a configuration that is about to take effect, and returns the failures. */
+export function createVersionsDirectories(
+  path: string,
+  { directories, locators }: LoadedConfig,
+): readonly ConfigProblem[] {
+  return directories.flatMap((directory) => {
+    const fault = createVersionsDirectory(directory);
+    if (fault === null) return [];
+    const option = ["directories", directory.key, "versions-directory"] as const;
+    const what = `versions-directory ${quoteForMessage(directory.versions?.root ?? "")} ${fault[0]}`;
+    return { ...locateOption(locators, join(path, "server.yaml"), option), what, remedy: fault[1] };
+  });
 }
 
 /**

@@ -1,11 +1,17 @@
 /** Validates `versions-directory` against the other directories, and derives the relative path that deployed links use. */
 import { accessSync, closeSync, constants, fstatSync, openSync, statSync } from "node:fs";
-import { relative } from "node:path";
+import { dirname, relative } from "node:path";
 import { type DirectoryConfig, type ServerSettings, settingsOf } from "../../../kernel/boundary/config.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { quoteForMessage } from "../../config/config-problem.ts";
 import { mountIdOf } from "../../disk/linux/mount-table.ts";
 import { errnoOf, tryOr } from "../../process/io/os-error.ts";
+import {
+  CREATE_BY_HAND,
+  findCreationFault,
+  missingDirectoriesOf,
+  type VersionsFault,
+} from "./create-versions-directory.ts";
 import { overlapOf, resolveRealPath } from "./warnings/directory-overlap.ts";
 
 /** A directory that no versions directory may overlap. */
@@ -19,6 +25,7 @@ export function withVersionsDirectories(
   directories: readonly DirectoryConfig[],
   settings: ServerSettings,
   reserved: readonly ReservedDirectory[],
+  db: string,
   report: Report,
 ): readonly DirectoryConfig[] {
   const bases = directories.map(({ key, root }) => ({
@@ -39,7 +46,7 @@ export function withVersionsDirectories(
         ? [overlap, BESIDE]
         : shared !== null
           ? [`belongs to a base directory that ${shared}`, "give each base directory its own directory"]
-          : describeMountFault(base, realPath);
+          : describeDiskFault(db, key, base, realPath);
     if (fault !== null)
       report(key, `versions-directory ${quoteForMessage(root)} ${fault[0]}`, fault[1] ?? "");
     taken.push({ name: `versions directory of ${quoteForMessage(key)},`, realPath });
@@ -56,14 +63,18 @@ function describeOverlap(realPath: string, others: readonly ReservedDirectory[])
 }
 
 /** A base directory that is missing has a warning of its own, because its disk may be mounted later. */
-function describeMountFault(base: string, versions: string): readonly [what: string, remedy: string] | null {
-  const [expected, found] = [mountOf(base), mountOf(versions)];
+function describeDiskFault(db: string, key: string, base: string, versions: string): VersionsFault | null {
+  const [missing] = missingDirectoriesOf(versions);
+  const existing = missing === undefined ? versions : dirname(missing);
+  const [expected, found] = [mountOf(base), mountOf(existing)];
   if (!("mount" in expected)) return null;
   if (!("mount" in found))
     return [
       found.error === "ENOENT" ? "does not exist" : `cannot be opened (${found.error})`,
-      "create it as a directory, with the owner and mode of the base directory",
+      CREATE_BY_HAND,
     ];
+  if (found.mount === expected.mount && missing !== undefined)
+    return findCreationFault(db, key, { base, versions, parent: existing });
   if (found.mount === expected.mount)
     return isWritable(base) && !isWritable(versions)
       ? ["is not writable by the server's user", "give it the owner and mode of the base directory"]

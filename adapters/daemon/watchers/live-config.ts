@@ -22,6 +22,7 @@ import { readAppliedConfig } from "../config/applied-file.ts";
 import {
   type LoadedConfig,
   type ConfigLoadResult,
+  createVersionsDirectories,
   loadConfigDirectory,
   locateOption,
   readPeers,
@@ -201,7 +202,7 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
   return {
     poll,
     reload(log) {
-      const read = reloadFiles();
+      const read = withVersionsCreated(path, reloadFiles());
       if (read.ok) active = withActiveLayouts(path, read.config, active);
       memoisedKeyWarnings = memoiseLast();
       configuration.update(read.ok ? [] : read.problems, log, read.ok ? currentWarnings() : []);
@@ -237,6 +238,11 @@ export function createLiveConfig({ path, db, start, host, security }: LiveConfig
       ]),
     ],
   };
+}
+
+function withVersionsCreated(path: string, read: ConfigLoadResult): ConfigLoadResult {
+  const problems = read.ok ? createVersionsDirectories(path, read.config) : [];
+  return problems.length > 0 ? { ...read, ok: false, problems } : read;
 }
 
 /** A served directory keeps its layout until the next start, which converts its trees. */

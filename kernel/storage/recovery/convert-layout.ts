@@ -78,7 +78,11 @@ export function* convertLayout(db: Handle, request: DiskRequest<"adopt">): Stora
 function* readLayout(db: Handle, key: FileName): StorageRoutine<Layout | null> {
   const reading = usingPath(db, [LAYOUTS], (dir) => readBoundedFile(dir, key, RECORD_BYTES_MAX));
   const contents = yield* unless("missing", reading);
-  const record = contents?.kind === "bytes" ? decodeFile(RECORD, contents.bytes) : null;
+  return contents?.kind === "bytes" ? decodeLayout(contents.bytes) : null;
+}
+
+export function decodeLayout(bytes: Uint8Array): Layout | null {
+  const record = decodeFile(RECORD, bytes);
   return record && { ...record, root: record.root as RootName };
 }
 

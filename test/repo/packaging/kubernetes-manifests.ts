@@ -12,6 +12,7 @@ type StringMap = Readonly<Record<string, string>>;
 type Container = {
   readonly image: string;
   readonly resources?: { readonly requests?: StringMap };
+  readonly command?: readonly string[];
   readonly args?: readonly string[];
   readonly ports?: readonly { readonly name: string; readonly containerPort: number }[];
   readonly volumeMounts: readonly { readonly name: string; readonly mountPath: string }[];

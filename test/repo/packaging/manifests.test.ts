@@ -1,6 +1,7 @@
 /** Static checks of the Kubernetes manifests, CI pipeline examples and container files. */
 import { execSync } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
 import { loadAllCommands } from "../../../adapters/cli/args/command-line.ts";
@@ -33,6 +34,23 @@ test("the Kubernetes manifests parse, and their names and ports are consistent w
   expect(ports).toEqual(service.spec.ports.map(({ port }) => port));
   for (const { volumeMounts } of [server, ...spec.initContainers])
     for (const { name } of volumeMounts) expect(spec.volumes.map((volume) => volume.name)).toContain(name);
+});
+
+test("the init container gives the server the parent of each base directory, for its versions directory", () => {
+  const [{ command }] = loadDaemonSet().spec.template.spec.initContainers;
+  const owned: string[] = [];
+  const files = {
+    readdirSync: () => ["site.yaml", "shop.yaml"],
+    readFileSync: (file: string) =>
+      `directory: /srv/ciruela/${file.includes("site") ? "site" : "apps/eu/shop"}`,
+    mkdirSync() {},
+    chownSync: (path: string) => owned.push(path),
+  };
+  runInNewContext(command?.at(-1) ?? "", { require: () => files });
+  expect(owned.toSorted()).toEqual([
+    ...["", "/apps", "/apps/eu", "/apps/eu/shop", "/site"].map((each) => `/srv/ciruela${each}`),
+    "/var/lib/ciruela",
+  ]);
 });
 
 test("every Kubernetes probe leaves time to start Node.js on a busy node", () => {

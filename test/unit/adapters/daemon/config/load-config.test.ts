@@ -317,10 +317,13 @@ test.each([
   ["directories: {a: {versions-directory: none}}", null],
   ["versions-directory: BASE/a-versions", /is set for all base directories.*move it to directories/],
   ["directories: {a: {versions-directory: a-versions}}", /use an absolute path/],
+  ["directories: {a: {versions-directory: BASE/missing}}", null],
+  ["directories: {a: {versions-directory: BASE/missing/too}}", null],
   [
-    "directories: {a: {versions-directory: BASE/missing}}",
+    "directories: {a: {versions-directory: BASE/dangling}}",
     /^server.yaml:1:\d+: .* does not exist.*create it/,
   ],
+  ["directories: {a: {versions-directory: /dev/missing}}", /is on another mount/],
   ["directories: {a: {versions-directory: BASE/a/old}}", /is inside the base directory of .a./],
   ["directories: {a: {versions-directory: BASE/b}}", /is the base directory of .b./],
   ["directories: {a: {versions-directory: BASE/db/v}}", /is inside the database directory/],
@@ -331,6 +334,7 @@ test.each([
   ],
 ])("validates %s", (text, problem) => {
   for (const name of ["a", "b", "a-versions"]) mkdirSync(join(base, name));
+  symlinkSync("unmounted", join(base, "dangling"));
   for (const key of ["a", "b"])
     write({ [`configs/${key}.yaml`]: VALID_CONFIG.replace("/srv/a", join(base, key)) });
   write({ "server.yaml": text.replaceAll("BASE", base) });
