@@ -148,6 +148,8 @@ export type UploaderReport =
   | ({ readonly type: "delayed"; readonly host: string } & UploadSubject)
   /** A program had added files to the version that this one has replaced on a server. */
   | ({ readonly type: "added_files"; readonly host: string } & AddedFilesReport & UploadSubject)
+  /** The first version of a path is server code, and the server at `host` has no versions directory for it. */
+  | ({ readonly type: "code_in_place"; readonly host: Address } & ServerCode & UploadSubject)
   /** An append succeeds on at most half of the servers, and the others may have another version. */
   | ({ readonly type: "minority"; readonly confirmed: number; readonly total: number } & UploadSubject)
   /** A conditional change proceeds without a reservation, so a concurrent change can erase it, or be erased by it. */
@@ -176,6 +178,9 @@ export type UploaderReport =
     } & UploadSubject &
       UploadProgress)
   | { readonly type: "error"; readonly code: string; readonly detail: string; readonly source: string };
+
+/** `file` is the entry point, relative to the source. */
+export type ServerCode = { readonly language: "PHP" | "Python" | "Node.js"; readonly file: string };
 
 export type VotersNotice =
   /** The change waits, because the entry server cannot reach a majority of the voters. */

@@ -280,8 +280,9 @@ export class Call {
       const stuck = report.changed.filter(({ cause }) => cause === "unreachable" || cause === "no_source");
       for (const line of formatWaitingLines(report, stuck, this.#state.diagnostics)) this.#warn(null, line);
     }
-    // `#warn` drops only identical lines, but each server's line about the same added files has its own host.
-    if (isWarningReport(report) && (report.type !== "added_files" || isNewWarning(this.#state, report))) {
+    // `#warn` drops only identical lines, but each server's line about the same added files or layout has its own host.
+    const isPerServer = report.type === "added_files" || report.type === "code_in_place";
+    if (isWarningReport(report) && (!isPerServer || isNewWarning(this.#state, report))) {
       const { reason, message } = warningOf(report);
       this.#warn(reason, message);
     }

@@ -32,6 +32,10 @@ export const WARNING_REASONS = {
     "a program on the server in `host` had added files to the replaced version, and they are deleted with it; servers with the same number of files and the same first one share a warning",
     "copy them from the [hidden tree](server.md#image-directories) at once, keep such data elsewhere, and deploy a symbolic link to it",
   ],
+  no_versions_directory: [
+    "`setup`, or a path's first deployment, found PHP, Python or Node.js server code, which can mix two versions because the base directory has no versions directory",
+    "set [`versions-directory`](versions-directory.md) on every server, unless the servers do not run this code",
+  ],
   minority_append: [
     "at most half of the servers confirmed an append, so the others may have a different version at that path",
     "run `ciruela doctor` when all servers are reachable, and use `--confirm majority` for appends",
@@ -279,6 +283,10 @@ export const WARNING_REASONS = {
   key_left_behind: [
     "`setup`: a removed server was unreachable, and may still have the cluster key",
     "rotate the key if the server could return or was stolen",
+  ],
+  services_starting: [
+    "`setup`: a new server has all data, but its `after` hooks have not ended or a listed service is down, so `/caught-up` does not pass yet",
+    "run `ciruela doctor`, which reports the hooks and services that have failed",
   ],
   path_in_use: [
     "`setup`: the default path of a new target already has a version, which `sync` would replace",

@@ -85,6 +85,7 @@ export function handleRequest(node: NodeState, conn: ConnId, id: number, message
             ? { change: message.change }
             : {}),
           ...(message.type === "ReplaceDir" && message.isDated === true && { isDated: true }),
+          ...(message.type === "ReplaceDir" && message.isCode === true && { isCode: true }),
           ...(message.type === "ReplaceDir" &&
             message.ageMs !== undefined && { startedAt: node.now.mono - message.ageMs }),
         },

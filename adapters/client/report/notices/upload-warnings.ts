@@ -2,7 +2,9 @@
 import { join } from "node:path";
 import { unreachable } from "../../../../kernel/core/base/assert.ts";
 import type { UploaderReport } from "../../../../kernel/boundary/upload-events.ts";
+import { keyOf } from "../../../../kernel/core/model/ids.ts";
 import type { MissingMajority } from "../../../../kernel/core/model/votes.ts";
+import { describeMixedVersions } from "./layout-messages.ts";
 import { formatClockSkewWarning, formatSlowClockWarning } from "./upload-messages.ts";
 import { formatVoterWarning } from "./voter-messages.ts";
 import { type OutputState, shouldPrintOnce } from "../upload-state.ts";
@@ -16,6 +18,7 @@ const WARNING_TYPES = [
   "clocks",
   "delayed",
   "added_files",
+  "code_in_place",
   "minority",
   "unguarded",
   "voters",
@@ -31,6 +34,9 @@ export function isWarningReport(report: UploaderReport): report is WarningReport
 export function isNewWarning(state: OutputState, report: WarningReport): boolean {
   if (report.type === "rescan" || report.type === "clocks" || report.type === "minority") return true;
   if (report.type === "delayed") return shouldPrintOnce(state, `${report.type} ${report.path}`);
+  // The remedy is the same for every server and path of a base directory.
+  if (report.type === "code_in_place")
+    return shouldPrintOnce(state, `${report.type} ${report.cluster} ${keyOf(report.path)}`);
   // A program that writes the same files on every server causes only one warning.
   if (report.type === "added_files")
     return shouldPrintOnce(state, `${report.type} ${report.path} ${report.count} ${report.file}`);
@@ -71,6 +77,11 @@ export function warningOf(report: WarningReport): Warning {
       const files = `${quoted(file)}${count > 1 ? ` and ${count - 1} more` : ""}`;
       const message = `a program had added ${files} to ${printable(path)} on ${printable(host)}, and this deployment removes that: on each server that logs added_files_removed, copy what you need from the replaced version within a minute (it is beside the path as .tmp.*, or in the versions directory), keep such data outside the path, and deploy a symbolic link to it`;
       return { reason: "added_files_removed", message, cluster, path, image, host };
+    }
+    case "code_in_place": {
+      const { cluster, path, image, host } = report;
+      const message = describeMixedVersions(path, report, `${printable(host)} has`);
+      return { reason: "no_versions_directory", message, cluster, path, image, host };
     }
     case "minority": {
       const { cluster, path, image, confirmed, total } = report;

@@ -32,6 +32,7 @@ import {
 import { guardedConditionOf } from "../conditional/state.ts";
 import { isConflict } from "../replace-outcome.ts";
 import { failForwardedRequests } from "../source/forward-requests.ts";
+import { serverCodeOf } from "../source/server-code.ts";
 import { isLaggingRejection } from "./lagging-servers.ts";
 import { discoverServerAt } from "../cluster/apply-membership-changes.ts";
 import { TIMESTAMP_IN_FUTURE } from "../cluster/clock-skew.ts";
@@ -215,9 +216,11 @@ function sendOffer(
     ageMs: Math.max(0, Math.floor(state.now.wall - job.scanStartedAt)),
   };
   const order = connSupports(state.links, conn, "records") && (isDated ? { isDated } : age);
+  const code =
+    connSupports(state.links, conn, "records") && serverCodeOf(source.index) && ({ isCode: true } as const);
   const request: Request =
     job.mode === "replace"
-      ? { type: "ReplaceDir", oldImage, ...upload, ...change, ...order }
+      ? { type: "ReplaceDir", oldImage, ...upload, ...change, ...order, ...code }
       : { type: "AppendDir", ...upload };
   sendNotification(state, conn, { type: "PublishImage", image });
   if (!sendTransferRequest(state, transfer, conn, request, state.config.limits.requestMs * 3)) return;
@@ -283,6 +286,8 @@ export function handleUploadResponse(
     recordResponse(transfer, address, "accepted");
     server.isDone ||= hasImage;
     transfer.foundExistingImage ||= hasImage;
+    const code = message.isFirstInPlace === true ? serverCodeOf(transfer.source.index) : null;
+    if (code !== null) emitTransferReport(state, transfer, { type: "code_in_place", host: address, ...code });
     return emitTransferReport(state, transfer, { type: "accepted", host: address });
   }
   const isBehind = isLaggingRejection(transfer, reason);

@@ -168,6 +168,8 @@ export const REQUESTS = messages({
     isDated: optional(flag),
     /** Otherwise, how long the command has been running. A rollback within that time supersedes it. */
     ageMs: optional(unsigned),
+    /** Set if the image looks like server code, to request `isFirstInPlace`. Older releases ignore it. */
+    isCode: keyed("code", marker),
     record,
   },
   /** Makes the server forget the uploads on this connection, as if it had closed. Requires the `reset` feature. */
@@ -258,6 +260,8 @@ const UPLOAD_RESPONSE = {
   isScanning: keyed("scanning", marker),
   /** For an append or a conditional change, the number of listed servers that the host list may omit. */
   unseenPeers: keyed("unseen_peers", optional(unsigned)),
+  /** For a request with `isCode`, set if the path has no version yet and its base directory has no versions directory. */
+  isFirstInPlace: keyed("first_in_place", marker),
 };
 export type UploadResponse = Struct<typeof UPLOAD_RESPONSE>;
 

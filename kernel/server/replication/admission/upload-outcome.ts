@@ -167,6 +167,11 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
     isCounted ? unseenPeerEntries(node) : [],
     ({ probes }) => type === "AppendDir" || probes?.reported == null,
   );
+  const isFirstInPlace =
+    accepted &&
+    origin.isCode === true &&
+    getEntry(node.catalog, upload.path).committed === null &&
+    directoryAt(node.config, upload.path)?.versions === undefined;
   sendResponse(node, requester, {
     type,
     accepted,
@@ -175,6 +180,7 @@ export function respondToUpload(node: NodeState, upload: Upload, reason: string 
     ...(vote === undefined ? {} : { vote }),
     ...(isScanning && { isScanning }),
     ...(unseenPeers > 0 && { unseenPeers }),
+    ...(isFirstInPlace && { isFirstInPlace }),
   });
   discardPushedIndex(node.downloads, origin.conn);
   if (!accepted) return;

@@ -23,6 +23,8 @@ export type UploadOrigin =
       readonly isDated?: true;
       /** When a command that is dated after its scan has started, on this server's monotonic clock. */
       readonly startedAt?: number;
+      /** Set if the client has recognised server code in the image. */
+      readonly isCode?: true;
     }
   /** `address` is null for a pre-signed rollback, which arrives with its canary plan. */
   | { readonly kind: "peer"; readonly address: Address | null; readonly listing: string };
