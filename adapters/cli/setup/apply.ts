@@ -13,7 +13,7 @@ import { releaseOf } from "./host-state.ts";
 import { checkNetwork, probeNames, type Server } from "./network-check.ts";
 import type { ServerPlan } from "./plan.ts";
 import { directoryNameOf, uploadOf } from "./programs.ts";
-import { reportStep } from "./progress.ts";
+import { reportStep, warn } from "./progress.ts";
 import { lastLinesOf } from "./remote-shell.ts";
 import { inspectHost } from "./server-files.ts";
 import type { Session } from "./session.ts";
@@ -27,6 +27,8 @@ export type Milestones = {
   readonly onStarted: () => Promise<void>;
 };
 
+const STARTING_SERVICES = "starting services: ";
+const SERVICES_GRACE_MS = 10_000;
 const POLL_INTERVAL_MS = 250;
 const WAIT_REPORT_INTERVAL_MS = 10_000;
 
@@ -179,13 +181,45 @@ async function restart(server: Server, { reporter, command: { waitMs } }: Sessio
     );
 }
 
+/** `isStarting` means that a joining server has all data, and waits only for its hooks and services. */
+type Health = { readonly ok: boolean; readonly isStarting: boolean; readonly text: string };
+
 /** Returns null if the server does not respond. */
-async function requestHealth({
-  shell,
-}: Server): Promise<{ readonly ok: boolean; readonly text: string } | null> {
+async function requestHealth({ shell }: Server): Promise<Health | null> {
   const [, status, body = ""] =
     /^HTTP\S+ (\d+).*?\r\n\r\n(.*)/s.exec(await shell.run("check the server", ["health"])) ?? [];
-  return status === undefined ? null : { ok: status === "200", text: lastLinesOf(body) };
+  if (status === undefined) return null;
+  const isStarting = status === "503" && body.startsWith(STARTING_SERVICES);
+  return {
+    ok: status === "200",
+    isStarting,
+    text: lastLinesOf(isStarting ? (body.split("\n")[0] ?? "") : body),
+  };
+}
+
+/**
+ * Warns about the servers that a load balancer does not use yet. One that has just joined gets a short grace period,
+ * because `doctor` can report only the hooks and services that have already failed.
+ */
+export async function warnAboutStartingServices(
+  plans: readonly Plan[],
+  { reporter, command }: Session,
+): Promise<void> {
+  await forAll(plans, async ({ server, operation }) => {
+    const graceMs = operation === "join" ? Math.min(SERVICES_GRACE_MS, command.waitMs) : 0;
+    const graceEndsAt = performance.now() + graceMs;
+    let health = await requestHealth(server);
+    while (health?.isStarting === true && performance.now() < graceEndsAt) {
+      await setTimeout(POLL_INTERVAL_MS);
+      health = await requestHealth(server);
+    }
+    if (health?.isStarting === true)
+      warn(
+        reporter,
+        "services_starting",
+        `${server.label} has all data, but /caught-up does not pass yet (${health.text}): \`ciruela doctor\` reports the hooks and services that fail`,
+      );
+  });
 }
 
 async function awaitCatchUp(
@@ -199,6 +233,8 @@ async function awaitCatchUp(
     const health = await requestHealth(server);
     if (health?.ok === true)
       return isQuiet ? undefined : reportStep(reporter, server.label, "ready", "ready");
+    if (health?.isStarting === true)
+      return isQuiet ? undefined : reportStep(reporter, server.label, "ready", "has all data");
     const now = performance.now();
     if (health === null)
       fail(

@@ -39,9 +39,13 @@ const OPTIONS_FILE = "/etc/default/ciruela-server";
 const SERVER_OWNER = "ciruela:ciruela";
 
 /** @param destination a path such as /site/current, whose base directory the configuration defines */
-export function createConfiguration(destination: string, deployKeys: readonly string[]): NewConfiguration {
+export function createConfiguration(
+  destination: string,
+  deployKeys: readonly string[],
+  hasVersionsDirectory = false,
+): NewConfiguration {
   const [name = "", ...levels] = destination.split("/").slice(1);
-  const texts = Object.entries(formatNewConfiguration(name, levels.length, deployKeys));
+  const texts = Object.entries(formatNewConfiguration(name, levels.length, deployKeys, hasVersionsDirectory));
   const entries = new Map(texts.map(([file, text]) => [`${CONFIG_DIRECTORY}/${file}`, entryOf(text)]));
   const files = managedFilesIn(entries);
   const record = {

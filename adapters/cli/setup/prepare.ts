@@ -10,7 +10,13 @@ import { copyConfiguration, createConfiguration, type NewConfiguration } from ".
 import { chooseDeployKeys, requireListedKeys } from "./deploy-keys.ts";
 import { fail, forAll } from "./failure.ts";
 import type { HostArgument } from "./host-argument.ts";
-import { CONFIG_DIRECTORY, type Configuration, KEY_FILE, parseKeyLines } from "./host-state.ts";
+import {
+  CONFIG_DIRECTORY,
+  type Configuration,
+  KEY_FILE,
+  managedFilesIn,
+  parseKeyLines,
+} from "./host-state.ts";
 import type { Machine } from "./machine.ts";
 import { isMember, selectNewest } from "./membership.ts";
 import { checkNetwork, chooseAddresses, type Probes, probeNames, type Server } from "./network-check.ts";
@@ -18,6 +24,7 @@ import { checkMachines, planSetup } from "./plan.ts";
 import type { Program } from "./programs.ts";
 import { checkRequirements } from "./server-layout.ts";
 import type { Session } from "./session.ts";
+import { checkVersionsDirectory, offerVersionsDirectory } from "./source-layout.ts";
 
 /** The files that the command line names. */
 export type LocalInputs = { readonly programs: readonly Program[]; readonly givenKeys: readonly DeployKey[] };
@@ -60,8 +67,8 @@ export async function prepare(
     members.length === 0
       ? await chooseDeployKeys(command.identity ?? target?.identity ?? null, givenKeys)
       : null;
-  const founded =
-    keys && createConfiguration(target?.destination ?? command.path ?? DEFAULT_PATH, keys.lines);
+  const path = target?.destination ?? command.path ?? DEFAULT_PATH;
+  const founded = keys && createConfiguration(path, keys.lines, await offerVersionsDirectory(path, session));
   const configuration = founded?.entries ?? selectNewest(members)[0]?.state.configuration;
   const [key] = parseKeyLines(configuration?.get(KEY_FILE)?.content?.toString() ?? "");
   assert(configuration !== undefined && key !== undefined, "the configuration has a cluster key");
@@ -72,6 +79,8 @@ export async function prepare(
     configuration,
   );
   requireListedKeys(givenKeys, configuration);
+  if (founded === null && target === null)
+    checkVersionsDirectory(path, managedFilesIn(configuration), session);
   const configurationOf = (address: string): NewConfiguration =>
     founded ?? copyConfiguration(members, address);
   const otherBuilds = await findOtherBuilds(servers, programs, version);

@@ -7,6 +7,7 @@
  * release. New servers then copy the new configuration, and have caught up before the servers that they replace leave.
  * Upgrading, joining and removing a running server need every member. The other phases skip the absent ones.
  */
+import { warnAboutStartingServices } from "./apply.ts";
 import { planRepair } from "./cluster-keys.ts";
 import { applyEdit, revokeGrants, validateEdit } from "./edit/apply-edit.ts";
 import { confirmChanges } from "./edit/confirm-edit.ts";
@@ -24,6 +25,7 @@ import { findMissedServers, type Roster } from "./roster.ts";
 import { changeClusterKey, writeKeys } from "./rotate-key.ts";
 import type { NewToken } from "./edit/new-token.ts";
 import type { Session } from "./session.ts";
+import { upgradePolkitRules } from "./upgrade-polkit-rule.ts";
 
 export type SetupInputs = LocalInputs & { readonly token: NewToken | null };
 
@@ -71,10 +73,15 @@ export async function reconcile(roster: Roster, inputs: SetupInputs, session: Se
   const isLeaving = ({ shell }: Server): boolean => leaving.some((each) => each.shell === shell);
   const servers = prepared.servers.filter((each) => !isLeaving(each));
   const listed = servers.map(({ address }) => address);
+  await upgradePolkitRules(servers, session);
   if (command.dryRun) printPlans(prepared.plans, (applies && edit.isPending) || changesKey, session);
   else {
     await retireServers(prepared.servers.filter(isLeaving), prepared.servers, session);
     await recordServers(listed, servers, session);
+    await warnAboutStartingServices(
+      prepared.plans.filter(({ server }) => !isLeaving(server)),
+      session,
+    );
   }
   if (changesKey)
     await changeClusterKey(

@@ -22,7 +22,7 @@ export const POLKIT_RULE_FILE = "/etc/polkit-1/rules.d/50-ciruela.rules";
 export const DROP_IN_FILE = "/etc/systemd/system/ciruela-server.service.d/50-directories.conf";
 export const GENERATED_FILES = [POLKIT_RULE_FILE, DROP_IN_FILE];
 
-function serverSettingsOf(files: Files): ServerSettings {
+export function serverSettingsOf(files: Files): ServerSettings {
   const parsed = parseServerFile(
     `${CONFIG_DIRECTORY}/${SERVER_FILE}`,
     Buffer.from(files.get(SERVER_FILE) ?? ""),

@@ -36,16 +36,26 @@ export function formatServerFile(keepVersions = DEFAULT_KEEP_VERSIONS): string {
   return `${KEEP_VERSIONS_HEADER}keep-versions: ${keepVersions}\n${mode}`;
 }
 
+export function versionsDirectoryOf(name: string): string {
+  return `${DATA_DIRECTORY}/${name}-versions`;
+}
+
+function formatVersionsSetting(name: string): string {
+  const setting = { directories: { [name]: { "versions-directory": versionsDirectoryOf(name) } } };
+  return `# Give each version its own real path, so that a running program never mixes two versions.\n${stringify(setting, { lineWidth: 0 })}`;
+}
+
 /** Returns the files of a closed cluster, without its key and its servers. */
 export function formatNewConfiguration(
   name: string,
   levels: number,
   deployKeys: readonly string[],
+  hasVersionsDirectory = false,
 ): Readonly<Record<string, string>> {
   return {
     [`configs/${name}.yaml`]: formatDirectoryFile(name, `${DATA_DIRECTORY}/${name}`, levels),
     "master.key": `${MASTER_KEY_HEADER}${deployKeys.join("\n")}\n`,
     "peers.txt": PEERS_HEADER,
-    "server.yaml": formatServerFile(),
+    "server.yaml": formatServerFile() + (hasVersionsDirectory ? formatVersionsSetting(name) : ""),
   };
 }

@@ -14,6 +14,7 @@ import { dirname, join } from "node:path";
 import fc from "fast-check";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { parse } from "yaml";
+import { promptOf } from "../../../../../adapters/cli/session/editor-and-prompts.ts";
 import { parseHostArgument } from "../../../../../adapters/cli/setup/host-argument.ts";
 import { runSetup } from "../../../../../adapters/cli/setup/run-setup.ts";
 import { newClusterKey } from "../../../../../adapters/crypto/auth/cluster-key.ts";
@@ -25,6 +26,7 @@ vi.mock("../../../../../adapters/cli/setup/remote-shell.ts", async (original) =>
   ...(await original()),
   RemoteShell: (await import("./fake-hosts.ts")).FakeShell,
 }));
+vi.mock("../../../../../adapters/cli/session/editor-and-prompts.ts", { spy: true });
 vi.mock("../../../../../adapters/cli/setup/ssh-settings.ts", () => ({
   sshSettingOf: () => Promise.resolve(null),
 }));
@@ -540,3 +542,106 @@ test("a setup that is killed after any step completes when it is repeated, and n
     ]);
   }
 }, 300_000);
+
+describe("server code", () => {
+  const WARNING = /^warning: \/site\/current gets PHP code \("index.php"\).*versions-directory/m;
+
+  function createProject(file) {
+    enter("new");
+    mkdirSync("build");
+    writeFileSync(join("build", file), "");
+    return { hosts: HOSTS, source: "build", deployKeyFiles: [join(root, "keys.pub")] };
+  }
+
+  function answer(isYes) {
+    const prompt = vi.fn(() => Promise.resolve(isYes));
+    vi.stubEnv("CI", "");
+    vi.mocked(promptOf).mockReturnValueOnce(prompt);
+    return prompt;
+  }
+
+  test.each([true, false])(
+    "gets a versions directory in a new cluster if the answer is %s",
+    async (isYes) => {
+      resetWorld();
+      const prompt = answer(isYes);
+      const { stderr } = await succeed(createProject("index.php"));
+      expect(prompt.mock.calls).toEqual([[expect.stringContaining("PHP code (index.php)")]]);
+      expect(stderr).not.toContain("warning");
+      expect(parse(read("server.yaml")).directories).toEqual(
+        isYes ? { site: { "versions-directory": "/srv/ciruela/site-versions" } } : undefined,
+      );
+      expect(web(2).read("server.yaml")).toBe(read("server.yaml"));
+      expect(web(2).groups.has("/srv/ciruela/site-versions")).toBe(isYes);
+      const before = snapshot();
+      await succeed({});
+      expect(snapshot()).toBe(before);
+    },
+  );
+
+  test.each(["a new", "an existing"])("causes a warning without a terminal in %s cluster", async (kind) => {
+    if (kind === "a new") resetWorld();
+    expect((await succeed(createProject("index.php"))).stderr).toMatch(WARNING);
+    expect(web(1).read("server.yaml")).not.toContain("versions-directory");
+  });
+
+  test("is not assumed in a static site", async () => {
+    resetWorld();
+    expect((await succeed(createProject("index.html"))).stderr).not.toContain("warning");
+  });
+});
+
+describe("services", () => {
+  const RULE = "/etc/polkit-1/rules.d/50-ciruela.rules";
+  const ALPHA_5_RULE = `// Allows the reload and restart settings of /etc/ciruela/server.yaml.
+polkit.addRule(function (action, subject) {
+  var allowed = ["reload nginx.service", "restart app.service"];
+  if (subject.user === "ciruela" &&
+      action.id === "org.freedesktop.systemd1.manage-units" &&
+      allowed.indexOf(action.lookup("verb") + " " + action.lookup("unit")) >= 0) {
+    return polkit.Result.YES;
+  }
+});
+`;
+  const rules = (...numbers) => numbers.map((n) => web(n).files.get(RULE));
+
+  /** Returns the rule that this release writes. */
+  async function installEarlierRule() {
+    append("server.yaml", "reload: [nginx.service]\nrestart: [app.service]\n");
+    await succeed();
+    const [current] = rules(1);
+    expect(current).toContain("reset-failed app.service");
+    for (const n of [1, 2, 3]) web(n).files.set(RULE, ALPHA_5_RULE);
+    return current;
+  }
+
+  test.each([{}, { yes: true }, { hosts: ["root@web4"] }])(
+    "get the current polkit rule from a setup with %j",
+    async (options) => {
+      const current = await installEarlierRule();
+      const dryRun = await succeed({ ...options, dryRun: true });
+      expect(dryRun.stderr).toContain(`would update ${RULE}`);
+      expect(rules(1)).toEqual([ALPHA_5_RULE]);
+      expect((await succeed(options)).stderr).not.toMatch(/warning|edited/);
+      expect(rules(1, 2, 3, 4)).toEqual([current, current, current, options.hosts && current]);
+      expect([web(1).starts, (await succeed({})).stderr.includes(RULE)]).toEqual([1, false]);
+    },
+  );
+
+  test("keep the rule of a server that is not upgraded, and one that an operator has changed", async () => {
+    const current = await installEarlierRule();
+    web(1).version = "1.0.0";
+    web(2).files.set(RULE, `${ALPHA_5_RULE}// reviewed\n`);
+    await succeed({ upgrades: false });
+    expect(rules(1, 2, 3)).toEqual([ALPHA_5_RULE, `${ALPHA_5_RULE}// reviewed\n`, current]);
+  });
+
+  test("do not keep a server from joining, but missing data does", async () => {
+    web(4).health = "HTTP/1.1 503 Service Unavailable\r\n\r\ncatching up: 1 path\n";
+    expect((await setup({ hosts: ["root@web4"] })).reasons).toEqual(["unhealthy_server"]);
+    web(4).health = "HTTP/1.1 503 Service Unavailable\r\n\r\nstarting services: app.service is down\n";
+    const { stderr } = await succeed({ hosts: ["root@web4"] });
+    expect(stderr).toMatch(/^warning: root@web4 has all data, .*app.service is down/m);
+    expect([peers(1), web(4).pending]).toEqual(["web1,web2,web3,web4", ""]);
+  });
+});

@@ -15,6 +15,7 @@ class FakeHost {
   isOn = true;
   isLocked = false;
   hasSite = false;
+  health = "HTTP/1.1 200 OK\r\n\r\n";
   /** The output of a configuration check that fails. */
   rejection = null;
 
@@ -54,7 +55,7 @@ function queriesOf(host, name) {
         .map((each) => `${each} ${portOf(world.hosts.get(`web${each.at(-1)}`))} 10.0.0.${each.at(-1)}`)
         .join("\n"),
     private_groups: (...paths) => paths.map((path) => `group ${host.groups.get(path) ?? ""}`).join("\n"),
-    health: () => "HTTP/1.1 200 OK\r\n\r\n",
+    health: () => host.health,
     has_content: () => (host.hasSite ? "" : new Error("")),
     test: () => (host.hasSite ? "" : new Error("")),
     check_staged: () => (host.rejection === null ? "" : new Error(host.rejection)),
