@@ -1,7 +1,7 @@
 /** Offers a versions directory to a new cluster whose source is server code, and otherwise warns about the default layout. */
 import { existsSync, readdirSync } from "node:fs";
 import type { ServerCode } from "../../../kernel/boundary/upload-events.ts";
-import { findServerCode, NAMES_MAX } from "../../../kernel/client/upload/source/server-code.ts";
+import { findServerCode, NAMES_MAX } from "../../../kernel/client/upload/uploader.ts";
 import { keyOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import { describeMixedVersions } from "../../client/report/notices/layout-messages.ts";
 import { versionsDirectoryOf } from "../../daemon/commands/init/default-files.ts";

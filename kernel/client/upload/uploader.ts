@@ -121,6 +121,7 @@ export type {
 } from "./state.ts";
 
 export { SOURCE_EMPTY } from "./source/scan-and-sign.ts";
+export { findServerCode, NAMES_MAX } from "./source/server-code.ts";
 
 export const UPLOADER_DEFAULTS = {
   connections: 3,
