@@ -1,6 +1,11 @@
 /** Implements the commands of `.story` files. docs/dev/testing.md lists them. */
 import { EMPTY_HOOK_REPORT } from "../../../kernel/core/model/hook-report.ts";
-import { DEFAULT_LIMITS, DEFAULT_SETTINGS, type ServerSettings } from "../../../kernel/boundary/config.ts";
+import {
+  DEFAULT_LIMITS,
+  DEFAULT_SETTINGS,
+  type ServerSettings,
+  UNIT_VERBS,
+} from "../../../kernel/boundary/config.ts";
 import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
 import type { Event, DiskSpace } from "../../../kernel/boundary/event.ts";
 import { FEATURES, type Features } from "../../../kernel/core/features/feature.ts";
@@ -8,7 +13,7 @@ import { formatFeaturesHeader } from "../../../kernel/core/features/handshake-he
 import type { Address, ConnId, MachineId, VPath } from "../../../kernel/core/model/ids.ts";
 import { overviewOf } from "../../../kernel/server/monitoring/status/dashboard-data.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
-import { statusPage } from "../../../kernel/server/monitoring/status/status.ts";
+import { healthOf, statusPage } from "../../../kernel/server/monitoring/status/status.ts";
 import type { Notification, Request } from "../../../kernel/core/wire/messages/message-types.ts";
 import { encodePacket, type GossipMessage } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import {
@@ -43,7 +48,7 @@ export type Story = {
 type Command = (story: Story, given: Arguments, body: string) => void;
 
 const { configHash: _, key: __, ...DIRECTORY } = directoryOf("site");
-const HOOKS = { ...byHookEvent(() => null), keepVersions: 0 };
+const HOOKS = { ...byHookEvent(() => null), keepVersions: 0, restart: [], reload: [], settleMs: 2_000 };
 const SIGNATURES = [new Uint8Array(64).fill(9)];
 const DEFAULT_TARGET = { path: pathOf("a"), image: undefined };
 
@@ -363,7 +368,9 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   page: withoutOptions(({ scene }, { words: [path, ...fields] }) => {
     const { node } = scene.rig;
     const page =
-      path === "overview" ? overviewOf(node, [DEFAULT_TARGET.path]) : statusPage(node, String(path));
+      path === "overview"
+        ? overviewOf(node, [DEFAULT_TARGET.path])
+        : (statusPage(node, String(path)) ?? healthOf(node, String(path)));
     const selected = fields.map(
       (field) => `${String(field)}=${scene.print(selectField(page, String(field).split(".")))}`,
     );
@@ -413,12 +420,18 @@ function connOf({ scene, run }: Story, name: unknown): ConnId {
 
 /** Builds the server settings. For example, `check=lint` configures a check hook that runs `lint`. */
 function settingsOf(options: Fields): ServerSettings {
-  const { keepVersions, ...programs } = { ...HOOKS, ...options };
+  const { keepVersions, settleMs, ...programs } = { ...HOOKS, ...options };
   const hook = (program: string | null) =>
     program === null ? null : { command: [program], timeoutMs: 60_000 };
+  const units = UNIT_VERBS.flatMap((verb) => [programs[verb]].flat().map((unit) => ({ verb, unit })));
+  const after = { command: [], timeoutMs: 60_000, ...hook(programs.after), units, settleMs };
   return {
     ...DEFAULT_SETTINGS,
-    everywhere: { ...byHookEvent((event) => hook(programs[event])), keepVersions },
+    everywhere: {
+      ...byHookEvent((event) => hook(programs[event])),
+      ...(units.length > 0 && { after }),
+      keepVersions,
+    },
   };
 }
 

@@ -26,6 +26,7 @@ import type { DiskResult, DiskValue, FoundImage } from "../../../kernel/storage/
 import { type Fields, applyOptions, requireKnownName } from "./notation.ts";
 import type { StoryHarness } from "./server-harness.ts";
 import type { DecodedEffect } from "./topics.ts";
+import { repairRecordsOf } from "../../../kernel/server/releases/hooks/persistent-state.ts";
 
 type Image = Parameters<typeof stateOf>[0];
 export type Version = { readonly image: Image; readonly timestamp: number };
@@ -85,6 +86,12 @@ export function successEvent(
         end: { kind: "ok", how: "", output: "" },
         ...applyOptions({}, options),
       };
+    case "systemctl": {
+      const { substitute, ...status } = applyOptions({ ...RUNNING_UNIT, substitute: false }, options);
+      const hasStatus = effect.command === "show" && !substitute;
+      const result = { kind: "ok", how: "", output: "", ...(hasStatus && { status }) } as const;
+      return { kind: "systemctl_done", op: effect.op, result };
+    }
     case "digest":
       return { kind: "digested", op: effect.op, digest: digestOf(options) };
     case "dial":
@@ -99,6 +106,18 @@ export function successEvent(
       return respond(request, responseTo(request.fields as Request, options));
   }
 }
+
+/** The default response to `systemctl show`. */
+const RUNNING_UNIT = {
+  state: "active",
+  subState: "",
+  result: "success",
+  isOneshot: false,
+  invocation: "first",
+  restarts: 0,
+  uptimeMs: 3_600_000,
+  startLimit: { burst: 5, intervalMs: 10_000 },
+};
 
 /** Every disk error code. The `Record` type makes the compiler reject an incomplete list. */
 const DISK_ERROR_CODES: Record<Extract<DiskResult, { ok: false }>["code"], unknown> = {
@@ -142,6 +161,11 @@ export function failureEvent(request: DecodedEffect, code: string, detail: strin
         op: effect.op,
         end: { kind: code === "failed" ? code : "refused", how: "exit code 1", output: "line 3" },
       };
+    case "systemctl": {
+      const denial = code === "denied" && ({ isDenied: true } as const);
+      const result = { kind: "refused", how: "exit code 1", output: detail, ...denial } as const;
+      return { kind: "systemctl_done", op: effect.op, result };
+    }
     case "dial":
       return { kind: "conn_closed", conn: effect.conn, why: "silent" };
     default:
@@ -271,7 +295,13 @@ function diskValue(
     case "delete_old":
       return applyOptions({ kind: "done", wasInUse: undefined }, options);
     case "read_marks": {
-      const marks = [{ path: pathOf("a"), mark: applyOptions(EMPTY_HOOK_STATE, options) }];
+      const { repaired, stale, ...others } = options;
+      const marks = [
+        {
+          path: pathOf("a"),
+          mark: { ...applyOptions(EMPTY_HOOK_STATE, others), ...repairRecordsOf({ repaired, stale }) },
+        },
+      ];
       return { kind: "marks", marks: Object.keys(options).length === 0 ? [] : marks };
     }
     default:

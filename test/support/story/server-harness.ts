@@ -5,7 +5,7 @@ import { BACKGROUND_REQUESTS, type Rig } from "../../unit/kernel/node-rig.ts";
 import { type Fields, print, printTime } from "./notation.ts";
 import { groupOf, GOSSIP_TOPICS, type DecodedEffect, decodeEffect, subjectOf } from "./topics.ts";
 
-const REQUEST_KINDS = new Set(["disk", "verify", "digest", "run_hook", "dial", "http_get"]);
+const REQUEST_KINDS = new Set(["disk", "verify", "digest", "run_hook", "systemctl", "dial", "http_get"]);
 
 export class StoryHarness {
   /** The server's requests that have no response yet, oldest first. */

@@ -6,6 +6,7 @@ import type { Notification, Request, Response } from "../../../kernel/core/wire/
 import type { GossipMessage } from "../../../kernel/core/wire/packets/packet-codec.ts";
 import { BACKGROUND_REQUESTS, sentFrames, sentPackets } from "../../unit/kernel/node-rig.ts";
 import type { Fields } from "./notation.ts";
+import { COMMANDS_OF_VERB } from "../../../kernel/boundary/systemd.ts";
 
 /** An effect with its payload decoded. `id` is the RPC ID if the effect is a request, or a response to an upload. */
 export type DecodedEffect = {
@@ -61,11 +62,12 @@ const WATCHABLE_FIELDS = {
   save_transfer: ["transfer"],
   save_time: ["time", "listed"],
   save_protected: ["paths"],
+  save_services: ["state"],
   mark_clean: [],
   verify: [],
   dial: [],
   http_get: [],
-  run_hook: ["stage", "old", "changes"],
+  run_hook: ["stage", "old", "changes", "isRepair"],
   end_hook: [],
   measure_space: [],
   ready: [],
@@ -92,6 +94,9 @@ const WATCHABLE_FIELDS = {
   ConfigSync: ["paths"],
 } satisfies { readonly [Name in Topic]?: readonly FieldOf<Named<Name>>[] };
 
+/** `start` is already a command of stories. */
+const systemctlTopicOf = (command: string): string => (command === "start" ? "start-unit" : command);
+
 export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   ...WATCHABLE_FIELDS,
   ...Object.fromEntries(
@@ -104,6 +109,13 @@ export const TOPICS: Readonly<Record<string, readonly string[]>> = {
   receipts: [], // ReceivedImage and AbortedImage.
   disk: [], // Every disk request except `BACKGROUND_REQUESTS`.
   log: [], // Every log line.
+  systemctl: [], // Every command to systemd, but no query.
+  ...Object.fromEntries(
+    ["show", ...Object.values(COMMANDS_OF_VERB).flat()].map((name) => [
+      systemctlTopicOf(name),
+      ["timeoutMs"],
+    ]),
+  ),
   problems: ["what"], // Status page problems as they start, change and end.
 };
 
@@ -119,11 +131,12 @@ export const GOSSIP_TOPICS = [
 ];
 
 /**
- * Returns the broader topic (`receipts`, `log` or `disk`) that includes this effect, or else the effect's own topic.
+ * Returns the broader topic (`receipts`, `log`, `systemctl` or `disk`) that includes this effect, or else the effect's own topic.
  */
 export function groupOf({ topic, effect }: DecodedEffect): string {
   if (topic === "ReceivedImage" || topic === "AbortedImage") return "receipts";
   if (effect.kind === "trace") return "log";
+  if (effect.kind === "systemctl" && topic !== "show") return "systemctl";
   return effect.kind === "disk" && !BACKGROUND_REQUESTS.includes(topic) ? "disk" : topic;
 }
 
@@ -145,6 +158,8 @@ export function decodeEffect(effect: Effect, nameOf: (other: number | string) =>
       return decoded(`log:${effect.mark}`, `log ${effect.mark}`, effect.fields);
     case "run_hook":
       return decoded(effect.kind, `run ${effect.event}`, effect);
+    case "systemctl":
+      return decoded(systemctlTopicOf(effect.command), `systemctl ${effect.command} ${effect.unit}`, effect);
     case "dial":
       return decoded(effect.kind, `dial ${nameOf(effect.address)}`, effect);
     case "send_datagram": {
@@ -177,5 +192,7 @@ export function decodeEffect(effect: Effect, nameOf: (other: number | string) =>
 export function subjectOf({ fields }: DecodedEffect): readonly unknown[] {
   const { place, path, key, state, image, reason } = fields as Fields & { place?: Fields };
   const name = place?.["path"] ?? path ?? (fields["kind"] === "adopt" ? key : null);
-  return [name, state ?? image, reason].filter((each) => each !== undefined && each !== null);
+  return [name, fields["kind"] === "save_services" ? null : (state ?? image), reason].filter(
+    (each) => each !== undefined && each !== null,
+  );
 }

@@ -65,6 +65,7 @@ export const LAST_RUN: Omit<PreviousRunState, "problems" | "complete"> = {
   ranUntil: null,
   listed: [],
   protectedPaths: [],
+  services: { joining: false, starting: [] },
 };
 
 /** The gossip message of an idle server that has no base directories. */

@@ -125,8 +125,8 @@ export function holdsHookSlot({ phase, units }: RunningHook): boolean {
   return phase === "listing" || phase === "process" || (phase === "locating" && units.length === 0);
 }
 
-export function noteAwaitedRepair(node: HooksView, path: VPath): void {
-  if (hookSettingsAt(node, path).after !== null) node.hooks.awaitedRepairs.add(path);
+export function noteAwaitedRepair({ config, hooks }: HooksView, path: VPath): void {
+  if (settingsOf(config.settings, keyOf(path)).after !== null) hooks.awaitedRepairs.add(path);
 }
 
 type HooksView = { readonly config: Config; readonly hooks: HooksState };

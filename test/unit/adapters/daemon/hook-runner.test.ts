@@ -200,40 +200,63 @@ test("a hook runs in the uploaded tree by default, and still receives that tree'
   expect(await lines({ directory: pathOf("empty") })).toEqual([pathOf("empty"), `${version} ${version}`]);
 });
 
-/** Runs a hook with two services, and a stand-in for `systemctl` that ends with `script`. Lists the programs that ran. */
-async function runWithUnits(script: string, hasCommand: boolean, overrides: Partial<Hook> = {}) {
-  const log = pathOf("units.log");
-  writeFileSync(log, "");
-  writeScript("systemctl", `echo "$PWD $*" >> ${log}\n${script}`);
+/** Runs a request with a stand-in for `systemctl`. The system tests use the real one. */
+function systemctl(script: string, command: string, timeoutMs = TEST_TIMEOUT_MS) {
+  writeScript("systemctl", script);
   vi.stubEnv("PATH", `${root}:${process.env["PATH"]}`);
   onTestFinished(() => void vi.unstubAllEnvs());
-  const units = [
-    { verb: "restart", unit: "app.service" },
-    { verb: "reload", unit: "web.service" },
-  ] as const;
-  const outcome = await run(hasCommand ? ["sh", "-c", `echo command >> ${log}`] : [], {
-    units,
-    ...overrides,
-  });
-  return { outcome, calls: readFileSync(log, "utf8").split("\n").slice(0, -1) };
+  return new Promise((done) => hooks.systemctl(0 as OpId, { command, unit: "app.service", timeoutMs }, done));
 }
 
-const UNIT_CALLS = ["/ --no-ask-password restart app.service", "/ --no-ask-password reload web.service"];
-
-test("restarts and reloads services before the command, or without one", async () => {
-  expect(await runWithUnits("", true)).toEqual({ outcome: OK, calls: [...UNIT_CALLS, "command"] });
-  expect(await runWithUnits("", false)).toEqual({ outcome: OK, calls: UNIT_CALLS });
-});
-
-test("fails the hook at the first service that fails", async () => {
-  expect(await runWithUnits("echo Job failed >&2; exit 1", true)).toEqual({
-    outcome: { kind: "refused", how: "restart of app.service: exit code 1", output: "Job failed\n" },
-    calls: UNIT_CALLS.slice(0, 1),
+test("passes one command and one unit to systemctl", async () => {
+  expect(await systemctl('echo "$*"', "reset-failed")).toEqual({
+    ...OK,
+    output: "--no-ask-password reset-failed app.service\n",
   });
 });
 
-test("applies the hook's timeout to a service that hangs", async () => {
-  const { outcome, calls } = await runWithUnits("exec sleep 600", true, { timeoutMs: 100 });
-  expect(outcome).toMatchObject({ kind: "failed", how: "restart of app.service: timed out after 0.1 s" });
-  expect(calls).not.toContain("command");
+test.each([
+  ["Failed to reset failed state of unit app.service: Access denied", true],
+  ["Failed to start app.service: Interactive authentication required.", true],
+  ["Job for app.service failed because the control process exited with error code.", undefined],
+])("recognises whether polkit has caused the error %j", async (message, isDenied) => {
+  const expected = { kind: "refused", how: "exit code 1", output: `${message}\n`, isDenied };
+  expect(await systemctl(`echo '${message}' >&2; exit 1`, "start")).toEqual(expected);
+});
+
+test.each([
+  ["10s", { burst: 5, intervalMs: 10_000 }],
+  ["1min 30.500000s", { burst: 5, intervalMs: 90_500 }],
+  ["0", null],
+])("parses the status of a unit whose start limit has the interval %s", async (interval, startLimit) => {
+  const properties = `Type=simple
+Result=exit-code
+NRestarts=3
+ActiveState=activating
+SubState=auto-restart
+ActiveEnterTimestampMonotonic=${process.hrtime.bigint() / 1_000n + 3_600_000_000n}
+InvocationID=0f3a
+StartLimitIntervalUSec=${interval}
+StartLimitBurst=5`;
+  expect((await systemctl(`echo '${properties}'`, "show")).status).toEqual({
+    state: "activating",
+    subState: "auto-restart",
+    result: "exit-code",
+    isOneshot: false,
+    invocation: "0f3a",
+    restarts: 3,
+    uptimeMs: 0,
+    startLimit,
+  });
+});
+
+test("reports no status if a substitute for systemctl prints none", async () => {
+  expect(await systemctl("", "show")).toEqual(OK);
+});
+
+test("kills a systemctl that exceeds its timeout", async () => {
+  expect(await systemctl("exec sleep 600", "restart", 100)).toMatchObject({
+    kind: "failed",
+    how: "timed out after 0.1 s",
+  });
 });

@@ -29,9 +29,12 @@ directories:
 `);
 
 test.each([
-  ["other", { command: [], units: [NGINX], timeoutMs: 60_000 }],
-  ["site", { command: [], units: [NGINX], timeoutMs: 60_000 }],
-  ["app", { command: ["smoke-test"], units: [APP, NGINX], timeoutMs: 60_000, directory: "/empty" }],
+  ["other", { command: [], units: [NGINX], settleMs: 2_000, timeoutMs: 60_000 }],
+  ["site", { command: [], units: [NGINX], settleMs: 2_000, timeoutMs: 60_000 }],
+  [
+    "app",
+    { command: ["smoke-test"], units: [APP, NGINX], settleMs: 2_000, timeoutMs: 60_000, directory: "/empty" },
+  ],
   ["flags", null],
   ["rates", null],
 ])("the directory %s inherits reload, restart and after separately", (key, after) => {
@@ -65,6 +68,16 @@ test.each([
   });
 });
 
+test("inherits the settling time, and rejects one above ten minutes", () => {
+  const settings = parseSettings(`restart: [app.service]
+service-settle-time: 30s
+directories: {fast: {service-settle-time: 0s}, slow: {after: smoke-test}}`);
+  expect(["fast", "slow"].map((key) => settingsOf(settings, key).after?.settleMs)).toEqual([0, 30_000]);
+  expect(parse("service-settle-time: 11m")).toMatchObject({
+    problems: [{ remedy: "use a duration from 0s to 10 minutes" }],
+  });
+});
+
 test("rejects a service that is not in a list", () => {
   expect(parse("reload: nginx.service")).toMatchObject({ problems: [{ what: "reload is not a list" }] });
 });
@@ -82,6 +95,11 @@ test.each([
   ["ciruela", "manage-units", NGINX, "yes"],
   ["ciruela", "manage-units", APP, "yes"],
   ["ciruela", "manage-units", { ...NGINX, verb: "restart" }, undefined],
+  ["ciruela", "manage-units", { ...NGINX, verb: "start" }, "yes"],
+  ["ciruela", "manage-units", { ...NGINX, verb: "reset-failed" }, "yes"],
+  ["ciruela", "manage-units", { ...APP, verb: "reset-failed" }, "yes"],
+  ["ciruela", "manage-units", { ...APP, verb: "start" }, undefined],
+  ["ciruela", "manage-units", { ...APP, verb: "stop" }, undefined],
   ["ciruela", "manage-units", { ...APP, unit: "ssh.service" }, undefined],
   ["ciruela", "manage-units", {}, undefined],
   ["ciruela", "manage-unit-files", NGINX, undefined],

@@ -50,6 +50,7 @@ import {
   START_WALL_MS,
 } from "../../../kernel/node-rig.ts";
 import { securityOf } from "../../../kernel/server/cluster/auth/fake-peer.ts";
+import { createStory } from "../../../../support/story/interpreter.ts";
 
 const base = mkdtempSync(join(tmpdir(), "ciruela-kinds-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
@@ -518,6 +519,10 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
     rejectByHook,
     /the `check` hook rejected 00000000: exit code 1; deploy a corrected version/,
   ],
+  "service NAME": [
+    () => createStory("start restart=app.service; wait 1s; done show state=failed; wait 1s").scene.rig,
+    /app.service is failed: read its log with `journalctl -u app.service -n 50`, and start it/,
+  ],
   "listing of PATH": [receiveInvalidListing, /sent an invalid listing .*: upgrade or restart that server/],
 };
 
@@ -525,7 +530,7 @@ test.each(Object.keys(PROBLEMS) as readonly ProblemKind[])(
   'the problem "%s" states its cause and its remedy',
   (kind) => {
     const [trigger, pattern] = PROBLEM_CASES[kind];
-    const name = /(KEY|PATH|PLACE|ADDRESS)$/.exec(kind)?.[0] ?? "";
+    const name = /(KEY|PATH|PLACE|NAME|ADDRESS)$/.exec(kind)?.[0] ?? "";
     const start = kind.slice(0, kind.length - name.length);
     const { node } = trigger();
     const reported = problemMessages(node).filter(([subject]) =>

@@ -20,7 +20,7 @@ const EARLY_DOWNLOAD = 'start; connect c1 offer="many-blocks, follow"; upload a 
 
 const STATE_COUNTERS = {
   "a check hook's report": ({ hooks }) => hooks.reports.size,
-  "a running hook": ({ hooks }) => hooks.running.size,
+  "a running hook": ({ hooks }) => hooks.running.length,
   "a damage record": ({ scrub }) => scrub.damaged.size,
   "a scrub's index": ({ scrub }) => Number(scrub.current !== null),
   "a running removal": ({ retention }) => retention.running.size,

@@ -10,7 +10,7 @@ test.each([
   ["a removal", (node, path) => node.retention.running.set(path, { path })],
   ["an old tree", (node, path) => node.gc.oldTrees.push({ path })],
   ["a queued hook", (node, path) => node.hooks.queue.push({ path })],
-  ["a running hook", (node, path) => node.hooks.running.set(path, { job: { path } })],
+  ["a running hook", (node, path) => node.hooks.running.push({ job: { path } })],
 ])("postpones a rescan for %s only in the same directory", (_, begin) => {
   const outcomes = ["site", "web"].map((key) => {
     const { node, takeNames } = serverWith("has a A@0; start site web");

@@ -34,7 +34,11 @@ test.each([
   ["an upload", (node) => node.admission.uploads.set(1, { version: { image: C } })],
   ["a download", (node) => node.downloads.running.set(PATH, { pending: { image: C } })],
   ["a queued hook", (node) => node.hooks.queue.push({ kind: "after", old: C })],
-  ["a running hook", (node) => node.hooks.running.set(PATH, { job: { kind: "after", old: C } })],
+  ["a running hook", (node) => node.hooks.running.push({ job: { kind: "after", old: C }, request: null })],
+  [
+    "a replaced version's hook",
+    (node) => node.hooks.running.push({ job: {}, request: {}, subject: { image: C } }),
+  ],
   ["the next release's hook", (node) => node.hooks.persisted.set(PATH, { notified: C })],
 ])("keeps only the index that %s needs", (_, need) => {
   const { node, takeDiskRequests } = serverWith("start");

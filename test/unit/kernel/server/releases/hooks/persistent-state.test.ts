@@ -15,17 +15,22 @@ const [LIVE, NEXT] = [versionOf(A, 0), versionOf(B, 2)];
 const SAME_RELEASE = { ...NEXT, release: { id: A, isDerived: true } };
 const owed = (version, old, passed = false) => ({ ...version, old, passed });
 const FAILED = { ...LIVE, passed: false };
+const REPAIR = { owed: [{ ...LIVE, old: null, repair: 1 }], repaired: LIVE };
 const stateWith = (fields) => fields && { ...EMPTY_HOOK_STATE, ...fields };
 
 test.each([
   ["a new image", NEXT, {}, { owed: [owed(NEXT, A)] }],
-  ["a repair", LIVE, {}, null],
-  ["a repair after a failed hook", LIVE, { failed: LIVE }, { failed: LIVE }],
-  ["a repair with a stale hook", LIVE, { owed: [owed(NEXT, A)] }, {}],
+  ["a repair", LIVE, {}, REPAIR],
+  ["a second repair", LIVE, { repaired: LIVE }, { repaired: LIVE, stale: LIVE }],
+  ["a repair after the version was signed again", LIVE, { repaired: versionOf(A, -2) }, REPAIR],
+  ["a repair before the hook has started", LIVE, { owed: [owed(LIVE, C)] }, { owed: [owed(LIVE, C)] }],
+  ["a successor of a repair", NEXT, { repaired: LIVE, stale: LIVE }, { owed: [owed(NEXT, A)] }],
+  ["a repair after a failed hook", LIVE, { failed: LIVE }, { ...REPAIR, failed: LIVE }],
+  ["a repair with a stale hook", LIVE, { owed: [owed(NEXT, A)] }, REPAIR],
   ["a successor of a failure", NEXT, { failed: LIVE }, { owed: [owed(NEXT, A)], failed: LIVE }],
   ["a later successor of a failure", NEXT, { failed: versionOf(C, -2) }, { owed: [owed(NEXT, A)] }],
   ["a rejected version", NEXT, { refused: NEXT }, { owed: [owed(NEXT, A)] }],
-  ["a version before a rejected one", LIVE, { refused: NEXT }, { refused: NEXT }],
+  ["a version before a rejected one", LIVE, { refused: NEXT }, { ...REPAIR, refused: NEXT }],
   [
     "a successor of a skipped hook",
     NEXT,
@@ -75,7 +80,7 @@ test.each([
   (kind, op, version, old) => {
     const { node } = serverWith(HOOKED);
     state.cacheHookState(node, PATH, stateWith({ owed: [owed(LIVE, C)] }));
-    node.hooks.running.set(PATH, { job: { kind, ...version }, op });
+    node.hooks.running = [{ job: { kind, path: PATH, ...version }, phase: op ? "process" : "listing" }];
     expect(state.hookStateForCommit(node, { path: PATH, pending: NEXT }).owed[1]).toEqual(owed(NEXT, old));
   },
 );
