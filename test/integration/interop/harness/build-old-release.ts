@@ -21,6 +21,7 @@ export const RELEASES = [
   "5b655ecd24f470e8d9b367334c53522d832fee1f",
   "41827fe6aa2f53772d5eb48ef2638112f9e85e62",
   "0b7c94e638756a0a1ca7dd91daa8ae5cd4008b78",
+  "6409798e81f6b166de7d0adf2227d399eaf14592",
 ];
 const CHECKOUT = fileURLToPath(new URL("../../../../", import.meta.url));
 const run = promisify(execFile);
