@@ -26,7 +26,7 @@ import type { DiskResult, DiskValue, FoundImage } from "../../../kernel/storage/
 import { type Fields, applyOptions, requireKnownName } from "./notation.ts";
 import type { StoryHarness } from "./server-harness.ts";
 import type { DecodedEffect } from "./topics.ts";
-import { repairRecordsOf } from "../../../kernel/server/releases/hooks/persistent-state.ts";
+import { repairRecordsOf } from "../../../kernel/server/releases/hooks/repair-hooks.ts";
 
 type Image = Parameters<typeof stateOf>[0];
 export type Version = { readonly image: Image; readonly timestamp: number };

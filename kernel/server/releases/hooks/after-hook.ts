@@ -14,7 +14,6 @@ import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
 import type { HookHandler } from "./handler-interface.ts";
 import {
   coversHook,
-  repairRecordsOf,
   isSameOrResigned,
   storeHookReport,
   persistHookState,
@@ -27,6 +26,7 @@ import { heldVersionAt } from "../../state/copy-status.ts";
 import { hookRecordOf } from "../../state/releases/hook-record.ts";
 import { recordLateResult } from "../history/retained-versions.ts";
 import { noteEndedHook } from "../../state/releases/services.ts";
+import { repairRecordsOf } from "./repair-hooks.ts";
 
 export const AFTER_HOOK_HANDLER: HookHandler<"after"> = {
   // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.

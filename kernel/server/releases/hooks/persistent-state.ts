@@ -34,6 +34,7 @@ import { releaseIdOf } from "../../../core/model/release.ts";
 import { buildHookRecordOf, hookRecordOf } from "../../state/releases/hook-record.ts";
 import { identifiedVersionAt } from "../../state/path-state.ts";
 import { isRollbackAt } from "./rollbacks.ts";
+import { hookStateForRepair, repairRecordsOf, withRepairHook } from "./repair-hooks.ts";
 
 /**
  * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook and its
@@ -88,42 +89,6 @@ export function hookStateForCommit(node: NodeState, download: Download): Persist
   return isEmptyHookState(hookState) && isEmptyHookState(before) ? null : hookState;
 }
 
-type RepairRecords = Pick<PersistedHookState, "repaired" | "stale">;
-
-export function repairRecordsOf({ repaired, stale }: RepairRecords): RepairRecords {
-  return { ...(repaired && { repaired }), ...(stale && { stale }) };
-}
-
-/**
- * Queues the `after` hook again for a tree that a repair replaces. A hook or a service may itself cause the damage by writing into
- * the tree, so background repairs do this only once for each version.
- */
-function hookStateForRepair(
-  { hooks }: NodeState,
-  path: VPath,
-  { timestamp, image }: VersionRank,
-  owed: readonly PendingAfterHook[],
-): RepairRecords & Pick<PersistedHookState, "owed"> {
-  const { repaired } = hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
-  const version = { timestamp, image };
-  const isBackground = !hooks.awaitedRepairs.has(path);
-  if (isBackground && repaired?.image === image && repaired.timestamp === timestamp)
-    return { owed, repaired, stale: version };
-  return {
-    owed: withRepairHook(owed, version),
-    ...(isBackground ? { repaired: version } : repaired && { repaired }),
-  };
-}
-
-/** The replaced tree may have held anything, so the hook receives every file as added. */
-function withRepairHook(
-  owed: readonly PendingAfterHook[],
-  version: VersionRank,
-): readonly PendingAfterHook[] {
-  const repair = 1 + Math.max(0, ...owed.map((each) => each.repair ?? 0));
-  return [...owed, { ...version, old: null, repair }];
-}
-
 /** Returns true if a run of the hook makes another pending one unnecessary. */
 export function coversHook(run: PendingAfterHook, other: PendingAfterHook): boolean {
   return (
@@ -174,10 +139,7 @@ function hasStarted({ hooks }: NodeState, path: VPath, pendingHook: PendingAfter
   );
 }
 
-/**
- * Returns true if a complete tree must wait for a `check` hook or a canary step. A repair needs
- * neither.
- */
+/** Returns true if a complete tree must wait for a `check` hook or a canary step. A repair needs neither. */
 export function mustHoldBeforeCommit(node: NodeState, { path, pending }: Download): boolean {
   // Wait until the stored hook state has been read, because this version's commit would overwrite it.
   if (!isHookStateLoaded(node, path)) return true;
