@@ -75,6 +75,16 @@ export const INVARIANTS = {
   hook_forgotten: "the after hook runs for every version that stays current",
   received_early: "a server confirms an upload only after its after hook has finished",
   hook_repeated: "the after hook does not run again for another image of the live release",
+  repair_unhooked:
+    "a repair that replaces a tree runs the services and the after hook again, but only once in the background",
+  service_unverified: "a deployment succeeds only if each listed service has stayed up with its version",
+  service_stale:
+    "a listed service that nobody has stopped runs the live version, or its server reports a problem",
+  service_left_down: "with healthy live versions, a deployment or a rollback brings each listed service up",
+  service_disturbed:
+    "a service has one action at a time and stays within its start limit, and `reload` neither starts a stopped one nor restarts it",
+  admitted_early:
+    "a new server passes `/caught-up` only after its first after hooks and with no failed service, and then keeps passing",
   asset_late:
     "with `retain`, every reachable server serves a build's assets before any server serves its page",
   asset_dropped:

@@ -14,6 +14,7 @@ import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { SigningKey } from "../scenarios/script/operator-verbs.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
+import type { UnitEvent } from "../world/hosts/systemd.ts";
 
 /** A version of a path. Two uploads of the same files at different times are different versions. */
 export type Version = { readonly image: string; readonly timestamp: number };
@@ -209,7 +210,12 @@ type FactFields = {
   kept: AtPath;
   receipt_sent: AtPath & { image: string };
   hook_started: AtPath & { hook: HookEvent; image: string; tree: Tree };
+  /** For an `after` that ends with its services, this is the result that the server reports. */
   hook_ended: AtPath & { hook: HookEvent; image: string; result: "ok" | "refused" | "failed" };
+  /** The `after` command runs again, because a repair or a restore has replaced the tree. Its result gates nothing. */
+  repair_hook_started: AtPath & { image: string; tree: Tree };
+  repair_hook_ended: AtPath & { image: string; result: "ok" | "refused" | "failed" };
+  unit_changed: AtHost & { unit: string; event: UnitEvent };
   damage_reported: AtPath;
   /** A queued removal was decided together with the previous one, and has waited for the disk. */
   removing: AtPath & { version: Version; isQueued: boolean };

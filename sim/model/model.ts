@@ -27,6 +27,7 @@ import type {
   Version,
   VoterState,
 } from "./facts.ts";
+import { UnitRecord } from "./services.ts";
 import { serves, trusts } from "./configuration.ts";
 
 /** One path on one server. */
@@ -98,6 +99,8 @@ export class HostState {
   /** By inode, the files that a fault has modified. */
   readonly damage: Map<number, { readonly at: number; readonly isEdit: boolean }> = new Map();
   readonly clockSteps: { readonly at: number; readonly ms: number; readonly wallBefore: number }[] = [];
+  /** By name, the services that systemd has ever started. */
+  readonly units: Map<string, UnitRecord> = new Map();
   startedAt = 0;
   diskReplacedAt = 0;
   votes: VoterState | null = null;
@@ -157,6 +160,10 @@ export class Model {
 
   replica(host: string, path: string): Replica {
     return getOrCreate(this.host(host).replicas, path, () => new Replica());
+  }
+
+  unit(host: string, name: string): UnitRecord {
+    return getOrCreate(this.host(host).units, name, () => new UnitRecord());
   }
 
   /** Returns the signatures of one version, or of all versions of an image. */
@@ -316,6 +323,8 @@ export class Model {
         return;
       case "deletion_confirmed":
       case "hook_started":
+      case "repair_hook_started":
+      case "repair_hook_ended":
       case "rollback_planned":
       case "watch_started":
       case "watch_status":
@@ -394,6 +403,8 @@ export class Model {
           Math.max(fact.until, state.impairments.get(fact.impairment) ?? 0),
         );
         return;
+      case "unit_changed":
+        return this.unit(host, fact.unit).apply(fact.event, at);
       case "voters_confirmed":
         return;
       case "votes_loaded":

@@ -2,6 +2,7 @@
 import { byteString } from "../../kernel/core/base/text.ts";
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
+import { hasHook } from "../scenarios/script/hook-rules.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
 import type { Signature, Version } from "./facts.ts";
 import type { Model } from "./model.ts";
@@ -26,13 +27,17 @@ export function mustRunHook(
   image: string,
   hook: HookEvent,
 ): boolean {
-  return configsFor(model, host, path, image).every(({ hooks }) => (hooks?.[hook] ?? null) !== null);
+  return configsFor(model, host, path, image).every(({ hooks }) => hasHook(hooks, hook));
 }
 
 /** Returns true if the hook fails for this content. The simulated hooks decide by the file `number`. */
 export function failsHook({ hooks }: NodeSpec, hook: HookEvent, content: Content): boolean {
+  return listsContent(hooks?.[hook] ?? [], content);
+}
+
+export function listsContent(numbers: readonly number[], content: Content): boolean {
   const entry = content.get("number");
-  return entry?.kind === "file" && hooks?.[hook]?.includes(Number(byteString(entry.bytes))) === true;
+  return entry?.kind === "file" && numbers.includes(Number(byteString(entry.bytes)));
 }
 
 /** Returns the servers that have had a machine ID. There are several if a machine was cloned. */

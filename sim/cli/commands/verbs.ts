@@ -1,5 +1,5 @@
 /** The `verbs` command: prints the syntax of script lines. */
-import type { LineGrammar } from "../../scenarios/script/line-grammar.ts";
+import type { GrammarElement, LineGrammar } from "../../scenarios/script/line-grammar.ts";
 import { VERBS } from "../../scenarios/script/script.ts";
 import { defineCommand, EXIT, printLine, SimUsageError } from "../command-spec.ts";
 import { CLUSTER_GRAMMAR } from "../../scenarios/script/cluster-grammar.ts";
@@ -36,8 +36,13 @@ Put "at TIME" before a verb to schedule it; a line without a time runs at the st
 A CALL is one of ${FAILING_CALLS.join(", ")}.`;
 
 function formatVerbHelp([name, { usage, about, elements }]: readonly [string, LineGrammar<object>]): string {
-  const notes = elements.flatMap((piece) =>
-    piece.about === undefined ? [] : [`    ${piece.usage}  ${piece.about}`],
-  );
-  return [`${name} ${usage}`, `  ${about}`, ...notes].join("\n");
+  return [`${name} ${usage}`, `  ${about}`, ...elements.flatMap(notesOf)].join("\n");
+}
+
+function notesOf({
+  usage,
+  about,
+  elements = [],
+}: GrammarElement<object> & Partial<LineGrammar<object>>): readonly string[] {
+  return [...(about === undefined ? [] : [`    ${usage}  ${about}`]), ...elements.flatMap(notesOf)];
 }

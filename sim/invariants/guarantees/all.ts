@@ -1,5 +1,9 @@
 /** The invariants that state the guarantees of `docs/guarantees.md`, in the order in which they see each fact. */
 import type { InvariantFactory } from "../invariant.ts";
+import { admission } from "./admission.ts";
+import { gentleActions } from "./gentle-actions.ts";
+import { repairHooks } from "./repair-hooks.ts";
+import { running } from "./running.ts";
 import { approved } from "./approved.ts";
 import { atomic } from "./atomic.ts";
 import { available } from "./available.ts";
@@ -28,6 +32,10 @@ export const GUARANTEES: readonly InvariantFactory[] = [
   monotonic,
   durable,
   gated,
+  running,
+  gentleActions,
+  admission,
+  repairHooks,
   reversible,
   retained,
   deleted,

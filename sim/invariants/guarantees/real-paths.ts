@@ -51,7 +51,9 @@ export function realPaths({ model, world }: CheckedRun): Invariant {
         hooked.delete(fact.host);
       if (fact.kind === "tree_changed" && (fact.by !== "server" || fact.tree.kind !== "image"))
         hooked.get(fact.host)?.delete(fact.path);
-      if (fact.kind === "hook_ended" && fact.hook === "after" && fact.result === "ok") {
+      const isAfter =
+        fact.kind === "repair_hook_ended" || (fact.kind === "hook_ended" && fact.hook === "after");
+      if (isAfter && fact.result === "ok") {
         const hook = hooked.get(fact.host)?.get(fact.path);
         if (hook !== undefined) hook.succeeded = hook.running;
       }

@@ -26,7 +26,7 @@ const IDLE_LAWS: Laws<NodeState> = {
   "queued offers": ({ antiEntropy }) => antiEntropy.backlog.length === 0,
   "directory scans": ({ directories }) =>
     all(directories.states.values(), ({ kind }) => kind === "partly_read" || kind === "unusable"),
-  "pending hooks": ({ hooks }) => hooks.queue.length + hooks.running.size === 0,
+  "pending hooks": ({ hooks }) => hooks.queue.length + hooks.running.length === 0,
   "queued scrubs": ({ scrub }) => scrub.rechecks.length === 0,
   removals: ({ retention }) => retention.running.size + retention.waiting.length === 0,
 };

@@ -66,7 +66,7 @@ const CAUSES: readonly (readonly [RegExp, Cause])[] = [
   [/^problem clocks of peers/, anywhere(ownClock)],
   [/^(peer_id_changed|problem machine id)/, anywhere(changedId)],
   [
-    /^(hook_failed|problem hooks of|download_aborted check_)/,
+    /^(hook_failed|problem hooks of|problem service |download_aborted check_)/,
     anywhere(configured(({ hooks }) => hooks != null)),
   ],
   [/^problem (key of|modes)/, anywhere(configured(({ security }) => (security?.mode ?? "open") !== "open"))],

@@ -11,6 +11,7 @@ import type { Model } from "../../model/model.ts";
 import { FUTURE_SIGNATURE_MAX_MS } from "../../model/configuration.ts";
 import { CLUSTER_NAME } from "../../world/network/addresses.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
+import { hasHook } from "../../scenarios/script/hook-rules.ts";
 import { contentBytes } from "../../world/disk/content/generated-trees.ts";
 import { cborFieldOf } from "../frame-decoder.ts";
 import { type InvariantFactory, perProcess } from "../invariant.ts";
@@ -82,7 +83,7 @@ const PROGRESS_LAWS: ReportLaws<"progress" | "finished"> = {
         (cause !== "check" && cause !== "after") ||
         !hostname ||
         hostname === CLUSTER_NAME ||
-        model.configsSince(hostname, 0).some(({ hooks }) => hooks?.[cause] != null),
+        model.configsSince(hostname, 0).some(({ hooks }) => hasHook(hooks, cause)),
     ),
   "unmet rules": ({ unmet = [], received, waitingFor, client, model }) => {
     if (client.upload.confirm !== undefined || received.length === 0) return unmet.length === 0;

@@ -1,6 +1,7 @@
 /** Puts those facts of the reference model into words that no log event shows. */
 import type { Fact, Tree, VoterState } from "../../model/facts.ts";
 import type { Model } from "../../model/model.ts";
+import type { UnitEvent } from "../../world/hosts/systemd.ts";
 
 export function describeTree(model: Model, path: string, tree: Tree): string {
   if (tree.kind === "image") return `${model.describe(path, tree.image)}${tree.isDamaged ? ", damaged" : ""}`;
@@ -20,6 +21,8 @@ export function describeFact(model: Model, fact: Fact): readonly [host: string, 
       `tells its user that the change of ${fact.change.path} was ${fact.change.ending}`,
     );
   if (fact.kind === "votes_stored") return of(fact.host, `stores its voters: ${describeVoters(fact.state)}`);
+  if (fact.kind === "unit_changed")
+    return [fact.host, `${fact.unit} of ${fact.host} ${describeUnitEvent(model, fact.event)}`];
   if (!("path" in fact)) return null;
   const { host, path } = fact;
   if (fact.kind === "record_saved") return of(host, `stores a ${fact.statement.kind} record for ${path}`);
@@ -27,6 +30,7 @@ export function describeFact(model: Model, fact: Fact): readonly [host: string, 
     return of(fact.client, `tells its user that ${host} has deleted ${path}`);
   if (fact.kind === "hook_started")
     return of(host, `runs the ${fact.hook} hook for ${model.describe(path, fact.image)}`);
+  if (fact.kind === "repair_hook_started") return of(host, `runs the after hook for its repair of ${path}`);
   if (fact.kind === "hook_ended")
     return of(
       host,
@@ -42,6 +46,15 @@ export function describeFact(model: Model, fact: Fact): readonly [host: string, 
   if (fact.kind === "watch_reported")
     return of(host, `sees ${model.describe(path, fact.version)} at ${path}`);
   return null;
+}
+
+function describeUnitEvent(model: Model, event: UnitEvent): string {
+  if (event.type === "refused") return "has reached its start limit";
+  if (event.type === "entered") return `is ${event.state} (${event.cause.replace("_", " ")})`;
+  const { images, crashMicros } = event.build;
+  const versions = Array.from(images, ([path, image]) => model.describe(path, image)).join(", ") || "nothing";
+  const how = `${event.from === "active" ? "reloaded" : "started"} by ${event.by}`;
+  return `is ${how} with ${versions}${crashMicros === null ? "" : ", and will crash"}`;
 }
 
 function describeVoters({ epoch, accepted }: VoterState): string {

@@ -21,6 +21,7 @@ import type {
 import type { DeliveryTracker } from "../../experiments/performance/traffic.ts";
 import type { FaultCoverage } from "../faults/fault-coverage.ts";
 import type { PhaseTriggers } from "../faults/phase-triggers.ts";
+import type { SimSystemd } from "../../world/hosts/systemd.ts";
 import type { World } from "../../world/hosts/world.ts";
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT } from "../../world/network/addresses.ts";
@@ -100,6 +101,8 @@ export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
     } | null;
     failures: readonly HookFailure[];
   };
+  /** By server, its services, if the script has any. */
+  readonly systemd: Map<string, SimSystemd>;
   readonly readers: ReadingClients;
   readonly changes: ChangingClients;
   /** The clients of the `watch` lines. */

@@ -134,6 +134,7 @@ export function createCluster(
     const phases = coverage.phasesAt(host);
     const more: WhenPhase[] = host.isHooking() ? ["hooking"] : [];
     if (protocol.speaks && hasHeldDownload(host)) more.push("held");
+    if (cluster.systemd.get(name)?.isResetting() === true) more.push("resetting");
     return more.length === 0 ? phases : new Set([...phases, ...more]);
   });
   world.network.onFault((fault) => {
@@ -170,6 +171,7 @@ export function createCluster(
     signed: new Map(),
     commandKeys: new Map(),
     hookControl: { hold: null, failures: [] },
+    systemd: new Map(),
     customChecker,
     coverage,
     triggers,

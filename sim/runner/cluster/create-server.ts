@@ -12,10 +12,12 @@ import type { Json } from "../../../kernel/server/monitoring/status/status.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { addressOf, DB_ROOT, IMAGES_ROOT, SITE_KEY, VERSIONS_ROOT } from "../../world/network/addresses.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
-import type { HookRules } from "../../scenarios/script/hook-rules.ts";
+import { hasHook, type HookRules } from "../../scenarios/script/hook-rules.ts";
 import { SIGNING_KEYS, type SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import { withRevocations } from "./signer-annotations.ts";
 import { simulateHook } from "./simulated-hooks.ts";
+import { installUnits } from "./simulated-units.ts";
+import { unitActionsOf } from "../../scenarios/script/unit-rules.ts";
 import type { Script, VerbOf } from "../../scenarios/script/script.ts";
 import type { SigningKeyRule, NodeSpec } from "../protocols/protocol-interface.ts";
 import { MILLISECOND, SECOND } from "../../world/hosts/timeline.ts";
@@ -75,7 +77,7 @@ export function addNode(
     security: scriptedSecurityOf(cluster.securityChanges, name, overrides?.old === true),
   };
   configure(cluster, spec);
-  const { layout } = script.cluster;
+  const { layout, hooks: { units } = {} } = script.cluster;
   const layouts = keyedPrng(String(script.seed), "layout", name);
   const host = world.addHost({
     name,
@@ -98,6 +100,7 @@ export function addNode(
       return { ...process, events };
     },
     commandOf: (run, prng) => simulateHook(cluster, name, run, prng),
+    ...(units && { systemd: installUnits(cluster, name, units) }),
   });
   if (script.cluster.hasClones === true) host.disk.enableCloning();
   host.disk.makeRoot(DB_ROOT);
@@ -128,8 +131,15 @@ export function settingsOf(
 ): ServerSettings {
   const { zones, versions = 0, uploadRate, downloadRate } = cluster;
   const timeoutMs = (hooks?.timeout ?? HOOK_TIMEOUT_MICROS) / MILLISECOND;
-  const hookOf = (event: HookEvent): Hook | null =>
-    hooks === null || hooks[event] === null ? null : { command: [event], timeoutMs };
+  const hookOf = (event: HookEvent): Hook | null => {
+    if (hooks === null || !hasHook(hooks, event)) return null;
+    const units = event === "after" ? hooks.units : undefined;
+    return {
+      command: hooks[event] === null ? [] : [event],
+      ...(units && { units: unitActionsOf(units), settleMs: Math.ceil(units.settle / MILLISECOND) }),
+      timeoutMs,
+    };
+  };
   return {
     ...DEFAULT_SETTINGS,
     everywhere: { ...byHookEvent(hookOf), keepVersions: versions, ...policySettingsOf(cluster) },

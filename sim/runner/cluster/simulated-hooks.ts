@@ -30,7 +30,7 @@ export function simulateHook(
   const subject = { host, path: run.place.path, hook: run.event, image: run.image };
   const subtree = subtreeAt(server, subject.path, run.stage);
   monitor.record({
-    kind: "hook_started",
+    kind: run.isRepair ? "repair_hook_started" : "hook_started",
     ...subject,
     tree: identifyTree(model, host, subject.path, subtree, [run.image]),
   });
@@ -52,7 +52,11 @@ export function simulateHook(
     micros: isHeld ? hold.micros : timesOut ? limit : micros,
     end() {
       const end = timesOut ? timeoutResult(run) : hookResult(failing, run, number);
-      monitor.record({ kind: "hook_ended", ...subject, result: end.kind });
+      monitor.record({
+        kind: run.isRepair ? "repair_hook_ended" : "hook_ended",
+        ...subject,
+        result: end.kind,
+      });
       return end;
     },
   };

@@ -11,11 +11,16 @@ import {
 } from "../../world/disk/content/generated-trees.ts";
 import type { TreeEntry } from "../../world/disk/disk.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
+import type { SimSystemd } from "../../world/hosts/systemd.ts";
 import { DB_ROOT, IMAGES_ROOT, SITE_KEY } from "../../world/network/addresses.ts";
 import type { NodeSpec } from "../protocols/protocol-interface.ts";
 import { type Observation, observationOf } from "./observation.ts";
 
-export type ObservedServers = { readonly script: Script; readonly nodes: ReadonlyMap<string, NodeSpec> };
+export type ObservedServers = {
+  readonly script: Script;
+  readonly nodes: ReadonlyMap<string, NodeSpec>;
+  readonly systemd: ReadonlyMap<string, SimSystemd>;
+};
 
 /** Returns null if the host cannot be observed, so that `expect no` does not pass on a server that is down. */
 export type StateObserver = (
@@ -59,6 +64,11 @@ export const STATE_OBSERVERS: Readonly<Record<keyof typeof STATE_SUBJECTS, State
     (readPage(host, "/metrics") as readonly Metric[] | null)?.flatMap(({ name, samples }) =>
       samples.map(({ labels, value }) => observationOf(name, { ...labels, value })),
     ) ?? null,
+  unit: (host, _, { systemd }) =>
+    systemd
+      .get(host.name)
+      ?.states()
+      .map(([name, state]) => observationOf(name, { state })) ?? null,
   process: (host) => [observationOf(host.state(), {})],
 };
 

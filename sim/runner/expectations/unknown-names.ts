@@ -29,6 +29,7 @@ const NAMES: Vocabulary = {
 };
 const FIELDS: Vocabulary = {
   tree: ["content"],
+  unit: ["state"],
   file: ["kind", "size", "links", "modified"],
   problem: ["about", "what", "since"],
 };

@@ -19,6 +19,7 @@ import type { Address, Digest } from "../../../kernel/core/model/ids.ts";
 import { byteStringOfText } from "../../../kernel/core/base/text.ts";
 import { keepListEvents } from "../../scenarios/script/keep-lists.ts";
 import type { OperatorVerb } from "../../scenarios/script/operator-verbs.ts";
+import { unitNameOf } from "../../scenarios/script/unit-rules.ts";
 import { startReplayAttack } from "./replay-attacker.ts";
 import { setNameResolution } from "./dns-changes.ts";
 import { changeSecurity } from "./security-changes.ts";
@@ -100,6 +101,8 @@ export function performOperatorAction(cluster: SimulatedCluster, host: Host, ver
       return mountVolume(cluster, host, verb);
     case "unmount":
       return unmountVolumes(cluster, host);
+    case "systemctl":
+      return cluster.systemd.get(host.name)?.operate(verb.command, unitNameOf(verb.unit)) ?? false;
     case "look":
       return checkStatusPages(cluster, host);
     case "names":

@@ -1,5 +1,6 @@
 /** Reads a simulated server's trees, database, status pages and state, without changing any of them. */
 import { byteStringOfText, utf8Decode } from "../../../kernel/core/base/text.ts";
+import type { ProblemCode } from "../../../kernel/boundary/status/problem-codes/catalog.ts";
 import { nameOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { decodeUploadRecord, type StoredUploadRecord } from "../../../kernel/storage/database/state-files.ts";
@@ -86,6 +87,16 @@ export function readPreviousRun({ name, disk }: Host): Fact<"recovered"> {
 export function readStatusPage(host: Host | undefined, path: string): unknown {
   const body = host?.station.handler.page(path) ?? null;
   return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");
+}
+
+/** Returns true if a server reports one of these problems. A problem with hooks may list further faults, without their codes. */
+export function reportsHookProblem(host: Host, ...codes: readonly ProblemCode[]): boolean {
+  type Problem = { about: string; code: ProblemCode; fields?: { also?: string } };
+  const status = readStatusPage(host, "/status/") as { problems?: readonly Problem[] } | null;
+  return (status?.problems ?? []).some(
+    ({ about, code, fields }) =>
+      codes.includes(code) || (about.startsWith("hooks of") && fields?.also !== undefined),
+  );
 }
 
 /** Returns the server's state, or null unless it has finished recovery and is not stopping. */

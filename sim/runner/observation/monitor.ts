@@ -12,6 +12,7 @@ import { DB_ROOT } from "../../world/network/addresses.ts";
 import type { ProtocolUnderTest } from "../protocols/protocol-interface.ts";
 import { recordServerStep } from "./server-facts.ts";
 import { createTreeWatcher, type TreeWatcher } from "./tree-watcher.ts";
+import { createUnitResultWatcher } from "./unit-results.ts";
 import type { Address } from "../../../kernel/core/model/ids.ts";
 
 export type Monitor = Required<
@@ -51,6 +52,8 @@ export function createMonitor(
   const decodeStep = createStepDecoder();
   const reviewTrees = createTreeWatcher(model, runsKernel, record);
 
+  const recordUnitResults = createUnitResultWatcher(model, record);
+
   function record(fact: Fact): void {
     onFact(fact);
     if (fact.kind === "votes_loaded" || fact.kind === "votes_stored") recordCluster(model, fact);
@@ -81,6 +84,7 @@ export function createMonitor(
       const step = decodeStep(host.name, event, effects);
       if (event.kind === "disk_done") onDiskResult(host, event.result);
       if (step.finished?.request.kind === "adopt") reviewTrees(host, "recovery");
+      if (model.servers.has(host.name)) recordUnitResults(host);
       if (model.servers.has(host.name)) recordServerStep(host, step, record, clientAt);
       for (const effect of effects)
         if (effect.kind === "trace") onLog(host, parseTraceEvent(effect.mark, effect.fields));

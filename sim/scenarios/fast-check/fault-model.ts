@@ -5,12 +5,13 @@
  */
 import { HOOK_EVENTS } from "../../../kernel/core/model/hook-events.ts";
 import { actionOfVerb, type Line, type Script, type UploadVerb, type Verb } from "../script/script.ts";
+import { hasHook } from "../script/hook-rules.ts";
 import type { Scene } from "./line-arbitrary.ts";
 import type { ClusterSettings } from "../script/cluster-grammar.ts";
 
 /** Returns false for a cluster with hook options but no hook, which cannot be printed. */
 export function isMeaningfulCluster({ hooks }: ClusterSettings): boolean {
-  return hooks === undefined || HOOK_EVENTS.some((event) => hooks[event] !== null);
+  return hooks === undefined || HOOK_EVENTS.some((event) => hasHook(hooks, event));
 }
 
 /** Adapts a line to the script that it is appended to. Returns null if the line must be discarded. */
@@ -33,6 +34,10 @@ function fitAction(verb: Verb, { cluster }: Script, { servers, earlier }: Scene)
       const from = verb.from.slice(0, servers.length - 1);
       const groups = [verb.to, servers].map((group) => group.filter((name) => !from.includes(name)));
       return from.length === 0 ? null : { ...verb, from, to: groups.find(({ length }) => length > 0) ?? [] };
+    }
+    case "systemctl": {
+      const kinds = cluster.hooks?.units?.kinds ?? [];
+      return kinds.includes(verb.unit) ? verb : { ...verb, unit: kinds[0] ?? verb.unit };
     }
     case "leave":
       return servers.length > 2 ? verb : null;

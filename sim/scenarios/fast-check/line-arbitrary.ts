@@ -59,6 +59,11 @@ export const FIELD_RANGES: Readonly<Record<string, fc.Arbitrary<number>>> = {
   "cluster.turn": between(1, 5),
   "cluster.hook-timeout": between(200, 3_000),
   "cluster.hook-takes": between(1, 1_500),
+  "cluster.crashes": between(1, 6),
+  "cluster.crash-after": between(0, 3_000),
+  "cluster.start-takes": between(0, 1_500),
+  "cluster.restart-sec": between(100, 3_000),
+  "cluster.settle": between(200, 3_000),
   "cluster.upload-rate": between(40_000, 1_000_000),
   "cluster.download-rate": between(40_000, 1_000_000),
   ...Object.fromEntries(

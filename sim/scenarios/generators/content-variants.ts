@@ -24,7 +24,11 @@ export function withContentVariant(script: Script, variant: number): Script {
       ? script.cluster
       : {
           ...script.cluster,
-          hooks: { ...hooks, ...byHookEvent((event) => hooks[event]?.map(moved) ?? null) },
+          hooks: {
+            ...hooks,
+            ...byHookEvent((event) => hooks[event]?.map(moved) ?? null),
+            ...(hooks.units && { units: { ...hooks.units, crashes: hooks.units.crashes.map(moved) } }),
+          },
         };
   return mapUploads({ ...script, cluster }, (verb) => ({
     ...verb,

@@ -201,7 +201,7 @@ function linesOf(startMs: number, sequence: Sequence): readonly Line[] {
   return lines;
 }
 
-/** Makes each configured hook fail for some of the versions after the first, and the `after` hook for the broken ones. */
+/** Makes each configured hook fail for some of the versions after the first, and the `after` hook or the units for the broken ones. */
 function hooksOf(
   { hooks }: ClusterSettings,
   { versions, builds, broken }: ClientHistory,
@@ -209,10 +209,11 @@ function hooksOf(
 ): Pick<ClusterSettings, "hooks"> {
   if (hooks === undefined && broken.length === 0) return {};
   const later = [...new Set([...versions.map(({ content }) => content), ...builds])].slice(1);
+  const units = hooks?.units && { ...hooks.units, crashes: broken };
   const failing = byHookEvent((event) => {
-    const required = event === "after" ? broken : [];
+    const required = event === "after" && units === undefined ? broken : [];
     if (hooks?.[event] == null && required.length === 0) return null;
     return later.filter((content) => required.includes(content) || oneIn(4));
   });
-  return { hooks: { timeout: null, ...hooks, ...failing } };
+  return { hooks: { timeout: null, ...hooks, ...failing, ...(units && { units }) } };
 }

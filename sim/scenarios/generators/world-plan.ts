@@ -16,6 +16,7 @@ import { DEPLOYMENT_FEATURES } from "./features/deployments.ts";
 import { OVERRIDE_VALUES } from "./features/limit-overrides.ts";
 import { RECORD_FEATURES } from "./features/records.ts";
 import { RELEASE_FEATURES } from "./features/releases.ts";
+import { SERVICE_FEATURES } from "./features/services.ts";
 import { STORAGE_FEATURES } from "./features/storage.ts";
 import { TRANSFER_FEATURES } from "./features/transfers.ts";
 import { VOTER_FEATURES } from "./features/voters.ts";
@@ -63,6 +64,7 @@ export const WORLD_FEATURES: FeatureTable = {
   ...VOTER_FEATURES,
   ...DEPLOYMENT_FEATURES,
   ...RECORD_FEATURES,
+  ...SERVICE_FEATURES,
 };
 
 /** One in this many seeds is a large world. The number is prime, so that every shard of a range gets its share. */
@@ -73,6 +75,8 @@ const STARVED_WORLD_INTERVAL = 23;
 const SET_UP_WORLD_INTERVAL = 47;
 /** One in this many seeds has a watching client. The number is prime too. */
 const WATCHED_WORLD_INTERVAL = 7;
+/** One in this many seeds focuses on services. The number is prime too. */
+const SERVICE_WORLD_INTERVAL = 37;
 const LARGE_WORLD_MIN = { nodes: 5, lines: 30 };
 /** More servers than one server tracks or considers as block sources. */
 const CROWDED_NODES = 18;
@@ -88,6 +92,8 @@ const RECORD_SEEDS = { from: 92_000_000, count: 100_000 };
 const WATCHER_SEEDS = { from: 93_000_000, count: 100_000 };
 /** Every seed in this range focuses on large files that change in place. */
 const LARGE_FILE_SEEDS = { from: 94_000_000, count: 100_000 };
+/** Every seed in this range focuses on services. */
+const SERVICE_SEEDS = { from: 95_000_000, count: 100_000 };
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
 const GOLDEN_RATIO = 0x9e3779b9;
 /** These settings make small trees take the code paths of large ones. */
@@ -197,6 +203,11 @@ function focusOf(seed: number): string {
     return Object.keys(RECORD_FEATURES)[seed % Object.keys(RECORD_FEATURES).length] as string;
   if (seed >= LARGE_FILE_SEEDS.from && seed < LARGE_FILE_SEEDS.from + LARGE_FILE_SEEDS.count)
     return "largeFiles";
+  if (
+    (seed >= SERVICE_SEEDS.from && seed < SERVICE_SEEDS.from + SERVICE_SEEDS.count) ||
+    seed % SERVICE_WORLD_INTERVAL === SERVICE_WORLD_INTERVAL - 1
+  )
+    return "services";
   const spread = (Math.imul(seed - 1, GOLDEN_RATIO) >>> 0) / 2 ** 32;
   return FEATURES_BY_WEIGHT[Math.floor(spread * FEATURES_BY_WEIGHT.length)] as string;
 }

@@ -14,6 +14,7 @@ export const STATE_SUBJECTS = {
   problem: "a problem on /status/, by its subject",
   page: "a status page such as /peers/, with its JSON fields",
   metric: "a sample on /metrics, with `value` and its labels",
+  unit: "a service such as restart.service, with its `state`",
   process: "`running`, `paused` or `down`",
 } as const;
 

@@ -31,6 +31,7 @@ import {
   YES_NO,
 } from "./word-parsers.ts";
 import { choice, sequence } from "./syntax.ts";
+import { UNIT_KINDS } from "./unit-rules.ts";
 import { AUTO_CLEAN_RULES } from "./retention-rules.ts";
 
 /** The two disks of a server: `images` holds images and stages, and `indexes` holds the database. */
@@ -150,6 +151,12 @@ export const OPERATOR_VERBS = {
     hostArg,
     locationArg,
     requiredOption("free", integerWord(0, 100_000)),
+  ),
+  systemctl: defineGrammar(
+    "an operator stops one of the cluster's `units`, or resets and starts it",
+    hostArg,
+    positional("command", oneOf(["start", "stop"]), "a command"),
+    positional("unit", oneOf(UNIT_KINDS), "a unit"),
   ),
   look: defineGrammar("an operator reads the server's status endpoints", hostArg),
   record: defineGrammar("records the server's next steps and checks that a replay reproduces them", hostArg),

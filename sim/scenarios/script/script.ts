@@ -50,10 +50,10 @@ export type ReadVerb = VerbOf<"read">;
 export type WhenVerb = VerbOf<"when">;
 
 /**
- * The phases that `when` accepts. In `hooking`, a hook is running. In `held`, a complete version awaits its check hook
- * or other servers.
+ * The phases that `when` accepts. In `hooking`, a hook or `systemctl` is running. In `held`, a complete version awaits its check hook
+ * or other servers. In `resetting`, the server has reset a service, and has yet to start it.
  */
-export const WHEN_PHASES = [...PHASES, "running", "hooking", "held"] as const;
+export const WHEN_PHASES = [...PHASES, "running", "hooking", "held", "resetting"] as const;
 export type WhenPhase = (typeof WHEN_PHASES)[number];
 
 type Trigger = {

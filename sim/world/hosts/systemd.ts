@@ -65,6 +65,7 @@ export type SimSystemd = {
   powerOff(): void;
   /** Returns true between a `reset-failed` and the next start of its unit. */
   isResetting(): boolean;
+  states(): readonly (readonly [unit: string, state: UnitState])[];
 };
 
 type JobCallback = (result: SystemctlResult) => void;
@@ -283,6 +284,7 @@ export function createSimSystemd(files: readonly UnitFile[], environment: System
       for (const unit of units)
         enter(Object.assign(unit, initialStateOf(unit.file)), "inactive", "power_cut");
     },
+    states: () => units.map(({ file, state }) => [file.name, state]),
     isResetting: () => units.some(({ isReset }) => isReset),
   };
 }

@@ -154,7 +154,7 @@ test.each([
   ["slow n1", "factor= is missing"],
   [
     "when n1 sleeping crash n1",
-    "sleeping is not one of down, recovering, connecting, reconciling, promising, indexing, preparing, fetching, committing, cleaning, removing, collecting, serving, idle, running, hooking, held",
+    "sleeping is not one of down, recovering, connecting, reconciling, promising, indexing, preparing, fetching, committing, cleaning, removing, collecting, serving, idle, running, hooking, held, resetting",
   ],
   ["when n1 committing call=sync:x crash n1", "x is not a whole number from 1 to 1000000"],
   ["when n1 idle when n1 idle crash n1", "when is not a verb: the command `verbs` lists them"],
@@ -192,7 +192,7 @@ test("generateScript is deterministic for each seed, and uses every script comma
     "applied approve betray change clock config crash cut deceive delete deploy disable dns edit fail flap freeze halve hang heal join keep keys leave link litter lock look lose mount names pause peers put rate read";
   expect([...kinds].toSorted((a, b) => (a < b ? -1 : 1))).toEqual([
     ...all.split(" "),
-    ..."record reload remove reset restart resume rot run save secure slow space speak split stall start starve stop unmount upload voters watch when".split(
+    ..."record reload remove reset restart resume rot run save secure slow space speak split stall start starve stop systemctl unmount upload voters watch when".split(
       " ",
     ),
   ]);

@@ -1,0 +1,82 @@
+/**
+ * A server that starts without data first passes `/caught-up` only when each first `after` has ended and no listed service has
+ * failed. Once it has passed, neither of them takes it out of the load balancer again, unless it restarts without data.
+ */
+import type { Health } from "../../../kernel/server/monitoring/status/health.ts";
+import type { OpId } from "../../../kernel/core/model/ids.ts";
+import { serves } from "../../model/configuration.ts";
+import { mustRunHook } from "../../model/rollouts.ts";
+import { readStatusPage } from "../../runner/observation/inspect-server.ts";
+import { hasHook } from "../../scenarios/script/hook-rules.ts";
+import { unitActionsOf } from "../../scenarios/script/unit-rules.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import { type CheckedRun, type Invariant, perProcess } from "../invariant.ts";
+import { Violation } from "../violation.ts";
+
+export function admission({ model }: CheckedRun): Invariant {
+  /** The servers that have passed, and those with a foreign or partial disk, which may or may not count as new. */
+  const standing = new Map<string, "passed" | "unknown">();
+  const showsOf = perProcess(() => new Map<OpId, string>());
+  /** The units that systemd has last shown to the process in another state than `failed`. */
+  const seenAliveBy = perProcess(() => new Set<string>());
+
+  function findObstacle(server: Host): string | undefined {
+    const [host, config] = [server.name, model.config(server.name)];
+    for (const [path, { tree, version, results }] of model.host(host).replicas)
+      if (
+        tree.kind === "image" &&
+        version !== null &&
+        results.after.size === 0 &&
+        serves(config, path) &&
+        mustRunHook(model, host, path, tree.image, "after")
+      )
+        return `its first after hook for ${path} has not ended`;
+    const rules = model.configsSince(host, 0).every(({ hooks }) => hooks != null) && config.hooks?.units;
+    const failed = (rules ? unitActionsOf(rules) : []).find(
+      ({ unit }) => model.unit(host, unit).state === "failed" && !seenAliveBy(server).has(unit),
+    );
+    return failed && `${failed.unit} has failed`;
+  }
+
+  function checkProbe(server: Host): void {
+    const host = server.name;
+    const health = readStatusPage(server, "/caught-up") as Health | null;
+    if (standing.get(host) === "passed" && health?.reason.startsWith("starting services") === true)
+      throw new Violation(
+        "admitted_early",
+        `${host} has passed /caught-up, and now reports ${health.reason}`,
+      );
+    if (health?.ok !== true) return;
+    const obstacle = standing.has(host) ? undefined : findObstacle(server);
+    if (obstacle !== undefined)
+      throw new Violation("admitted_early", `${host} passes /caught-up, although ${obstacle}`);
+    standing.set(host, "passed");
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind === "disk_replaced") standing.set(fact.host, "unknown");
+      if (fact.kind !== "started" || !model.servers.has(fact.host)) return;
+      const { host } = fact;
+      const replicas = [...model.host(host).replicas];
+      const hasData = replicas.some(
+        ([path, { version }]) => version !== null && serves(model.config(host), path),
+      );
+      const hasRecords = replicas.some(([path]) => model.env.records(host, path).committed !== null);
+      if (!hasData && hasRecords) standing.set(host, "unknown");
+      else if (!hasData) standing.delete(host);
+    },
+    onStep(host, { event, effects }) {
+      if (!hasHook(model.servers.get(host.name)?.hooks, "after")) return;
+      for (const effect of effects)
+        if (effect.kind === "systemctl" && effect.command === "show")
+          showsOf(host).set(effect.op, effect.unit);
+      const unit = event.kind === "systemctl_done" ? showsOf(host).get(event.op) : undefined;
+      if (event.kind === "systemctl_done" && unit !== undefined) {
+        showsOf(host).delete(event.op);
+        seenAliveBy(host)[event.result.status?.state === "failed" ? "delete" : "add"](unit);
+      }
+      checkProbe(host);
+    },
+  };
+}

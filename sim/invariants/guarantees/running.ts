@@ -1,0 +1,177 @@
+/**
+ * Running: a deployment succeeds only if each listed service has stayed up with its version for the settling time. After the
+ * faults, a service that nobody has stopped runs the live version, or its server reports a problem. If the live versions are
+ * healthy and polkit permits it, a deployment or a rollback succeeds and leaves the service up, so a problem is no excuse.
+ *
+ * A build that crashes only after the settling time is outside the guarantee.
+ */
+import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { serves } from "../../model/configuration.ts";
+import { type Fact, imageOf } from "../../model/facts.ts";
+import { isSameRelease } from "../../model/releases.ts";
+import { configsFor, serversWithId } from "../../model/rollouts.ts";
+import { crashesUnits, hasLoaded, type Load } from "../../model/services.ts";
+import { reportsHookProblem } from "../../runner/observation/inspect-server.ts";
+import { unitActionsOf, type UnitRules } from "../../scenarios/script/unit-rules.ts";
+import type { Host } from "../../world/hosts/host-types.ts";
+import type { CheckedRun, Invariant, Pending } from "../invariant.ts";
+import { locationKey } from "../tables.ts";
+import { Violation } from "../violation.ts";
+
+/** The server measures the settling time in whole milliseconds, on a clock that may drift. */
+const SETTLED_SHARE = 0.99;
+const SERVICE_PROBLEMS = [
+  "after_failed",
+  "service_down",
+  "repair_hook_failed",
+  "repair_without_hooks",
+] as const;
+
+export function running({ model }: CheckedRun): Invariant {
+  /** By server and path, when the live release went live. */
+  const switchedAt = new Map<string, number>();
+  /** By server, the last time at which a unit had a reason to fail: a broken live version, or a command that timed out. */
+  const troubledAt = new Map<string, number>();
+  /** The servers on which the last change of any tree was a deployment. */
+  const deployed = new Map<string, { readonly path: string; readonly image: string }>();
+
+  /** Returns the units, if the server has listed them ever since the image was signed. */
+  function unitsFor(host: string, path: string, image: string): UnitRules | undefined {
+    const configs = configsFor(model, host, path, image);
+    return configs.every(({ hooks }) => hooks?.units !== undefined) ? configs[0]?.hooks?.units : undefined;
+  }
+
+  function staysUp({ readyAt, crashMicros, process }: Load, { settle }: UnitRules): boolean {
+    if (readyAt === null) return false;
+    const upMicros = process.endedAt === null ? (crashMicros ?? Infinity) : process.endedAt - readyAt;
+    return upMicros >= settle * SETTLED_SHARE;
+  }
+
+  function checkSuccess(host: string, path: string, image: string, since: number, claim: string): void {
+    const rules = unitsFor(host, path, image);
+    if (rules === undefined) return;
+    for (const { unit } of unitActionsOf(rules)) {
+      // A version that returns may find the unit still running it.
+      const loads = model
+        .unit(host, unit)
+        .loads.filter(({ at }, nth, all) => at >= since || nth === all.length - 1);
+      if (!loads.some((load) => hasLoaded(model, load, path, image) && staysUp(load, rules)))
+        throw new Violation(
+          "service_unverified",
+          `${claim}, but ${unit} of ${host} has not stayed up with ${model.describe(path, image)}`,
+          host,
+        );
+    }
+  }
+
+  /** Returns true if nothing since this time has kept the server from starting or reloading its units. */
+  function hasNoObstacle(host: string, rules: UnitRules, since: number): boolean {
+    return (
+      rules.hasOldRule !== true &&
+      !crashesUnits(model, host, rules) &&
+      (troubledAt.get(host) ?? -1) <= since &&
+      unitActionsOf(rules).every(({ unit }) => {
+        const { isStopped, stoppedUntil } = model.unit(host, unit);
+        return (
+          !isStopped &&
+          (stoppedUntil <= since ||
+            (rules.isDisabled !== true && stoppedUntil === model.host(host).startedAt))
+        );
+      })
+    );
+  }
+
+  function onAfterEnded({ host, path, image, result }: Fact<"hook_ended">): void {
+    const [rules, since] = [unitsFor(host, path, image), switchedAt.get(locationKey(host, path)) ?? 0];
+    if (rules === undefined) return;
+    const { tree, results } = model.replica(host, path);
+    const hasCommand = configsFor(model, host, path, image).some(({ hooks }) => hooks?.after != null);
+    if (result === "ok" && !hasCommand)
+      checkSuccess(host, path, image, imageOf(tree) === image ? since : 0, `${host} reports a success`);
+    const isRepeated = results.after.get(image) === "failed";
+    if (
+      result === "failed" &&
+      !hasCommand &&
+      !isRepeated &&
+      imageOf(tree) === image &&
+      hasNoObstacle(host, rules, since)
+    )
+      throw new Violation(
+        "service_left_down",
+        `${host} reports a failed service for ${model.describe(path, image)}, although its live versions are healthy`,
+      );
+  }
+
+  function onTreeChanged({ host, path, tree, by }: Fact<"tree_changed">): void {
+    const [before, image] = [imageOf(model.replica(host, path).tree), imageOf(tree)];
+    const rules = model.host(host).configs.find(({ config }) => config.hooks?.units)?.config.hooks?.units;
+    if (rules === undefined || before === image || isSameRelease(model, path, before, image)) return;
+    if (crashesUnits(model, host, rules)) troubledAt.set(host, model.env.now());
+    switchedAt.set(locationKey(host, path), model.env.now());
+    const isRepair = model.env.records(host, path).committed?.image === image;
+    if (by === "server" && image !== null && !isRepair) deployed.set(host, { path, image });
+    else deployed.delete(host);
+  }
+
+  function checkReport(client: string, report: UploaderReport): void {
+    if (report.type !== "received" || report.hooks?.after === "failed") return;
+    const [host, ...clones] = serversWithId(model, report.machine);
+    // A server without the tree confirms a version that a newer one has superseded. A copied disk has its origin's results.
+    if (host === undefined || clones.length > 0 || model.isImpaired(host, "byzantine", "disk_replaced"))
+      return;
+    checkSuccess(host, report.path, report.image, 0, `${client} reports a confirmation`);
+  }
+
+  function findStaleUnit(server: Host): Pending | null {
+    const host = server.name;
+    const rules = model.config(host).hooks?.units;
+    if (rules === undefined) return null;
+    const live = [...model.host(host).replicas].flatMap(([path, { tree, version }]) =>
+      tree.kind === "image" &&
+      version !== null &&
+      serves(model.config(host), path) &&
+      unitsFor(host, path, tree.image)
+        ? [{ path, image: tree.image }]
+        : [],
+    );
+    for (const { unit } of unitActionsOf(rules)) {
+      const { isStopped, loads } = model.unit(host, unit);
+      const load = loads.at(-1);
+      if (isStopped || load === undefined) continue;
+      const isUp = load.crashMicros === null && load.readyAt !== null && load.process.endedAt === null;
+      const crashesLate =
+        load.crashMicros !== null && load.readyAt !== null && load.crashMicros >= rules.settle;
+      const stale = live.find(
+        ({ path, image }) => !(isUp || crashesLate) || !hasLoaded(model, load, path, image),
+      );
+      if (stale === undefined) continue;
+      const what = `${unit} of ${host} does not run ${model.describe(stale.path, stale.image)} at ${stale.path}`;
+      const last = deployed.get(host);
+      const since = switchedAt.get(locationKey(host, last?.path ?? "")) ?? 0;
+      if (last && live.some(({ path }) => path === last.path) && hasNoObstacle(host, rules, since))
+        return ["service_left_down", `${what}, although all live versions are healthy`];
+      if (!reportsHookProblem(server, ...SERVICE_PROBLEMS))
+        return ["service_stale", `${what}, and the server reports no problem`];
+    }
+    return null;
+  }
+
+  return {
+    onFact(fact) {
+      if (fact.kind === "tree_changed") onTreeChanged(fact);
+      if (fact.kind === "hook_ended" && fact.hook === "after") onAfterEnded(fact);
+      if (fact.kind === "hook_started" && fact.hook === "after" && imageOf(fact.tree) === fact.image) {
+        const { host, path, image } = fact;
+        const since = switchedAt.get(locationKey(host, path)) ?? 0;
+        checkSuccess(host, path, image, since, `${host} runs its after command`);
+      }
+    },
+    onStep({ name }, { event }) {
+      if (event.kind === "systemctl_done" && event.result.how.startsWith("timed out"))
+        troubledAt.set(name, model.env.now());
+    },
+    onReport: ({ name }, report) => checkReport(name, report),
+    findPending: (healthy) =>
+      healthy.reduce<Pending | null>((found, each) => found ?? findStaleUnit(each), null),
+  };
+}
