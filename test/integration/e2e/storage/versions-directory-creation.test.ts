@@ -107,3 +107,17 @@ test.runIf(isRoot)(
     expect([refused.status, readdirSync(rig.path("parent"))]).toEqual([78, []]);
   },
 );
+
+test("a server fetches the live version again into an empty replacement of a lost directory", async () => {
+  const { rig, setVersions } = await createRig();
+  for (const server of [1, 2]) rig.configure(server, [1, 2]);
+  setVersions("site", rig.path("versions"));
+  await rig.startAll(2);
+  const source = writeFileTree(rig.path("source"), { file: "" });
+  await rig.sync("--confirm", "all", "--replace", `${source}:/site/current`, rig.addressOf(1));
+  await rig.stop(1);
+  renameSync(rig.path("versions"), rig.path("lost"));
+  mkdirSync(rig.path("versions"));
+  await rig.start(1);
+  await until("the version is back", () => existsSync(`${rig.rootOf(1)}/current/file`));
+});
