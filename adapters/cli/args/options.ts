@@ -337,7 +337,7 @@ export const EXPIRY_OPTIONS = {
 };
 export const CANARY_OPTION = optional(
   "--canary <STEPS>",
-  "roll out in steps, such as 1,10%,all or web1,all; if a hook fails on a canary, all servers return to the previous version",
+  "roll out in steps, such as 1,10%,all or web1,all; if a hook fails on a canary, all servers return to the previous version; `all` alone uses no canaries (default: the target's `canary`)",
   parseCanarySteps,
 );
 export const UPLOAD_OPTIONS = {

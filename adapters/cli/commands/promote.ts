@@ -1,5 +1,6 @@
 /** `ciruela promote`: deploys a version of one path or cluster to another, without its source. */
 import { errorResult, okResult } from "../../../kernel/core/base/result.ts";
+import { chooseCanarySteps } from "../../client/input/canary-steps.ts";
 import { parseDestination } from "../../client/input/paths.ts";
 import { parseRetention } from "../../client/input/retain.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
@@ -105,7 +106,8 @@ function parse(
   const [clusters, path] = [parseSingleCluster(hosts), pathOf("--to", values.to, target, parseDestination)];
   const retention = parseRetention(values.retain, values.retainForMs, values.dropRetained);
   const mode = okResult<UploadMode>(values.append ? "append" : "replace");
-  const parsed = combineResults({ clusters, path, retention, mode });
+  const canary = okResult(chooseCanarySteps(values.canary, target));
+  const parsed = combineResults({ clusters, path, retention, mode, canary });
   const isSame = values.from === values.to && values.image === null;
   return parsed.ok && isSame ? errorResult("see_help", "--from and --to are the same") : parsed;
 }

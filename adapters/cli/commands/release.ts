@@ -3,6 +3,7 @@
  * cancelled version (`retry`).
  */
 import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
+import { chooseCanarySteps } from "../../client/input/canary-steps.ts";
 import { defineCommand, type ParsedCommand } from "../command.ts";
 import { EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { withSigningKeys } from "../session/load-credentials.ts";
@@ -84,6 +85,7 @@ function parse({ dir, to, canary }: OptionValues<typeof OPTIONS>, args: readonly
     return errorResult("see_help", "--canary and --to apply only to `release retry`");
   return combineResults({
     intent: okResult(wanted),
+    canary: okResult(chooseCanarySteps(canary)),
     path: parseDirOption(dir),
     clusters: parseSingleCluster(hosts),
   });

@@ -33,6 +33,7 @@ import { parseDestination } from "../../client/input/paths.ts";
 import { missingSettingError } from "../project/choose-target.ts";
 import { promptOf } from "../session/editor-and-prompts.ts";
 import { UPLOAD_MODES } from "../../client/input/values.ts";
+import { chooseCanarySteps } from "../../client/input/canary-steps.ts";
 import { parseRetention } from "../../client/input/retain.ts";
 import { setUpUploadAccess, withSigningKeys } from "../session/load-credentials.ts";
 
@@ -184,7 +185,12 @@ function parse(
       "see_help",
       "--retain applies only to --replace, because a new path has no earlier files to retain",
     );
-  return okResult({ uploads: [...uploads.values()], clusters: clusters.value, retention: retention.value });
+  return okResult({
+    uploads: [...uploads.values()],
+    clusters: clusters.value,
+    retention: retention.value,
+    canary: chooseCanarySteps(values.canary, target),
+  });
 }
 
 async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {

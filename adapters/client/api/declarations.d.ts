@@ -180,7 +180,7 @@ export interface DeployOptions extends DryRunOptions, WriteOptions, ExpiryOption
   readonly mode?: "replace" | "append" | "append_weak" | undefined;
   /** Makes the deployment a compare-and-swap, which fails unless the current version has this full image ID. */
   readonly oldImage?: string | undefined;
-  /** Rolls out in steps, such as `"1,10%,all"` or `"web1,all"`. */
+  /** Rolls out in steps, such as `"1,10%,all"` or `"web1,all"`. `"all"` uses no canaries. `deploy` and `promote` default to the target's `canary`. */
   readonly canary?: string | undefined;
   /** Patterns in gitignore syntax for the files of `directory` to leave out, in addition to those in `.ciruelaignore`. */
   readonly exclude?: readonly string[] | undefined;

@@ -14,7 +14,7 @@ import { reportHalt } from "../deployment/halt-messages.ts";
 import { deploy } from "../deployment/deploy.ts";
 import { withGitMetadata } from "../deployment/deployment-record.ts";
 import { describeAmbiguity, describeChoices, reportNotLive } from "../deployment/rollback-messages.ts";
-import { canaryStepsOf } from "../input/canary-steps.ts";
+import { canaryStepsOf, chooseCanarySteps } from "../input/canary-steps.ts";
 import { changeFile } from "../update/change-file.ts";
 import { unlessAborted } from "../../runtime/unless-aborted.ts";
 import { findRetainPatternMistake, parseRetention } from "../input/retain.ts";
@@ -96,7 +96,10 @@ function deploymentSettingsOf(call: Call, options: api.DeployOptions): UploadSet
   return {
     ...call.uploadSettings,
     retention: retentionOf(call, options),
-    canary: options.canary === undefined ? null : canaryStepsOf(options.canary),
+    canary: chooseCanarySteps(
+      options.canary === undefined ? null : canaryStepsOf(options.canary),
+      call.settings.project,
+    ),
     expiresMs: options.expiresMs ?? null,
     allowEmpty: options.allowEmpty === true,
     allowOlderServers: options.allowOlderServers === true,
@@ -221,6 +224,6 @@ export async function releaseVersion(
     to: to?.toLowerCase() ?? null,
     faulty: from?.toLowerCase() ?? null,
     refusesAmbiguity: call.settings.project?.["on-ambiguity"] === "refuse",
-    canary: canary === undefined ? null : canaryStepsOf(canary),
+    canary: canary === undefined ? null : chooseCanarySteps(canaryStepsOf(canary)),
   });
 }

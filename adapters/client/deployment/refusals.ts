@@ -29,7 +29,7 @@ import type { PlaceContext } from "./command.ts";
 import { describeHolders, HALT_REMEDY } from "./halt-messages.ts";
 import { reportSigner, describeFinding, SKIP_CAUSES } from "./notices.ts";
 import { describeChange, nameOf } from "./rollback-messages.ts";
-import { explainUnmatchedName } from "./rollout-messages.ts";
+import { describeCanarySetting, explainUnmatchedName } from "./rollout-messages.ts";
 import { COPY_LINKS_ADVICE, EMPTINESS_PHRASES } from "./empty-messages.ts";
 
 /** A lower `--confirm` would succeed, but a server that returns with the faulty version would still spread it. */
@@ -85,7 +85,11 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
       return isReadAccessDenied(withDenials(refusal.view.servers))
         ? errorResult(
             "may_not_read",
-            formatReadError(`${uploadName}: --canary`, READ_ACCESS_DENIED, diagnostics),
+            formatReadError(
+              `${uploadName}: ${describeCanarySetting(command).origin}`,
+              READ_ACCESS_DENIED,
+              diagnostics,
+            ),
           )
         : errorResult(
             "unreachable",
@@ -94,12 +98,12 @@ export async function describeRefusal(context: PlaceContext, refusal: Deployment
     case "canary_unsupported":
       return errorResult(
         "canary_unknown",
-        `${uploadName}: canary rollouts are not supported by ${formatServerNames(refusal.servers)}: upgrade Ciruela there, or omit --canary; nothing was sent`,
+        `${uploadName}: canary rollouts are not supported by ${formatServerNames(refusal.servers)}: upgrade Ciruela there, or deploy ${describeCanarySetting(command).without}; nothing was sent`,
       );
     case "canary_unmatched":
       return errorResult(
         "usage",
-        `--canary: ${explainUnmatchedName(refusal.name, refusal.view.responding, refusal.view.silent)}`,
+        `${describeCanarySetting(command).origin}: ${explainUnmatchedName(refusal.name, refusal.view.responding, refusal.view.silent)}`,
       );
     case "overtaken":
       return fail(
@@ -217,7 +221,7 @@ function describeGuard(context: PlaceContext, finding: Finding): Refused {
   if (!("version" in finding)) return errorResult(code, `${printable(path)}: ${cause}`);
   const { image } = finding.version;
   const remedy = finding.isFallback
-    ? `a failed canary rollout would restore this version, so deploy without --canary or roll back first, or check the files and use \`ciruela sync --canary\` with --replace SRC:DEST:${image}`
+    ? `a failed canary rollout would restore this version, so deploy ${describeCanarySetting(context.command).without} or roll back first, or check the files and use \`ciruela sync --canary\` with --replace SRC:DEST:${image}`
     : intent === "promote"
       ? `check its files, and name it with --version ${displayId(context.reporter, image)}`
       : `deploy a trusted copy with \`ciruela sync\`, or check the files and run \`ciruela ${intent === "retry" ? "release retry" : "rollback"}\` with --to ${displayId(context.reporter, image)}`;

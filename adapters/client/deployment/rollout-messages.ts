@@ -15,7 +15,19 @@ import { quoted } from "../report/text-formatting.ts";
 import { displayId } from "../report/reporter.ts";
 import { groupByFailureCause, withDenials } from "../connection/access-denials.ts";
 import { formatUploadName } from "../report/notices/upload-messages.ts";
-import type { PlaceContext } from "./command.ts";
+import type { DeploymentCommand, PlaceContext } from "./command.ts";
+
+/** Names the origin of a command's steps, and the way to deploy without them, as in "deploy without --canary". */
+export function describeCanarySetting({ canary, project }: DeploymentCommand): {
+  readonly origin: string;
+  readonly without: string;
+} {
+  const isInherited = Boolean(canary) && canary === project?.canary;
+  return {
+    origin: isInherited ? `\`canary\` of the target ${project?.name}` : "--canary",
+    without: (project?.canary?.length ?? 0) > 0 ? "with --canary all" : "without --canary",
+  };
+}
 
 export function announceRollout(
   { command, where, reporter }: PlaceContext,

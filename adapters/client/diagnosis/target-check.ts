@@ -1,12 +1,16 @@
 /** The check of `ciruela doctor` that the settings of the project's target suit the cluster as it is now. */
+import { assignCanaryGroups } from "../../../kernel/client/survey/canary-groups.ts";
 import { splitHostPort } from "../../net/dns/host-lookup.ts";
 import { quoted } from "../report/text-formatting.ts";
 import type { SelectedTarget } from "../project/target.ts";
 import type { ClusterFacts, ExaminedServer } from "./cluster-facts.ts";
-import { type CheckResult, skipped, subjectOf, warning } from "./findings.ts";
+import { type CheckResult, failure, type Finding, skipped, subjectOf, warning } from "./findings.ts";
 import { identitiesOf } from "./peer-links.ts";
 
-export type TargetSettings = Pick<SelectedTarget, "name" | "file" | "source" | "confirm" | "environment">;
+export type TargetSettings = Pick<
+  SelectedTarget,
+  "name" | "file" | "source" | "confirm" | "environment" | "canary"
+>;
 
 export function checkTarget(
   cluster: ClusterFacts,
@@ -29,6 +33,29 @@ export function checkTarget(
       ),
     );
   return { findings, summary: `the settings of the target ${target.name} suit this cluster` };
+}
+
+/** Finds the causes for which `sync` and `promote` would refuse the target's `canary`. */
+export function checkCanarySteps(
+  cluster: ClusterFacts,
+  target: TargetSettings | undefined,
+): readonly Finding[] {
+  const steps = target?.canary ?? [];
+  const responding = findMembers(cluster).filter(({ survey }) => survey.answered);
+  if (target === undefined || steps.length === 0 || responding.length === 0) return [];
+  const change = `change \`canary\` in ${quoted(target.file)}`;
+  const older = responding.filter(({ survey }) => !survey.features.includes("canary"));
+  if (older.length > 0) {
+    const message = `the target ${target.name} has \`canary\`, but ${subjectOf(older, "does", "do")} not support canary rollouts`;
+    return [failure(older, message, `upgrade Ciruela there, or ${change}`)];
+  }
+  const groups = assignCanaryGroups(
+    responding.map(({ survey }) => survey),
+    steps,
+  );
+  if (groups.ok) return [];
+  const message = `the target ${target.name} has the canary ${quoted(groups.detail)}, but no reachable server of its destination has that name`;
+  return [failure([], message, `start that server, or ${change}; \`ciruela status\` lists the names`)];
 }
 
 /** Returns the servers that count towards `confirm`. */

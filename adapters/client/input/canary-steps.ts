@@ -1,14 +1,25 @@
-/** Parses the value of `--canary`, such as `1,10%,all`, which selects the servers that get a new version first. */
+/** Parses the value of `--canary` or of a target's `canary`, such as `1,10%,all`, which selects the servers that get a new version first. */
 import type { CanaryStep } from "../../../kernel/client/survey/canary-groups.ts";
+import type { Target } from "../project/target.ts";
 
 const STEPS_MAX = 16;
 export const CANARY_SYNTAX = "steps such as 1,10%,all, or server names such as web1,all";
 
+/** Returns no steps for `all` alone, which deploys to all servers at once, and null for invalid text. */
 export function canaryStepsOf(text: string): readonly CanaryStep[] | null {
   const words = text.split(",").map((word) => word.trim());
   if (words.at(-1) === "all") words.pop();
   const steps = words.map(parseStep);
-  return steps.length > 0 && steps.length <= STEPS_MAX && steps.every((step) => step !== null) ? steps : null;
+  return steps.length <= STEPS_MAX && steps.every((step) => step !== null) ? steps : null;
+}
+
+/** Returns the steps of the option, or else those of the target. Null means a deployment without canaries. */
+export function chooseCanarySteps(
+  option: readonly CanaryStep[] | null,
+  target: Pick<Target, "canary"> | null = null,
+): readonly CanaryStep[] | null {
+  const steps = option ?? target?.canary ?? [];
+  return steps.length === 0 ? null : steps;
 }
 
 function parseStep(word: string): CanaryStep | null {

@@ -7,6 +7,7 @@
  */
 import { posix, win32 } from "node:path";
 import { isMap, isScalar, isSeq } from "yaml";
+import type { CanaryStep } from "../../../kernel/client/survey/canary-groups.ts";
 import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
 import { type Result, errorResult, okResult } from "../../../kernel/core/base/result.ts";
 import { linesOf } from "../../../kernel/core/base/text.ts";
@@ -25,6 +26,7 @@ import {
   readOptions,
 } from "../../config/yaml-options.ts";
 import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
+import { CANARY_SYNTAX, canaryStepsOf } from "../input/canary-steps.ts";
 import { findPatternMistake } from "../input/exclude-pattern.ts";
 import { HOST_EXAMPLES, validateHost } from "../input/hosts.ts";
 import { parseDestination } from "../input/paths.ts";
@@ -51,6 +53,7 @@ export const TARGET_KEYS = [
   "retain",
   "retain-for",
   "confirm",
+  "canary",
   "proxy",
   "environment",
   "git",
@@ -208,6 +211,9 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
       "retain-for has no effect without retain",
       'add a line such as retain: ["assets/**"]',
     );
+  const steps = list("canary", /\n/, okResult).join(",");
+  const [canary = null] =
+    steps === "" ? [] : check({ text: steps, offset: values.get("canary")?.offset ?? 0 }, parseCanary);
   return {
     name,
     hosts: list("hosts", /[\s,]+/, parseHost),
@@ -220,6 +226,7 @@ function readTarget(name: string, values: OptionValues<TargetKey>, report: Probl
     retain: list("retain", /\n/, (text) => parsePattern(text, findRetainPatternMistake)),
     "retain-for": single("retain-for", parseRetainPeriod),
     confirm: single("confirm", parseConfirm),
+    canary,
     proxy: single("proxy", parseProxy),
     environment: single("environment", parseEnvironment),
     git: bool("git"),
@@ -304,6 +311,14 @@ function parseConfirm(text: string): Result<ConfirmRequirement, string> {
   return confirm === null
     ? errorResult(`confirm is ${quoteForMessage(text)}`, "use auto, majority, all or a number of servers")
     : okResult(confirm);
+}
+
+function parseCanary(text: string): Result<readonly CanaryStep[], string> {
+  const what = `canary is ${quoteForMessage(text)}`;
+  if (VARIABLE_PATTERN.test(text)) return errorResult(what, NOT_EXPANDED_REMEDY);
+  // These words would otherwise pass as the name of a server.
+  const steps = /^(?:true|false|yes|no|on|off|none|null|~)$/i.test(text) ? null : canaryStepsOf(text);
+  return steps === null ? errorResult(what, `use ${CANARY_SYNTAX}, or all for no canaries`) : okResult(steps);
 }
 
 function parseProxy(text: string): Result<string, string> {

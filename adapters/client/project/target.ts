@@ -2,6 +2,7 @@
  * The types of the project file, `ciruela.yaml`. They are separate from its parser, so that a command that is given a
  * host never loads the YAML library.
  */
+import type { CanaryStep } from "../../../kernel/client/survey/canary-groups.ts";
 import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 
@@ -31,6 +32,8 @@ export type Target = {
   /** In milliseconds. */
   readonly "retain-for": number | null;
   readonly confirm: ConfirmRequirement | null;
+  /** The default steps of `sync` and `promote`. Empty for `all`. */
+  readonly canary: readonly CanaryStep[] | null;
   readonly proxy: string | null;
   /** The environment that records name. */
   readonly environment: string | null;

@@ -443,7 +443,7 @@ export const COMMAND_REASONS = {
   ],
   canary_unknown: [
     "`--canary`: a server does not support canary rollouts",
-    "upgrade that server, or omit `--canary`",
+    "upgrade that server, or deploy with `--canary all`",
   ],
   not_mounted: [
     "`mount`: nothing is mounted at the directory, and it has no uncommitted changes",

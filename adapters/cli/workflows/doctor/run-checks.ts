@@ -8,7 +8,11 @@ import { checkNames, checkTcp, checkTls, checkUdp, type TrustError } from "./net
 import { predictDeployment } from "../../../client/diagnosis/predict-deployment.ts";
 import { findReportedProblems } from "./reported-problems.ts";
 import { checkClocks, checkData, checkReleases, checkSpace } from "./server-checks.ts";
-import { checkTarget, type TargetSettings } from "../../../client/diagnosis/target-check.ts";
+import {
+  checkCanarySteps,
+  checkTarget,
+  type TargetSettings,
+} from "../../../client/diagnosis/target-check.ts";
 import { checkVoters } from "./voter-check.ts";
 
 export type ClientFacts = {
@@ -55,7 +59,12 @@ export function runChecks(
     space: ifUp(() => checkSpace(cluster)),
     version: ifUp(() => checkReleases(cluster, client.release)),
     config: ifUp(() => checkConfiguration(cluster, client.keys)),
-    target: ifUp(() => checkTarget(cluster, target, specific.target)),
+    target: ifUp(() =>
+      checkTarget(cluster, target, {
+        ...specific.target,
+        findings: [...specific.target.findings, ...checkCanarySteps(destination, target)],
+      }),
+    ),
     hooks: ifUp(() => general.hooks),
     data: ifUp(() => checkData(cluster)),
     voters: ifUp(() => checkVoters(cluster)),

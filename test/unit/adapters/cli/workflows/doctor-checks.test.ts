@@ -324,6 +324,19 @@ test("advises once to remove a retired host, whether or not its name still resol
   ]);
 });
 
+test.each([
+  ["a server's name", "web2", ["canary"], []],
+  ["an unknown name", "web9", ["canary"], [/^failed target .*the canary "web9", but no reachable server/]],
+  ["older servers", "web2", [], [/^failed target .*do not support canary rollouts => upgrade/]],
+])("checks a target's canary with %s", (_, name, features, expected) => {
+  const up = createServers().map((each) => ({
+    ...each,
+    survey: { ...each.survey, hostname: each.name, features },
+  }));
+  const target = { name: "live", file: "ciruela.yaml", confirm: null, canary: [{ kind: "name", name }] };
+  expect(findingsOf(up, {}, [], target)).toEqual(expected.map((each) => expect.stringMatching(each)));
+});
+
 test.each<
   readonly [string, TargetSettings["confirm"], { survey?: object; [field: string]: unknown }, RegExp[]]
 >([

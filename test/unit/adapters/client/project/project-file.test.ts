@@ -182,6 +182,53 @@ describe("the search for the file", () => {
   });
 });
 
+describe("canary", () => {
+  const withCanary = (value: string) => createProject({ "ciruela.yaml": `${SAMPLE}    canary: ${value}\n` });
+  const ONE = { kind: "count", servers: 1 };
+
+  test.each<[string, object | null]>([
+    ...["1", "1,all", "1, all", '"1,all"', "[1]", "[1, all]", "\n      - 1\n      - all"].map(
+      (value): [string, object] => [value, [ONE]],
+    ),
+    ["[1, 10%, all]", [ONE, { kind: "share", percent: 10 }]],
+    ["web1", [{ kind: "name", name: "web1" }]],
+    ["all", null],
+  ])("takes the steps %j", async (value, canary) => {
+    expect(await parse("sync", {}, withCanary(value))).toMatchObject({ canary });
+  });
+
+  test.each(["", "[]", "0", "1 all", "all,1", "1,,all", "false", "none", "$STEPS", "{a: 1}", "[[1]]"])(
+    "rejects %j, with its line",
+    (value) => expect(errorOf(withCanary(value))).toMatch(/ciruela\.yaml:13:\d+: /),
+  );
+
+  test.each<[string, object | null]>([
+    ["sync --dry-run", [ONE]],
+    ["sync --target live --replace a:/b/c --append a:/b/d", [ONE]],
+    ["promote --from /b/c --to live", [ONE]],
+    ["sync --canary 2", [{ kind: "count", servers: 2 }]],
+    ["sync --canary all", null],
+    ["promote --from /b/c --to live --canary all", null],
+    ["promote --from live --to /b/c web9", null],
+    ["sync --replace a:/b/c web1", null],
+    ["sync --replace a:/b/c --canary all web1 web2", null],
+    ["release stop", null],
+    ["release retry", null],
+    ["release retry --canary all", null],
+  ])("gives `%s` the steps %j", async (line, canary) => {
+    expect(await parse(line, {}, withCanary("1,all"))).toMatchObject({ canary });
+  });
+
+  test.each(["rollback", "put-file -s a -f /a", "patch --remove /a", "edit -f /a"])(
+    "does not apply to `%s`",
+    async (line) => {
+      const parsed = await parse(line, {}, withCanary("1,all"));
+      expect(parsed).toHaveProperty("project");
+      expect(parsed).not.toHaveProperty("canary");
+    },
+  );
+});
+
 test.each<[string, string]>([
   ["CRLF", SAMPLE.replaceAll("\n", "\r\n")],
   ["a byte order mark", `\ufeff${SAMPLE}`],
