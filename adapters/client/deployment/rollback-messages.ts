@@ -7,12 +7,14 @@ import type {
   UndoResult,
   ChangedBuild,
 } from "../../../kernel/client/deployment/outcome.ts";
+import type { RestorationFault } from "../../../kernel/client/outcome/restoration.ts";
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
 import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { formatPathCommand } from "../report/notices/record-messages.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
+import { adviseOnRestoration, describeRestorationFaults } from "../report/outcome/describe-restoration.ts";
 import { printWarning, type Reporter, displayId, type Warning } from "../report/reporter.ts";
 import { printable, shortId } from "../report/text-formatting.ts";
 import { uploadKeyOf } from "../report/upload-state.ts";
@@ -68,6 +70,10 @@ export function describeAmbiguity({ cause, other, plan: { history } }: RollbackA
         : `${name} has already been rolled back`;
     case "never_live":
       return `the last deployment${name === null ? "" : `, ${name},`} has failed or was cancelled`;
+    case "not_restored":
+      return history.refused?.image === other
+        ? `a \`check\` hook has rejected the last attempt to restore ${name ?? "an earlier version"}`
+        : `the last attempt to restore ${name ?? "an earlier version"} has failed`;
     case "uploading":
       return `${name ?? "a new version"} is still being deployed, and is not live`;
     default:
@@ -110,7 +116,9 @@ export function warnAboutAmbiguity(
   const { target } = ambiguity.plan;
   const effect = target.isPresent
     ? `only cancels that deployment, and ${nameOf(target)} stays live`
-    : `restores ${nameOf(target)}`;
+    : ambiguity.cause === "not_restored" && ambiguity.other === target.image
+      ? "tries that again"
+      : `restores ${nameOf(target)}`;
   printWarning(reporter, {
     reason: "ambiguous_rollback",
     message: `${printable(path)}: ${describeAmbiguity(ambiguity)}, so this rollback ${effect}; to state what you mean, use --from or --to`,
@@ -180,17 +188,31 @@ export function reportUndo(context: PlaceContext, image: ImageId, result: UndoRe
     return warn(`the deployment was not rolled back: ${describeChange(context, id, result)}`);
   if (result.kind !== "undone")
     return warn(`the deployment was not rolled back, because ${describeObstacle(result.kind, command)}`);
-  const { target, holders, unhealthy } = result;
-  if (unhealthy.length > 0)
-    warn(
-      `the \`after\` hook has also failed for the restored version, ${nameOf(target)}, on ${formatServerNames(unhealthy)}, so the cause may lie outside the build; that version stays live`,
-      "restored_unhealthy",
-    );
-  if (holders.length > 0)
-    return warn(
-      `the rollback to ${nameOf(target)} has not reached ${formatServerNames(holders)}; to wait for it or see the cause, run ${command}`,
-    );
+  const { target, holders, faults } = result;
   const upload = reporter.uploads?.get(uploadKeyOf(where));
+  if (upload !== undefined) upload.restored = target.image;
+  const explain = (some: readonly RestorationFault[], effect: string): string => {
+    const options = ["--to", shortId(releaseIdOf(target))];
+    const remedy = adviseOnRestoration(
+      some.map(({ kind }) => kind),
+      (name) => formatPathCommand(settings, name, path, options),
+    );
+    return `${describeRestorationFaults(some, nameOf(target), formatServerNames)}, ${effect}; ${remedy}`;
+  };
+  const rejections = faults.filter(({ kind }) => kind === "check_rejected");
+  const unhealthy = faults.filter((each) => !rejections.includes(each));
+  const unreached = holders.filter((holder) => !rejections.some(({ server }) => server === holder));
+  // The concise error repeats the faults, but the client surveys only a few failed uploads for it.
+  const isRepeated = reporter.terminal !== undefined && reporter.uploads?.size === 1;
+  if (unhealthy.length > 0 && !isRepeated)
+    warn(explain(unhealthy, "and that version stays live"), "restored_unhealthy");
+  if (rejections.length > 0 && holders.length > unreached.length && !isRepeated)
+    warn(explain(rejections, `so ${id} stays live there`));
+  if (unreached.length > 0)
+    warn(
+      `the rollback to ${nameOf(target)} has not reached ${formatServerNames(unreached)}; to wait for it or see the cause, run ${command}`,
+    );
+  if (holders.length > 0) return;
   if (upload !== undefined) upload.isUndone = true;
   // The concise format says it in the error that follows.
   if (reporter.terminal !== undefined) return;

@@ -148,8 +148,9 @@ export class DeploymentSession {
   #report(report: UploaderReport, isComposed: boolean): void {
     const { intent } = this.#command;
     if (intent === "deploy" || intent === "promote") return this.#reporter.report(report);
+    const facts = { isSignedAgain: true, isRollback: intent !== "retry" } as const;
     if (report.type !== "scanned" || !isComposed)
-      this.#reporter.report(report.type === "finished" ? { ...report, isSignedAgain: true } : report);
+      this.#reporter.report(report.type === "finished" ? { ...report, ...facts } : report);
   }
 
   #commonPerformers(): StepPerformers {

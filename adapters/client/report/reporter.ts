@@ -5,6 +5,7 @@
  *   plain (`plain/line-reporter.ts`)     otherwise: data on stdout and the rest on stderr, with a progress display (`plain/progress-bar-reporter.ts`) if stderr is a terminal
  *   JSON (`json/json-reporter.ts`)       with `--json`: one object per line on stdout
  */
+import type { SigningFacts } from "../../../kernel/client/outcome/upload-record.ts";
 import type { UploaderReport, UploadSubject } from "../../../kernel/boundary/upload-events.ts";
 import type { BuildIds } from "../../../kernel/client/deployment/build-ids.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
@@ -61,7 +62,7 @@ export type Reporter = {
    * Handles a report from the kernel. `isSignedAgain` marks the final report of an upload that only re-signs an
    * existing version.
    */
-  report(report: UploaderReport & { readonly isSignedAgain?: true }): void;
+  report(report: UploaderReport & SigningFacts): void;
   /**
    * Prints the command's primary output: `line` in text mode, or `object` in JSON mode. A null argument prints nothing
    * in that mode.

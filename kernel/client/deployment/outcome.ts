@@ -4,6 +4,7 @@ import type { ByteString } from "../../core/base/text.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import type { ImageId, VPath, MonoMs } from "../../core/model/ids.ts";
 import type { Annotations } from "../../core/model/record.ts";
+import type { RestorationFault } from "../survey/restoration-faults.ts";
 import type { RecordFailure, PathServers } from "../records/commands.ts";
 import type { ExpiryWarning } from "../survey/expiry-plan.ts";
 import type { ClusterVersion } from "../survey/release-history.ts";
@@ -52,8 +53,8 @@ export type RollbackAmbiguity = LastEvent & {
 };
 
 export type LastEvent = {
-  readonly cause: "rolled_back" | "never_live" | "uploading";
-  /** The version that was rolled back, has failed or is arriving. Null if it is unknown. */
+  readonly cause: "rolled_back" | "never_live" | "not_restored" | "uploading";
+  /** The version that was rolled back, has failed, could not be restored or is arriving. Null if it is unknown. */
   readonly other: ImageId | null;
 };
 
@@ -77,10 +78,13 @@ export type ChangedBuild = {
 
 /** The result of `--rollback-on-failure`. */
 export type UndoResult =
-  /** `holders` still serve the failed build, and the `after` hook has failed for the target on the `unhealthy` servers. */
-  | ({ readonly kind: "undone"; readonly target: HistoryVersion } & Readonly<
-      Record<"holders" | "unhealthy", readonly SurveyedServer[]>
-    >)
+  /** `holders` still serve the failed build. `faults` are the hooks that have not succeeded for the target. */
+  | {
+      readonly kind: "undone";
+      readonly target: HistoryVersion;
+      readonly holders: readonly SurveyedServer[];
+      readonly faults: readonly RestorationFault[];
+    }
   /** The build is live nowhere, or another command has replaced or cancelled it. */
   | { readonly kind: "not_live" }
   | ({ readonly kind: "changed" } & ChangedBuild)

@@ -14,6 +14,7 @@ import { hasSucceeded, servedImageOf } from "../survey/release-history.ts";
 import type { SurveyedServer } from "../survey/state.ts";
 import { isConflict } from "../upload/replace-outcome.ts";
 import { CANARY_FAILED, hookFailuresOf, rejectionsOf, REMOVED, SUPERSEDED, TAKEN_BACK } from "./failures.ts";
+import { restorationFaultsOf } from "./restoration.ts";
 import { isSameServer, type NamedServer, serverAt } from "./server-identity.ts";
 import { holderCount, type UploadRecord } from "./upload-record.ts";
 import { buildIdOf, type BuildIds } from "../deployment/build-ids.ts";
@@ -178,8 +179,13 @@ export function isSettling(upload: UploadRecord, isFirstSurvey = false): boolean
         (isFirstSurvey || hasSource !== false) &&
         (hold?.waitsFor.length ?? 0) === 0,
     );
+  const stuck = restorationFaultsOf(upload).filter(({ kind }) => kind === "check_rejected");
+  const isStuck =
+    stuck.length > 0 &&
+    outcome.serving.every((each) => stuck.some(({ server }) => isSameServer(server, each)));
   return (
-    outcome.isReverting || (isRejectedByCheck(upload) && !hasEnded(outcome) && upload.survey.some(isChecking))
+    (outcome.isReverting && !isStuck) ||
+    (isRejectedByCheck(upload) && !hasEnded(outcome) && upload.survey.some(isChecking))
   );
 }
 

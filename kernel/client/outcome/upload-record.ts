@@ -35,6 +35,9 @@ function progressOf(report: Partial<UploadProgress>) {
   };
 }
 
+/** `isSignedAgain` marks an upload of a kept version, and `isRollback` one by `rollback` or `release stop`. */
+export type SigningFacts = { readonly isSignedAgain?: true; readonly isRollback?: boolean };
+
 export type UploadRecord<Server extends SurveyedServer = SurveyedServer> = ReturnType<typeof progressOf> & {
   readonly cluster: string;
   readonly path: VPath;
@@ -43,6 +46,8 @@ export type UploadRecord<Server extends SurveyedServer = SurveyedServer> = Retur
   assetsOf?: ImageId;
   /** Set once `--rollback-on-failure` has undone the upload. */
   isUndone?: true;
+  /** The version that `--rollback-on-failure` has signed again, whether or not the servers have accepted it. */
+  restored?: ImageId;
   /** Addresses of the servers that accepted the upload, in the order in which they responded. */
   readonly accepted: Address[];
   /** The reason code from each server that rejected the upload, keyed by address. */
@@ -67,7 +72,7 @@ export type UploadRecord<Server extends SurveyedServer = SurveyedServer> = Retur
   readonly receipts: Map<string, "direct" | "forwarded">;
   /** True if a conditional change has ended, but may still take effect. */
   isOutcomeUnknown: boolean;
-  finished: (ReportOf<"finished"> & { readonly isSignedAgain?: true }) | null;
+  finished: (ReportOf<"finished"> & SigningFacts) | null;
   /** The state of the servers after a failure. Empty if no survey was made. */
   survey: readonly Server[];
 };

@@ -277,10 +277,14 @@ export function planRollback<Version extends VersionSummary>(
   if (from === null) return { kind: "restore", from: target, job: { ...signature, oldImage: null } };
   const kind = from.image === target.image ? "repeat" : "replace";
   const isInFlight = releases.arriving?.image === from.image;
+  // A server remembers the verdict of its `check` hook on a signature, and every cancellation of `from` has the same one.
+  const wasRefused = releases.responding.some(
+    ({ refused }) => refused?.image === target.image && refused.timestamp === rollbackTimestampOf(from),
+  );
   // A new author needs a timestamp of their own.
   if (
     !target.isRevoked &&
-    (isInFlight || isInRollout(releases)) &&
+    (isInFlight || (isInRollout(releases) && !wasRefused)) &&
     target === chooseReturnTarget(releases, "stop", from)
   )
     return { kind: "cancel", from, job: planCancellation(releases, from, target.image, now) };

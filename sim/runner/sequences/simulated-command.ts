@@ -211,7 +211,8 @@ function recordUndo(result: SimulatedResult, undo: UndoResult): void {
   result.output += ` ${undo.kind}`;
   if (undo.kind === "undone" ? undo.holders.length > 0 : undo.kind !== "not_live")
     result.warnings.push("not_rolled_back");
-  if (undo.kind === "undone" && undo.unhealthy.length > 0) result.warnings.push("restored_unhealthy");
+  if (undo.kind === "undone" && undo.faults.some(({ kind }) => kind !== "check_rejected"))
+    result.warnings.push("restored_unhealthy");
   if (undo.kind === "changed" && undo.target !== null) result.advisedTarget = releaseIdOf(undo.target);
 }
 

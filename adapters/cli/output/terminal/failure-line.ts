@@ -6,7 +6,7 @@ import {
 } from "../../../../kernel/client/outcome/derive-outcome.ts";
 import { hookFailuresOf } from "../../../../kernel/client/outcome/failures.ts";
 import { describeCause, UNEXPLAINED_CANCELLATION } from "../../../client/report/outcome/describe-cause.ts";
-import { describeOutcome } from "../../../client/report/outcome/describe-outcome.ts";
+import { describeOutcome, describeRestoration } from "../../../client/report/outcome/describe-outcome.ts";
 import { shortId } from "../../../client/report/text-formatting.ts";
 import type { UploadStatus } from "../../../client/report/upload-state.ts";
 
@@ -20,6 +20,7 @@ export function describeFailure(upload: UploadStatus, label: string, outcome: Ou
 
 /** Returns null if the lines above the error have the remedy, as they do for a server's reason code or a deadline. */
 function describeRemedy(upload: UploadStatus, outcome: Outcome, mayBeStopped: boolean): string | null {
+  if (describeRestoration(upload, outcome) !== null) return null; // The outcome ends with its own remedy.
   const [failure] = hookFailuresOf(upload);
   if (failure === undefined) {
     if (mayBeStopped || outcome.state === "superseded")

@@ -52,7 +52,7 @@ export function formatPathCommand(
 ): string {
   const words = [
     ...(access.port === DEFAULT_PORT ? [] : ["--port", String(access.port)]),
-    name,
+    ...name.split(" "),
     ...(project === undefined ? [] : ["--target", project.name]),
     "-d",
     path,

@@ -1,14 +1,17 @@
 /** Renders an upload's outcome as the last line of every output format. */
 import { holderCount } from "../../../../kernel/client/outcome/upload-record.ts";
 import { isSameServer } from "../../../../kernel/client/outcome/server-identity.ts";
-import { rejectionsOf, REMOVED } from "../../../../kernel/client/outcome/failures.ts";
+import { hookFailuresOf, rejectionsOf, REMOVED } from "../../../../kernel/client/outcome/failures.ts";
+import { restorationFaultsOf } from "../../../../kernel/client/outcome/restoration.ts";
 import { deriveOutcome, type Outcome } from "../../../../kernel/client/outcome/derive-outcome.ts";
+import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
 import { pluralise } from "../../../plural.ts";
-import { compareNames, groupBy, joinWithAnd } from "../format.ts";
+import { capitalise, compareNames, groupBy, joinWithAnd } from "../format.ts";
 import { type ServerNames, serverNamesOf } from "../server-names.ts";
 import { shortId } from "../text-formatting.ts";
 import { serverCount, type UploadStatus } from "../upload-state.ts";
 import { describeCause } from "./describe-cause.ts";
+import { adviseOnRestoration, describeRestorationFaults } from "./describe-restoration.ts";
 
 /** @param path the destination as it is displayed */
 export function describeOutcome(
@@ -57,7 +60,33 @@ export function describeOutcome(
   if (retrying.length > 0)
     sentences.push(`The servers keep trying, so ${id} may still go live on ${names.list(retrying)}.`);
   else if (mayGoLive) sentences.push(`${id} may still go live.`);
-  return sentences.join(" ");
+  return [...sentences, ...(describeRestoration(upload, outcome) ?? [])].join(" ");
+}
+
+/** Returns the sentences about a restored version that a hook objects to, including the remedy, or null if none does. */
+export function describeRestoration(upload: UploadStatus, outcome: Outcome): readonly string[] | null {
+  const faults = restorationFaultsOf(upload);
+  const [first] = faults;
+  const isRejectedRollback =
+    upload.finished?.isRollback === true &&
+    upload.assetsOf === undefined &&
+    hookFailuresOf(upload).some(({ event }) => event === "check");
+  if (first === undefined && !isRejectedRollback) return null;
+  const listed = upload.survey
+    .flatMap(({ versions }) => versions ?? [])
+    .find(({ image }) => image === first?.image);
+  const id = shortId(listed === undefined ? (first?.image ?? outcome.image) : releaseIdOf(listed));
+  const remedy = adviseOnRestoration(
+    first === undefined ? ["check_rejected"] : faults.map(({ kind }) => kind),
+    (command) => `ciruela ${command} --to ${id}`,
+  );
+  const names = serverNamesOf(upload);
+  const cause =
+    first === undefined
+      ? "the `check` hook also runs for a restored version"
+      : describeRestorationFaults(faults, id, (servers) => names.list(servers)) +
+        (outcome.state === "partial" ? `, so ${shortId(outcome.image)} stays live there` : "");
+  return [cause, remedy].map((each) => `${capitalise(each)}.`);
 }
 
 /** Formats a number of the path's servers, such as "2 of 3 servers". */
@@ -101,6 +130,8 @@ function describeLiveVersions(
   const hasNoSource = rejectionsOf(upload).some(({ reason }) => reason === "cluster_abort_no_file_source");
   if (hasNoSource && upload.finished?.isSignedAgain !== true)
     return `${path} is at ${shortId(image, [own])}${scope}, whose files may be damaged or missing.`;
+  if (restorationFaultsOf(upload).some(({ kind }) => kind !== "check_rejected"))
+    return `${path} has the files of ${shortId(image, [own])}${scope}.`;
   if (upload.isUndone) return `${path} is serving ${shortId(image, [own])} again${scope}.`;
   const isUnchanged = state !== "superseded" && image === (fallback ?? image) && serving.length === 0;
   return `${path} is ${isUnchanged ? "still " : ""}serving ${shortId(image, [own])}${scope}.`;

@@ -42,7 +42,10 @@ function findLastEvent({ history, target }: ReleasePlan, current: HistoryVersion
   const newest = newestReleaseIn(history);
   if (newest !== null && newest.image !== current?.image) return { cause: "uploading", other: newest.image };
   const failed = findFailedDeployment(history);
-  if (failed !== null) return { cause: "never_live", other: failed.image };
+  if (failed !== null) {
+    const wasLive = history.versions.some(({ image, isTakenBack }) => image === failed.image && !isTakenBack);
+    return { cause: wasLive ? "not_restored" : "never_live", other: failed.image };
+  }
   if (current === null) return null;
   const role = roleOfNewest(history, current);
   if (role === "cancel" || role === "assets")

@@ -1,7 +1,8 @@
 /**
  * `sync --rollback-on-failure`: undoes a deployment that a hook or a server has failed.
  *
- *   observe -> plan (`plan-undo.ts`) -> wait, or cancel -> observe again, until the build is gone or must stay
+ *   observe -> plan (`plan-undo.ts`) -> wait, or cancel -> observe again, until the build is gone or must stay,
+ *   and the hooks of the restored version have ended
  *
  * It signs a cancellation, as `release stop` does. A cancellation is dated just after the version that it cancels, so it needs
  * no voters and can never replace a later deployment. It also makes later rollbacks skip the failed version.
@@ -9,6 +10,7 @@
 import { annotationsOf } from "../../../core/model/record.ts";
 import { REMOVAL_REASONS } from "../../../core/model/record-reasons.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
+import { findRestorationFaults } from "../../survey/restoration-faults.ts";
 import { newestReleaseIn, servedImageOf } from "../../survey/release-history.ts";
 import { planCancellation } from "../../survey/release-plan.ts";
 import type { SurveyedServer } from "../../survey/state.ts";
@@ -76,14 +78,12 @@ export function* undoFailedDeployment(
     let plan = planUndo(history, yield* traceLaterVersions(place, history, failed), failed);
     const last = cancellations.at(-1);
     if (last !== undefined && !isOutranked(last, plan, history, cancellations.length)) {
-      const unhealthy = view.responding.filter(({ versions }) =>
-        versions?.some(
-          ({ image, isPresent, afterFailed }) => image === last.target.image && isPresent && afterFailed,
-        ),
-      );
+      const faults = findRestorationFaults(view.responding, last.from, last.target.image);
+      const isSwitching = holders.some((holder) => !faults.some(({ server }) => server === holder));
+      const isStarting = faults.some(({ kind }) => kind === "after_pending");
       plan = {
-        step: { kind: "undone", target: last.target, holders, unhealthy },
-        ...(holders.length > 0 && { wait: "brief" }),
+        step: { kind: "undone", target: last.target, holders, faults },
+        ...((isStarting || isSwitching) && { wait: isStarting ? "deployment" : "brief" }),
       };
     }
     const { step, wait } = plan;

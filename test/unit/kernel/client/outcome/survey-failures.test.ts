@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { recordSurvey } from "../../../../../kernel/client/deployment/build-ids.ts";
 import { deriveBuildOutcome } from "../../../../../kernel/client/outcome/derive-outcome.ts";
+import { restorationFaultsOf } from "../../../../../kernel/client/outcome/restoration.ts";
 import { surveyFailures } from "../../../../../kernel/client/outcome/survey-failures.ts";
 import { createUploadRecord, recordReport } from "../../../../../kernel/client/outcome/upload-record.ts";
 import { runScripted, serverOf, versionOf } from "../update/scripted-routine.ts";
@@ -44,6 +45,30 @@ test.each([
   const { elapsedMs } = runScripted(surveyFailures([upload], CLUSTERS), { survey });
   expect([elapsedMs, outcomeOf(upload).state]).toEqual([waitedMs, state]);
 });
+
+const restoring = (facts) =>
+  serverOf(1, "old", { problems: [], versions: [versionOf("old", { timestamp: 5_001, ...facts })] });
+const STARTING = restoring({ isAfterPending: true });
+const UNREVERTED = serverOf(1, "new", { problems: [], refused: { image: "old", timestamp: 5_001 } });
+
+test.each([
+  ["its `after` hook succeeds", [STARTING, restoring({})], 250, []],
+  ["its `after` hook fails", [STARTING, restoring({ afterFailed: true })], 250, ["after_failed"]],
+  ["its `after` hook never ends", [STARTING], 30_000, ["after_pending"]],
+  ["its `check` hook rejects it", [UNREVERTED], 0, ["check_rejected"]],
+])(
+  "after a failed canary, the client waits for the restored version until %s",
+  (_, states, waitedMs, kinds) => {
+    const upload = failedUpload({
+      offer: { ...OFFER, canary: { steps: [["n1"]], retreat: { image: "old" } } },
+    });
+    recordReport(upload, { type: "rejected", host: "n2:1", reason: "canary_failed" });
+    const { elapsedMs } = runScripted(surveyFailures([upload], CLUSTERS), {
+      survey: states.map((each) => [each]),
+    });
+    expect([elapsedMs, restorationFaultsOf(upload).map(({ kind }) => kind)]).toEqual([waitedMs, kinds]);
+  },
+);
 
 test("the client surveys at most eight failures, and none whose servers would not respond", () => {
   const skipped = [{ ok: true }, { offer: undefined }, { why: "unreachable" }, { why: "may_not_read" }];
