@@ -98,7 +98,9 @@ export const PROBLEM_CODE_MEANINGS: Readonly<Record<ProblemCode, string>> = {
     "A peer has let the path expire, but this server has no evidence that the expiring version went live.",
   cleanup_failed: "A disk error prevents the deletion of a replaced version or an aborted download.",
   foreign_files_kept:
-    "Files that the server did not write or cannot identify were moved to a [foreign tree](#foreign-trees).",
+    "Files that the server did not write or cannot identify are kept in a [foreign tree](#foreign-trees).",
+  foreign_files_in_use:
+    "A foreign tree has a real path that `after` has received, and the hook has not succeeded for a later one. Do not delete it yet.",
   lock_overridden: "A replaced version was deleted although a program had locked it.",
   private_file_reset: "A deployed file was made private, and the repair makes it readable again.",
   volume_in_path: "A volume is mounted inside a version.",

@@ -124,6 +124,7 @@ const SAMPLES: { readonly [Code in ProblemCode]: readonly [about: string, fields
   removal_refused: ["deletion of /site/a", { time: TIME, reason: "signature_mismatch" }],
   expiry_unconfirmed: ["deletion of /site/a", { time: TIME }],
   cleanup_failed: ["cleanup of /site/a", DENIED],
+  foreign_files_in_use: ["cleanup of /site/a.0123456789ab.1", { place: "/srv/versions/a.0123456789ab.1" }],
   foreign_files_kept: ["cleanup of /site/.tmp.foreign.a.1", { place: "/srv/site/.tmp.foreign.a.1" }],
   lock_overridden: ["readers of /site/a", { limit: 16 }],
   private_file_reset: ["permissions of /site/a", { detail: "privkey.pem" }],

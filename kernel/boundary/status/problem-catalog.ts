@@ -162,7 +162,7 @@ export const PROBLEMS = {
   ],
   "cleanup of PATH": [
     "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted. With the code `foreign_files_kept`, the server has instead kept files that it did not write or cannot identify.",
-    "For a foreign tree, copy what you need and delete it. Otherwise unmount or delete the listed files, or look up the disk code; the server retries automatically.",
+    "For a foreign tree, copy what you need, and delete it once no program runs from it. Otherwise unmount or delete the listed files, or look up the disk code; the server retries automatically.",
   ],
   "readers of PATH": [
     "The server has deleted a replaced version that a program had locked, because the disk was full or too many versions were locked. The problem lasts an hour.",

@@ -7,14 +7,26 @@
  * A claim never waits: it fails, and the server tries again later (`maintenance/gc/delete-queue.ts`).
  */
 import type { ByteString } from "../../core/base/text.ts";
-import { PIN_KINDS, pinName } from "./on-disk-names.ts";
+import { parseVersionName, PIN_KINDS, PIN_PREFIX, pinName } from "./on-disk-names.ts";
 import { refuse } from "./storage-error.ts";
 import { type FileName, type FsCode, FsFailure, type Handle, type StorageRoutine } from "./syscall-types.ts";
-import { lock, makeLink, openDirectory, rename, sync, unless, unlink, using } from "./syscalls.ts";
+import {
+  list,
+  lock,
+  makeLink,
+  openDirectory,
+  rename,
+  statIfPresent,
+  sync,
+  unless,
+  unlink,
+  using,
+} from "./syscalls.ts";
 import {
   type Base,
   detachTree,
   hiddenTree,
+  linkTargetOf,
   liveTree,
   locateTree,
   type Tree,
@@ -72,6 +84,20 @@ export function* otherLinkTo(
   for (const kind of base.isPinning ? PIN_KINDS : [])
     if ((yield* locateTree(base, hiddenTree(name, pinName(name, kind)))).entry === entry) return "pin";
   return null;
+}
+
+/** A real name and a pin shorten a long name differently, but both keep this much of it. */
+const STEM_BYTES = 64;
+
+/** Fails with `tree_pinned` while a pin in the versions directory `dir` leads to the tree with the real name `entry`. */
+export function* refusePinned(dir: Handle, entry: FileName): StorageRoutine<void> {
+  const stem = parseVersionName(entry)?.name.replace(/^_/, "").slice(0, STEM_BYTES);
+  if (stem === undefined || (yield* statIfPresent(dir, entry)) === null) return;
+  for (const pin of (yield* list(dir)).filter((each) => each.startsWith(PIN_PREFIX) && each.includes(stem))) {
+    // A pin that has disappeared since the listing may only have been renamed.
+    const target = yield* linkTargetOf(dir, pin);
+    if (target === null || target.endsWith(`/${entry}`)) refuse("tree_pinned", entry);
+  }
 }
 
 export function* openForLock({ dir, entry }: TreeLocation): StorageRoutine<Handle | null> {

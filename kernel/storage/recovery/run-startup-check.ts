@@ -35,6 +35,7 @@ import { childPathOf, recordedImageOf } from "../database/num-levels-conflicts.t
 import { readBoundedFile } from "../io/atomic-file.ts";
 import { STATE_BYTES_MAX } from "../database/state-files.ts";
 import { refuse, StorageRefusal } from "../io/storage-error.ts";
+import { refusePinned } from "../io/claim-tree.ts";
 import { removeTree } from "../io/remove-tree.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import type { ConfiguredDirectoryRef, DirectoryPath } from "./startup-checks.ts";
@@ -51,6 +52,8 @@ export function runStartCheck(
       return usingIfPresent(db, check.directory, (dir) => syncAndRemove(dir, check.name));
     case "removed":
       return usingIfPresent(db, check.directory, (dir) => refuseExisting(dir, check.name));
+    case "unpinned":
+      return usingIfPresent(db, check.directory, (dir) => refusePinned(dir, check.name));
     case "writable":
       return refuseWithoutExchange(check.root, tag);
     case "readable":

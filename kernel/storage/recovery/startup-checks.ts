@@ -21,6 +21,8 @@ export type StartCheck =
   | { readonly kind: "leftover"; readonly directory: DirectoryPath; readonly name: FileName }
   /** Checks that the operator has removed a file that the server cannot use. */
   | { readonly kind: "removed"; readonly directory: DirectoryPath; readonly name: FileName }
+  /** Checks that no `after` hook holds the real path of a foreign tree any more (`io/claim-tree.ts`). */
+  | { readonly kind: "unpinned"; readonly directory: DirectoryPath; readonly name: FileName }
   /** Checks that directories can be created and exchanged atomically. */
   | { readonly kind: "writable"; readonly root: RootName }
   /** Checks that all records and base directories of a configured directory can be read. */

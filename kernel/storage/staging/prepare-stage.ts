@@ -311,9 +311,10 @@ function* recordRemovedFiles(
   { base, index, prepared }: ReuseTarget,
   replaced: ReusedImage | undefined,
 ): StorageRoutine<void> {
-  // A repair preserves what was added.
-  if (replaced === undefined || replaced.index.image === index.image) return;
-  const count = countRemovedFiles(replaced.index, index, runsBetween(replaced.index, index));
+  if (replaced === undefined) return;
+  // A repair removes no file of the version, but the added ones also leave the path.
+  const isRepair = replaced.index.image === index.image;
+  const count = isRepair ? 0 : countRemovedFiles(replaced.index, index, runsBetween(replaced.index, index));
   if (count > 0) prepared.removedFiles = count;
   const search = usingTreePath(base, replaced.tree, [], (tree) =>
     findAddedFiles(tree, replaced.index, index),

@@ -236,11 +236,18 @@ export const STORAGE_CODES = {
   cleanup_failed: define("cleanup of PATH", ["error", "detail"], (fields) =>
     diskMessage(fields, "", KEEPS_DELETING),
   ),
+  // In a versions directory, the tree keeps its real path.
   foreign_files_kept: define(
     "cleanup of PATH",
     ["place"],
     ({ place }) =>
-      `files that the server did not write or cannot identify were moved to ${place}: copy what you need, then delete it`,
+      `files that the server did not write or cannot identify are kept in ${place}: copy what you need, and delete it once no program runs from it`,
+  ),
+  foreign_files_in_use: define("cleanup of PATH", ["place"], ({ place }) =>
+    withRemedy(
+      `files that the server did not write or cannot identify are kept in ${place}, from which a service may still be running`,
+      "leave it there until the `after` hook has succeeded for a later real path, as it does in the next deployment",
+    ),
   ),
   lock_overridden: define(
     "readers of PATH",

@@ -45,6 +45,10 @@ export function handleStartupCheck(node: NodeState, check: StartCheck, result: D
   const update = (finding: StartFinding): readonly StartFinding[] => {
     if (!isChecked(finding)) return [finding];
     if (isAwaitingRescan) return [{ ...finding, dueAt: Infinity as MonoMs }];
+    if (result.ok && check.kind === "unpinned") {
+      const problem = problemOf("foreign_files_kept", { place: finding.problem.fields.place ?? "" });
+      return [{ problem, check: { ...check, kind: "removed" }, failures: 0, dueAt: node.now.mono }];
+    }
     if (result.ok) return [];
     const problem =
       check.kind === "leftover"

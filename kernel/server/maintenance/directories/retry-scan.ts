@@ -14,7 +14,7 @@ import { disableIndexGc } from "../../state/maintenance/gc.ts";
 import {
   rootLabelOf,
   reportStartupFinding,
-  startupProblemOf,
+  reportStartupCause,
 } from "../../monitoring/problems/image-problems.ts";
 import { SCAN_FINISHED } from "../../state/maintenance/directories.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
@@ -64,6 +64,6 @@ export function reportScanProblems(
   for (const what of unchecked) reportText(what, null);
   for (const { what, check, cause } of checks) {
     if (cause === undefined) reportText(what, check);
-    else reportStartupFinding(node, cause.label, startupProblemOf(cause), check);
+    else reportStartupCause(node, cause, check);
   }
 }

@@ -29,6 +29,8 @@ import {
   type StartCheck,
   type StartCause,
 } from "../../../storage/recovery/startup-checks.ts";
+import { parseVersionName } from "../../../storage/io/on-disk-names.ts";
+import { hookSettingsAt } from "../../state/releases/hooks.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { type DISK_ERROR_EXPLANATIONS } from "../../../storage/io/error-messages.ts";
 import { setRetryBackoff } from "../../state/replication/retry-backoff.ts";
@@ -51,11 +53,23 @@ export function reportForeignTree(node: NodeState, place: ImageLocation, result:
     parentOf(place.path) ?? place.path,
     result.value.foreign as FileName,
   );
-  reportStartupFinding(node, cause.label, startupProblemOf(cause), check);
+  reportStartupCause(node, cause, check);
   return true;
 }
 
-export function startupProblemOf(cause: StartCause): Problem {
+/** A service may still run from a foreign tree that has a real path, so its deletion is advised only once it is not pinned. */
+export function reportStartupCause(node: NodeState, cause: StartCause, check: StartCheck): void {
+  const mayBePinned =
+    cause.kind === "foreign" &&
+    check.kind === "removed" &&
+    parseVersionName(check.name) !== null &&
+    hookSettingsAt(node, cause.label as VPath).after !== null;
+  if (!mayBePinned) return reportStartupFinding(node, cause.label, startupProblemOf(cause), check);
+  const problem = problemOf("foreign_files_in_use", { place: cause.place });
+  reportStartupFinding(node, cause.label, problem, { ...check, kind: "unpinned" });
+}
+
+function startupProblemOf(cause: StartCause): Problem {
   return cause.kind === "foreign"
     ? problemOf("foreign_files_kept", { place: cause.place })
     : problemOf(cause.kind === "leftover" ? "leftover_undeletable" : "recovery_failed", {
@@ -71,7 +85,7 @@ export function reportStartupFinding(
   problem: Problem,
   check: StartCheck | null = null,
 ): void {
-  const isForeignTree = problem.code === "foreign_files_kept";
+  const isForeignTree = problem.code === "foreign_files_kept" || problem.code === "foreign_files_in_use";
   const subject: ProblemSubject = isForeignTree ? `cleanup of ${label}` : startupSubject(label);
   const before = node.problems.startFindings.get(subject) ?? [];
   if (before.length >= START_FINDINGS_MAX) return;

@@ -35,7 +35,7 @@ export function logAddedFiles(node: NodeState, { path, pending }: Download): voi
     logEvent(node, "added_files_removed", { path, image: pending.image, ...removed.added });
 }
 
-/** Returns the fields for a receipt of the live version. A later signature of the same image removes nothing. */
+/** Returns the fields for a receipt of the live version. A later signature of the same image removes nothing, unless it causes a repair. */
 export function removedFieldsOf(
   { catalog, downloads }: NodeState,
   path: VPath,
