@@ -48,6 +48,7 @@ const HARMLESS_KINDS: readonly ProblemKind[] = [
   "clock",
   "refused connections",
   "hooks of PATH",
+  "service NAME",
   "cleanup of PATH",
   "removal of PATH",
   "deletion of PATH",

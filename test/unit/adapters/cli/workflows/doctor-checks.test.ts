@@ -463,6 +463,11 @@ test("a problem has the same finding without its code, as an older server report
       );
 });
 
+test("a service that is down is a warning, because the next deployment may be its remedy", () => {
+  const problem = SAMPLE_PROBLEMS.find(({ code }) => code === "service_down");
+  expect(diagnosisOf(problem)).toEqual([expect.stringMatching(/^warning problems web1 reports service /)]);
+});
+
 test("shows the message of a later release's code as it is, with the general remedy", () => {
   expect(diagnosisOf({ about: "download /site/a", what: "it rains (wet): wait", code: "flooded" })).toEqual([
     expect.stringMatching(
