@@ -52,7 +52,8 @@ export function createHookRunner(killGraceMs = KILL_GRACE_MS): ClosableHookRunne
       const command = {
         argv: systemctlArgumentsOf(request),
         cwd: "/",
-        env: { ...process.env, LC_ALL: "C" }, // A refusal is recognised by its message.
+        // A refusal is recognised by its message. With the socket, `systemctl` would notify systemd in the server's name.
+        env: { ...process.env, LC_ALL: "C", NOTIFY_SOCKET: undefined },
         input: new Uint8Array(),
         timeoutMs: request.timeoutMs,
       };

@@ -19,13 +19,14 @@ export function cancelCheckHook(node: NodeState, download: Download): void {
 
 /**
  * Skips the `after` hook of the version that a commit replaces, if it has not started. A rollback also interrupts its actions on
- * services. Must be called while the catalog still holds that version.
+ * services. Any other version lets it finish, because frequent deployments would otherwise starve its command. Must be called while the catalog still holds that version.
  */
 export function dropReplacedHooks(node: NodeState, { path, pending }: Download): void {
   for (const running of node.hooks.running) {
     if (running.job.path !== path || running.job.kind !== "after" || running.phase === "process") continue;
     // A hook that has not started is queued again after a repair, because it needs the new tree's real path.
     if (!hasHookStarted(running) || isRollbackAt(node, path, pending)) cancelHook(node, running);
+    else if (running.phase === "services" && running.job.image !== pending.image) running.isOvertaken = true;
   }
 }
 

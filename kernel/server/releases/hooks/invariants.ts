@@ -23,9 +23,7 @@ export function assertInvariants({ hooks }: NodeState, work: OutstandingWork): v
   );
   for (const { job, phase, request } of running) {
     const isWaiting =
-      phase === "services"
-        ? request?.outcome === null && !request.isCancelled
-        : operations.some((each) => each.job === job);
+      phase === "services" ? request?.isCancelled === false : operations.some((each) => each.job === job);
     assert(
       isWaiting || phase === "ready",
       "a running hook waits for the disk, a service, a slot or its process",

@@ -35,12 +35,19 @@ import { buildHookRecordOf, hookRecordOf } from "../../state/releases/hook-recor
 import { identifiedVersionAt } from "../../state/path-state.ts";
 import { isRollbackAt } from "./rollbacks.ts";
 import { hookStateForRepair, repairRecordsOf, withRepairHook } from "./repair-hooks.ts";
+import type { OldTreeFate } from "../../../storage/disk-results.ts";
 
 /**
  * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook and its
  * failure, in case the commit fails.
+ *
+ * @param oldTree what the commit has found at the path, once that is known
  */
-export function hookStateForCommit(node: NodeState, download: Download): PersistedHookState | null {
+export function hookStateForCommit(
+  node: NodeState,
+  download: Download,
+  oldTree: OldTreeFate = "hidden",
+): PersistedHookState | null {
   const { path } = download;
   const pending = incomingVersionOf(download);
   const before = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
@@ -57,6 +64,7 @@ export function hookStateForCommit(node: NodeState, download: Download): Persist
     stillPending.length === 0 &&
     before.failed === null &&
     before.stale === undefined &&
+    oldTree === "hidden" &&
     identifiedVersionAt(node, path) !== null;
   const needsHook = isNew && hasHook && !(isSameRelease && isSettled);
   const lastRun = before.notified === undefined || before.notified === image ? replaced : before.notified;

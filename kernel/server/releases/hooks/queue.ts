@@ -16,6 +16,7 @@ import {
   type PendingOperation,
   requestDisk,
   logDiskFailure,
+  logEvent,
 } from "../../state/node-state.ts";
 import { registerOperation } from "../../../boundary/pending-operations.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
@@ -34,6 +35,7 @@ import {
   type RunningHook,
 } from "../../state/releases/hooks.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { noteEndedHook } from "../../state/releases/services.ts";
 
 const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
   check: CHECK_HOOK_HANDLER,
@@ -48,7 +50,8 @@ export function runHooks(node: NodeState): void {
   const { hooks } = node;
   for (const running of hooks.running) {
     const outcome = running.phase === "services" ? (running.request?.outcome ?? null) : null;
-    if (outcome === null) continue;
+    // A running commit may already have switched the tree, and only its result tells whether it has overtaken the hook.
+    if (outcome === null || getEntry(node.catalog, running.job.path).work === "committing") continue;
     running.hasActed = true;
     if (outcome.kind === "ok") proceed(node, running);
     else finishHook(node, running, outcome);
@@ -116,6 +119,7 @@ function startHook(node: NodeState, job: HookJob): RunningHook | null {
     units: hook.units ?? [],
     request: null,
     hasActed: false,
+    isOvertaken: false,
     subject,
     versionName: null,
     op: null,
@@ -230,5 +234,11 @@ export function handleHookExit(node: NodeState, op: OpId, outcome: HookOutcome):
 
 function finishHook(node: NodeState, running: RunningHook, outcome: HookOutcome): void {
   removeRunningHook(node, running);
-  if (!running.isCancelled) handlerOf(running.job).onFinish(node, running.job, outcome);
+  const { job, phase, subject } = running;
+  if (running.isCancelled) return;
+  if (!running.isOvertaken) return handlerOf(job).onFinish(node, job, outcome);
+  noteEndedHook(node.services, job.path);
+  const { how, output } = outcome;
+  if (phase === "process" && outcome.kind !== "ok")
+    logEvent(node, "hook_failed", { hook: job.kind, path: job.path, image: subject.image, how, output });
 }

@@ -32,7 +32,13 @@ export function runningHookRecordOf({ hooks }: NodeState, path: VPath, image: Im
   for (const running of hooks.running) {
     const { job } = running;
     const isFirstRun = job.kind === "after" && job.repair === undefined;
-    if (isFirstRun && job.path === path && job.image === image && hasHookStarted(running))
+    if (
+      isFirstRun &&
+      job.path === path &&
+      job.image === image &&
+      hasHookStarted(running) &&
+      !running.isOvertaken
+    )
       return hookRecordOf(job);
   }
   return null;

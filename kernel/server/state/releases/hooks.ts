@@ -64,6 +64,8 @@ export type RunningHook = {
   request: UnitRequest | null;
   /** True once an action has ended. */
   hasActed: boolean;
+  /** True if the version was replaced during an action. The service may have loaded either one, so the result counts for neither. */
+  isOvertaken: boolean;
   /** The version when the hook left the queue. Once a service has seen it, the command runs even if it has been replaced. */
   readonly subject: HookSubject;
   /** The tree's name in a versions directory. */

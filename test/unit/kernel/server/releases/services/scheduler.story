@@ -44,6 +44,12 @@ serving restart=app.service after=test; watch restart run_hook=old; put a B@0; p
   systemctl restart app.service
   run after /site/a C old=B
 
+# records no result for a version that was replaced during its action, even if it is live again
+serving restart=app.service keepVersions=5; put a B@0; put a C@2; put a B@4; watch put_mark problems receipts log:hook_failed; done reset-failed; fail restart
+restarted
+----
+  disk put_mark /site/a
+
 # skips a version that was replaced before its action began
 serving restart=app.service after=test; put b A@0; put a B@0; put a C@2; watch restart run_hook=old; restarted; restarted; done list_changes list_changes
 ----
