@@ -450,9 +450,9 @@ test.each([
 
 test("a problem has the same finding without its code, as an older server reports it", () => {
   for (const { about, what, code, fields } of SAMPLE_PROBLEMS.filter(
-    // Every server that detects a lost release or a pinned foreign tree also reports its code.
+    // Every server that detects one of these problems also reports its code.
     (each) =>
-      each.code !== "foreign_files_in_use" &&
+      !/^(foreign_files_in_use|service_down|repair_)/.test(each.code) &&
       each.about !== "refused connections" &&
       each.about !== "applied configuration" &&
       !/^(release of|state of|versions of|verification of|conflict at) /.test(each.about),
