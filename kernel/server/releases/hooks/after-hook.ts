@@ -9,7 +9,7 @@ import { assert } from "../../../core/base/assert.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { HOOK_SUCCESS, type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
-import { type NodeState, logEvent, requestDisk } from "../../state/node-state.ts";
+import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { EMPTY_HOOK_STATE } from "../../../core/wire/files/hook-file.ts";
 import type { HookHandler } from "./handler-interface.ts";
 import {
@@ -70,12 +70,6 @@ function finishAfterHook(node: NodeState, job: HookJob<"after">, outcome: HookOu
   };
   const directory = directoryAt(node.config, path);
   assert(directory !== undefined, "the hooks of a removed directory were discarded");
-  if (outcome?.kind === "ok" && node.directories.linked.has(directory.root))
-    requestDisk(
-      node,
-      { kind: "confirm_pin", path },
-      { kind: "confirm_pin", place: { path, root: directory.root } },
-    );
   cacheHookState(node, path, hookState);
   updateHookProblem(node, path);
   persistHookState(node, { path, image, stage: null }, hookState, directory);

@@ -63,7 +63,7 @@ export function runHooks(node: NodeState): void {
     void byPath.set(running.job.path, [...(byPath.get(running.job.path) ?? []), running]);
   for (const running of hooks.running) {
     if (running.phase === "ready" && !byPath.has(running.job.path) && slots.length < CONCURRENT_HOOKS_MAX) {
-      listChanges(node, running);
+      if (!locateTree(node, running)) listChanges(node, running);
       slots.push(running);
     }
     track(running);
@@ -74,7 +74,7 @@ export function runHooks(node: NodeState): void {
       hooks.queue.push(job);
       continue;
     }
-    const running = startHook(node, job);
+    const running = startHook(node, job, byPath.has(job.path));
     if (running !== null) track(running);
     if (running !== null && holdsHookSlot(running)) slots.push(running);
   }
@@ -104,7 +104,7 @@ function handlerOf({ kind: event }: HookJob): HookHandler<HookEvent> {
 }
 
 /** Returns null if the job has ended at once. */
-function startHook(node: NodeState, job: HookJob): RunningHook | null {
+function startHook(node: NodeState, job: HookJob, isOverlapping: boolean): RunningHook | null {
   const subject = hookSubjectOf(node, job);
   // Without a subject, the version was replaced while the hook was queued.
   if (subject === null || handlerOf(job).tryResolve?.(node, job) === true) return null;
@@ -121,16 +121,23 @@ function startHook(node: NodeState, job: HookJob): RunningHook | null {
     hasActed: false,
     isOvertaken: false,
     subject,
-    versionName: null,
+    versionName: undefined,
     op: null,
     isCancelled: false,
   };
   node.hooks.running = [...node.hooks.running, running];
-  const { place, stage } = subject;
-  if (node.directories.linked.has(place.root))
-    requestDisk(node, { kind: "hook_tree", job }, { kind: "locate_tree", place, stage });
-  else proceed(node, running);
+  // A path has one pin for a running `after` hook, so a rollback leaves it to the earlier hook until that has ended.
+  if ((isOverlapping && job.kind === "after") || !locateTree(node, running)) proceed(node, running);
   return running;
+}
+
+/** Requests the tree's real path. Returns false if it has none, or if that is already known. */
+function locateTree(node: NodeState, running: RunningHook): boolean {
+  const { place, stage } = running.subject;
+  if (running.versionName !== undefined || !node.directories.linked.has(place.root)) return false;
+  running.phase = "locating";
+  requestDisk(node, { kind: "hook_tree", job: running.job }, { kind: "locate_tree", place, stage });
+  return true;
 }
 
 /** If the disk fails, an `after` hook still runs, on the deployed path. */
@@ -141,6 +148,7 @@ export function handleTreeLocated(
 ): void {
   const running = resumeHook(node, job);
   if (running === null) return;
+  if (hookSubjectOf(node, job) === null) return removeRunningHook(node, running); // The tree is another version's.
   if (!result.ok) logDiskFailure(node, "locate_tree", result, job.path);
   running.versionName = result.ok && result.value.kind === "located" ? result.value.entry : null;
   proceed(node, running);
@@ -221,7 +229,7 @@ export function handleChangesListed(
     hook,
     ...subject,
     changes,
-    ...(versions && name !== null && { realPath: { root: versions.root, name } }),
+    ...(versions && name && { realPath: { root: versions.root, name } }),
     ...(annotations && { annotations }),
     ...(job.kind === "after" && job.repair !== undefined && { isRepair: true }),
   });
@@ -236,6 +244,9 @@ function finishHook(node: NodeState, running: RunningHook, outcome: HookOutcome)
   removeRunningHook(node, running);
   const { job, phase, subject } = running;
   if (running.isCancelled) return;
+  const { place } = subject;
+  if (job.kind === "after" && outcome.kind === "ok" && running.versionName !== undefined)
+    requestDisk(node, { kind: "confirm_pin", path: job.path }, { kind: "confirm_pin", place });
   if (!running.isOvertaken) return handlerOf(job).onFinish(node, job, outcome);
   noteEndedHook(node.services, job.path);
   const { how, output } = outcome;

@@ -68,8 +68,8 @@ export type RunningHook = {
   isOvertaken: boolean;
   /** The version when the hook left the queue. Once a service has seen it, the command runs even if it has been replaced. */
   readonly subject: HookSubject;
-  /** The tree's name in a versions directory. */
-  versionName: ByteString | null;
+  /** The tree's name in a versions directory. It is undefined until the tree has been located, which also pins it. */
+  versionName: ByteString | null | undefined;
   /** Operation ID of the hook's process. */
   op: OpId | null;
   /** True if the hook waits for a disk request or a process whose result must be ignored. */
