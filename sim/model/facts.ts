@@ -210,8 +210,10 @@ type FactFields = {
   kept: AtPath;
   receipt_sent: AtPath & { image: string };
   hook_started: AtPath & { hook: HookEvent; image: string; tree: Tree };
-  /** For an `after` that ends with its services, this is the result that the server reports. */
+  /** For an `after` hook with services, this is the result that the server reports. */
   hook_ended: AtPath & { hook: HookEvent; image: string; result: "ok" | "refused" | "failed" };
+  /** The `after` command has exited, whatever the server concludes from that. */
+  after_exited: AtPath & { image: string; isOk: boolean };
   /** The `after` command runs again, because a repair or a restore has replaced the tree. Its result gates nothing. */
   repair_hook_started: AtPath & { image: string; tree: Tree };
   repair_hook_ended: AtPath & { image: string; result: "ok" | "refused" | "failed" };

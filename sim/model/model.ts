@@ -323,6 +323,7 @@ export class Model {
         return;
       case "deletion_confirmed":
       case "hook_started":
+      case "after_exited":
       case "repair_hook_started":
       case "repair_hook_ended":
       case "rollback_planned":

@@ -51,9 +51,7 @@ export function realPaths({ model, world }: CheckedRun): Invariant {
         hooked.delete(fact.host);
       if (fact.kind === "tree_changed" && (fact.by !== "server" || fact.tree.kind !== "image"))
         hooked.get(fact.host)?.delete(fact.path);
-      const isAfter =
-        fact.kind === "repair_hook_ended" || (fact.kind === "hook_ended" && fact.hook === "after");
-      if (isAfter && fact.result === "ok") {
+      if (fact.kind === "after_exited" && fact.isOk) {
         const hook = hooked.get(fact.host)?.get(fact.path);
         if (hook !== undefined) hook.succeeded = hook.running;
       }
@@ -74,6 +72,8 @@ export function realPaths({ model, world }: CheckedRun): Invariant {
       for (const run of effects) {
         if (run.kind !== "run_hook" || run.event !== "after" || run.realPath === undefined) continue;
         if (model.isImpairedSince(name, 0, "disk_error")) continue;
+        // An operator may delete the tree while its services settle.
+        if (model.replica(name, run.place.path).tree.kind !== "image") continue;
         const running = diskPathOf(run.place.path)[1].replace(/[^/]+$/, () => run.realPath?.name ?? "");
         const paths = getOrCreate(hooked, name, () => new Map());
         paths.set(run.place.path, { running, succeeded: paths.get(run.place.path)?.succeeded ?? null });

@@ -32,6 +32,8 @@ export function running({ model }: CheckedRun): Invariant {
   const switchedAt = new Map<string, number>();
   /** By server, the last time at which a unit had a reason to fail: a broken live version, or a command that timed out. */
   const troubledAt = new Map<string, number>();
+  /** By server, path and image, whether the `after` command has succeeded, until the server reports a result. */
+  const commandResults = new Map<string, boolean>();
   /** The servers on which the last change of any tree was a deployment. */
   const deployed = new Map<string, { readonly path: string; readonly image: string }>();
 
@@ -84,18 +86,20 @@ export function running({ model }: CheckedRun): Invariant {
   function onAfterEnded({ host, path, image, result }: Fact<"hook_ended">): void {
     const [rules, since] = [unitsFor(host, path, image), switchedAt.get(locationKey(host, path)) ?? 0];
     if (rules === undefined) return;
-    const { tree, results } = model.replica(host, path);
+    const { tree } = model.replica(host, path);
     const hasCommand = configsFor(model, host, path, image).some(({ hooks }) => hooks?.after != null);
-    if (result === "ok" && !hasCommand)
-      checkSuccess(host, path, image, imageOf(tree) === image ? since : 0, `${host} reports a success`);
-    const isRepeated = results.after.get(image) === "failed";
-    if (
-      result === "failed" &&
-      !hasCommand &&
-      !isRepeated &&
-      imageOf(tree) === image &&
-      hasNoObstacle(host, rules, since)
-    )
+    const [key, isLive] = [locationKey(host, path, image), imageOf(tree) === image];
+    const hasCommandPassed = commandResults.get(key);
+    commandResults.delete(key);
+    if (result === "ok") {
+      if (hasCommand && hasCommandPassed !== true)
+        throw new Violation(
+          "received_early",
+          `${host} reports a success for ${path} without one of its after command`,
+        );
+      return checkSuccess(host, path, image, isLive ? since : 0, `${host} reports a success`);
+    }
+    if (hasCommandPassed !== false && isLive && hasNoObstacle(host, rules, since))
       throw new Violation(
         "service_left_down",
         `${host} reports a failed service for ${model.describe(path, image)}, although its live versions are healthy`,
@@ -160,11 +164,8 @@ export function running({ model }: CheckedRun): Invariant {
     onFact(fact) {
       if (fact.kind === "tree_changed") onTreeChanged(fact);
       if (fact.kind === "hook_ended" && fact.hook === "after") onAfterEnded(fact);
-      if (fact.kind === "hook_started" && fact.hook === "after" && imageOf(fact.tree) === fact.image) {
-        const { host, path, image } = fact;
-        const since = switchedAt.get(locationKey(host, path)) ?? 0;
-        checkSuccess(host, path, image, since, `${host} runs its after command`);
-      }
+      if (fact.kind === "after_exited")
+        commandResults.set(locationKey(fact.host, fact.path, fact.image), fact.isOk);
     },
     onStep({ name }, { event }) {
       if (event.kind === "systemctl_done" && event.result.how.startsWith("timed out"))

@@ -52,11 +52,11 @@ export function simulateHook(
     micros: isHeld ? hold.micros : timesOut ? limit : micros,
     end() {
       const end = timesOut ? timeoutResult(run) : hookResult(failing, run, number);
-      monitor.record({
-        kind: run.isRepair ? "repair_hook_ended" : "hook_ended",
-        ...subject,
-        result: end.kind,
-      });
+      if (run.event === "after")
+        monitor.record({ kind: "after_exited", ...subject, isOk: end.kind === "ok" });
+      if (run.isRepair) monitor.record({ kind: "repair_hook_ended", ...subject, result: end.kind });
+      else if (run.hook.units === undefined)
+        monitor.record({ kind: "hook_ended", ...subject, result: end.kind });
       return end;
     },
   };
