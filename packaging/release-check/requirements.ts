@@ -91,6 +91,13 @@ const NSPAWN_NETWORK = [
   debian("openssh-client", "ssh"),
 ];
 const BOOTED_SYSTEM = [...NAMESPACES, SYSTEMD, debian("adduser"), debian("debconf")];
+const POLKIT_SYSTEM = [
+  ...NAMESPACES,
+  SYSTEMD,
+  debian("dbus", "dbus-daemon"),
+  debian("polkitd", "pkcheck"),
+  debian("curl"),
+];
 const CONTAINER = [debian("bubblewrap", "bwrap"), debian("busybox-static", "/usr/share/doc/busybox-static")];
 const IMAGE_BUILD = [...NAMESPACES, debian("mmdebstrap"), debian("podman"), IMAGE_STORE];
 
@@ -183,12 +190,15 @@ export const REQUIREMENTS: Readonly<Record<string, readonly Requirement[]>> = {
   "reader-examples": [GO, debian("php-cli", "php")],
   "readers-during-deploys": [debian("python3")],
   "recipes/": [ROOT, debian("util-linux", "setpriv")],
+  "recipes/binary": [...POLKIT_SYSTEM, GCC],
   "recipes/certificates": [NGINX, debian("openssl")],
   "recipes/container-root": CONTAINER,
   "recipes/model": [debian("fasttext")],
+  "recipes/node": POLKIT_SYSTEM,
   "recipes/php": [NGINX, debian("php-fpm", "/usr/share/doc/php-fpm")],
   "recipes/prometheus": [debian("prometheus")],
-  "recipes/python": [debian("gunicorn")],
+  "recipes/python": [...POLKIT_SYSTEM, debian("gunicorn"), debian("python3-pip", "/usr/bin/pip3")],
+  "recipes/services": POLKIT_SYSTEM,
   "recipes/sqlite": [debian("sqlite3")],
   "recipes/traefik": [program("traefik")],
   "record-compatibility": [HISTORY],

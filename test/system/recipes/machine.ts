@@ -1,8 +1,9 @@
 /**
  * A stand-in for the machine that the recipes are written for. It moves their paths into the rig's directory and their
- * ports to loopback, and replaces systemd with a script that signals the recipe's service.
+ * ports to loopback, and replaces systemd with a script that signals the recipe's service. Recipes that print a whole
+ * unit use `SystemdMachine` instead.
  */
-import { chmodSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { get } from "node:http";
 import { dirname } from "node:path";
 import { text as readText } from "node:stream/consumers";
@@ -10,13 +11,14 @@ import { type ProcessResult, type RunningProcess, spawnProcess } from "../../sup
 import type { ClusterRig } from "../../support/rig/cluster-rig.ts";
 import { CLIENT_PROGRAM } from "../../support/rig/server-config.ts";
 import { WAIT_TIMEOUT_MS } from "../../support/time-limits.ts";
+import { RecipeMachine } from "./recipe-machine.ts";
 
 /** The user of programs that must work without write access to the deployed files. */
 export const SERVICE_USER = "www-data";
-const MOVED_PATHS =
-  /\/etc\/(?:app|letsencrypt|nginx|prometheus|systemd|traefik)|\/run\/php|\/usr\/local\/bin/g;
+const MOVED_PATHS = /\/etc\/(?:letsencrypt|nginx|prometheus|systemd|traefik)|\/run\/php|\/usr\/local\/bin/g;
 
-export class Machine {
+export class Machine extends RecipeMachine {
+  readonly serverUser = "root";
   readonly host: string;
   /** The port of the recipe's program. */
   readonly port: number;
@@ -24,7 +26,9 @@ export class Machine {
   readonly #processes: RunningProcess[] = [];
 
   constructor(rig: ClusterRig) {
+    super();
     this.#rig = rig;
+    rig.configure(1, [1]);
     // No server has this address, so the rig's port is free on it.
     [this.host, this.port] = [rig.addressOf(2), rig.port];
     chmodSync(rig.directory, 0o755);
@@ -43,7 +47,6 @@ export class Machine {
   get scratch(): string {
     return this.#rig.path("scratch");
   }
-  /** Returns a path in the directory in which commands run. */
   inProject(...names: readonly string[]): string {
     return this.#rig.path("project", ...names);
   }
@@ -55,30 +58,37 @@ export class Machine {
       .replaceAll("/srv/ciruela", dirname(rig.rootOf(1)))
       .replaceAll("/etc/ciruela", rig.configOf(1))
       .replaceAll(/\bweb1\b/g, `${rig.addressOf(1)}:${rig.port}`)
-      .replaceAll(/(?<=listen )(?:80|443)|(?<=")(?::80|127\.0\.0\.1:8000)(?=")/g, this.address);
+      .replaceAll(/(?<=listen )(?:80|443)|(?<="):80(?=")/g, this.address);
   }
 
-  /** Writes a file of the machine, and returns its actual path. */
-  install(path: string, text: string): string {
+  install(path: string, text: string): void {
     const file = this.localise(path);
     mkdirSync(dirname(file), { recursive: true });
     writeFileSync(file, this.localise(text), { mode: text.startsWith("#!") ? 0o755 : 0o644 });
-    return file;
   }
 
-  read(path: string): string {
-    return readFileSync(this.localise(path), "utf8");
+  exists(path: string): boolean {
+    return existsSync(this.localise(path));
   }
 
   run(command: string, user = "root"): Promise<ProcessResult> {
     return this.#spawn(command, user).ended;
   }
 
-  /** Returns the output of a command, and throws if it fails. */
-  async outputOf(command: string, user = "root"): Promise<string> {
-    const { status, stdout, stderr } = await this.run(command, user);
-    if (status !== 0) throw new Error(`\`${command}\` exited with status ${status}: ${stderr}${stdout}`);
-    return stdout.trim();
+  async startServer(): Promise<void> {
+    await this.#rig.startUnder(["env", `PATH=${this.localise("/usr/local/bin")}:${process.env["PATH"]}`], 1);
+  }
+
+  async reloadServer(): Promise<void> {
+    this.#rig.processesOf(1).at(-1)?.signal("SIGHUP");
+  }
+
+  async serverLog(): Promise<string> {
+    return this.#rig.logOf(1);
+  }
+
+  serverStatus(): Promise<unknown> {
+    return this.#rig.page(1);
   }
 
   /** Starts a simple command that runs until `close`. */
@@ -91,19 +101,13 @@ export class Machine {
   /** Starts the service that `systemctl` sends SIGHUP to, as the units of all these programs do at a reload. */
   startService(name: string, command: string, user = "root"): void {
     const { pid } = this.start(command, user);
-    const script = `[ "$*" = "--no-ask-password reload ${name}.service" ] && kill -HUP ${pid}`;
+    // `show` prints no state, so the server never has a reason to reset or start the unit.
+    const script = `case "$*" in
+      *" reload ${name}.service") kill -HUP ${pid} ;;
+      *"show "*) ;;
+      *) echo "unexpected command: $*" >&2; exit 1 ;;
+    esac`;
     this.install("/usr/local/bin/systemctl", `#!/bin/sh\n${script}\n`);
-  }
-
-  /** Starts the command of a printed unit, as the unit's user unless `user` overrides it. */
-  startUnit(name: string, user?: string): void {
-    const unit = this.read(`/etc/systemd/system/${name}.service`);
-    const setting = (key: string): string => new RegExp(`^${key}=(.*)`, "m").exec(unit)?.[1] ?? "";
-    if (setting("ExecReload") !== "kill -HUP $MAINPID")
-      throw new Error("the unit does not reload with SIGHUP");
-    // The command is already localised, so it must not pass through `localise` again.
-    const script = this.#rig.script(`exec ${setting("ExecStart")}`);
-    this.startService(name, script, user ?? setting("User"));
   }
 
   /** Starts nginx with the sites in `conf.d`, and Debian's FastCGI parameters. */
@@ -121,7 +125,6 @@ export class Machine {
     this.startService("nginx", "nginx -e stderr -c /etc/nginx/nginx.conf");
   }
 
-  /** Returns the body of a page, and throws unless its status is 200. It uses a new connection, and never retries. */
   request(path = "/"): Promise<string> {
     return new Promise((resolve, reject) => {
       const options = { agent: false, signal: AbortSignal.timeout(WAIT_TIMEOUT_MS) };
@@ -134,14 +137,14 @@ export class Machine {
     });
   }
 
-  /** Returns the end of the output of every long-running command. */
-  logs(): string {
+  async logs(): Promise<string> {
     return this.#processes.map((each) => each.log().slice(-2_000)).join("\n");
   }
 
   async close(): Promise<void> {
     for (const each of this.#processes) each.signal("SIGKILL");
     await Promise.all(this.#processes.map((each) => each.ended));
+    await this.#rig.close();
   }
 
   #spawn(command: string, user: string): RunningProcess {

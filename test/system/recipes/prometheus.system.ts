@@ -1,6 +1,7 @@
 /** Runs the Prometheus recipe. Each version labels its only target, which is Prometheus itself, and names a rule. */
 import { expect, test } from "vitest";
 import { stringify } from "yaml";
+import { until } from "../../support/rig/child-processes.ts";
 import { SERVICE_USER } from "./machine.ts";
 import { REJECTED_VERSION, runRecipe, writeBuild } from "./scenario.ts";
 
@@ -15,10 +16,11 @@ test("Prometheus follows the targets and rules of every deployment, and promtool
         "rules.yml": stringify({ groups: [{ name: "recipe", rules: [rule] }] }),
       });
     },
-    start({ machine }) {
+    async enable({ machine }) {
       const options = `--storage.tsdb.path=${machine.scratch}/data --web.listen-address=${machine.address}`;
       const command = `prometheus --config.file=/etc/prometheus/prometheus.yml ${options}`;
       machine.startService("prometheus", command, SERVICE_USER);
+      await until("Prometheus is ready", () => machine.request("/-/ready").then(Boolean, () => false));
     },
     async request({ machine }) {
       const targets = await machine.request("/api/v1/targets");

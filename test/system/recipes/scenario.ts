@@ -6,14 +6,15 @@
  *
  * Versions are numbers. A recipe builds the number into its files, and its `request` returns the numbers that it saw.
  */
-import { existsSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished } from "vitest";
 import { parse, stringify } from "yaml";
 import { build } from "../../support/ensure-built.ts";
-import { pause, until } from "../../support/rig/child-processes.ts";
+import { pause, type ProcessResult, until } from "../../support/rig/child-processes.ts";
 import { ClusterRig, writeFileTree } from "../../support/rig/cluster-rig.ts";
 import { WAIT_TIMEOUT_MS } from "../../support/time-limits.ts";
 import { Machine } from "./machine.ts";
+import type { RecipeMachine } from "./recipe-machine.ts";
 import { RecipeSection } from "./recipe-page.ts";
 
 export const REJECTED_VERSION = 666;
@@ -25,26 +26,31 @@ const CLEAN_UP_TIMEOUT_MS = 60_000 + WAIT_TIMEOUT_MS;
 /** The `check` hook of a recipe that prints none. */
 const DEFAULT_CHECK = ["test", "!", "-e", "{}/rejected"];
 
-export type RecipeContext = { readonly machine: Machine; readonly page: RecipeSection };
+export type RecipeContext<M extends RecipeMachine = Machine> = {
+  readonly machine: M;
+  readonly page: RecipeSection;
+};
 
-export type Recipe = {
+export type Recipe<M extends RecipeMachine = Machine> = {
   readonly heading: string;
   /** The name of the base directory. */
   readonly name: string;
   /** Runs before the server starts. */
-  prepare?(context: RecipeContext): Promise<void>;
+  prepare?(context: RecipeContext<M>): Promise<void>;
   /** Creates the project's `build` directory. If the recipe prints a `check` hook, it must reject `REJECTED_VERSION`. */
-  build(context: RecipeContext, version: number): Promise<void> | void;
+  build(context: RecipeContext<M>, version: number): Promise<void> | void;
+  /** Runs after the server has started, and before the first deployment, which then has the recipe's `reload`. */
+  enable?(context: RecipeContext<M>): Promise<void>;
   /** Starts the program, once version 1 is live. */
-  start?(context: RecipeContext): Promise<void> | void;
+  start?(context: RecipeContext<M>): Promise<void> | void;
   /** Makes one request, and returns the version of each part of the response, separated by spaces. */
-  request(context: RecipeContext): Promise<string>;
-  /** True if the program locks the version that it runs. The scenario then continues without reloads. */
+  request(context: RecipeContext<M>): Promise<string>;
+  /** True if the program locks the version that it runs. The scenario then continues without reloads and restarts. */
   readonly locksLiveVersion?: boolean;
   /** True if a program keeps version 1 locked until `finish`. */
   readonly locksFirstVersion?: boolean;
   /** Makes further assertions, after the load has stopped. */
-  finish?(context: RecipeContext): Promise<void>;
+  finish?(context: RecipeContext<M>): Promise<void>;
 };
 
 export type LoadResult = { readonly requests: number; readonly failures: readonly string[] };
@@ -52,7 +58,7 @@ export type LoadResult = { readonly requests: number; readonly failures: readonl
 type ServerFile = { directories: Record<string, Record<string, unknown>> };
 
 /** Replaces the project's `build` directory. */
-export function writeBuild(machine: Machine, files: Readonly<Record<string, string>>): void {
+export function writeBuild(machine: RecipeMachine, files: Readonly<Record<string, string>>): void {
   rmSync(machine.inProject("build"), { recursive: true, force: true });
   writeFileTree(machine.inProject("build"), files);
 }
@@ -64,14 +70,20 @@ export async function runRecipe(
   hasVersionsDirectory = true,
 ): Promise<LoadResult> {
   await build();
-  const rig = await ClusterRig.create(net);
-  const machine = new Machine(rig);
-  const scenario = new Scenario(rig, machine, recipe, hasVersionsDirectory);
+  const machine = new Machine(await ClusterRig.create(net));
+  machine.closeAfterTest();
+  return runScenario(machine, recipe, hasVersionsDirectory);
+}
+
+export async function runScenario<M extends RecipeMachine>(
+  machine: M,
+  recipe: Recipe<M>,
+  hasVersionsDirectory = true,
+): Promise<LoadResult> {
+  const scenario = new Scenario(machine, recipe, hasVersionsDirectory);
   onTestFinished(async ({ task }) => {
     await scenario.load.stop();
-    if (task.result?.state === "fail") console.error(machine.logs(), scenario.load.failures.slice(0, 5));
-    await machine.close();
-    await rig.close();
+    if (task.result?.state === "fail") console.error(scenario.load.failures.slice(0, 5));
   });
   await scenario.run();
   const { requests, failures } = scenario.load;
@@ -116,34 +128,39 @@ class Load {
   }
 }
 
-class Scenario {
+export class Scenario<M extends RecipeMachine> {
   readonly load = new Load();
-  readonly #rig: ClusterRig;
-  readonly #recipe: Recipe;
-  readonly #context: RecipeContext;
+  readonly #recipe: Recipe<M>;
+  readonly #context: RecipeContext<M>;
   readonly #setUp: RecipeSection;
   readonly #hasVersionsDirectory: boolean;
   /** The base directory's entry in `server.yaml`. */
   readonly #settings: Record<string, unknown> = { check: DEFAULT_CHECK };
-  /** The real path of each version that went live, oldest first. */
+  /** The real path of each version that went live, relative to `/srv/ciruela`, oldest first. */
   readonly #realPaths: string[] = [];
 
-  constructor(rig: ClusterRig, machine: Machine, recipe: Recipe, hasVersionsDirectory: boolean) {
-    this.#rig = rig;
+  constructor(machine: M, recipe: Recipe<M>, hasVersionsDirectory = true) {
     this.#recipe = recipe;
     this.#context = { machine, page: new RecipeSection(recipe.heading) };
     this.#setUp = new RecipeSection("Set up", (text) => text.replaceAll(/\bapp\b/g, recipe.name));
     this.#hasVersionsDirectory = hasVersionsDirectory;
   }
 
-  async run(): Promise<void> {
-    const [recipe, context, load] = [this.#recipe, this.#context, this.load];
-    const { machine, page } = context;
+  /** Sets up the server as the page says, and returns once the program serves version 1. */
+  async start(): Promise<void> {
+    const [recipe, context] = [this.#recipe, this.#context];
     await this.#startServer();
+    await recipe.enable?.(context);
     await this.#deploy(1);
     await recipe.start?.(context);
     await until("the program responds", async () => (await recipe.request(context).catch(String))[0] === "1");
-    await this.#setReloads(true);
+    if (recipe.enable === undefined) await this.#setUnitActions(true);
+  }
+
+  async run(): Promise<void> {
+    const [recipe, context, load] = [this.#recipe, this.#context, this.load];
+    const { machine, page } = context;
+    await this.start();
     load.start(() => recipe.request(context));
 
     for (let version = 2; version <= 11; version++) {
@@ -154,63 +171,70 @@ class Scenario {
       await load.waitFor(version);
     }
     await machine.outputOf(`ciruela rollback -d /${recipe.name}/current web1`);
-    this.#recordRealPath();
+    await this.#recordRealPath();
     await load.waitFor(10);
     await this.#waitForCleanUp(this.#realPaths.slice(recipe.locksFirstVersion === true ? 1 : 0, -2));
     await load.waitFor(10);
-    if (recipe.locksLiveVersion === true) await this.#deployWithoutReloads();
+    if (recipe.locksLiveVersion === true) await this.#deployWithoutUnitActions();
     await load.stop();
 
     await recipe.finish?.(context);
     if (recipe.locksFirstVersion === true) await this.#waitForCleanUp(this.#realPaths.slice(0, 1));
     expect([...this.#setUp.unusedCommands, ...page.unusedCommands]).toEqual([]);
-    expect(await this.#rig.page(1)).toMatchObject({ problems: [] });
+    expect(await machine.serverStatus()).toMatchObject({ problems: [] });
   }
 
   async #startServer(): Promise<void> {
     const { machine, page } = this.#context;
     const { name } = this.#recipe;
-    this.#rig.configure(1, [1]);
-    await machine.outputOf(
-      `install -d /srv/ciruela/${name} /srv/ciruela/${name}-versions /etc/ciruela/empty`,
-    );
+    const directories = `/srv/ciruela/${name} /srv/ciruela/${name}-versions /etc/ciruela/empty`;
+    await machine.outputOf(`install -d -o ${machine.serverUser} ${directories}`);
     const settings = this.#settings;
     for (const [path, text] of [...this.#setUp.files, ...page.files])
       if (path === SERVER_FILE) Object.assign(settings, (parse(text) as ServerFile).directories[name]);
       else if (!path.endsWith("/cluster.yaml")) machine.install(path, text);
     if (!this.#hasVersionsDirectory) delete settings["versions-directory"];
-    this.#writeSettings(false);
+    this.#writeSettings(this.#recipe.enable !== undefined);
     await this.#recipe.prepare?.(this.#context);
-    await this.#rig.startUnder(
-      ["env", `PATH=${machine.localise("/usr/local/bin")}:${process.env["PATH"]}`],
-      1,
-    );
+    await machine.startServer();
   }
 
-  #writeSettings(reloads: boolean): void {
-    const directories = { [this.#recipe.name]: { ...this.#settings, ...(!reloads && { reload: [] }) } };
+  #writeSettings(hasUnitActions: boolean): void {
+    const entry = { ...this.#settings, ...(!hasUnitActions && { reload: [], restart: [] }) };
+    const directories = { [this.#recipe.name]: entry };
     // The rollback needs one kept version. With more, the clean-up would start later.
     this.#context.machine.install(SERVER_FILE, stringify({ "keep-versions": 1, directories }));
   }
 
-  /** Turns the recipe's `reload` on or off, if it has one. */
-  async #setReloads(reloads: boolean): Promise<void> {
-    if (!("reload" in this.#settings)) return;
-    const countLoads = (): number => this.#rig.logOf(1).split('"event":"config_changed"').length;
-    const before = countLoads();
-    this.#writeSettings(reloads);
-    this.#rig.processesOf(1).at(-1)?.signal("SIGHUP");
-    await until("the server has loaded its configuration", () => countLoads() > before);
+  /** Turns the recipe's `reload` or `restart` on or off, if it has one. */
+  async #setUnitActions(isOn: boolean): Promise<void> {
+    if (!("reload" in this.#settings || "restart" in this.#settings)) return;
+    const { machine } = this.#context;
+    const countLoads = async (): Promise<number> =>
+      (await machine.serverLog()).split("config_changed").length;
+    const before = await countLoads();
+    this.#writeSettings(isOn);
+    await machine.reloadServer();
+    await until("the server has loaded its configuration", async () => (await countLoads()) > before);
+  }
+
+  /** Builds a version, and returns the result of the page's `sync` with further options. */
+  async sync(version: number, options = ""): Promise<ProcessResult> {
+    await this.#recipe.build(this.#context, version);
+    return this.#context.machine.run(`${this.#setUp.command("ciruela sync")} ${options}`);
   }
 
   async #deploy(version: number): Promise<void> {
     await this.#recipe.build(this.#context, version);
     await this.#context.machine.outputOf(this.#setUp.command("ciruela sync"));
-    this.#recordRealPath();
+    await this.#recordRealPath();
   }
 
-  #recordRealPath(): void {
-    this.#realPaths.push(realpathSync(`${this.#rig.rootOf(1, this.#recipe.name)}/current`));
+  async #recordRealPath(): Promise<void> {
+    const { machine } = this.#context;
+    this.#realPaths.push(
+      await machine.outputOf(`cd /srv/ciruela/${this.#recipe.name}; realpath --relative-to=.. current`),
+    );
   }
 
   async #deployRejectedBuild(): Promise<void> {
@@ -224,13 +248,14 @@ class Scenario {
 
   async #waitForCleanUp(paths: readonly string[]): Promise<void> {
     if (!this.#hasVersionsDirectory) return;
-    const isClean = (): boolean => !paths.some((path) => existsSync(path));
+    const isClean = (): boolean =>
+      !paths.some((path) => this.#context.machine.exists(`/srv/ciruela/${path}`));
     await until("the server has deleted the old versions", isClean, CLEAN_UP_TIMEOUT_MS);
   }
 
   /** Deploys until the server has deleted a version that is newer than the program's, which only a lock can have saved. */
-  async #deployWithoutReloads(): Promise<void> {
-    await this.#setReloads(false);
+  async #deployWithoutUnitActions(): Promise<void> {
+    await this.#setUnitActions(false);
     for (const version of [12, 13, 14]) await this.#deploy(version);
     await this.#waitForCleanUp(this.#realPaths.slice(-3, -2));
     await this.load.waitFor(10);

@@ -5,6 +5,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { stringify } from "yaml";
+import { until } from "../../support/rig/child-processes.ts";
 import { SERVICE_USER } from "./machine.ts";
 import { runRecipe, writeBuild } from "./scenario.ts";
 
@@ -32,10 +33,13 @@ test("Traefik follows every deployment, and never serves a removed or rejected r
       };
       writeBuild(machine, { "routes.yml": stringify({ http }) });
     },
-    start({ machine }) {
+    async enable({ machine }) {
       const stayOnLoopback = "global: {checkNewVersion: false, sendAnonymousUsage: false}\n";
       appendFileSync(machine.localise("/etc/traefik/traefik.yml"), stayOnLoopback);
       machine.startService("traefik", "traefik --configFile=/etc/traefik/traefik.yml", SERVICE_USER);
+      await until("Traefik has not found its routes", async () =>
+        (await machine.logs()).includes("routes.yml"),
+      );
     },
     request: ({ machine }) => machine.request(),
   });
