@@ -60,7 +60,7 @@ describe("an undo", { tags: ["extended"] }, () => {
   test("keeps the last release through an outage and a restart", async () => {
     await sync("last");
     raise("outage");
-    expect((await sync("new")).stderr).toContain("has also failed for the restored version");
+    expect((await sync("new")).stderr).toContain("hook failed for the restored version");
     await rig.stop(1);
     await rig.start(1);
     expect((await sync("last")).stderr).toContain("the same files were live before");
