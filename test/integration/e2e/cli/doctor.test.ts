@@ -147,18 +147,6 @@ test.each([
     .toMatchObject({ status: 2, findings: [finding] });
 });
 
-test("warns about a misspelt voter", { tags: "extended" }, async () => {
-  const voters = `[${rig.addressOf(1)}, n2, wbe3]`;
-  for (const server of [1, 2]) {
-    appendFileSync(`${rig.configOf(server)}/server.yaml`, `directories: {site: {voters: ${voters}}}\n`);
-    process.kill(rig.pidOf(server), "SIGHUP");
-  }
-  const finding = { check: "config", message: expect.stringContaining("on n1 and n2 names wbe3, which") };
-  await expect
-    .poll(() => doctor("-i", rig.keyFile, rig.addressOf(1)), WAIT)
-    .toMatchObject({ status: 0, findings: [finding] });
-});
-
 test("names a server that hashes without libsodium, and still passes with --strict", async () => {
   await rig.stop(2);
   await rig.startUnder(["env", "CIRUELA_NO_SODIUM=1"], 2);
@@ -171,4 +159,16 @@ test("names a server that hashes without libsodium, and still passes with --stri
         /libsodium is not in use on .*2: install it with .*, and restart ciruela-server/,
       ),
     });
+});
+
+test("warns about a misspelt voter", { tags: "extended" }, async () => {
+  const voters = `[${rig.addressOf(1)}, n2, wbe3]`;
+  for (const server of [1, 2]) {
+    appendFileSync(`${rig.configOf(server)}/server.yaml`, `directories: {site: {voters: ${voters}}}\n`);
+    process.kill(rig.pidOf(server), "SIGHUP");
+  }
+  const finding = { check: "config", message: expect.stringContaining("on n1 and n2 names wbe3, which") };
+  await expect
+    .poll(() => doctor("-i", rig.keyFile, rig.addressOf(1)), WAIT)
+    .toMatchObject({ status: 0, findings: [finding] });
 });
