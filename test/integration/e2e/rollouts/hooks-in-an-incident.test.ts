@@ -11,7 +11,7 @@ const SERVERS = [1, 2] as const;
 let rig: ClusterRig;
 beforeAll(async () => {
   await build();
-  rig = await ClusterRig.create("127.0.247");
+  rig = await ClusterRig.create("127.66.153");
   // The hook stands for an application that loads the page, and hangs on a faulty one until the test releases it.
   const after = rig.script(`
     page=$(cat page) log="$CIRUELA_DIR/../../\${CIRUELA_PATH##*/}.log"
