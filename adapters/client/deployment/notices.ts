@@ -35,7 +35,7 @@ import { trustScopeOf } from "../trust/trusted-keys.ts";
 import type { PlaceContext } from "./command.ts";
 import { labelOfBuild, nameOfBuild, reportUndo, warnAboutAmbiguity } from "./rollback-messages.ts";
 import { printReplacementNotice } from "./replacement-messages.ts";
-import { announceRollout, formatCanarySteps } from "./rollout-messages.ts";
+import { announceRollout, describeCanarySetting, formatCanarySteps } from "./rollout-messages.ts";
 import { EMPTINESS_PHRASES } from "./empty-messages.ts";
 
 export const SKIP_CAUSES: Readonly<Record<SkipCause | "faulty" | "rolled_back", string>> = {
@@ -170,7 +170,7 @@ export function printNotice(
         `the replaced version was deployed with \`retain\`, and this deployment ${command.dryRun === true ? "would delete" : "deleted"} the assets of earlier builds, which open pages may still request; to keep such files, always add --retain, or use --target instead of a host, with \`retain\` in that target`,
       );
     case "not_finalised": {
-      const message = `warning: ${name}: the rollout finished, but the version could not be re-signed, so its pre-signed rollback may still be valid; unless the path was deployed again meanwhile, deploy the same version again without --canary`;
+      const message = `warning: ${name}: the rollout finished, but the version could not be re-signed, so its pre-signed rollback may still be valid; unless the path was deployed again meanwhile, deploy the same version again ${describeCanarySetting(command).without}`;
       return reporter.note(message, jsonObject("warning", { reason: "way_back_valid", message, path }));
     }
     default:

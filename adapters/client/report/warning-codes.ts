@@ -29,7 +29,7 @@ export const WARNING_REASONS = {
     "if no HTTP cache serves the directory, set `mtime-step: 1ms` on every server; their file systems must store milliseconds",
   ],
   added_files_removed: [
-    "a program on the server in `host` had added files to the replaced version, and they are deleted with it; servers with the same number of files and the same first one share a warning",
+    "a program on the server in `host` had added files to the replaced or repaired version, and they leave the path with it; servers with the same number of files and the same first one share a warning",
     "copy them from the [hidden tree](server.md#image-directories) at once, keep such data elsewhere, and deploy a symbolic link to it",
   ],
   no_versions_directory: [
@@ -130,7 +130,7 @@ export const WARNING_REASONS = {
   ],
   way_back_valid: [
     "a canary rollout finished, but its pre-signed rollback may still be valid",
-    "deploy the same version again without `--canary`",
+    "deploy the same version again with `--canary all`",
   ],
   key_skipped: [
     "ssh-agent refused to sign with one of its keys, so only the other keys were used",
@@ -221,8 +221,8 @@ export const WARNING_REASONS = {
     "see the message for the cause, and for the command that removes the build",
   ],
   restored_unhealthy: [
-    "the `after` hook has also failed for the version that `--rollback-on-failure` has restored",
-    "check the services that the hook depends on, and then deploy again",
+    "the `after` hook has also failed, or has not finished, for the version that `--rollback-on-failure` has restored",
+    "check the service and the dependencies of the hook, and then run the command in the message",
   ],
   deployment_superseded: [
     "`rollback --from` has named the live build, and also cancels a deployment that started earlier and has not finished",
