@@ -214,6 +214,8 @@ type FactFields = {
   hook_ended: AtPath & { hook: HookEvent; image: string; result: "ok" | "refused" | "failed" };
   /** The `after` command has exited, whatever the server concludes from that. */
   after_exited: AtPath & { image: string; isOk: boolean };
+  /** An `after` hook with services has run to its end without a result, because its version was replaced meanwhile. */
+  after_overtaken: AtPath;
   /** The `after` command runs again, because a repair or a restore has replaced the tree. Its result gates nothing. */
   repair_hook_started: AtPath & { image: string; tree: Tree };
   repair_hook_ended: AtPath & { image: string; result: "ok" | "refused" | "failed" };

@@ -27,7 +27,7 @@ import type {
   Version,
   VoterState,
 } from "./facts.ts";
-import { UnitRecord } from "./services.ts";
+import { UnitRecord } from "./unit-record.ts";
 import { serves, trusts } from "./configuration.ts";
 
 /** One path on one server. */
@@ -324,6 +324,7 @@ export class Model {
       case "deletion_confirmed":
       case "hook_started":
       case "after_exited":
+      case "after_overtaken":
       case "repair_hook_started":
       case "repair_hook_ended":
       case "rollback_planned":

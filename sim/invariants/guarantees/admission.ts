@@ -2,7 +2,6 @@
  * A server that starts without data first passes `/caught-up` only when each first `after` has ended and no listed service has
  * failed. Once it has passed, neither of them takes it out of the load balancer again, unless it restarts without data.
  */
-import type { Health } from "../../../kernel/server/monitoring/status/health.ts";
 import type { OpId } from "../../../kernel/core/model/ids.ts";
 import { serves } from "../../model/configuration.ts";
 import { mustRunHook } from "../../model/rollouts.ts";
@@ -11,11 +10,14 @@ import { hasHook } from "../../scenarios/script/hook-rules.ts";
 import { unitActionsOf } from "../../scenarios/script/unit-rules.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { type CheckedRun, type Invariant, perProcess } from "../invariant.ts";
+import { locationKey } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
 export function admission({ model }: CheckedRun): Invariant {
   /** The servers that have passed, and those with a foreign or partial disk, which may or may not count as new. */
   const standing = new Map<string, "passed" | "unknown">();
+  /** The paths whose hook has ended without a result. */
+  const overtaken = new Set<string>();
   const showsOf = perProcess(() => new Map<OpId, string>());
   /** The units that systemd has last shown to the process in another state than `failed`. */
   const seenAliveBy = perProcess(() => new Set<string>());
@@ -27,6 +29,7 @@ export function admission({ model }: CheckedRun): Invariant {
         tree.kind === "image" &&
         version !== null &&
         results.after.size === 0 &&
+        !overtaken.has(locationKey(host, path)) &&
         serves(config, path) &&
         mustRunHook(model, host, path, tree.image, "after")
       )
@@ -40,7 +43,7 @@ export function admission({ model }: CheckedRun): Invariant {
 
   function checkProbe(server: Host): void {
     const host = server.name;
-    const health = readStatusPage(server, "/caught-up") as Health | null;
+    const health = readStatusPage(server, "/caught-up") as { ok: boolean; reason: string } | null;
     if (standing.get(host) === "passed" && health?.reason.startsWith("starting services") === true)
       throw new Violation(
         "admitted_early",
@@ -55,6 +58,7 @@ export function admission({ model }: CheckedRun): Invariant {
 
   return {
     onFact(fact) {
+      if (fact.kind === "after_overtaken") overtaken.add(locationKey(fact.host, fact.path));
       if (fact.kind === "disk_replaced") standing.set(fact.host, "unknown");
       if (fact.kind !== "started" || !model.servers.has(fact.host)) return;
       const { host } = fact;

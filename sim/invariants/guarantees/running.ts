@@ -10,7 +10,8 @@ import { serves } from "../../model/configuration.ts";
 import { type Fact, imageOf } from "../../model/facts.ts";
 import { isSameRelease } from "../../model/releases.ts";
 import { configsFor, serversWithId } from "../../model/rollouts.ts";
-import { crashesUnits, hasLoaded, type Load } from "../../model/services.ts";
+import { crashesUnits, hasLoaded, hasMissedDeletedTree } from "../../model/services.ts";
+import type { Load } from "../../model/unit-record.ts";
 import { reportsHookProblem } from "../../runner/observation/inspect-server.ts";
 import { unitActionsOf, type UnitRules } from "../../scenarios/script/unit-rules.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -52,12 +53,15 @@ export function running({ model }: CheckedRun): Invariant {
   function checkSuccess(host: string, path: string, image: string, since: number, claim: string): void {
     const rules = unitsFor(host, path, image);
     if (rules === undefined) return;
+    // A deleted tree is a damaged copy of its version, which `scrubbed.ts` and `repair-hooks.ts` cover. The unit must still stay up.
+    const isTested = (load: Load): boolean =>
+      hasLoaded(model, load, path, image) || hasMissedDeletedTree(model, host, load, path, image);
     for (const { unit } of unitActionsOf(rules)) {
       // A version that returns may find the unit still running it.
       const loads = model
         .unit(host, unit)
         .loads.filter(({ at }, nth, all) => at >= since || nth === all.length - 1);
-      if (!loads.some((load) => hasLoaded(model, load, path, image) && staysUp(load, rules)))
+      if (!loads.some((load) => isTested(load) && staysUp(load, rules)))
         throw new Violation(
           "service_unverified",
           `${claim}, but ${unit} of ${host} has not stayed up with ${model.describe(path, image)}`,

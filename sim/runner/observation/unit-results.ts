@@ -3,7 +3,6 @@
  * claims, and `guarantees/running.ts` compares them with systemd. A hook that ends without a new report claims nothing.
  */
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
-import type { HooksState } from "../../../kernel/server/state/releases/hooks.ts";
 import { perProcess } from "../../invariants/invariant.ts";
 import type { Fact } from "../../model/facts.ts";
 import type { Model } from "../../model/model.ts";
@@ -12,7 +11,7 @@ import type { Host } from "../../world/hosts/host-types.ts";
 /** Returns a function that must be called after each step of a server. */
 export function createUnitResultWatcher(model: Model, record: (fact: Fact) => void): (host: Host) => void {
   const previousOf = perProcess(() => ({
-    running: [] as HooksState["running"],
+    running: [] as NodeState["hooks"]["running"],
     reports: new WeakSet<object>(),
   }));
   return (server) => {
@@ -33,6 +32,8 @@ export function createUnitResultWatcher(model: Model, record: (fact: Fact) => vo
           ...ended,
           result: report.after === "done" ? "ok" : "failed",
         });
+      else if (job.repair === undefined && !hook.isCancelled)
+        record({ kind: "after_overtaken", host, path: job.path });
     }
     previous.running = running;
     for (const { report } of [...reports.values()].flat()) previous.reports.add(report);
