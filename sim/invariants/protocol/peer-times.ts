@@ -2,6 +2,7 @@
  * A server that joins gives the files that it writes the modification times of its source, if its response arrives intact and in time.
  * This covers the first tree at each path, for which a time need only be plausible by the server's clock.
  */
+import { imageOf } from "../../model/facts.ts";
 import { subtreeAt } from "../../runner/observation/inspect-server.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import { cborFieldOf, hexFieldOf } from "../frame-decoder.ts";
@@ -9,7 +10,13 @@ import { type InvariantFactory, perProcess } from "../invariant.ts";
 import { getOrCreate } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
-type TimesRequest = { readonly path: string; readonly image: string | null; readonly at: number };
+type TimesRequest = {
+  readonly path: string;
+  readonly image: string | null;
+  readonly at: number;
+  /** The tree at the path when the request was sent or received. */
+  readonly tree: Subtree | null;
+};
 
 const PROMPT_MICROSECONDS = 1_000_000;
 const AHEAD_MS_MAX = 60_000;
@@ -43,10 +50,17 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
         const key = `${isOurs} ${frame.conn} ${frame.id}`;
         const path = cborFieldOf(frame.body, "path");
         if (typeof path === "string")
-          requests(host).set(key, { path, image: hexFieldOf(frame.body, "image"), at: model.env.now() });
+          requests(host).set(key, {
+            path,
+            image: hexFieldOf(frame.body, "image"),
+            at: model.env.now(),
+            tree: subtreeAt(host, path),
+          });
         const request = requests(host).get(key);
         if (request === undefined || cborFieldOf(frame.body, "data") === null) continue;
-        const tree = isOurs ? null : subtreeAt(host, request.path);
+        // A busy server may switch the path after it has read the times, and before it sends them.
+        const isLive = imageOf(model.replica(host.name, request.path).tree) === request.image;
+        const tree = isOurs ? null : isLive ? subtreeAt(host, request.path) : request.tree;
         if (tree !== null) getOrCreate(offered, `${request.path} ${request.image}`, () => []).push(tree);
         const data = hexFieldOf(frame.body, "data");
         if (!isOurs) sentData.add(data);
