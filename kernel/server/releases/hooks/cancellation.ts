@@ -24,9 +24,10 @@ export function cancelCheckHook(node: NodeState, download: Download): void {
 export function dropReplacedHooks(node: NodeState, { path, pending }: Download): void {
   for (const running of node.hooks.running) {
     if (running.job.path !== path || running.job.kind !== "after" || running.phase === "process") continue;
-    // A hook that has not started is queued again after a repair, because it needs the new tree's real path.
+    // After a repair, a hook needs the new tree's real path. One that has not started is queued again.
     if (!hasHookStarted(running) || isRollbackAt(node, path, pending)) cancelHook(node, running);
-    else if (running.phase === "services" && running.job.image !== pending.image) running.isOvertaken = true;
+    else if (running.job.image === pending.image) running.versionName = undefined;
+    else if (running.phase === "services") running.isOvertaken = true;
   }
 }
 

@@ -206,7 +206,8 @@ export function handleChangesListed(
   result: DiskResult,
 ): void {
   const running = resumeHook(node, job);
-  if (running === null) return;
+  // A repair may have replaced the tree since it was located.
+  if (running === null || locateTree(node, running)) return;
   const hook = hookSettingsAt(node, job.path)[job.kind];
   if (hook === null || hook.command.length === 0) {
     // The configuration has changed since the hook began.
