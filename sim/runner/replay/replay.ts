@@ -111,6 +111,16 @@ const DOWNLOAD_GROUPS = {
 };
 const CONNECTION_DEFAULTS = { slowestResponseMs: 0, idleRounds: 0 };
 
+type RunningHook = NodeState["hooks"]["running"][number];
+
+/** Earlier releases kept one hook for each path, and acted on services within its process. */
+function upgradeHook({ job, op, isCancelled }: RunningHook): RunningHook {
+  const services = { units: [], request: null, hasActed: false, isOvertaken: false };
+  const subject = { place: { path: job.path } } as RunningHook["subject"];
+  const phase = op === null ? "listing" : "process";
+  return { job, op, isCancelled, phase, subject, versionName: undefined, ...services };
+}
+
 /** Upgrades a snapshot from an earlier release by giving missing fields their initial values. */
 function upgradeSnapshot(node: NodeState, now: Now): NodeState {
   const config = {
@@ -136,6 +146,8 @@ function upgradeSnapshot(node: NodeState, now: Now): NodeState {
     upgradeDownload(download, now);
   for (const conn of node.connections.conns.values())
     Object.assign(conn, { ...CONNECTION_DEFAULTS, ...(conn as object) });
+  if (node.hooks?.running instanceof Map)
+    node.hooks.running = Array.from(node.hooks.running.values(), upgradeHook);
   const restored = { ...node, config, gc, space, gossip: { ...node.gossip, view } };
   return upgradeProblems(withDefaults(fresh, restored) as NodeState);
 }
