@@ -19,7 +19,7 @@ export function hasLoaded(model: Model, { images }: Load, path: string, image: s
   return isSameRelease(model, path, images.get(path) ?? null, image);
 }
 
-/** Returns true if a load has found the path empty, because another program had just deleted the image's tree. */
+/** Returns true if a load has found no version at the path, because another program had just deleted the image's tree. */
 export function hasMissedDeletedTree(
   model: Model,
   host: string,
@@ -27,13 +27,9 @@ export function hasMissedDeletedTree(
   path: string,
   image: string,
 ): boolean {
-  const [before, current] = model
+  const images = model
     .replica(host, path)
-    .history.filter(({ at }) => at <= load.at)
-    .slice(-2);
-  return (
-    before !== undefined &&
-    current?.tree.kind === "absent" &&
-    isSameRelease(model, path, imageOf(before.tree), image)
-  );
+    .history.flatMap(({ at, tree }) => (at <= load.at ? [imageOf(tree)] : []));
+  const last = images.findLast((each) => each !== null) ?? null;
+  return images.at(-1) === null && isSameRelease(model, path, last, image);
 }

@@ -24,10 +24,11 @@ export function admission({ model }: CheckedRun): Invariant {
 
   function findObstacle(server: Host): string | undefined {
     const [host, config] = [server.name, model.config(server.name)];
-    for (const [path, { tree, version, results }] of model.host(host).replicas)
+    for (const [path, { tree, version, results, download }] of model.host(host).replicas)
       if (
         tree.kind === "image" &&
         version !== null &&
+        download?.image !== tree.image && // The hook is due once the commit has ended.
         results.after.size === 0 &&
         !overtaken.has(locationKey(host, path)) &&
         serves(config, path) &&
