@@ -13,7 +13,8 @@ import { configsFor, serversWithId } from "../../model/rollouts.ts";
 import { crashesUnits, hasLoaded, hasMissedDeletedTree } from "../../model/services.ts";
 import type { Load } from "../../model/unit-record.ts";
 import { reportsHookProblem } from "../../runner/observation/inspect-server.ts";
-import { unitActionsOf, type UnitRules } from "../../scenarios/script/unit-rules.ts";
+import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
+import { unitActionsOf, unitNameOf, type UnitRules } from "../../scenarios/script/unit-rules.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedRun, Invariant, Pending } from "../invariant.ts";
 import { locationKey } from "../tables.ts";
@@ -121,12 +122,15 @@ export function running({ model }: CheckedRun): Invariant {
     else deployed.delete(host);
   }
 
-  function checkReport(client: string, report: UploaderReport): void {
+  function checkReport({ name: client, features }: ClientSpec, report: UploaderReport): void {
     if (report.type !== "received" || report.hooks?.after === "failed") return;
     const [host, ...clones] = serversWithId(model, report.machine);
-    // A server without the tree confirms a version that a newer one has superseded. A copied disk has its origin's results.
+    // A copied disk has its origin's results.
     if (host === undefined || clones.length > 0 || model.isImpaired(host, "byzantine", "disk_replaced"))
       return;
+    // Without this protocol extension, a receipt confirms only the files.
+    const offers = [features, ...model.configsSince(host, 0).map((config) => config.features)];
+    if (offers.some((each) => !each.includes("hooks"))) return;
     checkSuccess(host, report.path, report.image, 0, `${client} reports a confirmation`);
   }
 
@@ -147,8 +151,7 @@ export function running({ model }: CheckedRun): Invariant {
       const load = loads.at(-1);
       if (isStopped || load === undefined) continue;
       const isUp = load.crashMicros === null && load.readyAt !== null && load.process.endedAt === null;
-      const crashesLate =
-        load.crashMicros !== null && load.readyAt !== null && load.crashMicros >= rules.settle;
+      const crashesLate = unit !== unitNameOf("oneshot") && (load.crashMicros ?? -1) >= rules.settle;
       const stale = live.find(
         ({ path, image }) => !(isUp || crashesLate) || !hasLoaded(model, load, path, image),
       );
@@ -175,7 +178,7 @@ export function running({ model }: CheckedRun): Invariant {
       if (event.kind === "systemctl_done" && event.result.how.startsWith("timed out"))
         troubledAt.set(name, model.env.now());
     },
-    onReport: ({ name }, report) => checkReport(name, report),
+    onReport: checkReport,
     findPending: (healthy) =>
       healthy.reduce<Pending | null>((found, each) => found ?? findStaleUnit(each), null),
   };
