@@ -195,7 +195,7 @@ export function reportUndo(context: PlaceContext, image: ImageId, result: UndoRe
     const options = ["--to", shortId(releaseIdOf(target))];
     const remedy = adviseOnRestoration(
       some.map(({ kind }) => kind),
-      (name) => formatPathCommand(settings, name, path, options),
+      (name) => `\`${formatPathCommand(settings, name, path, options)}\``,
     );
     return `${describeRestorationFaults(some, nameOf(target), formatServerNames)}, ${effect}; ${remedy}`;
   };

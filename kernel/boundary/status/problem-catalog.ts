@@ -185,7 +185,7 @@ export const PROBLEMS = {
     "Read the hook's output in the `hook_failed` log event. Deploy a corrected version, or fix the server and run `ciruela release retry`.",
   ],
   "service NAME": [
-    "A service in `reload` or `restart` has failed or is in a crash loop, and no `hooks of PATH` problem names it. The server checks at start-up, while it joins and after each action.",
+    "A service in `reload` or `restart` has failed or is in a crash loop. The server checks at start-up, while it joins and at each deployment.",
     "Read the service's journal. Start it, or deploy a corrected version.",
   ],
   "listing of PATH": ["A peer sent an invalid listing for this path.", "Upgrade or restart that peer."],

@@ -94,6 +94,7 @@ import {
   dropHooksOfRemovedPath,
   dropReplacedHooks,
 } from "../releases/hooks/cancellation.ts";
+import { beginServiceCheck } from "../releases/hooks/service-checks.ts";
 
 export type DomainEvent =
   | ChangeEvent
@@ -228,7 +229,9 @@ function updateHooks(node: NodeState, event: EventExcept<"committed" | "resigned
 }
 
 function retryHooks(node: NodeState, { path, version, at }: EventOfKind<"resigned">): void {
-  if (at === "committed") retryAfterHook(node, path, version);
+  if (at !== "committed") return;
+  retryAfterHook(node, path, version);
+  beginServiceCheck(node, path);
 }
 
 function updateDownloads(node: NodeState, event: EventOfKind<"committed" | "given_up" | "superseded">): void {

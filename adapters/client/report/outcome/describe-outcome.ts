@@ -78,7 +78,7 @@ export function describeRestoration(upload: UploadStatus, outcome: Outcome): rea
   const id = shortId(listed === undefined ? (first?.image ?? outcome.image) : releaseIdOf(listed));
   const remedy = adviseOnRestoration(
     first === undefined ? ["check_rejected"] : faults.map(({ kind }) => kind),
-    (command) => `ciruela ${command} --to ${id}`,
+    (command) => `\`ciruela ${command} --to ${id}\` with the same hosts or target`,
   );
   const names = serverNamesOf(upload);
   const cause =

@@ -30,15 +30,15 @@ export function describeRestorationFaults(
 /**
  * Returns the remedy for the gravest fault. A plain `release retry` would deploy the cancelled build again.
  *
- * @param formatCommand returns a command that names the restored version with `--to`
+ * @param formatCommand returns a quoted command that names the restored version with `--to`
  */
 export function adviseOnRestoration(
   kinds: readonly RestorationFault["kind"][],
   formatCommand: (command: "rollback" | "release retry") => string,
 ): string {
   if (kinds.includes("check_rejected"))
-    return `deploy a corrected build, or make the hook accept the earlier version and run \`${formatCommand("rollback")}\``;
+    return `deploy a corrected build, or make the hook accept the earlier version and run ${formatCommand("rollback")}`;
   return kinds.includes("after_failed")
-    ? `the service may be down, so fix the cause on the servers and run \`${formatCommand("release retry")}\``
+    ? `the service may be down, so fix the cause on the servers and run ${formatCommand("release retry")}`
     : "the service may not be running yet, so check `ciruela status`";
 }

@@ -5,6 +5,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { hasHookStarted, type RunningHook } from "../../state/releases/hooks.ts";
 import { scanForModifications } from "./persistent-state.ts";
 import { isRollbackAt } from "./rollbacks.ts";
+import { cancelServiceCheck } from "./service-checks.ts";
 
 /**
  * Kills the running `check` hook of a download that ended without a commit. Must be called before its tree is deleted.
@@ -22,6 +23,7 @@ export function cancelCheckHook(node: NodeState, download: Download): void {
  * services. Any other version lets it finish, because frequent deployments would otherwise starve its command. Must be called while the catalog still holds that version.
  */
 export function dropReplacedHooks(node: NodeState, { path, pending }: Download): void {
+  cancelServiceCheck(node, path);
   for (const running of node.hooks.running) {
     if (running.job.path !== path || running.job.kind !== "after" || running.phase === "process") continue;
     // After a repair, a hook needs the new tree's real path. One that has not started is queued again.
@@ -33,6 +35,7 @@ export function dropReplacedHooks(node: NodeState, { path, pending }: Download):
 
 export function dropHooksOfRemovedPath(node: NodeState, path: VPath): void {
   node.hooks.awaitedRepairs.delete(path);
+  cancelServiceCheck(node, path);
   for (const running of node.hooks.running)
     if (running.job.path === path && running.job.kind === "after" && running.phase !== "process")
       cancelHook(node, running);
@@ -46,6 +49,7 @@ export function cancelDirectoryHooks(node: NodeState, key: string): void {
   const { hooks } = node;
   const isInDirectory = (path: VPath): boolean => keyOf(path) === key;
   for (const running of hooks.running) if (isInDirectory(running.job.path)) cancelHook(node, running);
+  for (const path of hooks.serviceChecks.keys()) if (isInDirectory(path)) cancelServiceCheck(node, path);
   for (const each of hooks.queue.splice(0)) if (!isInDirectory(each.path)) hooks.queue.push(each);
   for (const paths of [hooks.persisted, hooks.reports, hooks.awaitedRepairs])
     for (const path of paths.keys()) if (isInDirectory(path)) paths.delete(path);

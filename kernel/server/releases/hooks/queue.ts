@@ -36,6 +36,7 @@ import {
 } from "../../state/releases/hooks.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { noteEndedHook } from "../../state/releases/services.ts";
+import { finishServiceChecks } from "./service-checks.ts";
 
 const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
   check: CHECK_HOOK_HANDLER,
@@ -48,6 +49,7 @@ export const CONCURRENT_HOOKS_MAX = 4;
 /** Advances the hooks that wait for services, and starts every hook that is allowed to run now. */
 export function runHooks(node: NodeState): void {
   const { hooks } = node;
+  finishServiceChecks(node);
   for (const running of hooks.running) {
     const outcome = running.phase === "services" ? (running.request?.outcome ?? null) : null;
     // A running commit may already have switched the tree, and only its result tells whether it has overtaken the hook.

@@ -9,7 +9,6 @@ import { DEFAULT_SETTLE_MS, settingsOf } from "../../../boundary/config.ts";
 import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { SystemctlResult, UnitStatus } from "../../../boundary/systemd.ts";
 import { keyOf, type MonoMs, type VPath } from "../../../core/model/ids.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
 import {
@@ -40,7 +39,7 @@ const DOWN_POLL_MS = 5_000;
 /** Queues a request. The caller finds the result in its `outcome`. */
 export function requestUnitAction(
   node: NodeState,
-  fields: Pick<UnitRequest, "verb" | "unit" | "timeoutMs" | "settleMs" | "isRollback">,
+  fields: Pick<UnitRequest, "verb" | "unit" | "timeoutMs" | "settleMs" | "isRollback" | "isOnlyIfCrashed">,
 ): UnitRequest {
   const request = {
     ...fields,
@@ -153,8 +152,7 @@ export function reviewServices(node: NodeState): void {
     const { name, status } = unit;
     const keys = directoriesOfUnit(config, name);
     if (keys.length === 0 && unit.op === null) services.units.delete(name);
-    const isReported =
-      status && keys.length > 0 && isUnitDown(node, unit) && !hasFailedHook(node, name, keys);
+    const isReported = status && keys.length > 0 && isUnitDown(node, unit);
     const fields = status && {
       service: name,
       detail: describeStatus(status),
@@ -164,16 +162,4 @@ export function reviewServices(node: NodeState): void {
   }
   for (const name of services.starting.keys())
     if (!services.units.has(name) && services.starting.delete(name)) markServicesChanged(services);
-}
-
-/** Returns true if the problem of a live version already names the unit. */
-function hasFailedHook({ hooks, catalog }: NodeState, name: string, keys: readonly string[]): boolean {
-  return [...hooks.persisted].some(
-    ([path, { failed, stale }]) =>
-      keys.includes(keyOf(path)) &&
-      [failed, stale].some(
-        (each) =>
-          each?.why?.includes(name) === true && each.image === getEntry(catalog, path).committed?.image,
-      ),
-  );
 }

@@ -55,9 +55,12 @@ export function beginAction(
   wasDown: boolean,
 ): void {
   for (const request of requests) request.isStarted = true;
+  const required = requests.filter(({ isOnlyIfCrashed }) => !isOnlyIfCrashed);
   unit.action = {
     requests,
-    verb: requests.some(({ verb }) => verb === "restart") ? "restart" : "reload",
+    verb: (required.length > 0 ? required : requests).some(({ verb }) => verb === "restart")
+      ? "restart"
+      : "reload",
     timeoutMs: requests.reduce((ms, { timeoutMs }) => Math.max(ms, timeoutMs), 0),
     settleMs: requests.reduce((ms, { settleMs }) => Math.max(ms, settleMs), 0),
     wasDown,
@@ -108,6 +111,7 @@ export function handleActionResult(
   const status = result.status ?? null;
   switch (step.kind) {
     case "inspect":
+      if (isUnnecessary(context, status)) return endAction(context, HOOK_SUCCESS);
       if (action.verb === "restart") return resetUnit(context, { command: "restart", before: status });
       return status === null ? reloadUnit(context, null) : inspectForReload(context, step, status);
     case "persist":
@@ -138,6 +142,16 @@ export function handleActionResult(
     default:
       return unreachable(step);
   }
+}
+
+function isUnnecessary({ node, unit, action }: Context, status: UnitStatus | null): boolean {
+  if (!action.requests.every(({ isOnlyIfCrashed }) => isOnlyIfCrashed)) return false;
+  if (status === null) return true;
+  return !(
+    hasCrashed(status) ||
+    isInCrashLoop(status, action.settleMs) ||
+    isOwedStart(node.services, unit.name, status)
+  );
 }
 
 /** A unit in a crash loop is active for a part of each cycle, so only one that has been up for the settling time is reloaded. */
@@ -252,7 +266,7 @@ function waitFor({ node, unit }: Context, delayMs: number): void {
 function failAction(context: Context, { kind, how, output }: HookOutcome, status: UnitStatus | null): void {
   const { unit, action } = context;
   const permissions = action.denied.map((command) => `"${command} ${unit.name}"`).join(" and ");
-  const state = status === null ? "" : `${unit.name} is ${describeStatus(status)}. `;
+  const state = status === null ? "" : `${unit.name} was ${describeStatus(status)}. `;
   const lines = [
     output.trim(),
     permissions && `polkit does not allow ${permissions}: run \`ciruela setup\`, or update the rule by hand`,

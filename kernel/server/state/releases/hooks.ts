@@ -22,6 +22,8 @@ export type HooksState = {
   running: readonly RunningHook[];
   /** The paths whose next repair an uploader has caused, so that it is no background repair. */
   readonly awaitedRepairs: Set<VPath>;
+  /** The live versions that were deployed again, and wait for a query of their services. */
+  readonly serviceChecks: Map<VPath, readonly UnitRequest[]>;
   /** Hook results for the most recent versions of each path, newest first. */
   readonly reports: Map<VPath, readonly VersionHookReport[]>;
   /** In-memory copy of the hook state that is persisted for each path. */
@@ -111,6 +113,7 @@ export function createHooksState(): HooksState {
     queue: [],
     running: [],
     awaitedRepairs: new Set(),
+    serviceChecks: new Map(),
     reports: new Map(),
     persisted: new Map(),
     loadStatus: new Map(),
@@ -157,6 +160,7 @@ export function isHookStateLoaded(node: HooksView, path: VPath): boolean {
 export function hasPendingHook(node: HooksView, path: VPath, image: ImageId): boolean {
   const { hooks } = node;
   if (hookSettingsAt(node, path).after !== null && !isHookStateLoaded(node, path)) return true;
+  if (hooks.serviceChecks.has(path)) return true;
   return hooks.persisted.get(path)?.owed.some((each) => each.image === image) === true;
 }
 

@@ -45,6 +45,8 @@ export type UnitRequest = UnitAction & {
   readonly timeoutMs: number;
   readonly settleMs: number;
   readonly isRollback: boolean;
+  /** Set if the unit already has the live version, so that only a crash requires an action. */
+  readonly isOnlyIfCrashed?: true;
   readonly requestedAt: MonoMs;
   isStarted: boolean;
   isCancelled: boolean;

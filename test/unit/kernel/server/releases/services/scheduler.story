@@ -106,6 +106,27 @@ serving restart=app.service; put c A@0; put a B@0; put b A@0; restarted; done re
 ----
   nothing
 
+# starts a service that has failed since, if the live version is deployed again, and otherwise leaves it alone
+define again: upload a A@$*; done put_state scrub_shape
+has a A@-1; start restart=app.service settleMs=0; wait 1s; done read_marks show; connect c1 offer=all; always scrub_blocks: done scrub_blocks
+watch systemctl ReceivedImage=hooks; again 2; done show
+----
+  to c1: ReceivedImage /site/a A (no hooks)
+again 4; done show state=inactive
+----
+  to c1: ReceivedImage /site/a A (no hooks)
+again 6; done show state=failed; restarted; done show state=failed; page /history/site/a versions.after_failed
+----
+  systemctl reset-failed app.service
+  systemctl restart app.service
+  to c1: ReceivedImage /site/a A hooks={check=null after=failed how="restart of app.service: the service did not stay up" output="app.service was failed. To see its log, run `journalctl -u app.service -n 50` on the server"}
+  /history/site/a versions.after_failed=[false]
+again 8; done show state=failed; restarted; done show
+----
+  systemctl reset-failed app.service
+  systemctl restart app.service
+  to c1: ReceivedImage /site/a A hooks={check=null after=done how="" output=""}
+
 # reports a service that has failed at start-up until it runs again, and then stops querying it
 has a A@-1; start restart=app.service; wait 1s; done read_marks; watch problems=what show; done show state=failed result=exit-code; wait 5s; done show; wait 1min
 ----
@@ -113,11 +134,12 @@ has a A@-1; start restart=app.service; wait 1s; done read_marks; watch problems=
   after 5s: systemctl show app.service
   after 1s: problem over: service app.service
 
-# reports neither a stopped service, nor one that a hook's problem names
+# does not report a stopped service, but one that a build has crashed
 has a A@-1; start restart=app.service; wait 1s; done read_marks; watch problems; done show state=inactive; wait 2s
 put a B@0; done show reset-failed restart; done show state=failed; wait 3s
 ----
   problem: hooks of /site/a
+  after 1s: problem: service app.service
 
 # forgets a service that is no longer listed
 has a A@-1; start restart=app.service; wait 1s; done read_marks; done show state=failed; wait 1s; watch problems show; config site; wait 1min

@@ -20,7 +20,7 @@ serving restart=app.service; deploy; done show reset-failed restart; done show i
   systemctl reset-failed app.service
   systemctl restart app.service
   to c1: ReceivedImage /site/a B
-  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: the service did not stay up: app.service is failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: the service did not stay up: app.service was failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # fails a restart whose service is up again under another invocation
 serving restart=app.service; deploy; done show reset-failed restart; done show invocation=new; wait 2s; done show invocation=newer
@@ -28,7 +28,7 @@ serving restart=app.service; deploy; done show reset-failed restart; done show i
   systemctl reset-failed app.service
   systemctl restart app.service
   to c1: ReceivedImage /site/a B
-  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: the service exited and was started again: app.service is active. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: the service exited and was started again: app.service was active. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # fails a restart whose service has crashed before the first query
 serving restart=app.service; deploy; done show reset-failed restart; done show invocation=newer restarts=1
@@ -36,7 +36,7 @@ serving restart=app.service; deploy; done show reset-failed restart; done show i
   systemctl reset-failed app.service
   systemctl restart app.service
   to c1: ReceivedImage /site/a B
-  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: the service exited and was started again: app.service is active. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: the service exited and was started again: app.service was active. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # queries again if a slow response predates the end of the settling time
 serving restart=app.service; deploy; done show reset-failed restart; wait 3s; done show invocation=new; failed
@@ -44,7 +44,7 @@ serving restart=app.service; deploy; done show reset-failed restart; wait 3s; do
   systemctl reset-failed app.service
   systemctl restart app.service
   to c1: ReceivedImage /site/a B
-  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: the service did not stay up: app.service is failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: the service did not stay up: app.service was failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # judges a oneshot service by its result
 serving restart=job.service; deploy; done show reset-failed restart; done show state=inactive isOneshot=true; done put_mark
@@ -57,7 +57,7 @@ put a C@2; done show reset-failed; fail restart io "Job for job.service failed."
   systemctl reset-failed job.service
   systemctl restart job.service
   to c1: ReceivedImage /site/a C
-  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of job.service: exit code 1: Job for job.service failed.; job.service is failed (Result: exit-code). To see its log, run `journalctl -u job.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of job.service: exit code 1: Job for job.service failed.; job.service was failed (Result: exit-code). To see its log, run `journalctl -u job.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # reloads an active service without a reset
 serving reload=app.service; deploy; done show reload; settle; done put_mark
@@ -70,14 +70,14 @@ serving reload=app.service; deploy; done show reload; done show state=inactive
 ----
   systemctl reload app.service
   to c1: ReceivedImage /site/a B
-  problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: the service did not stay up: app.service is inactive. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: the service did not stay up: app.service was inactive. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # does not start a stopped service for a reload
 serving reload=app.service; deploy; done show state=inactive; fail reload io "app.service is not active, cannot reload."; done show state=inactive
 ----
   systemctl reload app.service
   to c1: ReceivedImage /site/a B
-  problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: exit code 1: app.service is not active, cannot reload.; app.service is inactive. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: exit code 1: app.service is not active, cannot reload.; app.service was inactive. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # saves the intent to start a failed service before it resets it
 serving reload=app.service; watch systemctl save_services=state receipts; deploy; failed; open reset-failed
@@ -132,7 +132,7 @@ serving reload=app.service; deploy; always show: done show state=activating subS
 wait 61s
 ----
   after 1min: to c1: ReceivedImage /site/a B
-  after 1min: problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: timed out after 60 s: app.service is activating (start). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  after 1min: problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: timed out after 60 s: app.service was activating (start). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # starts a service that dies of the faulty build during a rollback's reload, but only once
 serving reload=app.service; put a B@0; done show reload; settle; done put_mark; put a A@1; done show reload; failed
@@ -145,7 +145,7 @@ done save_services reset-failed; done start-unit; failed
   systemctl reset-failed app.service
   systemctl start app.service
   to c1: ReceivedImage /site/a A
-  problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: the service did not stay up: app.service is failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: the service did not stay up: app.service was failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # restarts with an older polkit rule, and names the missing permission in an error
 serving restart=app.service; deploy; done show; fail reset-failed denied; done restart; settle invocation=new; done put_mark
@@ -158,7 +158,7 @@ put a C@2; failed; fail reset-failed denied; fail restart io "Job for app.servic
   systemctl reset-failed app.service
   systemctl restart app.service
   to c1: ReceivedImage /site/a C
-  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: exit code 1: polkit does not allow "reset-failed app.service": run `ciruela setup`, or update the rule by hand; app.service is failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: exit code 1: polkit does not allow "reset-failed app.service": run `ciruela setup`, or update the rule by hand; app.service was failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # names both missing permissions if a reloaded service has failed
 serving reload=app.service; deploy; failed; done save_services; fail reset-failed denied; fail start-unit denied "Access denied"; failed
@@ -166,7 +166,7 @@ serving reload=app.service; deploy; failed; done save_services; fail reset-faile
   systemctl reset-failed app.service
   systemctl start app.service
   to c1: ReceivedImage /site/a B
-  problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: exit code 1: polkit does not allow "reset-failed app.service" and "start app.service": run `ciruela setup`, or update the rule by hand; app.service is failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: reload of app.service: exit code 1: polkit does not allow "reset-failed app.service" and "start app.service": run `ciruela setup`, or update the rule by hand; app.service was failed (Result: exit-code). To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # paces restarts below the start limit if it cannot reset the count
 define once: done show; fail reset-failed denied; done restart show put_mark
@@ -186,7 +186,7 @@ serving restart=app.service settleMs=0; deploy; once; done restart show put_mark
   to c1: AbortedImage /site/a B superseded_by_newer
   systemctl reset-failed app.service
   to c1: ReceivedImage /site/a C
-  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: it would exceed the start limit: polkit does not allow "reset-failed app.service": run `ciruela setup`, or update the rule by hand; app.service is active. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: restart of app.service: it would exceed the start limit: polkit does not allow "reset-failed app.service": run `ciruela setup`, or update the rule by hand; app.service was active. To see its log, run `journalctl -u app.service -n 50` on the server; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # trusts the exit status of a substitute for systemctl, but not an unresponsive systemd
 serving reload=app.service; deploy; done show substitute=true; done reload; done show substitute=true; done put_mark
