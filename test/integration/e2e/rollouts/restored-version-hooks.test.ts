@@ -39,7 +39,8 @@ const sync = (page: string, ...more: string[]) => {
 const cause = (name: "rule" | "outage") => writeFileSync(rig.path(name), "");
 
 async function expectRemedyToWork(stderr: string): Promise<void> {
-  const [, command = ""] = /run `ciruela ([a-z ]+ --to \w+)`\.\n$/.exec(stderr) ?? [];
+  const [, command = ""] =
+    /run `ciruela ([a-z ]+ --to \w+)` with the same hosts or target\.\n$/.exec(stderr) ?? [];
   for (const name of ["rule", "outage"]) rmSync(rig.path(name), { force: true });
   const remedy = await run(...command.split(" "));
   expect(remedy.status, remedy.stderr).toBe(0);
