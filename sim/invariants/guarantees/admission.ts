@@ -1,6 +1,6 @@
 /**
  * A server that starts without data first passes `/caught-up` only when each first `after` has ended and no listed service has
- * failed. Once it has passed, neither of them takes it out of the load balancer again, unless it restarts without data.
+ * failed. Once it has passed, neither of them takes it out of the load balancer again, unless it restarts or gains peers without data.
  */
 import type { OpId } from "../../../kernel/core/model/ids.ts";
 import { serves } from "../../model/configuration.ts";
@@ -42,9 +42,22 @@ export function admission({ model }: CheckedRun): Invariant {
     return failed && `${failed.unit} has failed`;
   }
 
+  function hasData(host: string): boolean {
+    const config = model.config(host);
+    return [...model.host(host).replicas].some(
+      ([path, { version }]) => version !== null && serves(config, path),
+    );
+  }
+
   function checkProbe(server: Host): void {
     const host = server.name;
     const health = readStatusPage(server, "/caught-up") as { ok: boolean; reason: string } | null;
+    if (
+      standing.get(host) === "passed" &&
+      health?.reason.startsWith("catching up") === true &&
+      !hasData(host)
+    )
+      standing.delete(host);
     if (standing.get(host) === "passed" && health?.reason.startsWith("starting services") === true)
       throw new Violation(
         "admitted_early",
@@ -64,12 +77,9 @@ export function admission({ model }: CheckedRun): Invariant {
       if (fact.kind !== "started" || !model.servers.has(fact.host)) return;
       const { host } = fact;
       const replicas = [...model.host(host).replicas];
-      const hasData = replicas.some(
-        ([path, { version }]) => version !== null && serves(model.config(host), path),
-      );
       const hasRecords = replicas.some(([path]) => model.env.records(host, path).committed !== null);
-      if (!hasData && hasRecords) standing.set(host, "unknown");
-      else if (!hasData) standing.delete(host);
+      if (!hasData(host) && hasRecords) standing.set(host, "unknown");
+      else if (!hasData(host)) standing.delete(host);
     },
     onStep(host, { event, effects }) {
       if (!hasHook(model.servers.get(host.name)?.hooks, "after")) return;

@@ -64,7 +64,7 @@ export function beginAction(
     timeoutMs: requests.reduce((ms, { timeoutMs }) => Math.max(ms, timeoutMs), 0),
     settleMs: requests.reduce((ms, { settleMs }) => Math.max(ms, settleMs), 0),
     wasDown,
-    step: { kind: "inspect", invocation: null, since: node.now.mono },
+    step: { kind: "inspect", invocation: null, since: node.now.mono, upSince: null },
     mayRecover: requests.some(({ isRollback }) => isRollback),
     denied: [],
   };
@@ -165,21 +165,23 @@ function inspectForReload(context: Context, step: StepOf<"inspect">, status: Uni
     return;
   }
   const invocation = step.invocation ?? status.invocation;
-  const waitedMs = node.now.mono - step.since;
-  action.step = { ...step, invocation };
+  const upSince = isUp(status) ? (step.upSince ?? node.now.mono) : null;
+  action.step = { ...step, invocation, upSince };
   if (isInTransition(status)) {
-    if (waitedMs < action.timeoutMs) return waitFor(context, TRANSITION_POLL_MS);
+    if (node.now.mono - step.since < action.timeoutMs) return waitFor(context, TRANSITION_POLL_MS);
     const how = `timed out after ${action.timeoutMs / 1_000} s`;
     return failAction(context, { kind: "failed", how, output: "" }, status);
   }
   // systemd explains why it cannot reload an inactive unit, unless a start is already queued.
-  if (!isUp(status)) return reloadUnit(context, null);
+  if (upSince === null) return reloadUnit(context, null);
   if (status.invocation !== invocation) {
     // This process has started since the switch, so it has loaded the live version.
     action.mayRecover = false;
     return beginSettling(context, { invocation: status.invocation, restartsMax: null });
   }
-  const remainingMs = status.isOneshot ? 0 : action.settleMs - Math.max(status.uptimeMs, waitedMs);
+  const remainingMs = status.isOneshot
+    ? 0
+    : action.settleMs - Math.max(status.uptimeMs, node.now.mono - upSince);
   if (remainingMs > 0) return waitFor(context, Math.min(remainingMs, SETTLE_POLL_MS));
   action.mayRecover ||= status.restarts > 1 && status.uptimeMs < SLOW_LOOP_MS;
   reloadUnit(context, invocation);
@@ -199,8 +201,8 @@ function resetUnit({ node, unit, action }: Context, { command, before }: Planned
 function paceStart(context: Context, { command, before }: PlannedStart): void {
   const { node, unit, action } = context;
   const { burst = 1, intervalMs = 0 } = before?.startLimit ?? {};
-  // One start is left for systemd or an operator, whose starts we do not see.
-  const oldest = unit.starts.at(-Math.max(1, burst - 1)) ?? -Infinity;
+  // One start is left for systemd or an operator, whose starts we do not see. Our previous process may have used all of them.
+  const oldest = unit.starts.at(-Math.max(1, burst - 1)) ?? node.runtime.startedAt;
   const delayMs = oldest + intervalMs + TRANSITION_POLL_MS - node.now.mono;
   if (intervalMs === 0 || delayMs <= 0) return startUnit(context, { command, before }, false);
   if (delayMs <= action.timeoutMs) {
@@ -254,7 +256,7 @@ function tryRecovery(context: Context, { invocation }: ExpectedRun, status: Unit
   const isUnaffected = isUp(status) && status.invocation === invocation;
   if (!action.mayRecover || invocation === null || isUnaffected || status.state === "inactive") return false;
   action.mayRecover = false;
-  inspectForReload(context, { kind: "inspect", invocation, since: node.now.mono }, status);
+  inspectForReload(context, { kind: "inspect", invocation, since: node.now.mono, upSince: null }, status);
   return true;
 }
 

@@ -74,8 +74,13 @@ export type PlannedStart = { readonly command: "restart" | "start"; readonly bef
 export type ExpectedRun = { readonly invocation: string | null; readonly restartsMax: number | null };
 
 export type ActionStep =
-  /** Querying the unit until it can be commanded. `invocation` is the first one seen. */
-  | { readonly kind: "inspect"; readonly invocation: string | null; readonly since: MonoMs }
+  /** Querying the unit until it can be commanded. `invocation` is the first one seen. `upSince` limits the wait if systemd's clock differs from ours. */
+  | {
+      readonly kind: "inspect";
+      readonly invocation: string | null;
+      readonly since: MonoMs;
+      readonly upSince: MonoMs | null;
+    }
   /** Waiting for `starting` to reach the disk, for `reset-failed`, or for the start limit. */
   | ({ readonly kind: "persist" | "reset" | "pace" } & PlannedStart)
   | ({ readonly kind: "command"; readonly command: UnitCommand } & ExpectedRun)

@@ -1,5 +1,5 @@
 // One action on a listed service, against each response that systemd can give.
-define serving: has a A@-1; start $*; wait 1s; done read_marks show; watch systemctl receipts problems=what
+define serving: has a A@-1; start $*; wait 11s; done read_marks show; watch systemctl receipts problems=what
 define deploy: put a B@0
 define settle: done show $*; wait 2s; done show $*
 define failed: done show state=failed result=exit-code
@@ -175,6 +175,11 @@ put a F@8; done show; fail reset-failed denied; wait 11s
 ----
   systemctl restart app.service (4 times)
   after 11s: systemctl restart app.service
+
+# waits for the start limit's interval after its own start, because it has forgotten its earlier restarts
+has a A@-1; start restart=app.service; wait 1s; done read_marks show; watch restart; deploy; done show; fail reset-failed denied; wait 11s
+----
+  after 10s: systemctl restart app.service
 
 # refuses a restart that would exceed a long start limit
 define once: done show startLimit={burst=1 intervalMs=1d}; fail reset-failed denied
