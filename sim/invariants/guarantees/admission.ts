@@ -35,7 +35,9 @@ export function admission({ model }: CheckedRun): Invariant {
         mustRunHook(model, host, path, tree.image, "after")
       )
         return `its first after hook for ${path} has not ended`;
-    const rules = model.configsSince(host, 0).every(({ hooks }) => hooks != null) && config.hooks?.units;
+    // Only a base directory lists services.
+    const isListed = model.configsSince(host, 0).every(({ hooks, isServing }) => hooks != null && isServing);
+    const rules = isListed && config.hooks?.units;
     const failed = (rules ? unitActionsOf(rules) : []).find(
       ({ unit }) => model.unit(host, unit).state === "failed" && !seenAliveBy(server).has(unit),
     );

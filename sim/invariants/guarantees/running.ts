@@ -122,14 +122,20 @@ export function running({ model }: CheckedRun): Invariant {
     else deployed.delete(host);
   }
 
-  function checkReport({ name: client, features }: ClientSpec, report: UploaderReport): void {
+  function checkReport(spec: ClientSpec, report: UploaderReport): void {
+    const { name: client, features } = spec;
     if (report.type !== "received" || report.hooks?.after === "failed") return;
     const [host, ...clones] = serversWithId(model, report.machine);
     // A copied disk has its origin's results.
     if (host === undefined || clones.length > 0 || model.isImpaired(host, "byzantine", "disk_replaced"))
       return;
-    // Without this protocol extension, a receipt confirms only the files.
-    const offers = [features, ...model.configsSince(host, 0).map((config) => config.features)];
+    // Without this protocol extension at each hop, a receipt confirms only the files.
+    const entryPoints = [...model.servers.values()].filter(({ address }) => spec.servers.includes(address));
+    const hops = [host, ...(report.forwarded ? entryPoints.map(({ name }) => name) : [])];
+    const offers = [
+      features,
+      ...hops.flatMap((each) => model.configsSince(each, 0).map((config) => config.features)),
+    ];
     if (offers.some((each) => !each.includes("hooks"))) return;
     checkSuccess(host, report.path, report.image, 0, `${client} reports a confirmation`);
   }

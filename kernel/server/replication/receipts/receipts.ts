@@ -124,6 +124,13 @@ export function sendReceipts(
   }
 }
 
+/** A confirmation carries no result, so a client that polls for one first gets the receipt of a failed hook, which gossip may have lost. */
+export function sendFailedReceipt(node: NodeState, conn: ConnId, path: VPath, image: ImageId): void {
+  const hooks = hookReportOf(node, path, image);
+  if (hooks?.after === "failed" && connSupports(node.connections, conn, "hooks"))
+    notifyClient(node, conn, { type: "ReceivedImage", ...receiptOf(node, path, image) }, hooks);
+}
+
 /** Up to this many watches are cheap enough to gossip for as long as their connections stay open. */
 const CHEAP_WATCHES_MAX = 8;
 

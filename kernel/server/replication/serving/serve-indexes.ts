@@ -22,6 +22,7 @@ import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 import { NOT_ON_DISK } from "../../../core/wire/messages/message-types.ts";
+import { sendFailedReceipt } from "../receipts/receipts.ts";
 
 const FOOTER_BYTES = 65;
 
@@ -102,7 +103,9 @@ export function handleIndexRead(node: NodeState, waiting: IndexRead, result: Dis
     return sendResponse(node, requester, { type: "GetIndex", data, ...form });
   }
   const hosts = hostListFor(node, requester.conn, query.path, { withAddresses: false });
-  const unconfirmedFlag = confirmedImageAt(node, query.path) === image ? {} : ({ isOwing: true } as const);
+  const isConfirmed = confirmedImageAt(node, query.path) === image;
+  if (isConfirmed && query.idOnly === true) sendFailedReceipt(node, requester.conn, query.path, image);
+  const unconfirmedFlag = isConfirmed ? {} : ({ isOwing: true } as const);
   // To send only the image ID, send the last line of the index, which holds that ID. An index delta ends with the same
   // line.
   const payload = query.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
