@@ -212,7 +212,7 @@ function notifyReplacedClients(
 
 /** The history and the hooks each read the other's state from before the commit. */
 function updateHistoryAndHooks(node: NodeState, event: EventOfKind<"committed">): void {
-  dropReplacedHooks(node, event.download);
+  dropReplacedHooks(node, event.download, event.oldTree);
   const hookState = hookStateForCommit(node, event.download, event.oldTree);
   updateHistory(node, event);
   queueAfterHook(node, event.download, hookState);

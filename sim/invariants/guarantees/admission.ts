@@ -18,6 +18,7 @@ export function admission({ model }: CheckedRun): Invariant {
   const standing = new Map<string, "passed" | "unknown">();
   /** The paths whose hook has ended without a result. */
   const overtaken = new Set<string>();
+  const lastProbeOf = perProcess(() => ({ ok: false }));
   const showsOf = perProcess(() => new Map<OpId, string>());
   /** The units that systemd has last shown to the process in another state than `failed`. */
   const seenAliveBy = perProcess(() => new Set<string>());
@@ -54,12 +55,9 @@ export function admission({ model }: CheckedRun): Invariant {
   function checkProbe(server: Host): void {
     const host = server.name;
     const health = readStatusPage(server, "/caught-up") as { ok: boolean; reason: string } | null;
-    if (
-      standing.get(host) === "passed" &&
-      health?.reason.startsWith("catching up") === true &&
-      !hasData(host)
-    )
-      standing.delete(host);
+    const last = lastProbeOf(server);
+    if (last.ok && health?.reason.startsWith("catching up") === true && !hasData(host)) standing.delete(host);
+    last.ok = health?.ok === true;
     if (standing.get(host) === "passed" && health?.reason.startsWith("starting services") === true)
       throw new Violation(
         "admitted_early",

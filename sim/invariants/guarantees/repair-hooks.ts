@@ -71,6 +71,18 @@ export function repairHooks({ model }: CheckedRun): Invariant {
       if (!("path" in fact)) return;
       const key = locationKey(fact.host, fact.path);
       if (fact.kind === "verifying") requestedAt.set(key, model.env.now());
+      // The repair of a lost index replaces an intact tree, which `onTreeChanged` does not see, and it also has the version's turn.
+      if (fact.kind === "repair_hook_ended" && !repairs.has(key)) {
+        const { host, path, image } = fact;
+        const flags = {
+          isRepeated: false,
+          isBackground: false,
+          isForbidden: false,
+          hasStarted: true,
+          isSettled: true,
+        };
+        repairs.set(key, { host, path, image, at: model.env.now(), ...flags });
+      }
       const repair = repairs.get(key);
       if (repair === undefined || !("image" in fact) || fact.image !== repair.image) return;
       if (fact.kind === "repair_hook_started" && repair.isForbidden)

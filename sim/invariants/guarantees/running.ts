@@ -122,16 +122,15 @@ export function running({ model }: CheckedRun): Invariant {
     else deployed.delete(host);
   }
 
-  function checkReport(spec: ClientSpec, report: UploaderReport): void {
-    const { name: client, features } = spec;
+  function checkReport({ name: client, features }: ClientSpec, report: UploaderReport): void {
     if (report.type !== "received" || report.hooks?.after === "failed") return;
     const [host, ...clones] = serversWithId(model, report.machine);
     // A copied disk has its origin's results.
     if (host === undefined || clones.length > 0 || model.isImpaired(host, "byzantine", "disk_replaced"))
       return;
     // Without this protocol extension at each hop, a receipt confirms only the files.
-    const entryPoints = [...model.servers.values()].filter(({ address }) => spec.servers.includes(address));
-    const hops = [host, ...(report.forwarded ? entryPoints.map(({ name }) => name) : [])];
+    // A client also connects to the peers of its entry points, and does not report which one has forwarded a receipt.
+    const hops = report.forwarded ? [...model.servers.keys()] : [host];
     const offers = [
       features,
       ...hops.flatMap((each) => model.configsSince(each, 0).map((config) => config.features)),

@@ -6,6 +6,7 @@ import { hasHookStarted, type RunningHook } from "../../state/releases/hooks.ts"
 import { scanForModifications } from "./persistent-state.ts";
 import { isRollbackAt } from "./rollbacks.ts";
 import { cancelServiceCheck } from "./service-checks.ts";
+import type { OldTreeFate } from "../../../storage/disk-results.ts";
 
 /**
  * Kills the running `check` hook of a download that ended without a commit. Must be called before its tree is deleted.
@@ -22,13 +23,15 @@ export function cancelCheckHook(node: NodeState, download: Download): void {
  * Skips the `after` hook of the version that a commit replaces, if it has not started. A rollback also interrupts its actions on
  * services. Any other version lets it finish, because frequent deployments would otherwise starve its command. Must be called while the catalog still holds that version.
  */
-export function dropReplacedHooks(node: NodeState, { path, pending }: Download): void {
+export function dropReplacedHooks(node: NodeState, { path, pending }: Download, oldTree: OldTreeFate): void {
   cancelServiceCheck(node, path);
   for (const running of node.hooks.running) {
     if (running.job.path !== path || running.job.kind !== "after" || running.phase === "process") continue;
     // After a repair, a hook needs the new tree's real path. One that has not started is queued again.
     if (!hasHookStarted(running) || isRollbackAt(node, path, pending)) cancelHook(node, running);
     else if (running.job.image === pending.image) running.versionName = undefined;
+    else if (oldTree === "none")
+      cancelHook(node, running); // Its own tree has been deleted.
     else if (running.phase === "services") running.isOvertaken = true;
   }
 }
