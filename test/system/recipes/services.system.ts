@@ -123,6 +123,18 @@ test("a joining server fails /caught-up while its unit is failed, and passes aft
   expect(await probe(machine)).toMatch(/200$/);
 });
 
+test("deploying the live build again starts a unit that has failed since, and restarts no other", async () => {
+  const machine = await bootWith("restart", "ExecStart=sh /srv/ciruela/app/current/run");
+  await machine.startServer();
+  await expectDeployment(machine, healthy(1));
+  await expectDeployment(machine, healthy(1));
+  expect(await runsOf(machine)).toEqual(["1"]);
+  await machine.outputOf(`systemctl kill --signal KILL ${UNIT}`);
+  await waitForFailure(machine);
+  await expectDeployment(machine, healthy(1));
+  expect([await stateOf(machine), await runsOf(machine)]).toEqual(["active", ["1", "1"]]);
+});
+
 test("a oneshot unit runs once for each deployment, and succeeds or fails by its result", async () => {
   const machine = await bootWith("restart", ONESHOT);
   await machine.startServer();
