@@ -73,7 +73,11 @@ export class SystemdSandbox {
       throw new Error(`the container did not boot: boot.sh exited with status ${this.#boot.exitCode}`);
     const pid = checkedPid(this.#boot.pid);
     const child = Number(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim());
-    if (child === 0 || readFileSync(`/proc/${child}/comm`, "utf8") !== "systemd\n") return false;
+    try {
+      if (readFileSync(`/proc/${child}/comm`, "utf8") !== "systemd\n") return false;
+    } catch {
+      return false; // There is no child yet, or it was a command of the boot script and has exited.
+    }
     this.#pid = child;
     return this.succeeds("systemctl is-active --quiet systemd-journald 2>/dev/null");
   }

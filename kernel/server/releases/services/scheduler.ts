@@ -24,6 +24,7 @@ import {
   isInCrashLoop,
   isInTransition,
   isOwedStart,
+  isUp,
   journalCommandOf,
 } from "./unit-status.ts";
 
@@ -125,6 +126,8 @@ export function handleSystemctlResult(node: NodeState, name: string, result: Sys
   if (isQuery) unit.status = result.status ?? (result.kind === "ok" ? null : (unit.status ?? null));
   if (result.status !== undefined) forgetFinishedStart(node, name, result.status);
   if (action !== null) handleActionResult(node, unit, action, result);
+  // A client that has just repaired the service must not find its problem.
+  if (unit.action === null && !isUnitDown(node, unit)) setProblem(node, `service ${name}`, null);
 }
 
 /** Any other state shows that the reset has not happened, or that the unit has started since. */
@@ -155,7 +158,7 @@ export function reviewServices(node: NodeState): void {
     const isReported = status && keys.length > 0 && isUnitDown(node, unit);
     const fields = status && {
       service: name,
-      detail: describeStatus(status),
+      detail: isUp(status) ? "in a crash loop" : describeStatus(status),
       command: journalCommandOf(name),
     };
     setProblem(node, `service ${name}`, isReported && fields ? problemOf("service_down", fields) : null);

@@ -132,7 +132,7 @@ has a A@-1; start restart=app.service; wait 1s; done read_marks; watch problems=
 ----
   after 1s: problem: service app.service: app.service is failed (Result: exit-code): read its log with `journalctl -u app.service -n 50`, and start it or deploy a corrected version
   after 5s: systemctl show app.service
-  after 1s: problem over: service app.service
+  problem over: service app.service
 
 # does not report a stopped service, but one that a build has crashed
 has a A@-1; start restart=app.service; wait 1s; done read_marks; watch problems; done show state=inactive; wait 2s
