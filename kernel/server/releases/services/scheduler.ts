@@ -78,12 +78,13 @@ export function runServices(node: NodeState): void {
   if (services.file !== "changed") return;
   services.file = "saving";
   const starting = Array.from(services.starting, ([unit, invocation]) => ({ unit, invocation }));
-  const state = { joining: services.join !== null, starting };
+  const state = { joining: services.join !== null && !services.join.isEnding, starting };
   requestDisk(node, { kind: "save", what: "save_services" }, { kind: "save_services", state });
 }
 
 export function handleServicesSaved({ services }: NodeState, succeeded: boolean): void {
   services.file = services.file === "outdated" ? "changed" : succeeded ? "saved" : "failed";
+  if (services.file === "saved" && services.join?.isEnding) services.join = null;
 }
 
 function planUnit(node: NodeState, unit: Unit): void {

@@ -28,7 +28,7 @@ export function updateJoin(node: NodeState): void {
   const { isDone, awaited: missing } = antiEntropy.catchUp;
   if (!isDone) beginJoinIfEmpty(node);
   const { join } = services;
-  if (join === null) return;
+  if (join === null || join.isEnding) return;
   if (missing === null) {
     join.awaited = null;
     return;
@@ -39,7 +39,7 @@ export function updateJoin(node: NodeState): void {
     [...before, ...awaited].filter((path) => covers(before, path) && covers(awaited, path)),
   );
   if (!isDone || awaited.size > 0) return;
-  services.join = null;
+  join.isEnding = true;
   markServicesChanged(services);
 }
 
@@ -75,6 +75,7 @@ export function joinObstacleOf(node: NodeState, matters: ((path: string) => bool
   const { join } = node.services;
   if (join === null || (matters !== null && join.awaited !== null && ![...join.awaited].some(matters)))
     return null;
+  if (join.isEnding) return "the server is recording that they have started";
   const isDown = [...node.services.units.values()].some(
     (unit) => unit.action?.wasDown ?? isUnitDown(node, unit),
   );

@@ -21,6 +21,8 @@ export type Join = {
   readonly ended: Set<VPath>;
   /** The paths and directories that `/caught-up?path=` still waits for. Null until the peers have reported; then it only shrinks. */
   awaited: ReadonlySet<VPath> | null;
+  /** Set while the end of the join is being written. The probe succeeds only afterwards, so that a restart cannot undo it. */
+  isEnding?: true;
 };
 
 export type Unit = {
