@@ -79,7 +79,7 @@ export const INVARIANTS = {
     "a repair that replaces a tree runs the services and the after hook again, but only once in the background",
   service_unverified: "a deployment succeeds only if each listed service has stayed up with its version",
   service_stale:
-    "a listed service that nobody has stopped runs the live version, or its server reports a problem",
+    "a listed service that no operator has stopped runs the live version, or its server reports a problem",
   service_left_down: "with healthy live versions, a deployment or a rollback brings each listed service up",
   service_disturbed:
     "a service has one action at a time and stays within its start limit, and `reload` neither starts a stopped one nor restarts it",

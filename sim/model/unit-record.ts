@@ -1,4 +1,4 @@
-/** What the model knows of one systemd service: its state, and the files that it has loaded. */
+/** The model of one systemd service: its state, and the files that it has loaded. */
 import type { Build, UnitEvent, UnitState } from "../world/hosts/systemd.ts";
 
 /** One start or reload of a unit. */

@@ -1,6 +1,6 @@
 /**
  * Running: a deployment succeeds only if each listed service has stayed up with its version for the settling time. After the
- * faults, a service that nobody has stopped runs the live version, or its server reports a problem. If the live versions are
+ * faults, a service that no operator has stopped runs the live version, or its server reports a problem. If the live versions are
  * healthy and polkit permits it, a deployment or a rollback succeeds and leaves the service up, so a problem is no excuse.
  *
  * A build that crashes only after the settling time is outside the guarantee.

@@ -22,7 +22,7 @@ export function isInCrashLoop(status: UnitStatus, settleMs: number): boolean {
   return status.restarts > 0 && (isUp(status) ? status.uptimeMs < settleMs : isInTransition(status));
 }
 
-/** Returns true if the unit is inactive because we have reset it, and not because somebody has stopped it. */
+/** Returns true if the unit is inactive because we have reset it, and not because an operator has stopped it. */
 export function isOwedStart({ starting }: ServicesState, name: string, status: UnitStatus): boolean {
   const failed = starting.get(name);
   // systemd forgets the invocation when it unloads an inactive unit.

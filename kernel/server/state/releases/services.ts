@@ -72,7 +72,7 @@ export type RunningAction = {
 /** A command that starts a unit. `before` is the unit's status, if it is known. */
 export type PlannedStart = { readonly command: "restart" | "start"; readonly before: UnitStatus | null };
 
-/** What a unit must look like while it settles. Null fields are not checked. */
+/** The properties that a unit must keep while it settles. Null fields are not checked. */
 export type ExpectedRun = { readonly invocation: string | null; readonly restartsMax: number | null };
 
 export type ActionStep =

@@ -17,7 +17,7 @@ const recover: Operation = (step) => [
 
 const crashAndRecover: Operation = (step) => [step.broken(), pause(step), ...recover(step)];
 
-/** The operator names a kind of unit that the world may lack, so each line is repeated for all. */
+/** The operator names a kind of unit that may be missing from the world, so each line is repeated for all. */
 const systemctl = ({ server }: Step, command: string): readonly string[] =>
   ["restart", "reload"].map((unit) => `systemctl ${server} ${command} ${unit}`);
 
