@@ -5,6 +5,9 @@
 import type { HookOutcome } from "../core/model/hook-report.ts";
 import type { UnitVerb } from "./config.ts";
 
+/** The start of the response of `/caught-up` while a new server has all data, and waits only for hooks and services. It is frozen. */
+export const STARTING_SERVICES = "starting services: ";
+
 /** The commands that change a unit. Each is also the verb that polkit sees. */
 export type UnitCommand = UnitVerb | "start" | "reset-failed";
 

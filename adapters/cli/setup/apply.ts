@@ -17,6 +17,7 @@ import { reportStep, warn } from "./progress.ts";
 import { lastLinesOf } from "./remote-shell.ts";
 import { inspectHost } from "./server-files.ts";
 import type { Session } from "./session.ts";
+import { STARTING_SERVICES } from "../../../kernel/boundary/systemd.ts";
 
 export type Plan = ServerPlan<Server>;
 
@@ -27,7 +28,6 @@ export type Milestones = {
   readonly onStarted: () => Promise<void>;
 };
 
-const STARTING_SERVICES = "starting services: ";
 const SERVICES_GRACE_MS = 10_000;
 const POLL_INTERVAL_MS = 250;
 const WAIT_REPORT_INTERVAL_MS = 10_000;

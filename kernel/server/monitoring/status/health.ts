@@ -12,6 +12,7 @@ import { pathsServedElsewhere } from "../../maintenance/scrub/missing-paths.ts";
 import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
 import { joinObstacleOf } from "../../replication/anti-entropy/join.ts";
+import { STARTING_SERVICES } from "../../../boundary/systemd.ts";
 
 export type Health = {
   readonly ok: boolean;
@@ -81,9 +82,8 @@ export function caughtUp(node: NodeState, scope: readonly VPath[] | null = null)
     const reason = "missing files: other servers have paths that this server has lost";
     if (lacking.length > 0) return { ok: false, reason, ...details };
     const obstacle = joinObstacleOf(node, scope && matters);
-    // `ciruela setup` takes this prefix to mean that the data is complete.
     return {
-      ...(obstacle === null ? ready : { ok: false, reason: `starting services: ${obstacle}` }),
+      ...(obstacle === null ? ready : { ok: false, reason: STARTING_SERVICES + obstacle }),
       ...details,
     };
   }
