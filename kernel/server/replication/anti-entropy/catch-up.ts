@@ -45,6 +45,7 @@ import { isBaseOf } from "./download-queue.ts";
 import { isRevoked, requestPeerKeys } from "./revoked-versions.ts";
 import { requestPage } from "../../state/network-effects.ts";
 import { heldVersionAt } from "../../state/copy-status.ts";
+import { beginJoinIfEmpty } from "./join.ts";
 
 /** Number of peers to compare with. In a larger cluster, the first to report stand for those with the same directories. */
 const COMPARED_PEERS_MAX = 8;
@@ -167,6 +168,7 @@ export function updateCatchUp(node: NodeState): void {
     catchUp.isDone = false;
     catchUp.awaited = null;
     catchUp.waitingSince = null;
+    beginJoinIfEmpty(node);
   }
   if (catchUp.isDone) return;
   catchUp.waitingSince ??= node.now.mono;

@@ -16,7 +16,8 @@ import { type Join, markServicesChanged, unitsOfDirectory } from "../../state/re
 
 /** Called when the server has scanned its disks, and whenever an empty server begins to catch up again. */
 export function beginJoinIfEmpty({ services, catalog, config }: NodeState): void {
-  if (services.join !== null || catalog.committed > 0) return;
+  services.isNew = catalog.committed === 0;
+  if (services.join !== null || !services.isNew) return;
   if (config.directories.every(({ key }) => settingsOf(config.settings, key).after === null)) return;
   services.join = { ended: new Set(), awaited: null };
   markServicesChanged(services);
@@ -26,7 +27,8 @@ export function beginJoinIfEmpty({ services, catalog, config }: NodeState): void
 export function updateJoin(node: NodeState): void {
   const { services, antiEntropy } = node;
   const { isDone, awaited: missing } = antiEntropy.catchUp;
-  if (!isDone) beginJoinIfEmpty(node);
+  // A reload may have given a new server its first hook.
+  if (!isDone && services.isNew) beginJoinIfEmpty(node);
   const { join } = services;
   if (join === null || join.isEnding) return;
   if (missing === null) {

@@ -12,6 +12,8 @@ export type ServicesState = {
   readonly starting: Map<string, string>;
   /** Null once `/caught-up` no longer depends on hooks and services. */
   join: Join | null;
+  /** True if the catch-up began without data. A deletion during the catch-up does not make a server new. */
+  isNew: boolean;
   /** Whether `starting` and `join` are on the disk. An `outdated` write is in flight, but is missing a later change. */
   file: "saved" | "changed" | "saving" | "outdated" | "failed";
 };
@@ -95,7 +97,7 @@ export type ActionStep =
 export type ServicesOperation = { readonly kind: "systemctl"; readonly unit: string };
 
 export function createServicesState(): ServicesState {
-  return { units: new Map(), starting: new Map(), join: null, file: "saved" };
+  return { units: new Map(), starting: new Map(), join: null, isNew: false, file: "saved" };
 }
 
 export function restoreServices(state: ServicesState, { joining, starting }: PersistedServices): void {
