@@ -153,6 +153,7 @@ import type { DiskResult } from "../../storage/disk-results.ts";
 import { handleServicesSaved, handleSystemctlResult, runServices } from "../releases/services/scheduler.ts";
 import { createServicesState } from "../state/releases/services.ts";
 import { handleHookStatePersisted, handleHookStatesLoaded } from "../releases/hooks/stored-results.ts";
+import { updateJoin } from "../replication/anti-entropy/join.ts";
 
 export type { NodeState } from "../state/node-state.ts";
 export { requiresTls } from "../cluster/auth/authenticated-peers.ts";
@@ -484,7 +485,9 @@ function handleDiskResult(node: NodeState, waiting: PendingOperation, result: Di
       return handleRetainResult(node, waiting, result);
     case "save":
       if (!result.ok && waiting.what === "save_protected") recordFailedSave(node.retention);
-      if (waiting.what === "save_services") handleServicesSaved(node, result.ok);
+      if (waiting.what !== "save_services") return;
+      handleServicesSaved(node, result.ok);
+      if (node.services.join?.isEnding) updateJoin(node);
       return;
     default:
       return;

@@ -84,7 +84,6 @@ export function runServices(node: NodeState): void {
 
 export function handleServicesSaved({ services }: NodeState, succeeded: boolean): void {
   services.file = services.file === "outdated" ? "changed" : succeeded ? "saved" : "failed";
-  if (services.file === "saved" && services.join?.isEnding) services.join = null;
 }
 
 function planUnit(node: NodeState, unit: Unit): void {

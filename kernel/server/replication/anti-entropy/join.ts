@@ -15,33 +15,41 @@ import { hasPendingHook, isHookStateLoaded } from "../../state/releases/hooks.ts
 import { type Join, markServicesChanged, unitsOfDirectory } from "../../state/releases/services.ts";
 
 /** Called when the server has scanned its disks, and whenever an empty server begins to catch up again. */
-export function beginJoinIfEmpty({ services, catalog, config }: NodeState): void {
-  services.isNew = catalog.committed === 0;
+export function beginJoinIfEmpty({ services, catalog, config, presence, directories }: NodeState): void {
+  // A server whose trees are missing or unreadable has had data.
+  services.isNew = catalog.committed === 0 && presence.restores.size === 0 && directories.states.size === 0;
   if (services.join !== null || !services.isNew) return;
   if (config.directories.every(({ key }) => settingsOf(config.settings, key).after === null)) return;
   services.join = { ended: new Set(), awaited: null };
   markServicesChanged(services);
 }
 
-/** Ends the join once nothing is left to wait for. Called once per gossip round, after `updateCatchUp`. */
+/** Ends the join once nothing is left to wait for. Called once per gossip round, after `updateCatchUp`, and after each write of its state. */
 export function updateJoin(node: NodeState): void {
   const { services, antiEntropy } = node;
   const { isDone, awaited: missing } = antiEntropy.catchUp;
   // A reload may have given a new server its first hook.
   if (!isDone && services.isNew) beginJoinIfEmpty(node);
   const { join } = services;
-  if (join === null || join.isEnding) return;
+  if (join === null) return;
   if (missing === null) {
     join.awaited = null;
-    return;
+    return setEnding(node, join, false);
   }
   const awaited = new Set([...missing, ...pathsWithFirstHook(node, join), ...directoriesWithUnitDown(node)]);
   const before = join.awaited ?? awaited;
   join.awaited = new Set(
     [...before, ...awaited].filter((path) => covers(before, path) && covers(awaited, path)),
   );
-  if (!isDone || awaited.size > 0) return;
-  join.isEnding = true;
+  const isClear = isDone && awaited.size === 0;
+  if (isClear && join.isEnding && services.file === "saved") services.join = null;
+  else setEnding(node, join, isClear);
+}
+
+/** A version may arrive while the end of the join is being written, which then has to be undone on the disk too. */
+function setEnding({ services }: NodeState, join: Join, isEnding: boolean): void {
+  if ((join.isEnding ?? false) === isEnding) return;
+  join.isEnding = isEnding;
   markServicesChanged(services);
 }
 

@@ -24,7 +24,7 @@ export type Join = {
   /** The paths and directories that `/caught-up?path=` still waits for. Null until the peers have reported; then it only shrinks. */
   awaited: ReadonlySet<VPath> | null;
   /** Set while the end of the join is being written. The probe succeeds only afterwards, so that a restart cannot undo it. */
-  isEnding?: true;
+  isEnding?: boolean;
 };
 
 export type Unit = {
