@@ -29,7 +29,8 @@ export function dropReplacedHooks(node: NodeState, { path, pending }: Download, 
     if (running.job.path !== path || running.job.kind !== "after" || running.phase === "process") continue;
     // After a repair, a hook needs the new tree's real path. One that has not started is queued again.
     if (!hasHookStarted(running) || isRollbackAt(node, path, pending)) cancelHook(node, running);
-    else if (running.job.image === pending.image) running.versionName = undefined;
+    else if (running.job.image === pending.image)
+      Object.assign(running, { versionName: undefined, wasRepaired: true });
     else if (oldTree === "none")
       cancelHook(node, running); // Its own tree has been deleted.
     else if (running.phase === "services") running.isOvertaken = true;

@@ -56,7 +56,10 @@ export function runHooks(node: NodeState): void {
     if (outcome === null || getEntry(node.catalog, running.job.path).work === "committing") continue;
     running.hasActed = true;
     if (outcome.kind === "ok") proceed(node, running);
-    else finishHook(node, running, outcome);
+    else if (running.wasRepaired && !running.isOvertaken) {
+      removeRunningHook(node, running);
+      hooks.queue.unshift(running.job);
+    } else finishHook(node, running, outcome);
   }
   if (hooks.queue.length === 0 && !hooks.running.some(({ phase }) => phase === "ready")) return;
   const slots = hooks.running.filter(holdsHookSlot);

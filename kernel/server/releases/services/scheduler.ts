@@ -163,6 +163,12 @@ export function reviewServices(node: NodeState): void {
     };
     setProblem(node, `service ${name}`, isReported && fields ? problemOf("service_down", fields) : null);
   }
-  for (const name of services.starting.keys())
-    if (!services.units.has(name) && services.starting.delete(name)) markServicesChanged(services);
+  // The settings decide, because a base directory may be out of service for a moment between the reset and the start.
+  const { everywhere, directories } = config.settings;
+  for (const name of services.starting.keys()) {
+    const isListed = [everywhere, ...directories.values()].some(({ after }) =>
+      after?.units?.some(({ unit }) => unit === name),
+    );
+    if (!isListed && services.starting.delete(name)) markServicesChanged(services);
+  }
 }

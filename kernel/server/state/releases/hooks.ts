@@ -68,6 +68,8 @@ export type RunningHook = {
   hasActed: boolean;
   /** True if the version was replaced during an action. The service may have loaded either one, so the result counts for neither. */
   isOvertaken: boolean;
+  /** Set if a repair has replaced the tree since the hook began. A service may have failed because of the damage. */
+  wasRepaired?: true;
   /** The version when the hook left the queue. Once a service has seen it, the command runs even if it has been replaced. */
   readonly subject: HookSubject;
   /** The tree's name in a versions directory. It is undefined until the tree has been located, which also pins it. */
