@@ -21,6 +21,8 @@ type Repair = {
   /** True if the hooks have run for an earlier background repair, and no client has deployed the version since. */
   readonly isForbidden: boolean;
   hasStarted: boolean;
+  /** False if only the version's first run, which was still pending, has seen the repaired tree. */
+  hasRerun?: boolean;
   isSettled: boolean;
 };
 
@@ -51,7 +53,7 @@ export function repairHooks({ model }: CheckedRun): Invariant {
       isForbidden:
         !isRequested &&
         earlier !== undefined &&
-        (earlier.isForbidden || (earlier.isBackground && earlier.hasStarted && earlier.isSettled)),
+        (earlier.isForbidden || (earlier.isBackground && earlier.hasRerun === true && earlier.isSettled)),
       hasStarted: false,
       isSettled: !mustRunHook(model, host, path, image, "after"),
     });
@@ -90,6 +92,7 @@ export function repairHooks({ model }: CheckedRun): Invariant {
           "repair_unhooked",
           `${fact.host} runs its after hook for a second background repair of ${fact.path}`,
         );
+      if (fact.kind === "repair_hook_started") repair.hasRerun = true;
       if (fact.kind === "repair_hook_started" || (fact.kind === "hook_started" && fact.hook === "after"))
         repair.hasStarted = true;
       if (fact.kind !== "repair_hook_ended" && (fact.kind !== "hook_ended" || fact.hook !== "after")) return;

@@ -73,7 +73,10 @@ export function running({ model }: CheckedRun): Invariant {
 
   /** Returns true if nothing since this time has kept the server from starting or reloading its units. */
   function hasNoObstacle(host: string, rules: UnitRules, since: number): boolean {
+    // A start that outlasts `hook-timeout` has to fail.
+    const timeouts = model.configsSince(host, since).map(({ hooks }) => hooks?.timeout ?? Infinity);
     return (
+      timeouts.every((timeout) => timeout > rules.startTakes) &&
       rules.hasOldRule !== true &&
       !crashesUnits(model, host, rules) &&
       (troubledAt.get(host) ?? -1) <= since &&

@@ -14,7 +14,7 @@ type TimesRequest = {
   readonly path: string;
   readonly image: string | null;
   readonly at: number;
-  /** The tree at the path when the request was sent or received. */
+  /** The tree at the path when the request was sent or received, if it was the image and not a foreign directory. */
   readonly tree: Subtree | null;
 };
 
@@ -54,7 +54,10 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
             path,
             image: hexFieldOf(frame.body, "image"),
             at: model.env.now(),
-            tree: subtreeAt(host, path),
+            tree:
+              imageOf(model.replica(host.name, path).tree) === hexFieldOf(frame.body, "image")
+                ? subtreeAt(host, path)
+                : null,
           });
         const request = requests(host).get(key);
         if (request === undefined || cborFieldOf(frame.body, "data") === null) continue;
@@ -63,8 +66,9 @@ export const adoptedTimes: InvariantFactory = ({ model, world }) => {
         const tree = isOurs ? null : isLive ? subtreeAt(host, request.path) : request.tree;
         if (tree !== null) getOrCreate(offered, `${request.path} ${request.image}`, () => []).push(tree);
         const data = hexFieldOf(frame.body, "data");
-        if (!isOurs) sentData.add(data);
-        else if (sentData.has(data) && model.env.now() - request.at < PROMPT_MICROSECONDS)
+        // A source whose tree has been replaced by a foreign one has no times of the image to send.
+        if (tree !== null) sentData.add(data);
+        else if (isOurs && sentData.has(data) && model.env.now() - request.at < PROMPT_MICROSECONDS)
           answered(host).set(request.path, request);
       }
     },
