@@ -1,0 +1,30 @@
+/** The history of a cluster directory in Git, as the adapter has read it. */
+
+export type ServerEntry = {
+  /** The server's line in `peers.txt`, in lower case. */
+  readonly address: string;
+  readonly ssh: string;
+  readonly client: string;
+};
+
+/** A commit that has changed the cluster directory. */
+export type Commit = {
+  readonly id: string;
+  /** The nearest ancestors that have also changed the directory. */
+  readonly parents: readonly string[];
+  /** The managed files, exactly as a checkout of the commit would yield them. */
+  readonly source: ReadonlyMap<string, string>;
+  /** Null if `cluster.yaml` is missing or invalid, or belongs to another cluster. */
+  readonly servers: readonly ServerEntry[] | null;
+  /** The newest revision in its `applied.json`. Empty if that file is missing or invalid. */
+  readonly revision: string;
+};
+
+export type GitHistory = {
+  readonly head: string;
+  /** Each commit precedes its ancestors, so the first one has the directory of `head`. */
+  readonly commits: readonly [Commit, ...Commit[]];
+  readonly isShallow: boolean;
+  /** The key files of the servers that the checkout does not have, and that an ignore rule matches. */
+  readonly ignored: readonly string[];
+};
