@@ -238,6 +238,11 @@ export class Model {
     else this.applyToHost(this.host(fact.host), fact);
   }
 
+  /** Returns true if the server has neither confirmed its tree nor written a state file for it. */
+  private isUnrecorded(host: string, path: string): boolean {
+    return this.replica(host, path).confirmed === null && this.env.records(host, path).committed === null;
+  }
+
   private applyToReplica(replica: Replica, fact: Extract<Fact, { path: string }>): void {
     const [{ host, path }, at] = [fact, this.env.now()];
     switch (fact.kind) {
@@ -267,6 +272,9 @@ export class Model {
         if (replica.accepted?.image === fact.image || !isOlder(replica.download, replica.accepted))
           replica.accepted = null;
         replica.download = null;
+        // Without a state file, only its content identifies a tree. An intact one must still be adopted.
+        if (replica.tree.kind === "image" && replica.tree.isDamaged && this.isUnrecorded(host, path))
+          replica.version = null;
         return;
       case "tree_changed":
         if (!isSameTree(replica.tree, fact.tree)) replica.history.push({ at, tree: fact.tree });
@@ -303,11 +311,7 @@ export class Model {
         return;
       case "setting_aside":
         // A version that a crash left without a state file is now a tree without a record, as after a lost database.
-        if (
-          replica.confirmed === null &&
-          this.env.records(host, path).committed === null &&
-          (replica.version?.timestamp ?? Infinity) < fact.deletedAt
-        )
+        if (this.isUnrecorded(host, path) && (replica.version?.timestamp ?? Infinity) < fact.deletedAt)
           replica.version = null;
         return;
       case "removed":
