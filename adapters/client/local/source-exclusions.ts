@@ -24,7 +24,7 @@ import { findPatternMistake, type PatternMistake } from "../input/exclude-patter
 import { jsonObject } from "../report/json-schema.ts";
 import { type Reporter, printWarning } from "../report/reporter.ts";
 import { printable, quoted, shellQuote, textOfPath } from "../report/text-formatting.ts";
-import { PROJECT_FILE_NAME } from "../project/target.ts";
+import { CLUSTERS_DIRECTORY_NAME, PROJECT_FILE_NAME } from "../project/target.ts";
 import type { UploadSettings } from "../settings.ts";
 import type { WARNING_REASONS } from "../report/warning-codes.ts";
 import { findDanglingLinks, LEAVES_SOURCE } from "./dangling-links.ts";
@@ -72,6 +72,9 @@ export function loadExclusionRules(
     .split("/")
     .filter((part) => part !== "");
   const files: PatternList[] = [];
+  // The ignore file in a cluster directory excludes its files, but cannot exclude the directory itself.
+  if (existsSync(join(source, CLUSTERS_DIRECTORY_NAME)))
+    files.push(listOf([byteStringOfText(`/${CLUSTERS_DIRECTORY_NAME}/`)], ""));
   for (let depth = 0; depth < parts.length; depth++) {
     const patterns = readIgnoreFile(join(top, ...parts.slice(0, depth), IGNORE_FILE_NAME));
     if (!patterns.ok) return patterns;

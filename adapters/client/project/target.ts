@@ -7,6 +7,8 @@ import type { ConfirmRequirement } from "../../../kernel/client/upload/uploader.
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 
 export const PROJECT_FILE_NAME = "ciruela.yaml";
+/** Holds the cluster directories of `ciruela setup`, beside the project file. */
+export const CLUSTERS_DIRECTORY_NAME = "ciruela-clusters";
 export const TARGET_NAME_PATTERN = /^[A-Za-z0-9][\w.-]{0,63}$/;
 export const TARGET_NAME_RULE = "use up to 64 letters, digits, dots, hyphens and underscores";
 

@@ -479,3 +479,12 @@ test("a link in a patch may point to another part of the version, but not out of
   await patched(base, {}, "/assets");
   expect(lines).toEqual([expect.stringContaining('targets: "outside" leaves the source;')]);
 });
+
+test("deploys no cluster directory from the root of a project, unless a pattern includes it", async () => {
+  mkdirSync(join(base, "project/ciruela-clusters/production"), { recursive: true });
+  writeFileSync(join(base, "project/index.html"), "");
+  const source = join(base, "project");
+  expect(await scanned(source)).toEqual(["index.html"]);
+  expect(await scanned(source, { exclude: ["!ciruela-clusters"] })).toContain("ciruela-clusters/production");
+  expect(lines).toEqual([]);
+});
