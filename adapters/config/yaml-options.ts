@@ -3,7 +3,7 @@
  * option converts it, so `yes` is not a boolean and `"2"` is a number.
  *
  * We read values from the document's syntax nodes, which carry source positions for error messages. An alias is
- * followed in one step and is never expanded.
+ * followed in one step, and only `expand` copies its value.
  */
 import {
   type Document,
@@ -42,11 +42,16 @@ type OptionValue = YamlValue & {
   readonly itemsOf: () => readonly YamlValue[];
   /** Returns the entries of a mapping, each with its own nested options, or null if the value is not a mapping. */
   readonly groupsOf: () => readonly OptionGroup[] | null;
+  /** Returns the value as strings, arrays and objects. Reports an error and returns null if its aliases cannot be expanded. */
+  readonly expand: () => unknown;
 };
+/** The options in the order of the file, with merged ones at the position of their `<<`. */
 export type OptionValues<Option extends string> = ReadonlyMap<Option, OptionValue>;
 type OptionGroup = {
   readonly name: string;
   readonly offset: number;
+  /** True if the name has no value. */
+  readonly isEmpty: boolean;
   /** Parses the nested options. Reports an error and returns null if the value is not a mapping. */
   readonly values: <Option extends string>(known: ReadonlyMap<string, Option>) => OptionValues<Option> | null;
 };
@@ -333,13 +338,11 @@ function readValues<Option extends string>(
       report(offset, "not a YAML mapping", `write lines such as "${exampleLine}"`);
       return null;
     }
-    const values = new Map<Name, OptionValue>();
-    readMapping(node as YamlMapping, 0, names, values, new Set());
-    return values;
+    return readMapping(node as YamlMapping, 0, names, new Set());
   }
 
   /**
-   * Adds the options of `mapping` to `values`, following YAML merge keys.
+   * Returns the options of `mapping`, following YAML merge keys.
    *
    * @param depth  0 for the mapping itself, greater for mappings that are merged into it
    * @param alreadyMerged  mappings that have already been merged; merging one again would add nothing
@@ -348,17 +351,22 @@ function readValues<Option extends string>(
     mapping: YamlMapping,
     depth: number,
     names: ReadonlyMap<string, Name>,
-    values: Map<Name, OptionValue>,
     alreadyMerged: Set<YamlMapping>,
-  ): void {
-    const merged: YamlMapping[] = [];
+  ): OptionValues<Name> {
+    const values = new Map<Name, OptionValue>();
+    const written = new Set<Name>();
     const entries = entriesOf(mapping);
     for (const [at, { name, keyOffset, value }] of entries.entries()) {
       if (name === MERGE_KEY) {
         const found = mappingsOf(value, resolveAlias);
         if (found === null)
           report(keyOffset, "<< does not refer to a mapping", "write <<: *NAME, and &NAME before a mapping");
-        else merged.push(...found.filter((each) => !alreadyMerged.has(each)));
+        for (const each of found ?? []) {
+          if (alreadyMerged.has(each)) continue;
+          alreadyMerged.add(each);
+          for (const [option, merged] of readMapping(each, depth + 1, names, alreadyMerged))
+            if (!values.has(option)) values.set(option, merged);
+        }
         continue;
       }
       const option = names.get(name);
@@ -376,17 +384,25 @@ function readValues<Option extends string>(
       }
       // An option written in the mapping itself overrides one merged in with `<<`. If the mapping has both `a-b` and
       // `a_b`, `a_b` wins.
-      if (values.has(option) && (depth > 0 || name.includes("-"))) continue;
+      if (written.has(option) && (depth > 0 || name.includes("-"))) continue;
+      written.add(option);
       const { node, offset } = resolveAlias(value);
       const itemsOf = (): readonly YamlValue[] =>
         isSeq(node) ? node.items.map((item) => resolveAlias(item as Node)) : [];
       const groupsOf = (): readonly OptionGroup[] | null =>
         isMap(node) ? groupsIn(node as YamlMapping) : null;
-      values.set(option, { node, offset, keyOffset, itemsOf, groupsOf });
+      values.set(option, { node, offset, keyOffset, itemsOf, groupsOf, expand: () => expand(node, offset) });
     }
-    for (const each of merged) {
-      alreadyMerged.add(each);
-      readMapping(each, depth + 1, names, values, alreadyMerged);
+    return values;
+  }
+
+  function expand(node: Node | null, offset: number): unknown {
+    try {
+      // The library limits the number of aliases, and JSON rejects a value that contains itself.
+      return JSON.parse(JSON.stringify(document && node?.toJS(document)) ?? "null");
+    } catch {
+      report(offset, "a YAML alias cannot be expanded", "replace the alias with the value");
+      return null;
     }
   }
 
@@ -394,6 +410,7 @@ function readValues<Option extends string>(
     return entriesOf(mapping).map(({ name, keyOffset, value }) => ({
       name,
       offset: keyOffset,
+      isEmpty: value === null || (isScalar(value) && value.value === ""),
       values: (names) => {
         const { node, offset } = resolveAlias(value);
         if (names.has(name) && !isMap(node)) {

@@ -7,7 +7,6 @@ import { optionReaders, optionSpellings, readOptions } from "../../../config/yam
 import { parseFingerprints } from "../../../net/tls/known-clusters.ts";
 import { failIfAny, faultsOfProblems } from "../failure.ts";
 import { isPlainAddress, parseHostArgument } from "../host-argument.ts";
-import { parseSettings } from "./managed-files.ts";
 
 export type ServerEntry = {
   /** The server's line in `peers.txt`, in lower case. */
@@ -36,8 +35,10 @@ servers: {}
 export function parseClusterFile(file: string, text: string): ClusterFile {
   const { values, problems, report } = readOptions(file, Buffer.from(text), OPTIONS, "servers: {}");
   failIfAny(faultsOfProblems(problems));
-  const pinned = values && optionReaders(values, report).textAt("fingerprint");
-  const fingerprints = parseFingerprints(pinned?.text ?? "") ?? [];
+  const pinned = values?.get("fingerprint");
+  const words = [pinned?.expand()].flat();
+  const fingerprints =
+    (words.every((each) => typeof each === "string") && parseFingerprints(words.join(" "))) || [];
   if (fingerprints.length === 0)
     report(
       pinned?.offset ?? 0,
@@ -54,7 +55,7 @@ export function parseClusterFile(file: string, text: string): ClusterFile {
     );
   const servers: ServerEntry[] = [];
   for (const group of listed?.groupsOf() ?? []) {
-    const own = group.values(SERVER_OPTIONS);
+    const own = group.isEmpty ? null : group.values(SERVER_OPTIONS);
     const address = group.name.toLowerCase();
     const read = (option: "ssh" | "client"): string =>
       (own && optionReaders(own, report).textAt(option)?.text) ?? address;
@@ -67,7 +68,9 @@ export function parseClusterFile(file: string, text: string): ClusterFile {
     servers.push(entry);
   }
   const privateGroups = new Map<string, string>();
-  const restricted = parseSettings(text)?.get("private") || {};
+  // This reports a repeated name. Its result is not used, because it omits base directories whose names start with `_`.
+  values?.get("private")?.groupsOf();
+  const restricted = values?.get("private")?.expand() || {};
   for (const [name, group] of Object.entries(restricted))
     if (restricted.constructor === Object && typeof group === "string" && GROUP_NAME.test(group))
       privateGroups.set(name, group);
@@ -103,8 +106,9 @@ export function parseEntry(line: string): ServerEntry {
 export function formatClusterFile(wanted: ClusterFile, text: string | null): string {
   const before = text === null ? null : parseClusterFile(CLUSTER_FILE, text);
   if (text !== null && isDeepStrictEqual(before, wanted)) return text;
-  const document: Document = parseDocument(text ?? TEMPLATE, { schema: "failsafe" });
-  document.set("fingerprint", wanted.fingerprints.join(" "));
+  const document: Document = parseDocument(text ?? TEMPLATE, { schema: "failsafe", uniqueKeys: false });
+  if (!isDeepStrictEqual(before?.fingerprints, wanted.fingerprints))
+    document.set("fingerprint", wanted.fingerprints.join(" "));
   const servers = document.get("servers");
   if (isMap(servers)) {
     const kept = wanted.servers.filter((entry) =>

@@ -15,14 +15,12 @@ import {
   appendLines,
   changedNames,
   type Files,
-  formatSettings,
   hashesOf,
   hashOf,
   isCredentialFile,
   namesIn,
   overrideNameOf,
   parseOverrideName,
-  parseSettings,
   PRIVATE_ENTRY,
   privateGroupsOf,
   renderFiles,
@@ -30,6 +28,7 @@ import {
   withFile,
   withPrivateGroups,
 } from "./managed-files.ts";
+import { formatSettings, parseSettings } from "./settings-file.ts";
 
 type Import = { readonly source: Files; readonly baseline: Baseline; readonly warnings: readonly string[] };
 /** The files of a server, as they would be if it had missed no revision. */

@@ -5,8 +5,8 @@
  * keeps both from naming any other path.
  */
 import { createHash } from "node:crypto";
-import { parse, stringify } from "yaml";
 import { linesOf } from "../../../../kernel/core/base/text.ts";
+import { mergeSettings, parseSettings } from "./settings-file.ts";
 
 /** Text by relative path, with LF line endings. */
 export type Files = ReadonlyMap<string, string>;
@@ -60,56 +60,12 @@ export function renderFiles(source: Files, address: string): Files {
   for (const [path, text] of source) {
     const override = parseOverrideName(path);
     if (override?.address !== address) continue;
-    const [shared, own] =
-      override.name === SERVER_FILE ? [files.get(SERVER_FILE) ?? "", text].map(parseSettings) : [];
-    files.set(override.name, shared && own ? formatSettings(new Map([...shared, ...own])) : text);
+    const shared = files.get(SERVER_FILE) ?? "";
+    // If either file is unreadable, the result is that file, which validation and every server reject.
+    const merge = (): string => mergeSettings(shared, text) ?? (parseSettings(text) === null ? text : shared);
+    files.set(override.name, override.name === SERVER_FILE ? merge() : text);
   }
   return files;
-}
-
-function isMapping(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
-}
-
-/**
- * Returns the settings of a YAML file in their usual spelling, or null if it is no valid mapping. Each one under
- * `directories` has its own key, `NAME/SETTING`, so that an override of one never drops the hooks beside it.
- */
-export function parseSettings(text: string): ReadonlyMap<string, unknown> | null {
-  const entriesOf = (mapping: object, prefix: string): readonly (readonly [string, unknown])[] =>
-    Object.entries(mapping).flatMap(([key, value]: [string, unknown]) => {
-      if (key.startsWith("_")) return [];
-      if (prefix + key !== "directories" || !isMapping(value))
-        return [[prefix + key.replaceAll("_", "-"), value] as const];
-      return Object.entries(value).flatMap(([name, own]) =>
-        name.startsWith("_") && !isMapping(own) ? [] : entriesOf(requireMapping(own), `${name}/`),
-      );
-    });
-  try {
-    return new Map(
-      entriesOf(requireMapping(parse(text, { schema: "failsafe", merge: true, logLevel: "error" })), ""),
-    );
-  } catch {
-    return null;
-  }
-}
-
-function requireMapping(value: unknown): object {
-  if (value && !isMapping(value)) throw new TypeError("not a mapping");
-  return isMapping(value) ? value : {};
-}
-
-export function formatSettings(settings: ReadonlyMap<string, unknown>): string {
-  const [top, directories] = [new Map<string, unknown>(), new Map<string, Map<string, unknown>>()];
-  for (const [key, value] of settings) {
-    const [name = "", setting] = key.split("/");
-    if (setting === undefined) top.set(key, value);
-    else directories.set(name, (directories.get(name) ?? new Map<string, unknown>()).set(setting, value));
-  }
-  if (directories.size > 0) top.set("directories", directories);
-  return top.size === 0
-    ? ""
-    : stringify(top, { schema: "failsafe", lineWidth: 0, aliasDuplicateObjects: false });
 }
 
 /** Returns the group that may read each private base directory. */

@@ -12,10 +12,10 @@ import {
   hashOf,
   isCredentialFile,
   parseOverrideName,
-  parseSettings,
   privateGroupsOf,
   SERVER_FILE,
 } from "./managed-files.ts";
+import { mergeSettings, parseSettings } from "./settings-file.ts";
 
 export function findSourceProblems({
   path,
@@ -81,11 +81,10 @@ function findFileProblems(file: string, path: string, text: string, source: File
     const { problems, warnings } = parsePublicKeys(file, bytes);
     return [...problems, ...warnings.filter(({ what }) => what === MISSING_NEWLINE_WARNING)];
   }
-  // An override of server.yaml need not be valid alone. Its server checks the merged file.
-  if (name === SERVER_FILE && (path === name || parseSettings(text) === null)) {
-    const parsed = parseServerFile(file, bytes);
-    return parsed.ok ? [] : parsed.problems;
-  }
+  if (name === SERVER_FILE)
+    return path === name
+      ? findSettingProblems(file, text)
+      : findOverrideProblems(file, source.get(SERVER_FILE) ?? "", text);
   const parsed = name.startsWith("configs/")
     ? parseDirectoryFile(file, basename(name, ".yaml"), bytes)
     : null;
@@ -99,4 +98,24 @@ function findFileProblems(file: string, path: string, text: string, source: File
         "add that file, or correct the list",
       ),
     );
+}
+
+function findSettingProblems(file: string, text: string): readonly ConfigProblem[] {
+  const parsed = parseServerFile(file, Buffer.from(text));
+  return parsed.ok ? [] : parsed.problems;
+}
+
+/**
+ * An override need not be valid alone, but the merged file must be. It is not enough that a newer server accepts it,
+ * because setup derives the polkit rule and the writable paths from it.
+ */
+function findOverrideProblems(file: string, shared: string, text: string): readonly ConfigProblem[] {
+  const own = findSettingProblems(file, text);
+  if (parseSettings(text) === null) return own;
+  const merged = mergeSettings(shared, text);
+  // The errors of the shared file are reported for that file.
+  if (merged === null || findSettingProblems(file, shared).length > 0) return [];
+  return findSettingProblems(file, merged).map(
+    ({ what, remedy }) => own.find((each) => each.what === what) ?? fileProblem(file, what, remedy),
+  );
 }
