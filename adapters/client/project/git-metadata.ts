@@ -1,10 +1,9 @@
 /** Reads the Git commit of a project, for the record of a deployment, and compares it with a deployed one. */
-import { execFile } from "node:child_process";
-import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join, sep } from "node:path";
 import type { CommitFacts } from "../../../kernel/client/deployment/request.ts";
 import { errorResult, okResult, type Result } from "../../../kernel/core/base/result.ts";
 import { COMMIT_TIME_KEY } from "../../../kernel/core/model/record.ts";
+import { findWorkTree, realPathOf, runGit } from "./git-process.ts";
 
 const STATUS_TIMEOUT_MS = 20_000;
 /** A comparison decides only a warning, and the commit's date is the fallback. */
@@ -12,21 +11,22 @@ const COMPARISON_TIMEOUT_MS = 3_000;
 /** The header comes first, and one line after it shows that the tree is dirty, so the rest may be cut off. */
 const OUTPUT_BYTES_MAX = 64 * 1024;
 
-/** `failure` explains an unsuccessful run. */
-type GitResult = { readonly output: string; readonly failure: string | null };
+/** The filter of Git LFS, which `git lfs install --local` writes. */
+const LFS_FILTER = /^git-lfs (?:filter-process(?: --skip)?|clean -- %f)$/;
+
+type GitText = { readonly output: string; readonly failure: string | null };
 
 /** Returns the metadata of the current commit, or none outside a repository. An error says why a repository has yielded none. */
 export async function readGitMetadata(
   directory: string,
 ): Promise<Result<Readonly<Record<string, string>>, "git">> {
-  const args = ["status", "--porcelain=v2", "--branch", "--no-ahead-behind", "--untracked-files=normal"];
   const [{ output, failure }, head] = await Promise.all([
-    runGit(directory, args, STATUS_TIMEOUT_MS),
+    readStatus(directory),
     readCommit(directory, "HEAD", STATUS_TIMEOUT_MS),
   ]);
   const commit = /^# branch\.oid ([0-9a-f]{40,64})$/m.exec(output)?.[1];
   if (commit === undefined)
-    return isInRepository(directory)
+    return findWorkTree(directory) !== null
       ? errorResult("git", failure ?? "the repository has no commit yet")
       : okResult({});
   const time = head?.name === commit && {
@@ -43,7 +43,7 @@ export async function compareCommits(
 ): Promise<CommitFacts | null> {
   const [commit, { output }] = await Promise.all([
     readCommit(directory, live, COMPARISON_TIMEOUT_MS),
-    runGit(directory, ["merge-base", live, own], COMPARISON_TIMEOUT_MS),
+    readOutput(directory, ["merge-base", live, own], COMPARISON_TIMEOUT_MS),
   ]);
   if (commit === null) return null;
   const [{ name, time, subject }, base] = [commit, output.trim()];
@@ -56,37 +56,55 @@ async function readCommit(
   timeoutMs: number,
 ): Promise<(Omit<CommitFacts, "relation"> & { readonly name: string }) | null> {
   const args = ["rev-list", "--max-count=1", "--format=%ct %s", revision, "--"];
-  const { output } = await runGit(directory, args, timeoutMs);
+  const { output } = await readOutput(directory, args, timeoutMs);
   const [, name, seconds, subject = ""] = /^commit (\w+)\n(\d{1,11}) (.*)/.exec(output) ?? [];
   return name === undefined ? null : { name, time: Number(seconds) * 1_000, subject };
 }
 
-function isInRepository(directory: string): boolean {
-  const parent = dirname(directory);
-  return existsSync(join(directory, ".git")) || (parent !== directory && isInRepository(parent));
+/**
+ * `git status` runs the clean filter of each file whose time has changed, also in submodules. So this disables the filters
+ * that the repository defines, and visits the submodules itself. Their changes follow the header as further lines.
+ */
+async function readStatus(directory: string): Promise<GitText> {
+  const top = findWorkTree(directory) ?? realPathOf(directory);
+  const list = (...args: string[]) => readOutput(top, ["config", "--null", ...args], STATUS_TIMEOUT_MS);
+  const [filters, modules] = await Promise.all([
+    list("--show-scope", "--get-regexp", String.raw`^filter\..*\.(clean|process)$`),
+    list("--file=.gitmodules", "--get-regexp", String.raw`^submodule\..*\.path$`),
+  ]);
+  const own = [...filters.output.matchAll(/(?:local|worktree)\0(filter\..*)\.\w+\n([^\0]*)/g)];
+  const names = own.flatMap(([, name = "", command = ""]) => (LFS_FILTER.test(command) ? [] : name));
+  if (names.some((name) => name.includes("=")))
+    return { output: "", failure: "the repository has a filter that cannot be disabled" };
+  const settings = names.flatMap((name) => ["clean", "process", "required"].map((key) => `${name}.${key}=`));
+  const submodules = Array.from(modules.output.matchAll(/\n([^\0]*)/g), ([, path = ""]) =>
+    realPathOf(join(top, path)),
+  ).filter((path) => path.startsWith(top + sep) && findWorkTree(path) === path);
+  const args = [
+    "--porcelain=v2",
+    "--branch",
+    "--no-ahead-behind",
+    "--no-renames",
+    "--untracked-files=normal",
+  ];
+  const status = await readOutput(
+    top,
+    ["status", ...args, "--ignore-submodules=dirty"],
+    STATUS_TIMEOUT_MS,
+    settings,
+  );
+  let { output } = status;
+  for (const path of submodules) output += (await readStatus(path)).output.replace(/^#.*\n/gm, "");
+  return { ...status, output };
 }
 
-function runGit(directory: string, args: readonly string[], timeout: number): Promise<GitResult> {
-  // A cloned project must not make Git run a program of its own, neither a monitor nor, on Windows, a `git.exe`.
-  const words = ["-C", directory, "-c", "core.fsmonitor=false", "--no-optional-locks", ...args];
-  // A partial clone would fetch an unknown commit from its remote.
-  const offline = args[0] !== "status" && { GIT_NO_LAZY_FETCH: "1", GIT_ALLOW_PROTOCOL: "" };
-  const env = { ...process.env, NoDefaultCurrentDirectoryInExePath: "1", ...offline };
-  return new Promise((done) => {
-    const options = { env, timeout, maxBuffer: OUTPUT_BYTES_MAX, windowsHide: true };
-    execFile("git", words, options, (error, output, errors) =>
-      done({ output, failure: error && describeFailure(error, errors) }),
-    );
-  });
-}
-
-function describeFailure(
-  { code, killed }: { readonly code?: unknown; readonly killed?: boolean },
-  errors: string,
-): string {
-  if (code === "ENOENT") return "`git` is not in PATH";
-  if (killed === true) return "`git status` took too long";
-  if (errors.includes("safe.directory"))
-    return "Git distrusts the repository, because another user owns it and `safe.directory` does not list it";
-  return `\`git status\` failed (${errors.trim().split("\n", 1)[0] || String(code)})`;
+async function readOutput(
+  directory: string,
+  args: readonly string[],
+  timeoutMs: number,
+  settings: readonly string[] = [],
+): Promise<GitText> {
+  const options = { timeoutMs, outputBytesMax: OUTPUT_BYTES_MAX, settings };
+  const { output, failure } = await runGit(directory, args, options);
+  return { output: output.toString(), failure };
 }

@@ -1,33 +1,20 @@
 /** Tests what the client reads from real Git repositories. */
-import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, afterEach, expect, test, vi } from "vitest";
 import { compareCommits, readGitMetadata } from "../../../../../adapters/client/project/git-metadata.ts";
+import { COMMIT_DATE as DATE, commit, git } from "../../../../support/git-repository.ts";
 
 const base = mkdtempSync(join(tmpdir(), "ciruela-git-"));
 afterAll(() => rmSync(base, { recursive: true }));
 afterEach(() => vi.unstubAllEnvs());
 
-const DATE = "2025-01-02T03:04:05Z";
-const git = (cwd: string, ...words: string[]): string =>
-  execFileSync("git", ["-c", "user.name=t", "-c", "user.email=t@example.org", ...words], {
-    cwd,
-    encoding: "utf8",
-    env: { ...process.env, GIT_COMMITTER_DATE: DATE },
-  }).trim();
-
 function createRepository(...subjects: string[]): readonly [string, ...string[]] {
   const directory = mkdtempSync(join(base, "r"));
   git(directory, "init", "-q");
   return [directory, ...subjects.map((subject) => commit(directory, subject))];
-}
-
-function commit(directory: string, subject: string): string {
-  git(directory, "commit", "-q", "--allow-empty", "-m", subject);
-  return git(directory, "rev-parse", "HEAD");
 }
 
 test("reads the commit with its date, and explains why a repository yields none", async () => {
@@ -63,4 +50,56 @@ test("relates a commit to its ancestor, descendant and sibling, but not in a sha
   expect(await compareCommits(directory, two, fix)).toMatchObject({ relation: "unrelated" });
   git(base, "clone", "-q", "--depth=1", pathToFileURL(directory).href, "shallow");
   expect(await compareCommits(join(base, "shallow"), two, fix)).toBeNull();
+});
+
+/** Makes `git status` run programs in the repository, and returns the file that they would create. */
+function configurePrograms(directory: string): string {
+  const trace = `${directory}.trace`;
+  writeFileSync(join(directory, ".gitattributes"), "file filter=own\n");
+  writeFileSync(join(directory, "file"), "one");
+  commit(directory);
+  git(directory, "config", "filter.own.clean", `touch ${trace}; cat`);
+  git(directory, "config", "filter.own.required", "true");
+  git(directory, "config", "core.fsmonitor", `touch ${trace}; false`);
+  utimesSync(join(directory, "file"), 1, 1);
+  return trace;
+}
+
+test("runs no filter or monitor of the repository", async () => {
+  const [directory] = createRepository();
+  const trace = configurePrograms(directory);
+  expect(await readGitMetadata(directory)).toMatchObject({ value: { dirty: "false" } });
+  expect(existsSync(trace)).toBe(false);
+  git(directory, "status");
+  expect(existsSync(trace)).toBe(true);
+});
+
+test("notices a change in a submodule without running its filter", async () => {
+  const [[directory], [library]] = [createRepository(), createRepository("one")];
+  git(directory, "submodule", "add", library, "library");
+  const trace = configurePrograms(join(directory, "library"));
+  git(directory, "-c", "core.fsmonitor=false", "-c", "filter.own.clean=cat", "commit", "-qam", "add");
+  rmSync(trace, { force: true });
+  utimesSync(join(directory, "library/file"), 2, 2);
+  expect(await readGitMetadata(directory)).toMatchObject({ value: { dirty: "false" } });
+  writeFileSync(join(directory, "library/file"), "two");
+  expect(await readGitMetadata(directory)).toMatchObject({ value: { dirty: "true" } });
+  expect(existsSync(trace)).toBe(false);
+});
+
+test("does not take a repository among the files of a clone for the project's own", async () => {
+  const [[directory], [inner]] = [createRepository(), createRepository("inner")];
+  git(inner, "config", "core.worktree", ".");
+  cpSync(join(inner, ".git"), join(directory, "project"), { recursive: true });
+  const head = commit(directory);
+  expect(await readGitMetadata(join(directory, "project"))).toMatchObject({ value: { commit: head } });
+});
+
+test("reads a project in a subdirectory from a Git hook, and a checkout that only GIT_DIR identifies", async () => {
+  const [directory, head] = createRepository("one");
+  mkdirSync(join(directory, "project"));
+  vi.stubEnv("GIT_DIR", ".git");
+  expect(await readGitMetadata(join(directory, "project"))).toMatchObject({ value: { commit: head } });
+  vi.stubEnv("GIT_DIR", join(directory, ".git"));
+  expect(await readGitMetadata(mkdtempSync(join(base, "c")))).toMatchObject({ value: { commit: head } });
 });
