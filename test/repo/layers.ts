@@ -121,6 +121,7 @@ const KERNEL_INTERFACE = [
   "client/pool/",
   "client/read/reader.ts",
   "client/records/",
+  "client/setup/",
   "client/survey/audit.ts",
   "client/survey/canary-groups.ts",
   "client/survey/expiry-plan.ts",

@@ -64,6 +64,7 @@ export async function importCluster(roster: Roster, session: Session): Promise<v
     servers,
     source: new Map(),
     baseline: { ...EMPTY_BASELINE, servers: servers.map(formatEntry) },
+    baselineProblem: null,
     problems: [],
   };
   failIfAny(faultsOfProblems(findSourceProblems(local)));

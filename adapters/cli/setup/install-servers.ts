@@ -92,7 +92,15 @@ function createDirectory(
     grants: [...grantsOf(source).keys()].toSorted(),
     servers: servers.map(formatEntry).toSorted(),
   };
-  saveDirectory(session, { path, fingerprints: [fingerprint], servers, source, baseline, problems: [] });
+  saveDirectory(session, {
+    path,
+    fingerprints: [fingerprint],
+    servers,
+    source,
+    baseline,
+    baselineProblem: null,
+    problems: [],
+  });
   session.reporter.note(printable(`Wrote the cluster's configuration to ${path}.`));
   return session.directory;
 }

@@ -8,7 +8,7 @@ import { defaultPathOf, findClusterDirectory } from "./directory/cluster-directo
 import { parseEntry } from "./directory/cluster-file.ts";
 import { discoverMachines } from "./discovery.ts";
 import { createToken, withTextOnStderr } from "./edit/new-token.ts";
-import { fail, formatFault, SetupFailure } from "./failure.ts";
+import { fail, faultsOfProblems, formatFault, SetupFailure } from "./failure.ts";
 import { checkCluster } from "./final-check.ts";
 import { isPlainAddress } from "./host-argument.ts";
 import { withoutDefaultPort } from "./host-state.ts";
@@ -81,6 +81,7 @@ function openSession(command: SetupCommand, context: CommandContext): Session {
   checkArguments(command, target);
   const name = target?.name ?? requested ?? DEFAULT_TARGET;
   const directory = target && findClusterDirectory(target, target.cluster?.split(" ") ?? []);
+  if (directory?.baselineProblem) throw new SetupFailure(faultsOfProblems([directory.baselineProblem]));
   const createsToken = (command.token ?? command.metricsToken) !== null;
   const other = defaultPathOf(target?.directory ?? ".", name);
   if (directory === null && target !== null && existsSync(other)) {

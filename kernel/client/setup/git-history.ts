@@ -14,7 +14,10 @@ export type Commit = {
   readonly parents: readonly string[];
   /** The managed files, exactly as a checkout of the commit would yield them. */
   readonly source: ReadonlyMap<string, string>;
-  /** Null if `cluster.yaml` is missing or invalid, or belongs to another cluster. */
+  /**
+   * Null if `cluster.yaml` is missing or invalid, or may belong to another cluster: no chain of shared fingerprints links
+   * it to the checkout. That also applies before a rotation whose two steps are in one commit.
+   */
   readonly servers: readonly ServerEntry[] | null;
   /** The newest revision in its `applied.json`. Empty if that file is missing or invalid. */
   readonly revision: string;

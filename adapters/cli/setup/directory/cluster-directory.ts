@@ -5,14 +5,14 @@
  * cloned repository, so no link in it is followed, for reading or for writing.
  */
 import { existsSync, lstatSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
-import { dirname, join, relative } from "node:path";
+import { basename, dirname, join, relative } from "node:path";
 import type { SelectedTarget } from "../../../client/project/target.ts";
 import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
 import { decodeText, readTextFile } from "../../../config/text-file.ts";
 import { errnoOf, tryOr } from "../../../process/io/os-error.ts";
 import { writeUtf8 } from "../../../process/io/utf8-file.ts";
 import { fail, faultsOfProblems, SetupFailure } from "../failure.ts";
-import { type Baseline, parseBaseline } from "./applied-state.ts";
+import { type Baseline, EMPTY_BASELINE, parseBaseline } from "./applied-state.ts";
 import {
   CLUSTER_FILE,
   findInvalidHost,
@@ -39,19 +39,49 @@ export type ClusterDirectory = {
   readonly servers: readonly ServerEntry[];
   readonly source: Files;
   readonly baseline: Baseline;
+  /** Why `applied.json` cannot be read. The baseline is then empty. */
+  readonly baselineProblem: ConfigProblem | null;
   /** The files that are unknown or unreadable. They prevent everything but a revocation. */
   readonly problems: readonly ConfigProblem[];
 };
 
 const PARENT = "ciruela-clusters";
-const BASELINE_FILE = "applied.json";
+export const BASELINE_FILE = "applied.json";
 const IGNORE_FILE = ".ciruelaignore";
 export const AUTHORITY_FILE = "authority.pem";
 export const ALERTS_FILE = "alerts.yml";
 const OWN_FILES = [CLUSTER_FILE, BASELINE_FILE, AUTHORITY_FILE, ALERTS_FILE];
 const SUBDIRECTORY = /^(?:keys|retired-keys|servers|servers\/[^/]+|(?:servers\/[^/]+\/)?(?:configs|hooks))$/;
 /** Each server's record holds a copy, and `inspect` transfers files of up to 4 MB. */
-const SOURCE_BYTES_MAX = 1_000_000;
+export const SOURCE_BYTES_MAX = 1_000_000;
+/** Captures our side and their side, and skips the common ancestor of the diff3 style. */
+const CONFLICT = /^<{7}.*\n((?:.*\n)*?)(?:\|{7}.*\n(?:.*\n)*?)?={7,}\n((?:.*\n)*?)>{7}.*\n?/gm;
+const GIT_IGNORE_FILE = ".gitignore";
+/** Rules in this directory take precedence over those of its parents and of the user. */
+const GIT_IGNORE_RULES = `# Git must track these files, whatever other rules say. Key files contain only public keys.
+${[GIT_IGNORE_FILE, IGNORE_FILE, ...OWN_FILES].map((name) => `!/${name}`).join("\n")}
+!/master.key
+!/page-tokens.txt
+!/servers/
+!/servers/*/
+!server.yaml
+!configs/
+!**/configs/[!.]*.yaml
+!hooks/
+!**/hooks/*
+**/hooks/.*
+**/hooks/*~
+**/hooks/*.bak
+**/hooks/*.old
+**/hooks/*.orig
+!/keys/
+!/retired-keys/
+/*keys/*
+!/*keys/[!.]*.key
+# The cluster key is secret.
+/cluster.key
+/servers/*/cluster.key
+`;
 
 const isLink = (path: string): boolean => tryOr(false, () => lstatSync(path).isSymbolicLink());
 const linkProblem = (path: string): ConfigProblem =>
@@ -66,7 +96,11 @@ function readText(path: string): string | ConfigProblem | null {
   if (isLink(path)) return linkProblem(path);
   const read = readTextFile(path);
   if (read.kind !== "read") return read.kind === "missing" ? null : fileProblem(path, read.what, read.remedy);
-  const text = decodeText(path, read.bytes);
+  return decodeFile(path, read.bytes);
+}
+
+export function decodeFile(path: string, bytes: Uint8Array): string | ConfigProblem {
+  const text = decodeText(path, bytes);
   return typeof text === "string" ? normaliseText(text) : text;
 }
 
@@ -119,18 +153,32 @@ export function findClusterDirectory(
   return names[0] === undefined ? null : readClusterDirectory(join(parent, names[0]));
 }
 
+/** Returns the directories of the project's other clusters, except those that cannot be read. */
+export function findSiblingDirectories({ path }: ClusterDirectory): readonly ClusterDirectory[] {
+  return tryOr([], () => readdirSync(dirname(path), { withFileTypes: true }))
+    .filter((entry) => entry.isDirectory() && entry.name !== basename(path) && !isIgnoredName(entry.name))
+    .flatMap(({ name }) => tryOr([], () => [readClusterDirectory(join(dirname(path), name))]));
+}
+
+export type EntryType = "file" | "directory" | "link";
+
+/** Decides what an entry of the directory is, in a checkout and in a commit alike. */
+export function classifyEntry(
+  name: string,
+  type: EntryType,
+): "source" | "directory" | "link" | "unknown" | "ignored" {
+  if (isIgnoredName(name) || OWN_FILES.includes(name)) return "ignored";
+  if (type === "link") return "link";
+  if (type === "directory" && SUBDIRECTORY.test(name)) return "directory";
+  return isSourceName(name) ? "source" : "unknown";
+}
+
+/** Returns how much of `SOURCE_BYTES_MAX` a file uses. */
+export const recordedBytesOf = (text: string): number => Buffer.byteLength(JSON.stringify(text));
+
 export function readClusterDirectory(path: string): ClusterDirectory {
-  const [clusterFile, baselineFile] = [join(path, CLUSTER_FILE), join(path, BASELINE_FILE)];
+  const clusterFile = join(path, CLUSTER_FILE);
   const { fingerprints, servers, privateGroups } = parseClusterFile(clusterFile, requireText(clusterFile));
-  const baseline = parseBaseline(requireText(baselineFile));
-  if (baseline === null || baseline.servers.some((each) => findInvalidHost(parseEntry(each)) !== null))
-    refuse(
-      fileProblem(
-        baselineFile,
-        "not a file that setup has written",
-        "restore its newest version from your repository",
-      ),
-    );
   const files = new Map<string, string>();
   const problems: ConfigProblem[] = [];
   let bytes = 0;
@@ -138,23 +186,48 @@ export function readClusterDirectory(path: string): ClusterDirectory {
     for (const entry of readdirSync(join(path, prefix), { withFileTypes: true })) {
       const name = prefix + entry.name;
       const file = join(path, name);
-      if (isIgnoredName(name) || OWN_FILES.includes(name)) continue;
-      if (entry.isSymbolicLink()) problems.push(linkProblem(file));
-      else if (entry.isDirectory() && SUBDIRECTORY.test(name)) walk(`${name}/`);
-      else if (!isSourceName(name))
+      const kind = classifyEntry(
+        name,
+        entry.isSymbolicLink() ? "link" : entry.isDirectory() ? "directory" : "file",
+      );
+      if (kind === "link") problems.push(linkProblem(file));
+      if (kind === "directory") walk(`${name}/`);
+      if (kind === "unknown")
         problems.push(fileProblem(file, "not a file that setup applies", adviseOn(name)));
-      else {
-        const text = readText(file) ?? "";
-        if (typeof text === "string") files.set(name, text);
-        else problems.push(text);
-        bytes += Buffer.byteLength(JSON.stringify(text));
-        if (bytes > SOURCE_BYTES_MAX)
-          refuse(fileProblem(path, "its files exceed 1 MB", "install large hook programs in another way"));
-      }
+      if (kind !== "source") continue;
+      const text = readText(file) ?? "";
+      if (typeof text !== "string") problems.push(text);
+      else if ((bytes += recordedBytesOf(text)) <= SOURCE_BYTES_MAX) files.set(name, text);
+      else refuse(fileProblem(path, "its files exceed 1 MB", "install large hook programs in another way"));
     }
   };
   walk("");
-  return { path, fingerprints, servers, source: withPrivateGroups(files, privateGroups), baseline, problems };
+  const source = withPrivateGroups(files, privateGroups);
+  return { path, fingerprints, servers, source, ...readBaseline(join(path, BASELINE_FILE)), problems };
+}
+
+function readBaseline(file: string): Pick<ClusterDirectory, "baseline" | "baselineProblem"> {
+  const text = readText(file);
+  const baseline = typeof text === "string" ? parseMergedBaseline(text) : null;
+  if (baseline !== null) return { baseline, baselineProblem: null };
+  const what = text === null ? "no such file" : "not a file that setup has written";
+  const remedy = "restore its newest version from your repository";
+  const baselineProblem = text === null || typeof text === "string" ? fileProblem(file, what, remedy) : text;
+  return { baseline: EMPTY_BASELINE, baselineProblem };
+}
+
+/**
+ * Returns null if the text is invalid. Of a merge conflict it takes the side with the longer history, and the grants of
+ * both sides, so that removing any of them is a revocation.
+ */
+export function parseMergedBaseline(text: string): Baseline | null {
+  const texts = text.includes("<<<<<<<") ? ["$1", "$2"].map((side) => text.replace(CONFLICT, side)) : [text];
+  const sides = texts
+    .flatMap((each) => parseBaseline(each) ?? [])
+    .filter(({ servers }) => servers.every((each) => findInvalidHost(parseEntry(each)) === null));
+  const [newest] = sides.toSorted((one, other) => other.history.length - one.history.length);
+  if (newest === undefined) return null;
+  return { ...newest, grants: [...new Set([newest, ...sides].flatMap(({ grants }) => grants))] };
 }
 
 function adviseOn(name: string): string {
@@ -189,7 +262,15 @@ export function saveClusterDirectory(before: ClusterDirectory | null, after: Clu
       formatClusterFile(settingsOf(after), before && requireText(join(path, CLUSTER_FILE))),
     );
   writeDirectoryFile(path, BASELINE_FILE, `${JSON.stringify(after.baseline, null, 2)}\n`);
-  if (before === null) renameSync(path, after.path);
+  if (before !== null) return;
+  writeIgnoreRules(path);
+  renameSync(path, after.path);
+}
+
+/** Keeps rules such as `*.key` from hiding the managed files from Git. An existing file belongs to the user. */
+export function writeIgnoreRules(path: string): void {
+  if (readText(join(path, GIT_IGNORE_FILE)) === null)
+    writeDirectoryFile(path, GIT_IGNORE_FILE, GIT_IGNORE_RULES);
 }
 
 /** Replaces a file atomically, or deletes it if `text` is undefined. */
