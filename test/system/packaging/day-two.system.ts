@@ -12,7 +12,7 @@ import { parse } from "yaml";
 import { parseMarkdown } from "../../repo/docs/markdown-parser.ts";
 import { pause, until } from "../../support/rig/child-processes.ts";
 import { CLIENT_PROGRAM } from "../../support/rig/server-config.ts";
-import { NspawnNetwork } from "./nspawn-network.ts";
+import { lastReleaseClient, NspawnNetwork, STARTS_FROM_LAST_RELEASE } from "./nspawn-network.ts";
 
 vi.setConfig({ testTimeout: 900_000, hookTimeout: 1_800_000 });
 
@@ -101,6 +101,8 @@ afterAll(async () => {
 });
 
 test("a new cluster gets a directory that is never deployed, and a target that uses the jump host", async () => {
+  if (STARTS_FROM_LAST_RELEASE)
+    await network.succeed(`CLIENT=${await lastReleaseClient()} ciruela setup -s site ${HOSTS}`);
   await expectOutcome(`ciruela setup -s site ${HOSTS}`, 0, /All checks passed/);
   expect(target()).toMatchObject({ hosts: ["web1", "web2", "web3"], proxy: "ssh://admin@web9" });
   await network.succeed(

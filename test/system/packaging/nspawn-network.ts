@@ -6,6 +6,7 @@ import { execFileSync } from "node:child_process";
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
+import { lastRelease } from "../../integration/interop/harness/build-old-release.ts";
 import {
   type ProcessResult,
   type RunningProcess,
@@ -17,6 +18,15 @@ import { removeCgroups } from "./systemd-sandbox.ts";
 const SCRIPT = join(import.meta.dirname, "nspawn-network.sh");
 const PACKAGES = "systemd,systemd-sysv,dbus,openssh-server,nginx-light,nftables,sudo,procps,adduser";
 const MACHINES_MAX = 9;
+
+/** With `LAST_RELEASE=1`, the tests of `setup` continue on a cluster that the last release has set up. */
+export const STARTS_FROM_LAST_RELEASE = process.env["LAST_RELEASE"] === "1";
+
+export async function lastReleaseClient(): Promise<string> {
+  const build = await lastRelease();
+  if (!build.ok) throw new Error(build.why);
+  return join(build.programs, "cli/main.js");
+}
 
 export class NspawnNetwork {
   readonly directory = mkdtempSync(join(tmpdir(), "ciruela-nspawn-"));

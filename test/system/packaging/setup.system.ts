@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { isManualEntry } from "../../../adapters/demo/manual-files.ts";
 import { readVersion } from "../../../adapters/process/package-version.ts";
 import { until } from "../../support/rig/child-processes.ts";
-import { NspawnNetwork } from "./nspawn-network.ts";
+import { lastReleaseClient, NspawnNetwork, STARTS_FROM_LAST_RELEASE } from "./nspawn-network.ts";
 
 vi.setConfig({ testTimeout: 900_000, hookTimeout: 900_000 });
 
@@ -198,6 +198,16 @@ test.each(["uploading", "installing", "writing /etc", "Wrote the target", "start
     expect(await onAll([1, 2, 3], "grep -v ^# /etc/ciruela/peers.txt")).toEqual(
       [1, 2, 3].map(() => "web1\nweb2\nweb3\n"),
     );
+  },
+);
+
+test.runIf(STARTS_FROM_LAST_RELEASE)(
+  "setup upgrades a cluster that the last release has set up",
+  async () => {
+    await erase(1, 2, 3);
+    await network.succeed(`rm -r ciruela.yaml ciruela-clusters
+    ${process.execPath} ${await lastReleaseClient()} setup -s site ${HOSTS}; ciruela setup`);
+    await expectDeployment(1, 2, 3);
   },
 );
 
