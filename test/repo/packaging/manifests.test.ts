@@ -146,12 +146,16 @@ test("the pipelines and manifests use only command-line options that exist", () 
   const inventory = { client, server, scripts: {}, sourcesOf: () => null, exists: () => false };
   const github = parse(readFileSync("packaging/pipelines/github.yml", "utf8")) as { jobs: { deploy: Job } };
   const gitlab = parse(readFileSync("packaging/pipelines/gitlab-ci.yml", "utf8")) as { deploy: Job };
+  const setup = parse(readFileSync("packaging/pipelines/github-setup.yml", "utf8")) as {
+    jobs: { setup: Job };
+  };
   const lines = [
+    ...(setup.jobs.setup.steps ?? []).map(({ run }) => run ?? ""),
     ...(github.jobs.deploy.steps ?? []).map(({ run }) => run ?? ""),
     ...(gitlab.deploy.script ?? []),
   ];
   const clientLines = lines.flatMap((text) => text.match(/(?<=^ *)ciruela .*/gm) ?? []);
-  expect(clientLines).toHaveLength(3);
+  expect(clientLines).toHaveLength(4);
   const start = ["ciruela-server", ...(loadDaemonSet().spec.template.spec.containers[0].args ?? [])].join(
     " ",
   );
@@ -199,6 +203,7 @@ test("the YAML files in packaging/ parse without errors", () => {
     "kubernetes/ciruela.yaml",
     "kubernetes/reader.yaml",
     "pipelines/github.yml",
+    "pipelines/github-setup.yml",
     "pipelines/gitlab-ci.yml",
     "prometheus/alerts.yml",
   ])

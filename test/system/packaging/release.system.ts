@@ -82,5 +82,5 @@ test("refuses a tag that is not the version", async () => {
 });
 
 test("the workflows pass actionlint", async () => {
-  expect(await shell("actionlint .github/workflows/*.yml packaging/pipelines/github.yml")).toBe("");
+  expect(await shell("actionlint .github/workflows/*.yml packaging/pipelines/github*.yml")).toBe("");
 });
