@@ -2,13 +2,13 @@
  * Finds out how this machine reaches running servers: at their peer addresses, at the hosts that SSH uses, or only
  * through SSH. A jump host is the preferred proxy, because it does not depend on any one server.
  */
+import type { ServerEntry } from "../../../kernel/client/setup/git-history.ts";
+import type { Server } from "../../../kernel/client/setup/hosts/host.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import { formatAddress } from "../../net/address.ts";
 import { parseProxyUrl } from "../../net/proxy/proxy-url.ts";
 import { openTcpConnection } from "../../net/proxy/tunnel.ts";
-import type { ServerEntry } from "./directory/cluster-file.ts";
 import { isPlainAddress } from "./host-argument.ts";
-import type { Server } from "./network-check.ts";
 import { sshSettingOf } from "./ssh-settings.ts";
 
 export type Route = { readonly servers: readonly ServerEntry[]; readonly proxy: string | null };

@@ -1,16 +1,16 @@
 /** The requests that `setup` sends to the cluster as an ordinary client, with the user's deploy keys. */
 import { setTimeout } from "node:timers/promises";
+import { parseEntry } from "../../../kernel/client/setup/files/applied-state.ts";
+import type { Server } from "../../../kernel/client/setup/hosts/host.ts";
 import { ClusterAccess } from "../../client/connection/cluster-access.ts";
+import { createStatusClient } from "../../client/connection/status-client.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import { surveyWithRetry } from "../../client/read/read-image.ts";
 import { discoverSigningKeys } from "../../crypto/ssh-keys/key-discovery.ts";
 import { parsePublicKeys, printFingerprint } from "../../crypto/ssh-keys/public-keys.ts";
-import { createStatusClient } from "../../client/connection/status-client.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { awaitSafeRemoval } from "../workflows/cluster/await-safe-removal.ts";
 import { fetchLiveVersions } from "../workflows/cluster/fetch-status-details.ts";
-import { parseEntry } from "./directory/cluster-file.ts";
-import type { Server } from "./network-check.ts";
 import type { Session } from "./session.ts";
 
 type Connection = { readonly access: ClusterAccess; readonly entryPoints: readonly string[] };

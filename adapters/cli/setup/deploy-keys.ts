@@ -2,6 +2,8 @@
 import { existsSync, mkdirSync } from "node:fs";
 import { hostname } from "node:os";
 import { dirname, join } from "node:path";
+import { CONFIG_DIRECTORY, type Configuration } from "../../../kernel/client/setup/hosts/host.ts";
+import { printable } from "../../client/report/text-formatting.ts";
 import { formatConfigProblem, type ConfigProblem } from "../../config/config-problem.ts";
 import { newKeyPair } from "../../crypto/ssh-keys/generate-key-pair.ts";
 import { discoverSigningKeys } from "../../crypto/ssh-keys/key-discovery.ts";
@@ -9,9 +11,7 @@ import { parsePublicKeys, printFingerprint, printPublicKey } from "../../crypto/
 import { type DeployKey, readDeployKeys } from "../../daemon/commands/init/inputs.ts";
 import { writeUtf8 } from "../../process/io/utf8-file.ts";
 import { homeDirectoryOf } from "../../process/user-directories.ts";
-import { printable } from "../../client/report/text-formatting.ts";
 import { fail, failIfAny } from "./failure.ts";
-import { CONFIG_DIRECTORY, type Configuration } from "./host-state.ts";
 
 export type DeployKeys = {
   /** The lines for `master.key`. */
@@ -61,7 +61,7 @@ export async function chooseDeployKeys(
 /** `--deploy-key` never changes an existing cluster, so it must not seem to have added one. */
 export function requireListedKeys(given: readonly DeployKey[], configuration: Configuration): void {
   const file = `${CONFIG_DIRECTORY}/master.key`;
-  const { keys, ending } = parsePublicKeys(file, configuration.get(file)?.content ?? Buffer.alloc(0));
+  const { keys, ending } = parsePublicKeys(file, Buffer.from(configuration.get(file)?.text ?? ""));
   for (const { key } of given)
     if (!keys.includes(key) && !ending.some((each) => each.key === key))
       fail(

@@ -7,16 +7,18 @@
  */
 import { setTimeout } from "node:timers/promises";
 import { isatty } from "node:tty";
-import { promptForSecret } from "../../crypto/ssh-keys/passphrase-prompt.ts";
+import type { Fault } from "../../../kernel/client/setup/fault.ts";
+import type { ServerEntry } from "../../../kernel/client/setup/git-history.ts";
+import { findForeignHosts, isMember } from "../../../kernel/client/setup/hosts/membership.ts";
+import type { Discovery, UnreachableHost } from "../../../kernel/client/setup/hosts/roster.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
+import { promptForSecret } from "../../crypto/ssh-keys/passphrase-prompt.ts";
 import { isCiJob } from "../../process/platform.ts";
-import type { ServerEntry } from "./directory/cluster-file.ts";
-import { collectFaults, fail, type Fault, forAll } from "./failure.ts";
+import { collectFaults, fail, forAll } from "./failure.ts";
 import { type HostArgument, isPlainAddress } from "./host-argument.ts";
 import { parseFields, withoutDefaultPort } from "./host-state.ts";
 import { readDestinations } from "./local-records.ts";
 import type { Machine } from "./machine.ts";
-import { findForeignHosts, isMember } from "./membership.ts";
 import { RemoteShell } from "./remote-shell.ts";
 import { inspectHost } from "./server-files.ts";
 import { sshSettingOf } from "./ssh-settings.ts";
@@ -33,20 +35,13 @@ export type DiscoveryOptions = {
   readonly onInspected: (machine: Machine) => void;
 };
 
-type UnreachableHost = {
-  readonly names: readonly string[];
-  readonly isNamed: boolean;
-  readonly faults: readonly Fault[];
-};
-export type Discovery = {
-  readonly machines: readonly Machine[];
-  readonly unreachable: readonly UnreachableHost[];
-};
-
 const LOCK_WAIT_SECONDS = 30;
 const INSPECTION_TIMEOUT_MS = 120_000;
 
-export async function discoverMachines(options: DiscoveryOptions, shells: RemoteShell[]): Promise<Discovery> {
+export async function discoverMachines(
+  options: DiscoveryOptions,
+  shells: RemoteShell[],
+): Promise<Pick<Discovery, "unreachable"> & { readonly machines: readonly Machine[] }> {
   const unreachable: UnreachableHost[] = [];
   const machines: Machine[] = [];
   const namesByIdentity = new Map<string, string[]>();
@@ -77,7 +72,17 @@ export async function discoverMachines(options: DiscoveryOptions, shells: Remote
     namesByIdentity.set(`${machineId} ${boot}`, names);
     if (user !== "0") await shell.becomeRoot(passwords.sourceFor(destination, destinations));
     const [isLocked, state] = [!options.locks, await withTimeout(shell, inspectHost(shell))];
-    const machine = { shell, label: destination, machineId, clientAddress, isNamed, isLocked, names, state };
+    const machine = {
+      shell,
+      label: destination,
+      machineId,
+      clientAddress,
+      isNamed,
+      isLocked,
+      names,
+      build: null,
+      state,
+    };
     machines.push(machine);
     options.onInspected(machine);
   }

@@ -1,13 +1,7 @@
 /** The faults that end `ciruela setup`. A check reports those of all hosts at once, so that one run shows what to fix. */
+import type { Fault } from "../../../kernel/client/setup/fault.ts";
 import { mapConcurrently } from "../../client/connection/status-client.ts";
 import { type ConfigProblem, formatConfigProblem } from "../../config/config-problem.ts";
-import type { SysexitReason } from "../session/exit-status.ts";
-
-export type Fault = {
-  readonly reason: SysexitReason;
-  readonly host: string | null;
-  readonly message: string;
-};
 
 export class SetupFailure extends Error {
   readonly faults: readonly Fault[];
@@ -18,16 +12,12 @@ export class SetupFailure extends Error {
   }
 }
 
-export function fail(reason: SysexitReason, host: string | null, message: string): never {
+export function fail(reason: Fault["reason"], host: string | null, message: string): never {
   throw new SetupFailure([{ reason, host, message }]);
 }
 
 export function failIfAny(faults: readonly Fault[]): void {
   if (faults.length > 0) throw new SetupFailure(faults);
-}
-
-export function formatFault({ host, message }: Fault): string {
-  return host === null ? message : `${host}: ${message}`;
 }
 
 export function faultsOfProblems(problems: readonly ConfigProblem[]): readonly Fault[] {

@@ -1,15 +1,15 @@
 /** Ends `ciruela setup` with the checks of `doctor`, and adds the firewall commands if a port is closed. */
-import { pluralise } from "../../plural.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import type { JsonFields } from "../../client/report/json-schema.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { printable } from "../../client/report/text-formatting.ts";
+import { pluralise } from "../../plural.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { runDoctor } from "../workflows/doctor/run-doctor.ts";
 import { withoutDefaultPort } from "./host-state.ts";
+import type { ConnectedServer } from "./machine.ts";
 import { adviseFirewall, sourcesOf } from "./network-check.ts";
-import type { Prepared } from "./prepare.ts";
 import type { Session } from "./session.ts";
 
 const DOCTOR_DEADLINE_MS = 15_000;
@@ -17,10 +17,10 @@ const ENTRY_POINTS_MIN = 2;
 
 export async function checkCluster(
   target: SelectedTarget,
-  { servers, probes, fingerprint }: Prepared,
+  servers: readonly ConnectedServer[],
   context: Session,
 ): Promise<number> {
-  const { reporter, command } = context;
+  const { reporter, command, probes } = context;
   const identity = command.identity ?? target.identity;
   reporter.note("Checking the cluster from this machine, as `ciruela doctor` does.");
   let isPortClosed = false;
@@ -34,7 +34,7 @@ export async function checkCluster(
       ...command,
       identityFiles: identity === null ? [] : [identity],
       identityVariables: [],
-      cluster: target.cluster ?? fingerprint,
+      cluster: target.cluster ?? servers[0]?.state.fingerprints[0] ?? null,
       deadlineMs: DOCTOR_DEADLINE_MS,
       strict: false,
       path: null,

@@ -1,30 +1,46 @@
 /** Implements `ciruela setup --import`, which writes only local files. */
 import { join } from "node:path";
+import { importSource } from "../../../kernel/client/setup/edit/import.ts";
+import { faultOf, formatFault } from "../../../kernel/client/setup/fault.ts";
+import {
+  type ClusterDirectory,
+  EMPTY_BASELINE,
+  formatEntry,
+} from "../../../kernel/client/setup/files/applied-state.ts";
+import { changedNames, isIgnoredName } from "../../../kernel/client/setup/files/managed-files.ts";
+import type { ServerEntry } from "../../../kernel/client/setup/git-history.ts";
+import { currentKeysOf } from "../../../kernel/client/setup/hosts/cluster-keys.ts";
+import {
+  CONFIG_DIRECTORY,
+  KEY_FILE,
+  lineageOf,
+  PEERS_FILE,
+  type Server,
+} from "../../../kernel/client/setup/hosts/host.ts";
+import { type Roster, takeRoster, type UnreachableHost } from "../../../kernel/client/setup/hosts/roster.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { printable, truncatedList } from "../../client/report/text-formatting.ts";
 import { chooseRoute } from "./client-route.ts";
-import { currentKeysOf } from "./cluster-keys.ts";
-import { EMPTY_BASELINE } from "./directory/applied-state.ts";
-import { type ClusterDirectory, findClusterDirectory, unusedPathOf } from "./directory/cluster-directory.ts";
-import { formatEntry, type ServerEntry } from "./directory/cluster-file.ts";
-import { importSource } from "./directory/import.ts";
-import { changedNames, isIgnoredName } from "./directory/managed-files.ts";
-import { findSourceProblems } from "./directory/validate-source.ts";
-import { fail, failIfAny, faultsOfProblems, formatFault } from "./failure.ts";
-import { CONFIG_DIRECTORY, KEY_FILE, lineageOf, PEERS_FILE } from "./host-state.ts";
-import type { Server } from "./network-check.ts";
-import { DEFAULT_PATH } from "./prepare.ts";
+import { findClusterDirectory, unusedPathOf } from "./directory/cluster-directory.ts";
+import { fail, failIfAny, SetupFailure } from "./failure.ts";
 import { warn } from "./progress.ts";
 import { recordServers, writeMonitoringFiles } from "./project-files.ts";
-import { confirmDefaultPath, writeTarget } from "./project-target.ts";
-import type { Roster } from "./roster.ts";
+import { confirmDefaultPath, DEFAULT_PATH, writeTarget } from "./project-target.ts";
 import { baseDirectoriesOf } from "./server-layout.ts";
-import { saveDirectory, type Session } from "./session.ts";
+import { connectionOf, saveDirectory, type Session } from "./session.ts";
 
 const FILES_SHOWN_MAX = 10;
 
-export async function importCluster(roster: Roster, session: Session): Promise<void> {
-  const { command, reporter, name } = session;
+export async function importCluster(
+  unreachable: readonly UnreachableHost[],
+  session: Session,
+): Promise<void> {
+  const { command, reporter, name, machines, directory } = session;
+  const roster = takeRoster(
+    { machines, unreachable },
+    session.target?.cluster?.split(" ") ?? directory?.fingerprints ?? [],
+    directory,
+  );
   const { members, absent, listed } = roster;
   const [first] = members;
   // A dead server must not prevent the import, which is the way to remove it.
@@ -64,18 +80,31 @@ export async function importCluster(roster: Roster, session: Session): Promise<v
     servers,
     source: new Map(),
     baseline: { ...EMPTY_BASELINE, servers: servers.map(formatEntry) },
-    baselineProblem: null,
-    problems: [],
   };
-  failIfAny(faultsOfProblems(findSourceProblems(local)));
-  const { source, baseline, warnings } = importSource(members, local);
+  failIfAny(
+    session.formats.findProblems(local).map(({ message }) => faultOf("invalid_configuration", null, message)),
+  );
+  const imported = importSource(members, local, session.formats);
+  if ("reason" in imported) throw new SetupFailure([imported]);
+  const { source, baseline, warnings } = imported;
   const target = { ...route, cluster: fingerprints.join(" "), path: command.path ?? defaultPathOn(first) };
-  await confirmDefaultPath(target.path, members, session);
+  await confirmDefaultPath(
+    target.path,
+    members.map((each) => connectionOf(each, session)),
+    session,
+  );
   writeTarget(session, target, command.dryRun);
   if (!command.dryRun) {
     saveDirectory(session, { ...local, source, baseline });
     if (isNew) await writeMonitoringFiles(local, keys);
-    await recordServers([...listed, ...roster.dead.map(({ address }) => address)], members, session);
+    await recordServers(
+      {
+        addresses: [...listed, ...roster.dead.map(({ address }) => address)],
+        servers: members,
+        unreached: [],
+      },
+      session,
+    );
   }
   for (const file of changedNames(local.source, source))
     reporter.note(
@@ -124,8 +153,8 @@ function findUnmanagedFiles(members: readonly Server[]): readonly string[] {
   const paths = members.flatMap(({ state: { configuration, files } }) =>
     [...configuration]
       .filter(
-        ([path, { content }]) =>
-          content !== null &&
+        ([path, { text }]) =>
+          text !== null &&
           path.startsWith(CONFIG_DIRECTORY) &&
           !files.has(path.slice(CONFIG_DIRECTORY.length + 1)),
       )

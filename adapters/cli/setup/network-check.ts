@@ -5,14 +5,12 @@
  * A refused connection shows an open route to a machine that runs no server yet. The check is repeated once it does.
  */
 import { lookup } from "node:dns/promises";
+import type { Fault } from "../../../kernel/client/setup/fault.ts";
+import { isMember } from "../../../kernel/client/setup/hosts/membership.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import { truncatedList } from "../../client/report/text-formatting.ts";
-import type { Machine } from "./machine.ts";
-import { type Fault, failIfAny, forAll } from "./failure.ts";
-import { isMember } from "./membership.ts";
-
-/** A machine with its entry for `peers.txt`. */
-export type Server = Machine & { readonly address: string };
+import { failIfAny, forAll } from "./failure.ts";
+import type { ConnectedServer, Machine } from "./machine.ts";
 
 /** `result` is `open`, `refused`, `blocked`, or `unknown` if the name does not resolve. */
 type Probe = { readonly result: string; readonly addresses: readonly string[] };
@@ -44,9 +42,9 @@ function probeOf(probes: Probes, from: Machine, name: string): Probe {
 export async function chooseAddresses(
   machines: readonly Machine[],
   probes: Probes,
-): Promise<readonly Server[]> {
+): Promise<readonly ConnectedServer[]> {
   const listed = new Set(machines.filter(isMember).flatMap(({ state }) => state.peers));
-  const choose = async (machine: Machine): Promise<Server> => {
+  const choose = async (machine: Machine): Promise<ConnectedServer> => {
     const usable = machine.names.filter((name) =>
       machines.every((from) => {
         const { addresses } = probeOf(probes, from, name);
@@ -75,22 +73,22 @@ export async function chooseAddresses(
 
 /** @param isListening returns true if the port of a server must accept connections */
 export function checkNetwork(
-  servers: readonly Server[],
+  servers: readonly ConnectedServer[],
   probes: Probes,
-  isListening: (server: Server) => boolean,
+  isListening: (server: ConnectedServer) => boolean,
 ): void {
   failIfAny(servers.flatMap((server) => findFault(server, servers, probes, isListening(server)) ?? []));
 }
 
 function findFault(
-  server: Server,
-  servers: readonly Server[],
+  server: ConnectedServer,
+  servers: readonly ConnectedServer[],
   probes: Probes,
   isListening: boolean,
 ): Fault | null {
   const { label: host, address } = server;
   const others = servers.filter((each) => each !== server);
-  const select = (from: readonly Server[], matches: (probe: Probe) => boolean): string =>
+  const select = (from: readonly ConnectedServer[], matches: (probe: Probe) => boolean): string =>
     truncatedList(
       from.filter((each) => matches(probeOf(probes, each, address))).map(({ label }) => label),
       NAMES_SHOWN_MAX,
@@ -132,7 +130,7 @@ function findFault(
 }
 
 /** Returns the names of a server, and the addresses that they have for the other servers. */
-export function aliasesOf({ names, label }: Server, probes: Probes): readonly string[] {
+export function aliasesOf({ names, label }: ConnectedServer, probes: Probes): readonly string[] {
   const resolved = [...probes].flatMap(([from, byName]) =>
     from === label ? [] : names.flatMap((name) => byName.get(name)?.addresses ?? []),
   );
@@ -140,7 +138,11 @@ export function aliasesOf({ names, label }: Server, probes: Probes): readonly st
 }
 
 /** Returns the addresses from which the other servers and this client connect to a server. */
-export function sourcesOf(server: Server, servers: readonly Server[], probes: Probes): readonly string[] {
+export function sourcesOf(
+  server: ConnectedServer,
+  servers: readonly ConnectedServer[],
+  probes: Probes,
+): readonly string[] {
   const peers = servers.flatMap(({ address }) =>
     address === server.address ? [] : probeOf(probes, server, address).addresses,
   );

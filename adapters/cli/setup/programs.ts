@@ -8,12 +8,13 @@ import { basename, dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
+import { CPUS, type Program } from "../../../kernel/client/setup/install/program-choice.ts";
+import { quoted } from "../../client/report/text-formatting.ts";
 import { isSingleExecutable } from "../../process/executable/runtime.ts";
 import { readHead } from "../../process/io/open-file.ts";
 import { errnoOf, tryOr } from "../../process/io/os-error.ts";
-import { quoted } from "../../client/report/text-formatting.ts";
-import { hashOf } from "./directory/managed-files.ts";
 import { fail } from "./failure.ts";
+import { hashOfBytes } from "./server-files.ts";
 
 export type Upload = {
   readonly path: string;
@@ -22,25 +23,10 @@ export type Upload = {
   readonly compressed: Buffer;
 };
 
-export type Program = {
-  readonly kind: "executable" | "package";
-  readonly name: string;
-  /** The hash of a file of `--install`, which tells two builds of one release apart. */
-  readonly build: string | null;
-  /** As `uname -m` prints it. Null for a package whose file name does not say. */
-  readonly cpu: string | null;
-  /** The disk space that the installation needs. */
-  readonly bytes: number;
-  readonly load: () => Promise<readonly Upload[]>;
-};
+export type LocalProgram = Program & { readonly load: () => Promise<readonly Upload[]> };
 
 /** A file to upload, with its path on the host. The content is given, or is that of a local file. */
 type Source = { readonly path: string; readonly mode: string; readonly from: string | Buffer };
-
-export const CPUS = [
-  { uname: "x86_64", node: "x64", debian: "amd64", elf: 0x3e },
-  { uname: "aarch64", node: "arm64", debian: "arm64", elf: 0xb7 },
-] as const;
 
 const PACKAGE_PATH = "/var/lib/ciruela-setup/ciruela.deb";
 const PACKAGE_EXPANSION = 5;
@@ -55,12 +41,12 @@ export function directoryNameOf(version: string, build: string | null): string {
 }
 
 /** Returns the programs in the order of preference. */
-export function findPrograms(files: readonly string[], version: string): readonly Program[] {
+export function findPrograms(files: readonly string[], version: string): readonly LocalProgram[] {
   const own = isSingleExecutable() ? readProgram(process.execPath, version, false) : packOwnProgram(version);
   return [...files.map((file) => readProgram(file, version, true)), ...(own === null ? [] : [own])];
 }
 
-function readProgram(file: string, version: string, isGiven: boolean): Program {
+function readProgram(file: string, version: string, isGiven: boolean): LocalProgram {
   let head: Buffer;
   try {
     head = readHead(file, ELF_MACHINE_OFFSET + 2);
@@ -68,7 +54,7 @@ function readProgram(file: string, version: string, isGiven: boolean): Program {
     return fail("source", null, `--install ${quoted(file)} cannot be read (${errnoOf(error)})`);
   }
   const name = basename(file);
-  const hashFile = (): string | null => (isGiven ? hashOf(readFileSync(file)) : null);
+  const hashFile = (): string | null => (isGiven ? hashOfBytes(readFileSync(file)) : null);
   if (head.toString("latin1").startsWith("!<arch>\ndebian")) {
     const cpu = CPUS.find(({ debian }) => name.includes(debian))?.uname ?? null;
     const program = programOf(name, cpu, [{ path: PACKAGE_PATH, mode: "644", from: file }]);
@@ -88,7 +74,7 @@ function readProgram(file: string, version: string, isGiven: boolean): Program {
 }
 
 /** Returns null if this Node.js cannot run on a server, or the project has not been built. */
-function packOwnProgram(version: string): Program | null {
+function packOwnProgram(version: string): LocalProgram | null {
   const root = fileURLToPath(new URL("../../../", import.meta.url));
   const dist = [root, join(root, "dist")].find((each) => existsSync(join(each, "start.js")));
   const cpu = CPUS.find(({ node }) => node === process.arch);
@@ -127,7 +113,7 @@ function sourcesIn(directory: string, target: string): readonly Source[] {
   });
 }
 
-function programOf(name: string, cpu: string | null, sources: readonly Source[]): Program {
+function programOf(name: string, cpu: string | null, sources: readonly Source[]): LocalProgram {
   const bytes = sources.reduce(
     (sum, { from }) => sum + (typeof from === "string" ? statSync(from).size : from.length),
     0,
@@ -143,6 +129,6 @@ function programOf(name: string, cpu: string | null, sources: readonly Source[])
 }
 
 export async function uploadOf(path: string, mode: string, content: Buffer): Promise<Upload> {
-  const sha256 = hashOf(content);
+  const sha256 = hashOfBytes(content);
   return { path, mode, sha256, compressed: await promisify(gzip)(content, { level: 1 }) };
 }

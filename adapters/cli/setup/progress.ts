@@ -1,15 +1,13 @@
-/** Prints the progress and the plan of `ciruela setup`. */
+/** Prints the progress of `ciruela setup`. */
+import { isMember } from "../../../kernel/client/setup/hosts/membership.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { printWarning, type Reporter } from "../../client/report/reporter.ts";
 import { printable } from "../../client/report/text-formatting.ts";
 import type { WARNING_REASONS } from "../../client/report/warning-codes.ts";
 import type { Prompt } from "../../client/settings.ts";
 import { isCiJob } from "../../process/platform.ts";
-import type { CommandContext } from "../command.ts";
 import { promptOf } from "../session/editor-and-prompts.ts";
 import type { Machine } from "./machine.ts";
-import { type AddressedMachine, isMember } from "./membership.ts";
-import type { ServerPlan } from "./plan.ts";
 
 type StepName =
   | "inspect"
@@ -44,28 +42,4 @@ export function describeMachine(machine: Machine): string {
 export function reportStep(reporter: Reporter, host: string, step: StepName, text: string): void {
   const message = printable(text);
   reporter.note(`${host}: ${message}`, jsonObject("setup_step", { host, step, message }));
-}
-
-export function printPlans(
-  plans: readonly ServerPlan<AddressedMachine>[],
-  appliesEdit: boolean,
-  { reporter, version }: CommandContext,
-): void {
-  for (const { server, operation, program, configure, newPeers } of plans) {
-    const actions = [
-      ...(program === null ? [] : [`install ${version} from ${program.name}`]),
-      ...(configure.length === 0 ? [] : [`configure it as ${server.address}`]),
-      ...(operation === null ? [] : [operation === "join" ? "start the server" : "restart the server"]),
-      ...(newPeers.length === 0 ? [] : [`add ${newPeers.join(", ")} to peers.txt`]),
-    ];
-    const fields = {
-      host: server.label,
-      address: server.address,
-      operation,
-      install: program === null ? null : version,
-      new_peers: newPeers,
-    };
-    const line = `${server.label}: ${actions.length === 0 ? `nothing ${appliesEdit ? "else " : ""}to do` : `would ${actions.join(", ")}`}`;
-    reporter.data(printable(line), jsonObject("setup_plan", fields));
-  }
 }

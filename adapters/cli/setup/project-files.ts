@@ -2,6 +2,15 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import {
+  CLUSTER_FILE,
+  type ClusterDirectory,
+  parseEntry,
+} from "../../../kernel/client/setup/files/applied-state.ts";
+import type { ServerEntry } from "../../../kernel/client/setup/git-history.ts";
+import type { KeyLine } from "../../../kernel/client/setup/hosts/host.ts";
+import { findUnknownServers, withServers } from "../../../kernel/client/setup/plan/plan-removal.ts";
+import type { StepOf } from "../../../kernel/client/setup/steps.ts";
 import { parseProjectFile } from "../../client/project/project-file.ts";
 import type { Target } from "../../client/project/target.ts";
 import { printable } from "../../client/report/text-formatting.ts";
@@ -10,21 +19,12 @@ import { readUtf8 } from "../../process/io/utf8-file.ts";
 import { writeAtomically } from "../project/init-project.ts";
 import { changeTargets, type TargetChange } from "../project/write-project-file.ts";
 import { entryFor, findClientHost, proxyThrough } from "./client-route.ts";
-import { currentKeysOf } from "./cluster-keys.ts";
-import {
-  ALERTS_FILE,
-  AUTHORITY_FILE,
-  type ClusterDirectory,
-  writeDirectoryFile,
-} from "./directory/cluster-directory.ts";
-import { CLUSTER_FILE, formatEntry, parseEntry, type ServerEntry } from "./directory/cluster-file.ts";
+import { ALERTS_FILE, AUTHORITY_FILE, writeDirectoryFile } from "./directory/cluster-directory.ts";
 import { fail } from "./failure.ts";
-import { type KeyLine, withoutDefaultPort } from "./host-state.ts";
+import { parseKeyLines, withoutDefaultPort } from "./host-state.ts";
 import { replaceKnownKeys } from "./local-records.ts";
-import type { Server } from "./network-check.ts";
 import { warn } from "./progress.ts";
 import { loadTarget } from "./project-target.ts";
-import type { Roster } from "./roster.ts";
 import { saveDirectory, type Session } from "./session.ts";
 
 /** Changes every target of the project that belongs to the session's cluster. */
@@ -58,7 +58,11 @@ export async function writeMonitoringFiles(
   { path }: ClusterDirectory,
   keys: readonly KeyLine[],
 ): Promise<void> {
-  writeDirectoryFile(path, AUTHORITY_FILE, (await Promise.all(keys.map(authorityPemOf))).join(""));
+  writeDirectoryFile(
+    path,
+    AUTHORITY_FILE,
+    (await Promise.all(parseKeyLines(keys.map(({ line }) => line).join("\n")).map(authorityPemOf))).join(""),
+  );
   if (!existsSync(join(path, ALERTS_FILE)))
     writeDirectoryFile(
       path,
@@ -67,10 +71,7 @@ export async function writeMonitoringFiles(
     );
 }
 
-/** Pins the keys that the cluster accepts, oldest first. SSH has authenticated the servers that reported them. */
-export async function pinClusterKeys(roster: Roster, session: Session): Promise<void> {
-  const keys = currentKeysOf(roster)?.toSorted((a, b) => a.replaces.length - b.replaces.length);
-  if (keys === undefined || session.command.dryRun) return;
+export async function pinClusterKeys({ servers, keys }: StepOf<"pin_keys">, session: Session): Promise<void> {
   const fingerprints = keys.map(({ id }) => id);
   const { directory, command } = session;
   if (directory !== null && !isDeepStrictEqual(directory.fingerprints, fingerprints)) {
@@ -81,43 +82,28 @@ export async function pinClusterKeys(roster: Roster, session: Session): Promise<
   if (!command.dropsOldKey && keys.every(({ replaces }) => replaces.length === 0)) return;
   updateTargets(session, ({ cluster }) => (cluster === null ? {} : { cluster: fingerprints.join(" ") }));
   replaceKnownKeys(
-    [...roster.members.flatMap(({ names }) => names), ...(session.target?.hosts ?? [])],
+    [...servers.flatMap(({ names }) => names), ...(session.target?.hosts ?? [])],
     fingerprints,
   );
 }
 
-/**
- * Records which servers the cluster has now. An addition or removal that has not happened stays a pending edit.
- *
- * @param addresses every server of the cluster, of which `reached` are the ones that setup has logged in to
- */
 export async function recordServers(
-  addresses: readonly string[],
-  reached: readonly Server[],
+  { addresses, servers: reached, unreached }: Omit<StepOf<"save_servers">, "kind">,
   session: Session,
 ): Promise<void> {
-  const { directory, target } = session;
+  const { directory, target, reporter } = session;
   if (directory === null) return;
-  const before = directory.baseline.servers.map(parseEntry);
-  const find = (entries: readonly ServerEntry[], address: string) =>
-    entries.find((each) => each.address === address);
-  const unknown = reached.filter(
-    ({ address }) => addresses.includes(address) && !find([...directory.servers, ...before], address),
-  );
+  const unknown = findUnknownServers(directory, reached);
   const joined = await Promise.all(
     unknown.map(async (each) => ({
       ...entryFor(each),
       client: (target?.proxy == null ? await findClientHost(each) : null) ?? each.address,
     })),
   );
-  const servers = [
-    ...directory.servers.filter(({ address }) => addresses.includes(address) || !find(before, address)),
-    ...joined,
-  ];
-  // The user may have meant the difference as an edit, as with `git revert`.
+  const updated = withServers(directory, addresses, joined);
   const warnAboutUpdate = (message: string): void =>
-    warn(session.reporter, "server_list_updated", `${join(directory.path, CLUSTER_FILE)} ${message}`);
-  for (const { address, ssh } of directory.servers.filter((each) => !servers.includes(each)))
+    warn(reporter, "server_list_updated", `${join(directory.path, CLUSTER_FILE)} ${message}`);
+  for (const { address, ssh } of directory.servers.filter((each) => !updated.servers.includes(each)))
     warnAboutUpdate(
       `no longer lists ${address}, which has left the cluster: to add it again, run \`ciruela setup ${ssh}\``,
     );
@@ -125,13 +111,20 @@ export async function recordServers(
     warnAboutUpdate(
       `now lists ${address}, which is a member: to remove that server, delete its line, and run \`ciruela setup\``,
     );
-  const present = addresses.flatMap((address) => find([...servers, ...before], address) ?? []);
-  if (present.length > 0) updateTargets(session, (each) => followServers(each, before, present));
-  saveDirectory(session, {
-    ...directory,
-    servers,
-    baseline: { ...directory.baseline, servers: present.map(formatEntry).toSorted() },
-  });
+  for (const address of unreached)
+    warn(
+      reporter,
+      "key_left_behind",
+      `${address} was removed without its help, and may still have the cluster key: if it could return or was stolen, run \`ciruela setup --rotate-key\``,
+    );
+  const present = addresses.flatMap((address) =>
+    updated.baseline.servers.map(parseEntry).filter((each) => each.address === address),
+  );
+  if (present.length > 0)
+    updateTargets(session, (each) =>
+      followServers(each, directory.baseline.servers.map(parseEntry), present),
+    );
+  saveDirectory(session, updated);
 }
 
 /** Replaces the hosts and proxies of a target that belong to removed or renamed servers. */

@@ -1,5 +1,6 @@
 /** Loads, checks and writes the target of `ciruela.yaml` that `setup` uses. */
 import { resolve } from "node:path";
+import type { Fault } from "../../../kernel/client/setup/fault.ts";
 import { keyOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import { findOptionalTarget } from "../../client/project/find-target.ts";
@@ -9,11 +10,13 @@ import { DATA_DIRECTORY } from "../../daemon/commands/init/default-files.ts";
 import { initProject } from "../project/init-project.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import type { Route } from "./client-route.ts";
-import { fail, failIfAny, type Fault, SetupFailure } from "./failure.ts";
-import type { Server } from "./network-check.ts";
+import { fail, failIfAny, SetupFailure } from "./failure.ts";
+import type { ConnectedServer } from "./machine.ts";
 import { promptFor, warn } from "./progress.ts";
 import { baseDirectoriesOf } from "./server-layout.ts";
 import type { Session, SetupCommand } from "./session.ts";
+
+export const DEFAULT_PATH = "/site/current" as VPath;
 
 export type NewTarget = Route & { readonly cluster: string; readonly path: VPath };
 
@@ -89,11 +92,11 @@ export function writeTarget(
 /** Keeps the first `sync` of a second project from replacing the site of the first by accident. */
 export async function confirmDefaultPath(
   path: VPath,
-  members: readonly Server[],
+  members: readonly ConnectedServer[],
   { command, target, reporter }: Session,
 ): Promise<void> {
   if (target !== null || command.path !== null) return;
-  const hasPath = async ({ shell, state }: Server): Promise<boolean> => {
+  const hasPath = async ({ shell, state }: ConnectedServer): Promise<boolean> => {
     const base = baseDirectoriesOf(state.files).find(({ name }) => name === keyOf(path));
     return (
       base !== undefined &&

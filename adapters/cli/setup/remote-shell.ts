@@ -12,7 +12,7 @@ import { fail } from "./failure.ts";
 import { AUDIT_DESCRIPTOR, findSudoAccess, rootShellScript, withoutPrompts } from "./sudo.ts";
 
 /** A function of `remote.sh` or `configure.sh`, with its arguments. */
-export type Step = readonly [string, ...string[]];
+export type ShellStep = readonly [string, ...string[]];
 export type StepResult = { readonly ok: boolean; readonly output: string };
 type Response = { readonly status: number; readonly output: string };
 
@@ -89,12 +89,12 @@ export class RemoteShell {
     return (await this.attempt(["lock", `${waitSeconds}`])).ok;
   }
 
-  async attempt(step: Step, input: Uint8Array = NO_INPUT): Promise<StepResult> {
+  async attempt(step: ShellStep, input: Uint8Array = NO_INPUT): Promise<StepResult> {
     const { status, output } = await this.#call(step, input);
     return { ok: status === 0, output };
   }
 
-  async #call(step: Step, input: Uint8Array): Promise<Response> {
+  async #call(step: ShellStep, input: Uint8Array): Promise<Response> {
     // Only the name goes to sudo's log, because the arguments can hold secrets.
     const audit = this.#usesSudo ? `echo ${singleQuote(step[0])} >&${AUDIT_DESCRIPTOR}; ` : "";
     // The braces keep bash from running a line that was cut off.
@@ -116,7 +116,7 @@ export class RemoteShell {
   }
 
   /** Runs a step that must succeed, and returns its output. `action` completes the words "cannot ...". */
-  async run(action: string, step: Step, input?: Uint8Array): Promise<string> {
+  async run(action: string, step: ShellStep, input?: Uint8Array): Promise<string> {
     const { ok, output } = await this.attempt(step, input);
     return ok ? output : fail("step_failed", this.destination, `cannot ${action}: ${lastLinesOf(output)}`);
   }
@@ -138,7 +138,7 @@ export class RemoteShell {
   }
 }
 
-function quote(step: Step): string {
+function quote(step: ShellStep): string {
   return step.map(singleQuote).join(" ");
 }
 

@@ -1,34 +1,39 @@
-/** Implements `ciruela setup`: reads the project, discovers the servers, imports or reconciles, and runs `doctor`. */
+/** Implements `ciruela setup`: reads the project, discovers the servers, imports or executes the plan, and runs `doctor`. */
 import { existsSync } from "node:fs";
+import { formatFault } from "../../../kernel/client/setup/fault.ts";
+import { parseEntry } from "../../../kernel/client/setup/files/applied-state.ts";
+import type { UnreachableHost } from "../../../kernel/client/setup/hosts/roster.ts";
+import type { Plan } from "../../../kernel/client/setup/plan/plan-setup.ts";
+import { findSteps } from "../../../kernel/client/setup/steps.ts";
 import { printable } from "../../client/report/text-formatting.ts";
 import type { CommandContext } from "../command.ts";
 import { SYSEXIT, SYSEXIT_BY_REASON } from "../session/exit-status.ts";
 import { readGivenKeys } from "./deploy-keys.ts";
 import { defaultPathOf, findClusterDirectory } from "./directory/cluster-directory.ts";
-import { parseEntry } from "./directory/cluster-file.ts";
 import { discoverMachines } from "./discovery.ts";
-import { createToken, withTextOnStderr } from "./edit/new-token.ts";
-import { fail, faultsOfProblems, formatFault, SetupFailure } from "./failure.ts";
+import { executePlans } from "./execute.ts";
+import { fail, faultsOfProblems, SetupFailure } from "./failure.ts";
 import { checkCluster } from "./final-check.ts";
+import { createFormats } from "./formats.ts";
 import { isPlainAddress } from "./host-argument.ts";
 import { withoutDefaultPort } from "./host-state.ts";
 import { importCluster } from "./import-cluster.ts";
 import { replaceKnownKeys } from "./local-records.ts";
 import type { Machine } from "./machine.ts";
 import { aliasesOf } from "./network-check.ts";
-import type { Prepared } from "./prepare.ts";
+import { createToken, withTextOnStderr } from "./new-token.ts";
 import { findPrograms } from "./programs.ts";
 import { describeMachine, reportStep, warn } from "./progress.ts";
 import { checkArguments, loadTarget } from "./project-target.ts";
-import { reconcile } from "./reconcile.ts";
-import type { RemoteShell } from "./remote-shell.ts";
-import { type Roster, takeRoster } from "./roster.ts";
-import type { Session, SetupCommand } from "./session.ts";
+import { RemoteShell } from "./remote-shell.ts";
+import { connectionOf, type Session, type SetupCommand } from "./session.ts";
+import { printDryRun } from "./steps/confirm.ts";
+import { inspectBuilds, warnAboutStartingServices } from "./steps/install.ts";
 
 const DEFAULT_TARGET = "production";
 
 export async function runSetup(command: SetupCommand, context: CommandContext): Promise<number> {
-  const { reporter, version } = context;
+  const { reporter } = context;
   const shells: RemoteShell[] = [];
   let session: Session | undefined;
   const noteInterruption = (): void => {
@@ -37,18 +42,20 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
   };
   process.once("exit", noteInterruption); // A signal ends the process at once.
   try {
-    session = openSession(command, context);
-    const { directory } = session;
-    const inputs = {
-      programs: findPrograms(command.programFiles, version),
-      givenKeys: await readGivenKeys(command.deployKeyFiles),
-      token: directory && createToken(command, directory, reporter),
-    };
-    const roster = await discoverRoster(session, shells);
-    if (command.imports) return await importCluster(roster, session).then(() => SYSEXIT.ok);
-    const prepared = await reconcile(roster, inputs, session);
+    session = await openSession(command, context);
+    const unreachable = await discover(session, shells);
+    if (command.imports) return await importCluster(unreachable, session).then(() => SYSEXIT.ok);
+    await inspectBuilds(session);
+    const plan = await executePlans(unreachable, session);
+    if (command.dryRun) printDryRun(plan, session);
+    else
+      await warnAboutStartingServices(
+        plan.servers,
+        findSteps(plan.done, "start").flatMap(({ servers }) => servers),
+        session,
+      );
     for (const shell of shells) shell.close();
-    return await conclude(prepared, session);
+    return await conclude(plan, session);
   } catch (error) {
     if (!(error instanceof SetupFailure)) throw error;
     for (const fault of error.faults)
@@ -75,7 +82,7 @@ function describeUnfinished({ faults }: SetupFailure, { command, hasRevoked }: S
   return `Setup is incomplete${missed.length === 0 ? "" : `, and has missed ${missed.join(", ")}${hasRevoked ? ", where the removed keys and tokens still work" : ""}`}. Fix the cause, and run ${next} to continue.`;
 }
 
-function openSession(command: SetupCommand, context: CommandContext): Session {
+async function openSession(command: SetupCommand, context: CommandContext): Promise<Session> {
   const requested = command.name ?? (process.env["CIRUELA_TARGET"] || null);
   const target = loadTarget(requested);
   checkArguments(command, target);
@@ -109,16 +116,21 @@ function openSession(command: SetupCommand, context: CommandContext): Session {
     name,
     target,
     directory,
+    formats: createFormats(directory?.problems),
+    programs: findPrograms(command.programFiles, context.version),
+    givenKeys: await readGivenKeys(command.deployKeyFiles),
+    token: directory && createToken(command, directory, context.reporter),
+    machines: [],
+    probes: new Map(),
+    founding: null,
     hasChanged: false,
     hasChangedProject: false,
     hasRevoked: false,
   };
 }
 
-async function discoverRoster(
-  { command, target, directory, reporter }: Session,
-  shells: RemoteShell[],
-): Promise<Roster> {
+async function discover(session: Session, shells: RemoteShell[]): Promise<readonly UnreachableHost[]> {
+  const { command, target, directory, reporter } = session;
   const fingerprints = target?.cluster?.split(" ") ?? directory?.fingerprints ?? [];
   const servers = [...(directory?.servers ?? []), ...(directory?.baseline.servers.map(parseEntry) ?? [])];
   // A host with a port is a tunnel or a load balancer, which does not matter if the user names a server.
@@ -136,12 +148,14 @@ async function discoverRoster(
     locks: !command.dryRun,
     onInspected,
   };
-  return takeRoster(await discoverMachines(options, shells), fingerprints, directory);
+  const { machines, unreachable } = await discoverMachines(options, shells);
+  session.machines = machines;
+  return unreachable;
 }
 
-async function conclude(prepared: Prepared, session: Session): Promise<number> {
-  const { command, reporter, target, directory } = session;
-  const { servers, probes } = prepared;
+async function conclude(plan: Plan, session: Session): Promise<number> {
+  const { command, reporter, target, directory, probes } = session;
+  const servers = plan.servers.map((each) => connectionOf(each, session));
   if (command.dryRun || target === null) {
     reporter.note(
       `${target === null ? "Setup would also write the target to ciruela.yaml. " : ""}Nothing was changed.`,
@@ -164,7 +178,7 @@ async function conclude(prepared: Prepared, session: Session): Promise<number> {
   const moved = replaceKnownKeys([...hosts], first.state.keys.map(({ id }) => id).toReversed());
   if (moved.length > 0)
     reporter.note(`Replaced the earlier cluster key of ${moved.join(", ")} in known_clusters.`);
-  const status = await checkCluster(target, prepared, session);
+  const status = await checkCluster(target, servers, session);
   if (session.hasChanged && directory !== null)
     reporter.note(printable(`Commit ${target.file} and ${directory.path}.`));
   if (command.rotatesKey)

@@ -1,26 +1,26 @@
 /** Derives what a server's files require of its host: directories, programs, services, and permissions for them. */
 import { basename, dirname, resolve } from "node:path/posix";
-import { DEFAULT_SETTINGS, type ServerSettings, settingsOf } from "../../../kernel/boundary/config.ts";
+import {
+  DEFAULT_SETTINGS,
+  type ServerSettings,
+  settingsOf,
+  type UnitAction,
+} from "../../../kernel/boundary/config.ts";
+import type { Fault } from "../../../kernel/client/setup/fault.ts";
+import type { BaseDirectory, Layout } from "../../../kernel/client/setup/files/formats.ts";
+import {
+  type Files,
+  privateGroupsOf,
+  SERVER_FILE,
+} from "../../../kernel/client/setup/files/managed-files.ts";
+import { CONFIG_DIRECTORY, DROP_IN_FILE, POLKIT_RULE_FILE } from "../../../kernel/client/setup/hosts/host.ts";
 import { HOOK_EVENTS } from "../../../kernel/core/model/hook-events.ts";
 import { DATA_DIRECTORY } from "../../daemon/commands/init/default-files.ts";
 import { parseDirectoryFile } from "../../daemon/config/directory-file.ts";
 import { formatPolkitRule, unitActionsOf } from "../../daemon/config/polkit-rule.ts";
 import { parseServerFile } from "../../daemon/config/server-file.ts";
-import { type Files, privateGroupsOf, SERVER_FILE } from "./directory/managed-files.ts";
-import { type Fault, failIfAny } from "./failure.ts";
-import { CONFIG_DIRECTORY } from "./host-state.ts";
-import type { RemoteShell, Step } from "./remote-shell.ts";
-
-export type BaseDirectory = {
-  readonly name: string;
-  readonly levels: number;
-  /** The base directory, and its versions directory if it has one. */
-  readonly roots: readonly [string, ...string[]];
-};
-
-export const POLKIT_RULE_FILE = "/etc/polkit-1/rules.d/50-ciruela.rules";
-export const DROP_IN_FILE = "/etc/systemd/system/ciruela-server.service.d/50-directories.conf";
-export const GENERATED_FILES = [POLKIT_RULE_FILE, DROP_IN_FILE];
+import { failIfAny } from "./failure.ts";
+import { RemoteShell, type ShellStep } from "./remote-shell.ts";
 
 export function serverSettingsOf(files: Files): ServerSettings {
   const parsed = parseServerFile(
@@ -60,7 +60,7 @@ const isWithin = (path: string, parent: string): boolean =>
   parent === "/" || `${path}/`.startsWith(`${parent}/`);
 
 /** Returns the files outside the configuration directory, by absolute path. */
-export function generatedFilesOf(files: Files): Files {
+function generatedFilesOf(files: Files): Files {
   const generated = new Map<string, string>();
   const actions = unitActionsOf(serverSettingsOf(files));
   if (actions.length > 0) generated.set(POLKIT_RULE_FILE, formatPolkitRule(actions));
@@ -81,24 +81,24 @@ export function generatedFilesOf(files: Files): Files {
 }
 
 /** Returns the steps that create the directories which `after` needs and `before` does not. A private one is never open. */
-export function creationStepsOf(before: Files, after: Files): readonly Step[] {
+export function creationStepsOf(before: Files, after: Files): readonly ShellStep[] {
   const [existing, groups] = [rootsOf(before), privateGroupsOf(after)];
   const roots = baseDirectoriesOf(after).flatMap(({ name, roots: own }) =>
     own
       .filter((each) => !existing.includes(each))
-      .map((root): Step => ["make_directory", root, ...accessOf(groups.get(name))]),
+      .map((root): ShellStep => ["make_directory", root, ...accessOf(groups.get(name))]),
   );
   const forHooks = new Set(hooksOf(after).flatMap(({ directory }) => directory ?? []));
-  return [...roots, ...Array.from(forHooks, (path): Step => ["ensure_directory", path])];
+  return [...roots, ...Array.from(forHooks, (path): ShellStep => ["ensure_directory", path])];
 }
 
 /** Returns the steps that make existing directories private or public. */
-export function accessStepsOf(before: Files, after: Files): readonly Step[] {
+export function accessStepsOf(before: Files, after: Files): readonly ShellStep[] {
   const [old, groups] = [privateGroupsOf(before), privateGroupsOf(after)];
   return baseDirectoriesOf(after).flatMap(({ name, roots }) =>
     old.get(name) === groups.get(name)
       ? []
-      : roots.map((root): Step => ["set_access", root, ...accessOf(groups.get(name))]),
+      : roots.map((root): ShellStep => ["set_access", root, ...accessOf(groups.get(name))]),
   );
 }
 
@@ -123,7 +123,7 @@ export async function checkRequirements(
   );
   const actions = unitActionsOf(serverSettingsOf(after));
   const unitsOf = (some: typeof actions): readonly string[] => [...new Set(some.map(({ unit }) => unit))];
-  const checks: readonly (readonly [Step, string])[] = [
+  const checks: readonly (readonly [ShellStep, string])[] = [
     [
       [
         "find_foreign",
@@ -165,4 +165,26 @@ export async function checkRequirements(
       if (name !== "")
         faults.push({ reason: "unsuitable_host", host: shell.destination, message: `${name} ${fault}` });
   failIfAny(faults);
+}
+
+/** The exact text that 1.0.0-alpha.5 wrote. */
+function formatEarlierRule(actions: readonly UnitAction[]): string {
+  return `// Allows the reload and restart settings of /etc/ciruela/server.yaml.
+polkit.addRule(function (action, subject) {
+  var allowed = [${actions.map(({ verb, unit }) => JSON.stringify(`${verb} ${unit}`)).join(", ")}];
+  if (subject.user === "ciruela" &&
+      action.id === "org.freedesktop.systemd1.manage-units" &&
+      allowed.indexOf(action.lookup("verb") + " " + action.lookup("unit")) >= 0) {
+    return polkit.Result.YES;
+  }
+});
+`;
+}
+
+export function layoutOf(files: Files): Layout {
+  return {
+    baseDirectories: baseDirectoriesOf(files),
+    generated: generatedFilesOf(files),
+    earlierPolkitRule: formatEarlierRule(unitActionsOf(serverSettingsOf(files))),
+  };
 }

@@ -1,12 +1,12 @@
 /** Offers a versions directory to a new cluster whose source is server code, and otherwise warns about the default layout. */
 import { existsSync, readdirSync } from "node:fs";
 import type { ServerCode } from "../../../kernel/boundary/upload-events.ts";
+import type { Files } from "../../../kernel/client/setup/files/managed-files.ts";
 import { findServerCode, NAMES_MAX } from "../../../kernel/client/upload/uploader.ts";
 import { keyOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import { describeMixedVersions } from "../../client/report/notices/layout-messages.ts";
 import { versionsDirectoryOf } from "../../daemon/commands/init/default-files.ts";
 import { tryOr } from "../../process/io/os-error.ts";
-import type { Files } from "./directory/managed-files.ts";
 import { promptFor, warn } from "./progress.ts";
 import { baseDirectoriesOf } from "./server-layout.ts";
 import type { Session } from "./session.ts";

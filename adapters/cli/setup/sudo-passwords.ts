@@ -4,6 +4,7 @@
  * A host can read the password that it receives, and a cloned repository can list any host. A password therefore goes
  * only to the hosts that its prompt has named.
  */
+
 export class SudoPasswords {
   readonly #prompt: (text: string) => string | null;
   /** The shared password by destination. It is empty if the user wants to be asked for each host. */

@@ -6,24 +6,15 @@
  */
 import { existsSync, lstatSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join, relative } from "node:path";
-import type { SelectedTarget } from "../../../client/project/target.ts";
-import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
-import { decodeText, readTextFile } from "../../../config/text-file.ts";
-import { errnoOf, tryOr } from "../../../process/io/os-error.ts";
-import { writeUtf8 } from "../../../process/io/utf8-file.ts";
-import { fail, faultsOfProblems, SetupFailure } from "../failure.ts";
-import { type Baseline, EMPTY_BASELINE, parseBaseline } from "./applied-state.ts";
 import {
+  type Baseline,
   CLUSTER_FILE,
-  findInvalidHost,
-  formatClusterFile,
-  parseClusterFile,
+  type ClusterDirectory,
+  EMPTY_BASELINE,
   parseEntry,
-  type ServerEntry,
-} from "./cluster-file.ts";
+} from "../../../../kernel/client/setup/files/applied-state.ts";
 import {
   changedNames,
-  type Files,
   isHook,
   isIgnoredName,
   isSourceName,
@@ -31,18 +22,21 @@ import {
   PRIVATE_ENTRY,
   privateGroupsOf,
   withPrivateGroups,
-} from "./managed-files.ts";
+} from "../../../../kernel/client/setup/files/managed-files.ts";
+import type { SelectedTarget } from "../../../client/project/target.ts";
+import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
+import { decodeText, readTextFile } from "../../../config/text-file.ts";
+import { errnoOf, tryOr } from "../../../process/io/os-error.ts";
+import { writeUtf8 } from "../../../process/io/utf8-file.ts";
+import { fail, faultsOfProblems, SetupFailure } from "../failure.ts";
+import { findInvalidHost, formatClusterFile, parseClusterFile } from "./cluster-file.ts";
+import { parseBaseline } from "./parse-records.ts";
 
-export type ClusterDirectory = {
-  readonly path: string;
-  readonly fingerprints: readonly string[];
-  readonly servers: readonly ServerEntry[];
-  readonly source: Files;
-  readonly baseline: Baseline;
-  /** Why `applied.json` cannot be read. The baseline is then empty. */
-  readonly baselineProblem: ConfigProblem | null;
+export type LocalDirectory = ClusterDirectory & {
   /** The files that are unknown or unreadable. They prevent everything but a revocation. */
   readonly problems: readonly ConfigProblem[];
+  /** Set if `applied.json` is missing or invalid. The baseline is then empty. */
+  readonly baselineProblem: ConfigProblem | null;
 };
 
 const PARENT = "ciruela-clusters";
@@ -132,7 +126,7 @@ export function unusedPathOf(project: string, name: string): string {
 export function findClusterDirectory(
   { directory: project, name }: Pick<SelectedTarget, "directory" | "name">,
   fingerprints: readonly string[],
-): ClusterDirectory | null {
+): LocalDirectory | null {
   const parent = defaultPathOf(project, "");
   if (isLink(parent)) refuse(linkProblem(parent));
   const names = tryOr([], () => readdirSync(parent)).filter((each) => {
@@ -176,7 +170,7 @@ export function classifyEntry(
 /** Returns how much of `SOURCE_BYTES_MAX` a file uses. */
 export const recordedBytesOf = (text: string): number => Buffer.byteLength(JSON.stringify(text));
 
-export function readClusterDirectory(path: string): ClusterDirectory {
+export function readClusterDirectory(path: string): LocalDirectory {
   const clusterFile = join(path, CLUSTER_FILE);
   const { fingerprints, servers, privateGroups } = parseClusterFile(clusterFile, requireText(clusterFile));
   const files = new Map<string, string>();
@@ -206,7 +200,7 @@ export function readClusterDirectory(path: string): ClusterDirectory {
   return { path, fingerprints, servers, source, ...readBaseline(join(path, BASELINE_FILE)), problems };
 }
 
-function readBaseline(file: string): Pick<ClusterDirectory, "baseline" | "baselineProblem"> {
+function readBaseline(file: string): Pick<LocalDirectory, "baseline" | "baselineProblem"> {
   const text = readText(file);
   const baseline = typeof text === "string" ? parseMergedBaseline(text) : null;
   if (baseline !== null) return { baseline, baselineProblem: null };

@@ -1,19 +1,14 @@
 /** Parses and updates `cluster.yaml`, which names a cluster and its servers. */
 import { isDeepStrictEqual } from "node:util";
 import { type Document, isMap, parseDocument } from "yaml";
+import { CLUSTER_FILE } from "../../../../kernel/client/setup/files/applied-state.ts";
+import type { ServerEntry } from "../../../../kernel/client/setup/git-history.ts";
 import { validateHost } from "../../../client/input/hosts.ts";
 import { quoted } from "../../../client/report/text-formatting.ts";
 import { optionReaders, optionSpellings, readOptions } from "../../../config/yaml-options.ts";
 import { parseFingerprints } from "../../../net/tls/known-clusters.ts";
 import { failIfAny, faultsOfProblems } from "../failure.ts";
 import { isPlainAddress, parseHostArgument } from "../host-argument.ts";
-
-export type ServerEntry = {
-  /** The server's line in `peers.txt`, in lower case. */
-  readonly address: string;
-  readonly ssh: string;
-  readonly client: string;
-};
 
 export type ClusterFile = {
   readonly fingerprints: readonly string[];
@@ -22,7 +17,6 @@ export type ClusterFile = {
   readonly privateGroups: ReadonlyMap<string, string>;
 };
 
-export const CLUSTER_FILE = "cluster.yaml";
 const OPTIONS = optionSpellings(["fingerprint", "servers", "private"]);
 const SERVER_OPTIONS = optionSpellings(["ssh", "client"]);
 const GROUP_NAME = /^\w[\w.-]*$/;
@@ -91,15 +85,6 @@ export function findInvalidHost({ address, ssh, client }: ServerEntry): string |
   if (!isPlainAddress(address)) return `${quoted(address)} is not a host name or an IPv4 address`;
   if (ssh.includes("=") || !parseHostArgument(ssh).ok) return `${quoted(ssh)} is not an SSH destination`;
   return validateHost(client) === null ? null : `${quoted(client)} is not a valid host`;
-}
-
-export function formatEntry({ address, ssh, client }: ServerEntry): string {
-  return `${address} ${ssh} ${client}`;
-}
-
-export function parseEntry(line: string): ServerEntry {
-  const [address = "", ssh = "", client = ""] = line.split(" ");
-  return { address, ssh, client };
 }
 
 /** Returns the text with these values. It preserves the comments and the unchanged entries of `text`. */

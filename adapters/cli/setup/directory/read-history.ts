@@ -5,13 +5,14 @@
  * where the directory got its present path. Nothing here throws, because nothing may block a revocation.
  */
 import { relative, sep } from "node:path";
+import { CLUSTER_FILE, type ClusterDirectory } from "../../../../kernel/client/setup/files/applied-state.ts";
+import { withPrivateGroups } from "../../../../kernel/client/setup/files/managed-files.ts";
 import type { Commit, GitHistory } from "../../../../kernel/client/setup/git-history.ts";
 import { findWorkTree, realPathOf, runGit } from "../../../client/project/git-process.ts";
 import { TEXT_FILE_BYTES_MAX } from "../../../config/text-file.ts";
 import { tryOr } from "../../../process/io/os-error.ts";
 import {
   BASELINE_FILE,
-  type ClusterDirectory,
   classifyEntry,
   decodeFile,
   type EntryType,
@@ -19,8 +20,7 @@ import {
   recordedBytesOf,
   SOURCE_BYTES_MAX,
 } from "./cluster-directory.ts";
-import { CLUSTER_FILE, parseClusterFile } from "./cluster-file.ts";
-import { withPrivateGroups } from "./managed-files.ts";
+import { parseClusterFile } from "./cluster-file.ts";
 
 type GitObject = { readonly id: string; readonly type: string; readonly content: Buffer };
 /** One version of a file or subdirectory, which all commits that have it share. */

@@ -5,10 +5,8 @@
  * order or formatting would appear as an edit on every server with an override.
  */
 import { stringify } from "yaml";
+import type { Settings } from "../../../../kernel/client/setup/files/formats.ts";
 import { readOptions } from "../../../config/yaml-options.ts";
-
-/** Values by option. Each one under `directories` has its own key, `NAME/OPTION`, so that an override of one keeps the others. */
-export type Settings = ReadonlyMap<string, unknown>;
 
 /** Accepts both spellings of any option, because the files of a newer release have options that this one does not know. */
 class AnyOption extends Map<string, string> {

@@ -1,12 +1,6 @@
 /** Checks the files of a cluster directory with the server's own parsers, so that an error names a local file and line. */
 import { basename, join } from "node:path";
-import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
-import { MISSING_NEWLINE_WARNING, parsePublicKeys } from "../../../crypto/ssh-keys/public-keys.ts";
-import { PAGE_TOKENS_FILE, parseTokens } from "../../../daemon/config/credentials/tokens-file.ts";
-import { parseDirectoryFile } from "../../../daemon/config/directory-file.ts";
-import { parseServerFile } from "../../../daemon/config/server-file.ts";
-import type { ClusterDirectory } from "./cluster-directory.ts";
-import { CLUSTER_FILE } from "./cluster-file.ts";
+import { CLUSTER_FILE, type ClusterDirectory } from "../../../../kernel/client/setup/files/applied-state.ts";
 import {
   type Files,
   hashOf,
@@ -14,20 +8,23 @@ import {
   parseOverrideName,
   privateGroupsOf,
   SERVER_FILE,
-} from "./managed-files.ts";
+} from "../../../../kernel/client/setup/files/managed-files.ts";
+import { type ConfigProblem, fileProblem } from "../../../config/config-problem.ts";
+import { MISSING_NEWLINE_WARNING, parsePublicKeys } from "../../../crypto/ssh-keys/public-keys.ts";
+import { PAGE_TOKENS_FILE, parseTokens } from "../../../daemon/config/credentials/tokens-file.ts";
+import { parseDirectoryFile } from "../../../daemon/config/directory-file.ts";
+import { parseServerFile } from "../../../daemon/config/server-file.ts";
 import { mergeSettings, parseSettings } from "./settings-file.ts";
 
 export function findSourceProblems({
   path,
   source,
-  problems,
   servers,
   baseline,
 }: ClusterDirectory): readonly ConfigProblem[] {
   const names = [...source.keys()].map((name) => parseOverrideName(name)?.name ?? name);
   const isUnknown = (name: string): boolean => !names.includes(`configs/${name}.yaml`);
   return [
-    ...problems,
     ...[...source].flatMap(([name, text]) => findFileProblems(join(path, name), name, text, source)),
     // The overrides of a removed server may stay.
     ...[...source].flatMap(([name, text]) => {

@@ -48,7 +48,11 @@ function queriesOf(host, name) {
       [
         `system Linux\ncpu x86_64\nlibc glibc 2.36\nsystemd yes\ninstallation package\nversion ${host.version}`,
         `pending ${host.pending}\nservice ${host.service}\nport ${portOf(host)}\naddresses 10.0.0.${name.at(-1)}`,
-        ...Array.from(host.files, ([path, text]) => `entry f 644 root root ${base64(path)} ${base64(text)}`),
+        ...Array.from(
+          host.files,
+          ([path, text]) =>
+            `entry f ${path.includes("/hooks/") ? 755 : 644} root root ${base64(path)} ${base64(text)}`,
+        ),
       ].join("\n"),
     probe: (...names) =>
       names

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { EMPTY_BASELINE } from "../../../../../adapters/cli/setup/directory/applied-state.ts";
+import { EMPTY_BASELINE } from "../../../../../kernel/client/setup/files/applied-state.ts";
 import {
   findSiblingDirectories,
   readClusterDirectory,

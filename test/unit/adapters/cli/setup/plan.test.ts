@@ -1,42 +1,77 @@
 /** Tests the decisions of `ciruela setup`. `test/system/packaging/setup.system.ts` runs them against real machines. */
 import { describe, expect, test } from "vitest";
-import {
-  createConfiguration,
-  findCustomOption,
-  mergeConfiguration,
-} from "../../../../../adapters/cli/setup/configuration.ts";
+import { failIfAny } from "../../../../../adapters/cli/setup/failure.ts";
+import { createFormats } from "../../../../../adapters/cli/setup/formats.ts";
 import { parseHostArgument } from "../../../../../adapters/cli/setup/host-argument.ts";
-import { KEY_FILE, parseHostState, PEERS_FILE } from "../../../../../adapters/cli/setup/host-state.ts";
-import { findForeignHosts } from "../../../../../adapters/cli/setup/membership.ts";
+import { parseHostState } from "../../../../../adapters/cli/setup/host-state.ts";
 import {
   adviseFirewall,
   checkNetwork,
   chooseAddresses,
 } from "../../../../../adapters/cli/setup/network-check.ts";
-import { checkMachines, compareReleases, planSetup } from "../../../../../adapters/cli/setup/plan.ts";
+import { formatNewConfiguration } from "../../../../../adapters/daemon/commands/init/default-files.ts";
+import {
+  findCustomOption,
+  findUnsuitableHosts,
+} from "../../../../../kernel/client/setup/hosts/host-checks.ts";
+import { KEY_FILE, PEERS_FILE } from "../../../../../kernel/client/setup/hosts/host.ts";
+import { findForeignHosts } from "../../../../../kernel/client/setup/hosts/membership.ts";
+import {
+  createConfiguration,
+  mergeConfiguration,
+} from "../../../../../kernel/client/setup/install/configuration.ts";
+import { compareReleases } from "../../../../../kernel/client/setup/install/program-choice.ts";
+import { planSetup } from "../../../../../kernel/client/setup/plan/plan-setup.ts";
 import { readFileSync } from "node:fs";
 
 const BLANK = parseHostState(
   "system Linux\ncpu x86_64\nlibc glibc 2.36\nsystemd yes\ndpkg yes\nfree 1000000",
 );
-const EXECUTABLE = { kind: "executable", name: "own", cpu: "x86_64", bytes: 1 };
-const PACKAGE = { ...EXECUTABLE, kind: "package" };
-const configuration = createConfiguration("/site/current", ["ssh-ed25519 KEY"]);
-const INPUTS = {
-  version: "2.0.0",
-  programs: [EXECUTABLE],
-  upgrades: true,
-  otherBuilds: [],
-  configurationOf: () => configuration,
-};
+const EXECUTABLE = { kind: "executable", name: "own", build: null, cpu: "x86_64", bytes: 1 };
+const PACKAGE = { ...EXECUTABLE, kind: "package", name: "deb" };
+const formats = createFormats();
+const configuration = createConfiguration(
+  new Map(Object.entries(formatNewConfiguration("site", 1, ["ssh-ed25519 KEY"], false))),
+  { id: "K1", line: "key", replaces: [] },
+);
+const checkMachines = (machines) => failIfAny(findUnsuitableHosts(machines));
+
+/** Returns the steps that change a host, as `KIND HOST...`, with the programs that they install. */
+function plan(machines, options = {}) {
+  const request = {
+    version: "2.0.0",
+    programs: [EXECUTABLE],
+    upgrades: true,
+    destinations: [],
+    keyChange: null,
+    tokenSource: null,
+    ...options,
+  };
+  const discovery = { machines, unreachable: [] };
+  const { steps, faults } = planSetup({
+    request,
+    formats,
+    directory: null,
+    target: null,
+    discovery,
+    done: [],
+    founding: configuration,
+  });
+  failIfAny(faults);
+  return steps
+    .filter(({ kind }) => ["upload", "upgrade", "initialise", "add_peers"].includes(kind))
+    .map(({ kind, servers, installations, writes }) =>
+      [
+        kind,
+        ...servers.map(({ label }) => label),
+        ...(installations?.map(({ program }) => program.name) ?? []),
+        ...new Set(writes?.flatMap(({ peers }) => peers)),
+      ].join(" "),
+    );
+}
 
 const files = (texts) =>
-  new Map(
-    Object.entries(texts).map(([path, text]) => [
-      path,
-      { mode: "644", owner: "root:root", content: Buffer.from(text) },
-    ]),
-  );
+  new Map(Object.entries(texts).map(([path, text]) => [path, { mode: "644", owner: "root:root", text }]));
 
 function blank(n, state = {}, isNamed = true) {
   const name = `web${n}`;
@@ -134,53 +169,55 @@ describe("the checks", () => {
 });
 
 describe("the plan", () => {
+  const OLD = { version: "1.0.0" };
+
   test("adds a named server to the members, but not one that is being retired", () => {
     const retiring = member(3, { peers: ["web1", "web2", "web3"] });
-    expect(planSetup([blank(4), member(1), member(2), retiring], INPUTS).slice(0, 2)).toMatchObject([
-      { operation: "join", program: EXECUTABLE },
-      { operation: null, program: null, configure: [], newPeers: ["web4"] },
+    expect(plan([blank(4), member(1), member(2), retiring])).toEqual([
+      "upload web4 own",
+      "initialise web4",
+      "add_peers web1 web2 web3 web4",
     ]);
   });
 
   test("upgrades only older servers, and none with --no-upgrade", () => {
-    const servers = [member(1, { version: "1.0.0" }), member(2)];
-    expect(planSetup(servers, INPUTS).map(({ operation }) => operation)).toEqual(["upgrade", null]);
-    expect(planSetup(servers, { ...INPUTS, upgrades: false }).map(({ operation }) => operation)).toEqual([
-      null,
-      null,
-    ]);
+    expect(plan([member(1, OLD), member(2)])).toEqual(["upload web1 own", "upgrade web1"]);
+    expect(plan([member(1, OLD), member(2)], { upgrades: false })).toEqual([]);
   });
 
   test("replaces another build of the same release", () => {
-    expect(planSetup([member(1), member(2)], { ...INPUTS, otherBuilds: ["web2"] })).toMatchObject([
-      { operation: null },
-      { operation: "upgrade", program: EXECUTABLE },
+    const servers = [
+      { ...member(1), build: "new" },
+      { ...member(2), build: "old" },
+    ];
+    expect(plan(servers, { programs: [{ ...EXECUTABLE, build: "new" }] })).toEqual([
+      "upload web2 own",
+      "upgrade web2",
     ]);
   });
 
   test("installs no release that is older than a member's", () => {
-    expect(planSetup([member(1, { version: "3.0.0" })], INPUTS)).toMatchObject([{ operation: null }]);
-    expect(() => planSetup([blank(3), member(1, { version: "3.0.0" })], INPUTS)).toThrow(
-      /use a client of that release/,
-    );
+    expect(plan([member(1, { version: "3.0.0" })])).toEqual([]);
+    expect(() => plan([blank(2), member(1, { version: "3.0.0" })])).toThrow(/use a client of that release/);
   });
 
   test("upgrades a server only in the form in which it was installed", () => {
-    const old = (installation) => [member(1, { installation, version: "1.0.0" })];
-    const both = { ...INPUTS, programs: [PACKAGE, EXECUTABLE] };
-    expect(() => planSetup(old("package"), INPUTS)).toThrow(/amd64 package of 2.0.0/);
-    expect(() => planSetup(old("other"), both)).toThrow(/setup did not install/);
-    expect(planSetup(old("package"), both)).toMatchObject([{ program: PACKAGE }]);
-    expect(planSetup(old("setup"), both)).toMatchObject([{ program: EXECUTABLE }]);
+    const old = (installation) => [member(1, { ...OLD, installation })];
+    const both = { programs: [PACKAGE, EXECUTABLE] };
+    expect(() => plan(old("package"))).toThrow(/amd64 package of 2.0.0/);
+    expect(() => plan(old("other"), both)).toThrow(/setup did not install/);
+    expect(plan(old("package"), both)).toContain("upload web1 deb");
+    expect(plan(old("setup"), both)).toContain("upload web1 own");
   });
 
   test("names the executable that another architecture needs, and uses it", () => {
     const servers = [blank(1), blank(2, { cpu: "aarch64" })];
-    const arm = { ...EXECUTABLE, cpu: "aarch64" };
-    expect(() => planSetup(servers, INPUTS)).toThrow(/--install ciruela-2.0.0-linux-arm64/);
-    expect(planSetup(servers, { ...INPUTS, programs: [arm, EXECUTABLE] })).toMatchObject([
-      { program: EXECUTABLE },
-      { program: arm },
+    const arm = { ...EXECUTABLE, name: "arm", cpu: "aarch64" };
+    expect(() => plan(servers)).toThrow(/--install ciruela-2.0.0-linux-arm64/);
+    expect(plan(servers, { programs: [arm, EXECUTABLE] })).toEqual([
+      "upload web1 web2 own arm",
+      "initialise web1",
+      "initialise web2",
     ]);
   });
 });
@@ -189,24 +226,27 @@ describe("the configuration of a new server", () => {
   test("replaces the defaults of the package, and ends with the key", () => {
     const packaged = ["peers.txt", "master.key", "configs/site.yaml"].map((name) => [
       `/etc/ciruela/${name}`,
-      readFileSync(`packaging/etc/${name}`),
+      readFileSync(`packaging/etc/${name}`, "utf8"),
     ]);
-    const { conflicts, steps } = mergeConfiguration(files(Object.fromEntries(packaged)), configuration, [
-      "web1",
-    ]);
+    const { conflicts, entries } = mergeConfiguration(
+      files(Object.fromEntries(packaged)),
+      configuration.entries,
+      ["web1"],
+      formats,
+    );
     expect(conflicts).toEqual([]);
-    expect(steps.at(-1).slice(0, 4)).toEqual(["write_file", KEY_FILE, "600", "ciruela:ciruela"]);
+    expect([...entries].at(-1)).toEqual([KEY_FILE, { mode: "600", owner: "ciruela:ciruela", text: "key\n" }]);
   });
 
   test("only appends to the operator's peers.txt, and reports any other file of the operator", () => {
-    const own = files({
-      [PEERS_FILE]: "\ufeffWEB1:24783 # first\r\n",
-      "/etc/ciruela/master.key": "ssh-ed25519 OTHER\n",
-    });
-    const { conflicts, steps } = mergeConfiguration(own, configuration, ["web1", "web2"]);
+    const peers = "\ufeffWEB1:24783 # first\r\n";
+    const own = files({ [PEERS_FILE]: peers, "/etc/ciruela/master.key": "ssh-ed25519 OTHER\n" });
+    const { conflicts, entries } = mergeConfiguration(own, configuration.entries, ["web1", "web2"], formats);
     expect(conflicts).toEqual(["/etc/ciruela/master.key"]);
-    expect(steps.filter(([, path]) => own.has(path))).toEqual([]);
-    expect(steps).toContainEqual(["append_peers", "web2"]);
+    expect([entries.has("/etc/ciruela/master.key"), entries.get(PEERS_FILE).text]).toEqual([
+      false,
+      `${peers}web2\n`,
+    ]);
   });
 });
 

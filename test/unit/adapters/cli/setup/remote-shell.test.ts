@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { hashOf } from "../../../../../adapters/cli/setup/directory/managed-files.ts";
+import { hashOf } from "../../../../../kernel/client/setup/files/managed-files.ts";
 import { joinSteps } from "../../../../../adapters/cli/setup/server-files.ts";
 import { uploadOf } from "../../../../../adapters/cli/setup/programs.ts";
 import { RemoteShell } from "../../../../../adapters/cli/setup/remote-shell.ts";
@@ -55,7 +55,7 @@ test("writes no file of a change if one has changed since it was read", async ()
     shell.attempt([
       "each_step",
       ...joinSteps([
-        ["require_unchanged", path, hashOf(before)],
+        ["require_unchanged", path, hashOf(before ?? undefined)],
         ["write_file", path, "600", `${userInfo().uid}`, btoa(text)],
       ]),
     ]);

@@ -1,10 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { EMPTY_RECORD } from "../../../../../adapters/cli/setup/directory/applied-state.ts";
+import { EMPTY_RECORD } from "../../../../../kernel/client/setup/files/applied-state.ts";
 import {
   formatClusterFile,
   parseClusterFile,
 } from "../../../../../adapters/cli/setup/directory/cluster-file.ts";
-import { renderFiles } from "../../../../../adapters/cli/setup/directory/managed-files.ts";
+import { renderFiles } from "../../../../../kernel/client/setup/files/formats.ts";
+import { createFormats } from "../../../../../adapters/cli/setup/formats.ts";
 import { mergeSettings } from "../../../../../adapters/cli/setup/directory/settings-file.ts";
 import { findSourceProblems } from "../../../../../adapters/cli/setup/directory/validate-source.ts";
 
@@ -41,7 +42,9 @@ describe("server.yaml with an override", () => {
 
   test("ignores the blocks that a server ignores", () => {
     const source = sourceOf(`mode: closed\n${PARKED}directories: {_blog: {check: c}}\n`, "zone: east\n");
-    expect(renderFiles(source, "web1").get("server.yaml")).toBe("mode: closed\nzone: east\n");
+    expect(renderFiles(source, "web1", createFormats()).get("server.yaml")).toBe(
+      "mode: closed\nzone: east\n",
+    );
     expect(problemsOf(source)).toEqual([]);
   });
 
@@ -58,7 +61,7 @@ describe("server.yaml with an override", () => {
       ["mode: closed\n", text, "servers/web1/server.yaml"],
     ]) {
       expect(mergeSettings(shared, own)).toBeNull();
-      expect(renderFiles(sourceOf(shared, own), "web1").get("server.yaml")).toBe(text);
+      expect(renderFiles(sourceOf(shared, own), "web1", createFormats()).get("server.yaml")).toBe(text);
       expect(problemsOf(sourceOf(shared, own))[0].file).toBe(file);
     }
   });
@@ -75,7 +78,6 @@ describe("server.yaml with an override", () => {
     return findSourceProblems({
       path: "",
       source,
-      problems: [],
       servers: [{ address: "web1" }],
       baseline: EMPTY_RECORD,
     });

@@ -1,12 +1,12 @@
 /**
- * The configuration files that `setup` manages, and how a server's files derive from the cluster directory.
+ * The configuration files that `setup` manages.
  *
  * The directory may come from a cloned repository, and the files of an import come from servers. `isSourceName` is what
  * keeps both from naming any other path.
  */
-import { createHash } from "node:crypto";
-import { linesOf } from "../../../../kernel/core/base/text.ts";
-import { mergeSettings, parseSettings } from "./settings-file.ts";
+import { sha256 } from "@noble/hashes/sha2.js";
+import { dropOldest } from "../../../core/base/bounded-map.ts";
+import { linesOf, toHex, utf8Encode } from "../../../core/base/text.ts";
 
 /** Text by relative path, with LF line endings. */
 export type Files = ReadonlyMap<string, string>;
@@ -28,6 +28,11 @@ const OVERRIDABLE_FILE = new RegExp(`^(?:server\\.yaml|configs/${NAME}\\.yaml|ho
 const OVERRIDE = /^servers\/(\w[\w.-]*)\/(.+)$/;
 const IGNORED_FILE = /(?:^|\/)\.|(?:~|\.(?:bak|old|orig|md))$/;
 
+const RECENT_HASHES_MAX = 1_024;
+const recentHashes = new Map<string, string>();
+
+/** The order in which released clients have hashed the names of a revision. */
+export const byCodeUnit = (a: string, b: string): number => Number(a > b) - Number(a < b);
 export const isCredentialFile = (name: string): boolean => CREDENTIAL_FILE.test(name);
 export const isHook = (name: string): boolean => (parseOverrideName(name)?.name ?? name).startsWith("hooks/");
 /** Hidden files, backups and notes stay where they are. */
@@ -54,20 +59,6 @@ export function normaliseText(text: string): string {
   return linesOf(text.replace(/^\ufeff/, "")).join("\n");
 }
 
-/** Returns the files of one server. An override replaces a whole file, or single settings of `server.yaml`. */
-export function renderFiles(source: Files, address: string): Files {
-  const files = new Map([...source].filter(([name]) => parseOverrideName(name) === null));
-  for (const [path, text] of source) {
-    const override = parseOverrideName(path);
-    if (override?.address !== address) continue;
-    const shared = files.get(SERVER_FILE) ?? "";
-    // If either file is unreadable, the result is that file, which validation and every server reject.
-    const merge = (): string => mergeSettings(shared, text) ?? (parseSettings(text) === null ? text : shared);
-    files.set(override.name, override.name === SERVER_FILE ? merge() : text);
-  }
-  return files;
-}
-
 /** Returns the group that may read each private base directory. */
 export function privateGroupsOf(files: Files): ReadonlyMap<string, string> {
   const lines = (files.get(PRIVATE_ENTRY) ?? "").matchAll(/^(.+): (.+)$/gm);
@@ -76,7 +67,7 @@ export function privateGroupsOf(files: Files): ReadonlyMap<string, string> {
 
 export function withPrivateGroups(files: Files, groups: Iterable<readonly [string, string]>): Files {
   const lines = Array.from(new Map(groups), ([name, group]) => `${name}: ${group}\n`);
-  return withFile(files, PRIVATE_ENTRY, lines.toSorted().join("") || undefined);
+  return withFile(files, PRIVATE_ENTRY, lines.toSorted(byCodeUnit).join("") || undefined);
 }
 
 /** Returns a copy in which the file has the text, or is missing. */
@@ -92,18 +83,27 @@ export function appendLines(text: string, lines: readonly string[]): string {
 }
 
 export function namesIn(...all: readonly Files[]): readonly string[] {
-  return [...new Set(all.flatMap((files) => [...files.keys()]))].toSorted();
+  return [...new Set(all.flatMap((files) => [...files.keys()]))].toSorted(byCodeUnit);
 }
 
 export function changedNames(before: Files, after: Files): readonly string[] {
   return namesIn(before, after).filter((name) => before.get(name) !== after.get(name));
 }
 
-/** Returns the SHA-256 hash, or an empty string for a missing file. */
-export function hashOf(content: string | Buffer | null | undefined): string {
-  return content == null ? "" : createHash("sha256").update(content).digest("hex");
-}
-
 export function hashesOf(files: Files): FileHashes {
   return Object.fromEntries(namesIn(files).map((name) => [name, hashOf(files.get(name))]));
+}
+
+/** Returns the SHA-256 hash, or an empty string for a missing file. Each plan hashes the same few files of every server. */
+export function hashOf(text: string | undefined): string {
+  if (text === undefined) return "";
+  const hash = recentHashes.get(text) ?? toHex(sha256(utf8Encode(text)));
+  dropOldest(recentHashes.set(text, hash), RECENT_HASHES_MAX);
+  return hash;
+}
+
+/** Returns the lines of a file that are neither empty nor comments. */
+export function effectiveLinesOf(text: string | null | undefined): string {
+  const lines = (text ?? "").split("\n").map((line) => line.trim());
+  return lines.filter((line) => line !== "" && !line.startsWith("#")).join("\n");
 }

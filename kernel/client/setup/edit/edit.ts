@@ -4,9 +4,15 @@
  * Revocations are planned apart from the rest, and no obstacle applies to them. They come from the difference between a
  * checkout and its own baseline, so a stale checkout revokes what its user removed, but not what colleagues have added.
  */
-import { join, sep } from "node:path";
-import { descendsFrom, digestOf, nextRevision, type Revision } from "../directory/applied-state.ts";
-import type { ClusterDirectory } from "../directory/cluster-directory.ts";
+import { type Fault, faultOf } from "../fault.ts";
+import {
+  type ClusterDirectory,
+  descendsFrom,
+  digestOf,
+  nextRevision,
+  type Revision,
+} from "../files/applied-state.ts";
+import { type Formats, renderFiles } from "../files/formats.ts";
 import {
   describeGrant,
   fileOf,
@@ -16,14 +22,10 @@ import {
   isRetired,
   peerGrantOf,
   PEERS_NAME,
-} from "../directory/grants.ts";
-import { type Files, hashOf, normaliseText, renderFiles, withFile } from "../directory/managed-files.ts";
-import { findSourceProblems } from "../directory/validate-source.ts";
-import { type Fault, faultsOfProblems } from "../failure.ts";
-import { editedFilesOf, type HostState, PEERS_FILE } from "../host-state.ts";
-import type { Server } from "../network-check.ts";
-import { majorityOf, type Roster } from "../roster.ts";
-import { baseDirectoriesOf } from "../server-layout.ts";
+} from "../files/grants.ts";
+import { type Files, hashOf } from "../files/managed-files.ts";
+import { editedFilesOf, filesWithPeersOf, type Server } from "../hosts/host.ts";
+import { findMissingMajority, type Roster } from "../hosts/roster.ts";
 
 export type Revocation = {
   readonly server: Server;
@@ -34,6 +36,7 @@ export type Revocation = {
 export type Edit = {
   readonly directory: ClusterDirectory;
   readonly revision: Revision;
+  readonly generation: number;
   readonly revocations: readonly Revocation[];
   /** False if at most the files on the servers have been edited. */
   readonly isPending: boolean;
@@ -41,14 +44,19 @@ export type Edit = {
   readonly obstacles: readonly Fault[];
 };
 
-export function planEdit(directory: ClusterDirectory, roster: Roster, overwrites: boolean): Edit {
+export function compareEdit(
+  directory: ClusterDirectory,
+  roster: Roster,
+  overwrites: boolean,
+  formats: Formats,
+): Edit {
   const { baseline, source } = directory;
   const { members } = roster;
-  const problems = findSourceProblems(directory);
-  const grants = grantsOf(source);
+  const problems = formats.findProblems(directory);
+  const grants = grantsOf(source, formats);
   // A typing error in a key file must not revoke its keys.
   const isReadable = (grant: Grant): boolean =>
-    !problems.some(({ file }) => `${join(directory.path, fileOf(grant))}${sep}`.startsWith(`${file}${sep}`));
+    !problems.some(({ name }) => `${fileOf(grant)}/`.startsWith(`${name}/`));
   const removed = [
     ...baseline.grants.filter((each) => !grants.has(each) && isReadable(each)),
     ...[...roster.dead.map(({ address }) => address), ...roster.gone].map(peerGrantOf),
@@ -58,7 +66,7 @@ export function planEdit(directory: ClusterDirectory, roster: Roster, overwrites
     const { record } = server.state;
     // A later revision may have restored a key on purpose.
     const isAhead = descendsFrom(record, baseline) && !descendsFrom(baseline, record);
-    const held = grantsOf(filesWithPeersOf(server.state));
+    const held = grantsOf(filesWithPeersOf(server.state), formats);
     // A key that moves to another file must keep working, so it changes together with the settings.
     const moving = [...grants.keys()].filter((each) => !held.has(each) && !isRetired(each)).map(idOf);
     const found = [...held].filter(
@@ -74,7 +82,7 @@ export function planEdit(directory: ClusterDirectory, roster: Roster, overwrites
     ...members.flatMap(({ state }) => [
       ...state.record.revoked,
       ...state.record.revokedSince,
-      ...grantsOf(state.files).keys(),
+      ...grantsOf(state.files, formats).keys(),
     ]),
   ].filter((each) => !grants.has(each));
   let revision = nextRevision(baseline, source, revoked);
@@ -88,22 +96,18 @@ export function planEdit(directory: ClusterDirectory, roster: Roster, overwrites
       ({ length }) => length > 0,
     ) || records.some((each) => each.generation !== generation);
   const obstacles = [
-    ...faultsOfProblems(problems),
+    ...problems.map(({ message }) => faultOf("invalid_configuration", null, message)),
     ...roster.conflicts,
     ...roster.additionFaults,
-    ...(overwrites ? [] : findDivergence(directory, revision, members)),
-    ...findChangedLevels(source, members),
+    ...(overwrites ? [] : findDivergence(directory, revision, members, formats)),
+    ...findChangedLevels(source, members, formats),
     ...findMissingMajority(roster),
   ];
-  return { directory, revision, revocations, isPending, obstacles };
-}
-
-export function filesWithPeersOf({ files, configuration }: HostState): Files {
-  return withFile(files, PEERS_NAME, normaliseText(configuration.get(PEERS_FILE)?.content?.toString() ?? ""));
+  return { directory, revision, generation, revocations, isPending, obstacles };
 }
 
 /** Returns the generation of a revision: that of the servers which have it, but higher than that of all others. */
-export function generationOf(revision: Revision, members: readonly Server[]): number {
+function generationOf(revision: Revision, members: readonly Server[]): number {
   const next = ({ state: { record } }: Server): number =>
     record.generation + Number(digestOf(record) !== digestOf(revision) || record.revokedSince.length > 0);
   return Math.max(1, ...members.map(next));
@@ -113,8 +117,9 @@ export function generationOf(revision: Revision, members: readonly Server[]): nu
 export function unknownEditsOf(
   { state, address }: Server,
   { source, baseline }: ClusterDirectory,
+  formats: Formats,
 ): readonly string[] {
-  const wanted = renderFiles(source, address);
+  const wanted = renderFiles(source, address, formats);
   return editedFilesOf(state).filter((name) => {
     const text = state.files.get(name);
     return text !== wanted.get(name) && !baseline.imported.includes(`${name} ${hashOf(text)}`);
@@ -125,6 +130,7 @@ function findDivergence(
   directory: ClusterDirectory,
   revision: Revision,
   members: readonly Server[],
+  formats: Formats,
 ): readonly Fault[] {
   const { path, source, baseline } = directory;
   const newer = members
@@ -134,7 +140,7 @@ function findDivergence(
     const message = `${path} does not descend from the configuration on ${newer.join(", ")}: update your checkout, or run \`ciruela setup --import\`; to discard the servers' changes, as after \`git revert\`, add --overwrite`;
     return [{ reason: "stale_checkout", host: null, message }];
   }
-  const restored = [...grantsOf(source)].filter(
+  const restored = [...grantsOf(source, formats)].filter(
     ([grant]) =>
       !baseline.revoked.includes(grant) &&
       members.some(({ state }) => state.record.revokedSince.includes(grant)),
@@ -144,23 +150,23 @@ function findDivergence(
       ([grant, line]): Fault => ({
         reason: "stale_checkout",
         host: null,
-        message: `${describeGrant(grant, line)} has been revoked, but ${path} still has it: remove its line, or restore it with --overwrite`,
+        message: `${describeGrant(grant, line, formats)} has been revoked, but ${path} still has it: remove its line, or restore it with --overwrite`,
       }),
     ),
     ...members.flatMap((server): Fault[] => {
-      const names = unknownEditsOf(server, directory);
+      const names = unknownEditsOf(server, directory, formats);
       const message = `${names.join(", ")} ${names.length === 1 ? "was" : "were"} edited on this server: keep the edit with \`ciruela setup --import\`, or discard it with --overwrite`;
       return names.length === 0 ? [] : [{ reason: "edited_on_server", host: server.label, message }];
     }),
   ];
 }
 
-function findChangedLevels(source: Files, members: readonly Server[]): readonly Fault[] {
+function findChangedLevels(source: Files, members: readonly Server[], formats: Formats): readonly Fault[] {
   const names = members.flatMap(({ state, address }) => {
-    const served = baseDirectoriesOf(state.files).filter(
-      ({ name }) => !editedFilesOf(state).includes(`configs/${name}.yaml`),
-    );
-    const wanted = baseDirectoriesOf(renderFiles(source, address));
+    const served = formats
+      .layoutOf(state.files)
+      .baseDirectories.filter(({ name }) => !editedFilesOf(state).includes(`configs/${name}.yaml`));
+    const wanted = formats.layoutOf(renderFiles(source, address, formats)).baseDirectories;
     return served
       .filter(({ name, levels }) => wanted.some((each) => each.name === name && each.levels !== levels))
       .map(({ name }) => name);
@@ -170,18 +176,4 @@ function findChangedLevels(source: Files, members: readonly Server[]): readonly 
     host: null,
     message: `configs/${name}.yaml changes num-levels, which would hide its deployed paths: add another base directory, or remove this one first`,
   }));
-}
-
-export function findMissingMajority(roster: Roster): readonly Fault[] {
-  const count = [...roster.members, ...roster.blank].filter(
-    ({ isLocked, address }) => isLocked && roster.listed.includes(address),
-  ).length;
-  const remedy =
-    roster.absent.length === 0
-      ? "wait for the other setup"
-      : "start the others, or remove dead ones from cluster.yaml";
-  const message = `setup has locked ${count} of ${roster.listed.length} servers, but needs a majority for anything but a revocation: ${remedy}`;
-  return count >= majorityOf(roster) || roster.listed.length === 0
-    ? []
-    : [{ reason: "no_majority", host: null, message }];
 }

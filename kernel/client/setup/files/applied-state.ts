@@ -4,14 +4,8 @@
  * A revision's digest covers its files and its parent. Restoring earlier files therefore makes a new revision, and two
  * people who apply the same edit make the same one.
  */
-import {
-  type FileHashes,
-  type Files,
-  hashesOf,
-  hashOf,
-  isSourceName,
-  PRIVATE_ENTRY,
-} from "./managed-files.ts";
+import type { ServerEntry } from "../git-history.ts";
+import { byCodeUnit, type FileHashes, type Files, hashesOf, hashOf } from "./managed-files.ts";
 
 export type Revision = {
   /** The digests of the ancestors, and finally that of this revision. Empty if nothing has been applied. */
@@ -50,42 +44,39 @@ export const EMPTY_RECORD: ServerRecord = { ...NO_REVISION, generation: 0, sourc
 export const digestOf = ({ history }: Revision): string => history.at(-1) ?? hashOf("");
 export const sourceOf = ({ source }: ServerRecord): Files => new Map(Object.entries(source));
 
+export const contentOf = (source: Files): string => hashOf(JSON.stringify(hashesOf(source)));
+
 export function descendsFrom(revision: Revision, ancestor: Revision): boolean {
   return ancestor.history.length === 0 || revision.history.includes(digestOf(ancestor));
 }
 
 /** Returns the revision that has these files, which is `parent` itself if they are unchanged. */
 export function nextRevision(parent: Revision, source: Files, revoked: readonly string[]): Revision {
-  const content = hashOf(JSON.stringify(hashesOf(source)));
+  const content = contentOf(source);
   const added = content === parent.content ? [] : [hashOf(`${digestOf(parent)} ${content}`)];
-  return { history: [...parent.history, ...added], content, revoked: [...new Set(revoked)].toSorted() };
+  return {
+    history: [...parent.history, ...added],
+    content,
+    revoked: [...new Set(revoked)].toSorted(byCodeUnit),
+  };
 }
 
-/** Returns null if the text is invalid. */
-export function parseBaseline(text: string): Baseline | null {
-  return parseLike(EMPTY_BASELINE, text);
+/** The cluster directory of a checkout. */
+export type ClusterDirectory = {
+  readonly path: string;
+  readonly fingerprints: readonly string[];
+  readonly servers: readonly ServerEntry[];
+  readonly source: Files;
+  readonly baseline: Baseline;
+};
+
+export function formatEntry({ address, ssh, client }: ServerEntry): string {
+  return `${address} ${ssh} ${client}`;
 }
 
-/** A missing or invalid record counts as empty, so every file that differs counts as edited on the server. */
-export function parseServerRecord(text: string): ServerRecord {
-  const record = parseLike(EMPTY_RECORD, text) ?? EMPTY_RECORD;
-  return Object.keys(record.source).every((name) => isSourceName(name) || name === PRIVATE_ENTRY)
-    ? record
-    : EMPTY_RECORD;
+export function parseEntry(line: string): ServerEntry {
+  const [address = "", ssh = "", client = ""] = line.split(" ");
+  return { address, ssh, client };
 }
 
-/** Parses an object whose fields have the types of those in `template`. Arrays and objects hold strings. */
-function parseLike<Shape extends Revision>(template: Shape, text: string): Shape | null {
-  const matches = (value: unknown, model: unknown): boolean =>
-    typeof value === "object" && value !== null
-      ? value.constructor === model?.constructor &&
-        Object.values(value).every((each) => typeof each === "string")
-      : value !== null && typeof value === typeof model;
-  try {
-    const parsed = JSON.parse(text) as Shape & Record<string, unknown>;
-    const isValid = Object.entries(template).every(([key, model]) => matches(parsed[key], model));
-    return isValid && parsed.history.every((each) => /^[0-9a-f]{64}$/.test(each)) ? parsed : null;
-  } catch {
-    return null;
-  }
-}
+export const CLUSTER_FILE = "cluster.yaml";

@@ -1,31 +1,24 @@
 /** Decides whether the machines form at most one cluster. A member is a machine that has a cluster key. */
-import type { Machine } from "./machine.ts";
-import type { Fault } from "./failure.ts";
-import { lineageOf } from "./host-state.ts";
+import type { Fault } from "../fault.ts";
+import { type Host, lineageOf } from "./host.ts";
 
-export type InspectedMachine = Omit<Machine, "shell">;
-export type AddressedMachine = InspectedMachine & { readonly address: string };
-
-export function isMember({ state }: InspectedMachine): boolean {
+export function isMember({ state }: Host): boolean {
   return state.fingerprints.length > 0;
 }
 
-function lists(one: InspectedMachine, other: InspectedMachine): boolean {
+function lists(one: Host, other: Host): boolean {
   return other.names.some((name) => one.state.peers.includes(name));
 }
 
 /** Returns the members that have missed no revision and no revocation, as far as the others can tell. */
-export function selectNewest<Member extends InspectedMachine>(members: readonly Member[]): readonly Member[] {
+export function selectNewest<Member extends Host>(members: readonly Member[]): readonly Member[] {
   const compare = ({ state: { record: a } }: Member, { state: { record: b } }: Member): number =>
     a.history.length - b.history.length || a.generation - b.generation;
   return members.filter((one) => members.every((other) => compare(one, other) >= 0));
 }
 
 /** @param expected the fingerprints of the project's target, if it has any */
-export function findForeignHosts(
-  machines: readonly InspectedMachine[],
-  expected: readonly string[],
-): readonly Fault[] {
+export function findForeignHosts(machines: readonly Host[], expected: readonly string[]): readonly Fault[] {
   const members = machines.filter(isMember);
   // A machine that the user has not named is the better witness of the project's cluster.
   const reference = members.find(({ isNamed }) => !isNamed) ?? members[0];
@@ -35,7 +28,7 @@ export function findForeignHosts(
     members.filter(({ state }) => lineageOf(state).some((each) => some.includes(each)));
   const ours = holdersOf(holdersOf(keys).flatMap(({ state }) => lineageOf(state)));
   // A rotation by hand leaves no lineage, so a majority must vouch for a member that has missed it.
-  const isVouchedFor = (one: InspectedMachine): boolean =>
+  const isVouchedFor = (one: Host): boolean =>
     ours.length > 1 &&
     ours.every(
       (other) => 2 * ours.length > other.state.peers.length && lists(one, other) && lists(other, one),
@@ -50,7 +43,7 @@ export function findForeignHosts(
 }
 
 /** Finds members that share the key, but are not connected through `peers.txt`, such as a restored test copy. */
-export function findSeparateMembers(machines: readonly InspectedMachine[]): readonly Fault[] {
+export function findSeparateMembers(machines: readonly Host[]): readonly Fault[] {
   const members = machines.filter(isMember);
   const connected = new Set(members.slice(-1));
   for (const one of connected)

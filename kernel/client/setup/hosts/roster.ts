@@ -4,15 +4,19 @@
  * The members' `peers.txt` says who belongs, because servers also join from other projects and are retired by hand. Only
  * the difference between `cluster.yaml` and its baseline is an edit, so a stale checkout neither adds nor removes a server.
  */
-import { compareText } from "../../../kernel/core/base/text.ts";
-import type { ClusterDirectory } from "./directory/cluster-directory.ts";
-import { CLUSTER_FILE, parseEntry } from "./directory/cluster-file.ts";
-import { peerGrantOf } from "./directory/grants.ts";
-import type { Discovery } from "./discovery.ts";
-import type { Fault } from "./failure.ts";
+import { compareText } from "../../../core/base/text.ts";
+import type { Fault } from "../fault.ts";
+import { CLUSTER_FILE, type ClusterDirectory, parseEntry } from "../files/applied-state.ts";
+import { peerGrantOf } from "../files/grants.ts";
+import { findUnavailability, findUnsupportedOption } from "./host-checks.ts";
+import type { Host, Server } from "./host.ts";
 import { findForeignHosts, findSeparateMembers, isMember, selectNewest } from "./membership.ts";
-import type { Server } from "./network-check.ts";
-import { findUnavailability, findUnsupportedOption } from "./plan.ts";
+
+export type UnreachableHost = Pick<Host, "names" | "isNamed"> & { readonly faults: readonly Fault[] };
+export type Discovery = {
+  readonly machines: readonly Host[];
+  readonly unreachable: readonly UnreachableHost[];
+};
 
 /** A host that setup cannot use. `server` is null if it is unreachable or belongs to another cluster. */
 export type AbsentHost = {
@@ -35,7 +39,7 @@ export type Roster = {
   /** The running members that the edit removes. */
   readonly leaving: readonly Server[];
   /** The other hosts that the edit removes. */
-  readonly dead: readonly AbsentHost[];
+  readonly dead: readonly (AbsentHost & { readonly isReached: boolean })[];
   /** The addresses that were removed earlier, but that some members still list. */
   readonly gone: readonly string[];
   readonly conflicts: readonly Fault[];
@@ -120,7 +124,12 @@ export function takeRoster(
           host: address,
           message: `the other servers still list this server, which ${CLUSTER_FILE} no longer has: add --yes to remove it`,
         };
-        roster.dead.push({ address, faults: isListed ? [fault] : [], server: member });
+        roster.dead.push({
+          address,
+          faults: isListed ? [fault] : [],
+          server: member,
+          isReached: server !== null,
+        });
         continue;
       }
       roster.leaving.push(member);
@@ -134,7 +143,7 @@ export function takeRoster(
         roster.additionFaults.push(...faults);
         continue;
       }
-    } else if (!isNamed && gone.includes(address)) continue;
+    } else if (!isNamed && (gone.includes(address) || (directory !== null && !isListed))) continue;
     if (isListed || member !== null) roster.listed.push(address);
     if (server === null) roster.absent.push({ address, faults, server });
     else (member === null ? roster.blank : roster.members).push(server);
@@ -148,4 +157,18 @@ export function takeRoster(
     absent: roster.absent.toSorted(byAddress),
     gone,
   };
+}
+
+export function findMissingMajority(roster: Roster): readonly Fault[] {
+  const count = [...roster.members, ...roster.blank].filter(
+    ({ isLocked, address }) => isLocked && roster.listed.includes(address),
+  ).length;
+  const remedy =
+    roster.absent.length === 0
+      ? "wait for the other setup"
+      : "start the others, or remove dead ones from cluster.yaml";
+  const message = `setup has locked ${count} of ${roster.listed.length} servers, but needs a majority for anything but a revocation: ${remedy}`;
+  return count >= majorityOf(roster) || roster.listed.length === 0
+    ? []
+    : [{ reason: "no_majority", host: null, message }];
 }

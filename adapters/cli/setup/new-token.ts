@@ -1,21 +1,20 @@
 /** Adds the token of `--token` or `--metrics-token` to an edit. Only its hash is stored. */
-import { jsonObject } from "../../../client/report/json-schema.ts";
-import { digestOfToken, newToken } from "../../../crypto/auth/page-token.ts";
+import type { ClusterDirectory } from "../../../kernel/client/setup/files/applied-state.ts";
+import { appendLines, type Files, withFile } from "../../../kernel/client/setup/files/managed-files.ts";
+import { jsonObject } from "../../client/report/json-schema.ts";
+import type { Reporter } from "../../client/report/reporter.ts";
+import { digestOfToken, newToken } from "../../crypto/auth/page-token.ts";
 import {
   formatTokenLine,
   PAGE_TOKENS_FILE,
   parseTokens,
-} from "../../../daemon/config/credentials/tokens-file.ts";
-import type { Reporter } from "../../../client/report/reporter.ts";
-import type { ClusterDirectory } from "../directory/cluster-directory.ts";
-import { appendLines, withFile } from "../directory/managed-files.ts";
-import { fail } from "../failure.ts";
-import type { SetupCommand } from "../session.ts";
+} from "../../daemon/config/credentials/tokens-file.ts";
+import { fail } from "./failure.ts";
 
-export type NewToken = { readonly directory: ClusterDirectory; readonly print: () => void };
+export type NewToken = { readonly source: Files; readonly print: () => void };
 
 export function createToken(
-  command: SetupCommand,
+  command: { readonly token: string | null; readonly metricsToken: string | null },
   directory: ClusterDirectory,
   reporter: Reporter,
 ): NewToken | null {
@@ -31,10 +30,7 @@ export function createToken(
   const [token, kind] = [newToken(), command.token === null ? "metrics" : "pages"] as const;
   const line = formatTokenLine({ name, kind, digest: digestOfToken(token) });
   return {
-    directory: {
-      ...directory,
-      source: withFile(directory.source, PAGE_TOKENS_FILE, appendLines(text, [line])),
-    },
+    source: withFile(directory.source, PAGE_TOKENS_FILE, appendLines(text, [line])),
     print() {
       reporter.note(`The token ${name} is shown only once:`);
       reporter.data(token, jsonObject("setup_token", { name, kind, token }));

@@ -1,0 +1,126 @@
+/** Performs the steps that validate and write an edit. */
+import { describeGrant, fileOf, PEERS_NAME } from "../../../../kernel/client/setup/files/grants.ts";
+import { changedNames, type Files } from "../../../../kernel/client/setup/files/managed-files.ts";
+import {
+  CONFIG_DIRECTORY,
+  DROP_IN_FILE,
+  editedFilesOf,
+  POLKIT_RULE_FILE,
+  RECORD_FILE,
+} from "../../../../kernel/client/setup/hosts/host.ts";
+import { compareReleases } from "../../../../kernel/client/setup/install/program-choice.ts";
+import type { StepOf } from "../../../../kernel/client/setup/steps.ts";
+import { fail } from "../failure.ts";
+import type { ConnectedServer } from "../machine.ts";
+import { reportStep } from "../progress.ts";
+import { lastLinesOf, type ShellStep } from "../remote-shell.ts";
+import { commitSteps, joinSteps, stepsOf } from "../server-files.ts";
+import { accessStepsOf, baseDirectoriesOf, checkRequirements, creationStepsOf } from "../server-layout.ts";
+import { forEachServer, saveDirectory, type Session } from "../session.ts";
+
+/** Applications would keep reading the old directory, which no deployment updates any more. */
+async function refuseLiveMove({ shell, state, label }: ConnectedServer, after: Files): Promise<void> {
+  const wanted = baseDirectoriesOf(after);
+  for (const {
+    name,
+    roots: [root],
+  } of state.isRunning ? baseDirectoriesOf(state.files) : []) {
+    const file = `configs/${name}.yaml`;
+    const moves =
+      wanted.some((each) => each.name === name && each.roots[0] !== root) &&
+      !editedFilesOf(state).includes(file);
+    if (moves && (await shell.attempt(["has_content", root])).ok)
+      fail(
+        "invalid_configuration",
+        label,
+        `${file} changes \`directory\`, but ${root} has deployed files, which would no longer be updated: restore the line, or see "Move a base directory" in docs/cluster.md`,
+      );
+  }
+}
+
+/** Lets each server's own program check its new files, which also detects a setting that is too new for it. */
+export function validateUpdates({ updates }: StepOf<"validate">, session: Session): Promise<void> {
+  return forEachServer(updates, session, async (server, { before, after, changes }) => {
+    const { shell, state, label } = server;
+    await refuseLiveMove(server, after);
+    await checkRequirements(shell, before, after, (path) =>
+      after.has(path.replace(`${CONFIG_DIRECTORY}/`, "")),
+    );
+    const steps = [
+      ...creationStepsOf(before, after).map((step): ShellStep => ["for_check", ...step]),
+      ...stepsOf(new Map([...changes].filter(([path]) => path.startsWith(`${CONFIG_DIRECTORY}/`)))).map(
+        (step): ShellStep => ["in_stage", ...step],
+      ),
+    ];
+    const { ok, output } = await shell.attempt(["check_staged", ...joinSteps(steps)]);
+    const hint =
+      compareReleases(state.version, session.version) < 0
+        ? `; its release, ${state.version}, may be too old for a setting, so upgrade it first`
+        : "";
+    if (!ok)
+      fail(
+        "invalid_configuration",
+        label,
+        `the server rejects the new configuration: ${lastLinesOf(output)}${hint}`,
+      );
+  });
+}
+
+export function revokeGrants({ writes }: StepOf<"revoke">, session: Session): Promise<void> {
+  session.hasChanged = true;
+  session.hasRevoked ||= writes.some(({ grants }) =>
+    [...grants.keys()].some((each) => fileOf(each) !== PEERS_NAME),
+  );
+  return forEachServer(writes, session, async (server, { changes, grants }) => {
+    await commitSteps(server, "revoke access", stepsOf(changes));
+    for (const [grant, line] of grants)
+      reportStep(
+        session.reporter,
+        server.label,
+        "revoke",
+        `removed ${describeGrant(grant, line, session.formats)}`,
+      );
+  });
+}
+
+export function saveRevision({ baseline }: StepOf<"save_revision">, session: Session): undefined {
+  const { directory, token } = session;
+  if (directory === null) return;
+  saveDirectory(session, { ...directory, source: token?.source ?? directory.source, baseline });
+  // From now on, this setup or the next is certain to apply the token.
+  if (token?.source !== directory.source) token?.print();
+}
+
+export function configureServers({ updates }: StepOf<"configure">, session: Session): Promise<void> {
+  session.hasChanged = true;
+  return forEachServer(updates, session, (server, { before, after, changes, restarts, unexecutable }) => {
+    const names = [...new Set([...changedNames(before, after), ...unexecutable])];
+    const text = names.length === 0 ? "recording the configuration" : `updating ${names.join(", ")}`;
+    reportStep(session.reporter, server.label, "configure", text);
+    const writes = stepsOf(changes);
+    const recordAt = [...changes.keys()].indexOf(RECORD_FILE);
+    return commitSteps(server, "apply the configuration", [
+      ...(restarts ? [["begin", server.state.pending ?? "upgrade"] as const] : []),
+      ...creationStepsOf(before, after),
+      ...accessStepsOf(before, after),
+      ...writes.slice(0, recordAt),
+      ...unexecutable.map((name): ShellStep => ["chmod", "+x", `${CONFIG_DIRECTORY}/${name}`]),
+      ...(names.includes(DROP_IN_FILE) ? [["systemctl", "daemon-reload"] as const] : []),
+      ...(restarts ? [] : [["reload_service"] as const]),
+      ...writes.slice(recordAt),
+    ]);
+  });
+}
+
+export function updatePolkitRules({ writes }: StepOf<"update_polkit_rule">, session: Session): Promise<void> {
+  session.hasChanged = true;
+  return forEachServer(writes, session, (server, { changes }) => {
+    reportStep(
+      session.reporter,
+      server.label,
+      "configure",
+      `updating ${POLKIT_RULE_FILE} for release ${session.version}`,
+    );
+    return commitSteps(server, "update the polkit rule", stepsOf(changes));
+  });
+}

@@ -1,0 +1,129 @@
+/**
+ * Plans the steps that write an edit to the servers.
+ *
+ *   revoke on every reachable server -> validate everywhere -> record the revision locally -> write and reload
+ *
+ * The local record comes first, so that a checkout descends from every server that an interrupted setup has reached. A
+ * server's record comes last, so that the next setup repeats a reload that has failed.
+ */
+import { type Edit, unknownEditsOf } from "../edit/edit.ts";
+import type { ServerRecord } from "../files/applied-state.ts";
+import { type Formats, renderFiles, withGeneratedFiles } from "../files/formats.ts";
+import { grantsOf, PEERS_NAME, withoutGrants } from "../files/grants.ts";
+import { byCodeUnit, changedNames, hashesOf, hashOf, isHook } from "../files/managed-files.ts";
+import { withChanges } from "../hosts/file-changes.ts";
+import {
+  CONFIG_DIRECTORY,
+  DROP_IN_FILE,
+  filesWithPeersOf,
+  GENERATED_FILES,
+  RECORD_FILE,
+  type Server,
+} from "../hosts/host.ts";
+import { createWrite, findSteps, serversOf, type ServerUpdate, type ServerWrite } from "../steps.ts";
+import { addStep, type Draft, scheduled, unscheduled } from "./draft.ts";
+
+export function planRevocations(draft: Draft, { revocations, directory }: Edit): void {
+  const writes = revocations.map(({ server, grants }) => {
+    const { record } = server.state;
+    const before = filesWithPeersOf(server.state);
+    const after = withoutGrants(before, [...grants.keys()], draft.formats);
+    const edited = [PEERS_NAME, ...unknownEditsOf(server, directory, draft.formats)];
+    const hashes = changedNames(before, after)
+      .filter((name) => !edited.includes(name))
+      .map((name) => [name, hashOf(after.get(name))] as const);
+    const write = createWrite(server, before, after, {
+      ...record,
+      generation: record.generation + grants.size,
+      hashes: { ...record.hashes, ...Object.fromEntries(hashes) },
+      revokedSince: [...record.revokedSince, ...grants.keys()],
+    });
+    return { ...write, grants };
+  });
+  addStep(draft, { kind: "revoke", servers: serversOf(writes), writes });
+}
+
+/** Returns null if the server already has the files and the record of the edit. */
+export function updateOf(
+  server: Server,
+  { directory: { source }, revision, generation }: Edit,
+  formats: Formats,
+): ServerUpdate | null {
+  const { files, configuration, hasFailed, isRunning, record } = server.state;
+  const wanted = renderFiles(source, server.address, formats);
+  const generated = GENERATED_FILES.flatMap((path) => {
+    const text = configuration.get(path)?.text;
+    return text == null ? [] : [[path, text] as const];
+  });
+  const [before, after] = [new Map([...files, ...generated]), withGeneratedFiles(wanted, formats)];
+  const changed = changedNames(before, after);
+  const unexecutable = [...after.keys()].filter(
+    (name) => isHook(name) && !/[1357]/.test(configuration.get(`${CONFIG_DIRECTORY}/${name}`)?.mode ?? "755"),
+  );
+  const hashes = hashesOf(wanted);
+  const isRecorded =
+    record.generation === generation && JSON.stringify(record.hashes) === JSON.stringify(hashes);
+  if (changed.length + unexecutable.length === 0 && isRecorded) return null;
+  const served = formats.layoutOf(files).baseDirectories;
+  const movesTrees = formats
+    .layoutOf(wanted)
+    .baseDirectories.some(({ name, roots }) =>
+      served.some((each) => each.name === name && each.roots.join() !== roots.join()),
+    );
+  // An operator may have stopped a server on purpose, but one that has failed may only need the new files.
+  const restarts = hasFailed
+    ? changed.length > 0
+    : isRunning && (movesTrees || changed.includes(DROP_IN_FILE));
+  const next = { ...revision, generation, source: Object.fromEntries(source), hashes, revokedSince: [] };
+  return { ...createWrite(server, before, after, next), restarts, unexecutable };
+}
+
+export const changesFiles = ({ before, after }: ServerWrite): boolean =>
+  changedNames(before, after).length > 0;
+
+export function planConfiguration(draft: Draft, edit: Edit): void {
+  const { roster, formats, request, steps } = draft;
+  const { directory, revision } = edit;
+  const servers = roster.members.filter(({ isLocked }) => isLocked);
+  const updates = servers.flatMap((server) => updateOf(server, edit, formats) ?? []);
+  const unchecked = unscheduled(draft, "validate", serversOf(updates.filter(changesFiles)));
+  // A server cannot check a setting of the release that it has yet to receive.
+  if (!request.isDryRun || scheduled(draft, "upgrade").length === 0)
+    addStep(draft, {
+      kind: "validate",
+      servers: unchecked,
+      updates: updates.filter(({ server }) => unchecked.includes(server)),
+    });
+  const baseline = {
+    ...directory.baseline,
+    ...revision,
+    hashes: hashesOf(directory.source),
+    grants: [...grantsOf(directory.source, formats).keys()].toSorted(byCodeUnit),
+  };
+  if (scheduled(draft, "save_revision").length === 0)
+    steps.push({ kind: "save_revision", servers: [], baseline });
+  addStep(draft, { kind: "configure", servers: serversOf(updates), updates });
+  const marked = servers.filter(
+    (server) =>
+      server.state.pending === "upgrade" ||
+      updates.some((each) => each.server === server && each.restarts && server.state.pending === null),
+  );
+  for (const server of marked)
+    if (
+      !findSteps(steps, "upgrade").some((step) => step.servers[0]?.label === server.label) ||
+      server.state.pending === null
+    )
+      steps.push({ kind: "restart", servers: [server] });
+  if (baseline.imported.length > 0 && servers.length >= roster.listed.length)
+    steps.push({ kind: "save_revision", servers: [], baseline: { ...baseline, imported: [] } });
+}
+
+/** Returns a member as it will be after the planned update, from which a new server then gets its configuration. */
+export function afterUpdate(server: Server, { steps }: Draft): Server {
+  const update = findSteps(steps, "configure")[0]?.updates.find((each) => each.server.label === server.label);
+  if (update === undefined) return server;
+  const configuration = withChanges(server.state.configuration, update.changes);
+  const files = new Map([...update.after].filter(([name]) => !name.startsWith("/")));
+  const record = JSON.parse(configuration.get(RECORD_FILE)?.text ?? "") as ServerRecord;
+  return { ...server, state: { ...server.state, configuration, files, record } };
+}
