@@ -31,7 +31,7 @@ export default defineCommand({
     deployKeyFiles: repeated("--deploy-key <FILE>", "another public key that may deploy to a new cluster"),
     programFiles: repeated(
       "--install <FILE>",
-      "executable or Debian package of this release, to install instead of this program",
+      "executable or Debian package to install instead of this program; one of the previous release downgrades the servers",
     ),
     upgrades: flag("--no-upgrade", "leave the servers that run an older release as they are"),
     waitMs: withDefault(

@@ -13,7 +13,9 @@ import { quoted } from "../../client/report/text-formatting.ts";
 import { isSingleExecutable } from "../../process/executable/runtime.ts";
 import { readHead } from "../../process/io/open-file.ts";
 import { errnoOf, tryOr } from "../../process/io/os-error.ts";
-import { fail } from "./failure.ts";
+import { collectFaults, fail } from "./failure.ts";
+import { parseFields, releaseOf } from "./host-state.ts";
+import type { Machine } from "./machine.ts";
 import { hashOfBytes } from "./server-files.ts";
 
 export type Upload = {
@@ -23,21 +25,28 @@ export type Upload = {
   readonly compressed: Buffer;
 };
 
-export type LocalProgram = Program & { readonly load: () => Promise<readonly Upload[]> };
+export type LocalProgram = Program & {
+  readonly load: () => Promise<readonly Upload[]>;
+  /** The start of a package, which contains its control file. */
+  readonly head?: Buffer;
+};
 
 /** A file to upload, with its path on the host. The content is given, or is that of a local file. */
 type Source = { readonly path: string; readonly mode: string; readonly from: string | Buffer };
 
 const PACKAGE_PATH = "/var/lib/ciruela-setup/ciruela.deb";
 const PACKAGE_EXPANSION = 5;
+const HEAD_BYTES = 262_144;
 const ELF_MACHINE_OFFSET = 18;
+/** The `dist/package.json` that an executable embeds. Unlike `--version`, it can be read on any platform. */
+const EMBEDDED_MANIFEST = /\{"version":"(\d+\.\d+\.\d+(?:-[\w.]+)?)","type":"commonjs"\}/;
 const UNUSED_FILES = /^cache\/|\.(?:map|ts|cc|hh|h|c|md|S|asm|inc)$|(?:^|\/)(?:doc|vendor|lib|musl_\w+)\//;
 const BUILD_DIGITS = 12;
 const directoryOf = (name: string): string => `/usr/local/lib/ciruela/${name}`;
 
 /** A rebuilt program gets a directory of its own, so that it replaces the running one only after its check. */
-export function directoryNameOf(version: string, build: string | null): string {
-  return build === null ? version : `${version}+${build.slice(0, BUILD_DIGITS)}`;
+export function directoryNameOf({ release, build }: Pick<Program, "release" | "build">): string {
+  return build === null ? release : `${release}+${build.slice(0, BUILD_DIGITS)}`;
 }
 
 /** Returns the programs in the order of preference. */
@@ -49,16 +58,16 @@ export function findPrograms(files: readonly string[], version: string): readonl
 function readProgram(file: string, version: string, isGiven: boolean): LocalProgram {
   let head: Buffer;
   try {
-    head = readHead(file, ELF_MACHINE_OFFSET + 2);
+    head = readHead(file, HEAD_BYTES);
   } catch (error) {
     return fail("source", null, `--install ${quoted(file)} cannot be read (${errnoOf(error)})`);
   }
   const name = basename(file);
-  const hashFile = (): string | null => (isGiven ? hashOfBytes(readFileSync(file)) : null);
+  const content = isGiven ? readFileSync(file) : null;
+  const build = content && hashOfBytes(content);
   if (head.toString("latin1").startsWith("!<arch>\ndebian")) {
-    const cpu = CPUS.find(({ debian }) => name.includes(debian))?.uname ?? null;
-    const program = programOf(name, cpu, [{ path: PACKAGE_PATH, mode: "644", from: file }]);
-    return { ...program, kind: "package", build: hashFile(), bytes: program.bytes * PACKAGE_EXPANSION };
+    const program = programOf(name, version, null, [{ path: PACKAGE_PATH, mode: "644", from: file }]);
+    return { ...program, kind: "package", build, head, bytes: program.bytes * PACKAGE_EXPANSION };
   }
   const isElf = head.length > ELF_MACHINE_OFFSET + 1 && head.toString("latin1", 1, 4) === "ELF";
   const cpu = CPUS.find(({ elf }) => isElf && head.readUInt16LE(ELF_MACHINE_OFFSET) === elf);
@@ -68,9 +77,28 @@ function readProgram(file: string, version: string, isGiven: boolean): LocalProg
       null,
       `--install ${quoted(file)} is neither a Debian package nor a Linux executable for x86-64 or arm64`,
     );
-  const build = hashFile();
-  const path = `${directoryOf(directoryNameOf(version, build))}/ciruela`;
-  return { ...programOf(name, cpu.uname, [{ path, mode: "755", from: file }]), build };
+  const release = EMBEDDED_MANIFEST.exec(content?.toString("latin1") ?? "")?.[1] ?? version;
+  const path = `${directoryOf(directoryNameOf({ release, build }))}/ciruela`;
+  return { ...programOf(name, release, cpu.uname, [{ path, mode: "755", from: file }]), build };
+}
+
+/** Lets a host read the release and the processor of a package, because Node.js cannot decompress its control file. */
+export async function identifyPackage(
+  program: LocalProgram,
+  machines: readonly Machine[],
+): Promise<LocalProgram> {
+  if (program.head === undefined) return program;
+  for (const { shell } of machines.filter(({ state }) => state.hasDpkg)) {
+    let output = "";
+    await collectFaults(
+      async () => (output = await shell.run("read the package", ["describe_package"], program.head)),
+    );
+    const field = (name: string): string => parseFields(output)(`${name}:`)[0] ?? "";
+    if (field("Package") !== "ciruela") continue;
+    const cpu = CPUS.find(({ debian }) => debian === field("Architecture"))?.uname ?? null;
+    return { ...program, release: releaseOf(field("Version")) || program.release, cpu };
+  }
+  return program;
 }
 
 /** Returns null if this Node.js cannot run on a server, or the project has not been built. */
@@ -93,7 +121,7 @@ function packOwnProgram(version: string): LocalProgram | null {
     const from = Buffer.from(`#!${home}/node\nrequire("./dist/adapters/${adapter}/main.js");\n`);
     return { path: `${home}/${name}`, mode: "755", from };
   };
-  return programOf(`this client, with Node.js ${process.versions.node}`, cpu.uname, [
+  return programOf(`this client, with Node.js ${process.versions.node}`, version, cpu.uname, [
     { path: `${home}/node`, mode: "755", from: process.execPath },
     ...sourcesIn(dist, `${home}/dist`),
     ...sourcesIn(koffi, `${home}/node_modules/koffi`),
@@ -113,7 +141,12 @@ function sourcesIn(directory: string, target: string): readonly Source[] {
   });
 }
 
-function programOf(name: string, cpu: string | null, sources: readonly Source[]): LocalProgram {
+function programOf(
+  name: string,
+  release: string,
+  cpu: string | null,
+  sources: readonly Source[],
+): LocalProgram {
   const bytes = sources.reduce(
     (sum, { from }) => sum + (typeof from === "string" ? statSync(from).size : from.length),
     0,
@@ -125,7 +158,7 @@ function programOf(name: string, cpu: string | null, sources: readonly Source[])
         uploadOf(path, mode, typeof from === "string" ? readFileSync(from) : from),
       ),
     ));
-  return { kind: "executable", name, build: null, cpu, bytes, load };
+  return { kind: "executable", name, release, build: null, cpu, bytes, load };
 }
 
 export async function uploadOf(path: string, mode: string, content: Buffer): Promise<Upload> {

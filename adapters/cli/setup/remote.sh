@@ -131,6 +131,9 @@ put() {
   mv -f "$1.part" "$1"
 }
 
+# Reads the start of a package from the input.
+describe_package() { dpkg-deb -f /dev/stdin Package Version Architecture; }
+
 # The next two steps check what has been uploaded, and print its version.
 check_program() {
   [ -e "$programs/$1/ciruela-server" ] || ln -s ciruela "$programs/$1/ciruela-server"
@@ -139,10 +142,23 @@ check_program() {
 }
 
 check_package() {
-  apt-get install --simulate -qq --no-remove --no-install-recommends $work/ciruela.deb >/dev/null ||
+  apt-get install --simulate -qq --allow-downgrades --no-remove --no-install-recommends $work/ciruela.deb >/dev/null ||
     [ "$(dpkg-query -W -f '${db:Status-Status}' ciruela)" != installed ]
   [ "$(dpkg-deb -f $work/ciruela.deb Package)" = ciruela ]
   dpkg-deb -f $work/ciruela.deb Version
+}
+
+# check_with_upload KIND DIRECTORY lets an uploaded program check the configuration, without installing it.
+check_with_upload() {
+  server=("$programs/$2/ciruela-server")
+  if [ "$1" = package ]; then
+    # Unlike /run and /var, this file system is known to allow programs.
+    unpacked=$programs-unpacked
+    trap 'rm -rf "$unpacked"' EXIT
+    dpkg-deb -x $work/ciruela.deb $unpacked
+    server=("$unpacked/usr/lib/ciruela/node" "$(readlink -f $unpacked/usr/bin/ciruela-server)")
+  fi
+  runuser -u ciruela -- "${server[@]}" --check-config >/dev/null
 }
 
 discard_upload() {
@@ -173,7 +189,7 @@ install_package() {
   export DEBIAN_FRONTEND=noninteractive
   # apt refuses to run after an interrupted dpkg.
   [ -z "$(dpkg --audit ciruela 2>/dev/null)" ] || dpkg --force-confold -i $work/ciruela.deb
-  apt-get install -qy --reinstall --no-remove --no-install-recommends -o DPkg::Lock::Timeout=120 -o Dpkg::Options::=--force-confold $work/ciruela.deb
+  apt-get install -qy --reinstall --allow-downgrades --no-remove --no-install-recommends -o DPkg::Lock::Timeout=120 -o Dpkg::Options::=--force-confold $work/ciruela.deb
   sha256sum <$work/ciruela.deb >$package_hash
 }
 

@@ -28,7 +28,7 @@ import { checkArguments, loadTarget } from "./project-target.ts";
 import { RemoteShell } from "./remote-shell.ts";
 import { connectionOf, type Session, type SetupCommand } from "./session.ts";
 import { printDryRun } from "./steps/confirm.ts";
-import { inspectBuilds, warnAboutStartingServices } from "./steps/install.ts";
+import { inspectBuilds, noteOlderRelease, warnAboutStartingServices } from "./steps/install.ts";
 
 const DEFAULT_TARGET = "production";
 
@@ -187,5 +187,6 @@ async function conclude(plan: Plan, session: Session): Promise<number> {
     );
   if (command.dropsOldKey)
     reporter.note("Give Prometheus the new authority.pem, so that it no longer trusts the old key.");
+  noteOlderRelease(session);
   return status;
 }

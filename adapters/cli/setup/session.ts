@@ -44,9 +44,9 @@ export type Session = CommandContext & {
   /** The name of the target, which need not exist yet. */
   readonly name: string;
   readonly formats: Formats;
-  readonly programs: readonly LocalProgram[];
   readonly givenKeys: readonly DeployKey[];
   readonly token: NewToken | null;
+  programs: readonly LocalProgram[];
   target: SelectedTarget | null;
   directory: ClusterDirectory | null;
   machines: readonly Machine[];

@@ -24,7 +24,12 @@ export type ServerUpdate = ServerWrite & {
   readonly unexecutable: readonly string[];
 };
 
-export type Installation = { readonly server: Server; readonly program: Program | null };
+export type Installation = {
+  readonly server: Server;
+  readonly program: Program | null;
+  /** True if the uploaded program must accept the server's configuration, because it is older than the installed one. */
+  readonly checksConfiguration: boolean;
+};
 export type Join = NewConfiguration & { readonly server: Server };
 
 type StepDetails = {

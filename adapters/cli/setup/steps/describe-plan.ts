@@ -182,24 +182,31 @@ export function describeKeyChange({ servers }: Plan, { command }: Session): read
 }
 
 /** Describes the upgrades and joins, in one line for each server. */
-export function describeInstallations({ steps, roster, servers, edit }: Plan, { version, command }: Session) {
+export function describeInstallations({ steps, roster, servers, edit }: Plan, { command }: Session) {
   const isOther = ({ label }: Server): boolean => !servers.some((each) => each.label === label);
   const hasOtherChanges =
     command.rotatesKey ||
     command.dropsOldKey ||
     (edit?.isPending === true && findSteps(steps, "save_revision").length > 0);
-  return [...servers, ...roster.leaving.filter(isOther)].map(({ label, address }) => {
+  return [...servers, ...roster.leaving.filter(isOther)].map(({ label, address, state }) => {
     const isOwn = ({ server }: { readonly server: Server }): boolean => server.label === label;
     const has = (kind: StepKind): boolean =>
       findSteps(steps, kind).some((step) => step.servers.some((each) => each.label === label));
-    const program =
+    const { program = null, checksConfiguration = false } =
       findSteps(steps, "upload")
         .flatMap(({ installations }) => installations)
-        .find(isOwn)?.program ?? null;
+        .find(isOwn) ?? {};
     const peers = findSteps(steps, "add_peers")[0]?.writes.find(isOwn)?.peers ?? [];
     const operation = has("start") ? "join" : has("upgrade") ? "upgrade" : null;
     const actions = [
-      ...(program === null ? [] : [`install ${version} from ${program.name}`]),
+      ...(program === null
+        ? []
+        : checksConfiguration
+          ? [
+              `check the configuration with ${program.name}`,
+              `downgrade from ${state.version} to ${program.release}`,
+            ]
+          : [`install ${program.release} from ${program.name}`]),
       ...(has("initialise") ? [`configure it as ${address}`] : []),
       ...(operation === null ? [] : [operation === "join" ? "start the server" : "restart the server"]),
       ...(peers.length === 0 ? [] : [`add ${peers.join(", ")} to peers.txt`]),
@@ -214,7 +221,7 @@ export function describeInstallations({ steps, roster, servers, edit }: Plan, { 
         host: label,
         address,
         operation,
-        install: program === null ? null : version,
+        install: program?.release ?? null,
         new_peers: peers,
       },
     };

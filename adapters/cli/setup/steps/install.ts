@@ -3,7 +3,12 @@ import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { STARTING_SERVICES } from "../../../../kernel/boundary/systemd.ts";
 import type { Server } from "../../../../kernel/client/setup/hosts/host.ts";
-import { findFittingProgram, type Program } from "../../../../kernel/client/setup/install/program-choice.ts";
+import {
+  compareReleases,
+  findFittingProgram,
+  type Program,
+  releaseToInstall,
+} from "../../../../kernel/client/setup/install/program-choice.ts";
 import type { Plan } from "../../../../kernel/client/setup/plan/plan-setup.ts";
 import type { StepOf } from "../../../../kernel/client/setup/steps.ts";
 import { formatBytes } from "../../../client/report/text-formatting.ts";
@@ -11,7 +16,7 @@ import { collectFaults, fail, forAll } from "../failure.ts";
 import { releaseOf } from "../host-state.ts";
 import type { ConnectedServer } from "../machine.ts";
 import { checkNetwork, probeNames } from "../network-check.ts";
-import { directoryNameOf, uploadOf } from "../programs.ts";
+import { directoryNameOf, identifyPackage, type LocalProgram, uploadOf } from "../programs.ts";
 import { reportStep, warn } from "../progress.ts";
 import { writeTarget } from "../project-target.ts";
 import { lastLinesOf } from "../remote-shell.ts";
@@ -26,7 +31,7 @@ const WAIT_REPORT_INTERVAL_MS = 10_000;
 
 /** Nothing uses an upload until it is installed, so this is the last check: the program must run on every host. */
 export async function uploadPrograms({ installations }: StepOf<"upload">, session: Session): Promise<void> {
-  const { version, reporter } = session;
+  const { reporter } = session;
   try {
     await forEachServer(installations, session, async (server, installation) => {
       const program = session.programs.find((each) => each === installation.program);
@@ -35,32 +40,49 @@ export async function uploadPrograms({ installations }: StepOf<"upload">, sessio
       const uploads = await program.load();
       const bytes = uploads.reduce((sum, { compressed }) => sum + compressed.length, 0);
       reportStep(reporter, server.label, "upload", `uploading ${program.name} (${formatBytes(bytes)})`);
-      const directory = directoryNameOf(version, program.build);
+      const directory = directoryNameOf(program);
       await shell.run("remove an earlier upload", ["discard_upload", directory]);
       for (const { path, mode, sha256, compressed } of uploads)
         await shell.run(`store ${path}`, ["put", path, mode, sha256], compressed);
       const check = program.kind === "package" ? "check_package" : "check_program";
       const found = releaseOf(await shell.run(`use ${program.name}`, [check, directory]));
-      if (found !== version)
+      if (found !== program.release)
         fail(
           "no_program",
           label,
-          `${program.name} is ${found || "no release of Ciruela"}, but this client is ${version}: use the same release for both`,
+          `${program.name} is ${found || "no release of Ciruela"}, instead of ${program.release}: give an unmodified file of a release`,
         );
+      if (installation.checksConfiguration) await checkOlderRelease(server, program, session);
     });
   } catch (error) {
     await Promise.allSettled(
       installations.flatMap(({ server, program }) =>
         program === null
           ? []
-          : connectionOf(server, session).shell.attempt([
-              "discard_upload",
-              directoryNameOf(version, program.build),
-            ]),
+          : connectionOf(server, session).shell.attempt(["discard_upload", directoryNameOf(program)]),
       ),
     );
     throw error;
   }
+}
+
+async function checkOlderRelease(
+  { shell, label }: ConnectedServer,
+  program: Program,
+  session: Session,
+): Promise<void> {
+  reportStep(session.reporter, label, "upload", `checking the configuration with ${program.release}`);
+  const { ok, output } = await shell.attempt(["check_with_upload", program.kind, directoryNameOf(program)]);
+  if (ok) return;
+  const remedy =
+    session.directory === null
+      ? "change it on the server"
+      : `change it in ${session.directory.path}, and add --yes to apply that edit first`;
+  fail(
+    "invalid_configuration",
+    label,
+    `${program.release} rejects the configuration (${lastLinesOf(output)}): see "Downgrades" in docs/migrate.md, ${remedy}`,
+  );
 }
 
 export async function upgradeMember(
@@ -150,24 +172,26 @@ async function install(
   operation: "join" | "upgrade",
   session: Session,
 ): Promise<void> {
-  const { version, reporter } = session;
+  const { reporter } = session;
   session.hasChanged = true;
   const { shell, state } = server;
   await shell.run("mark the host", ["begin", operation]);
   if (program !== null) {
+    const { release } = program;
+    const order = compareReleases(state.version, release);
     reportStep(
       reporter,
       server.label,
       "install",
       state.version === ""
-        ? `installing ${version}`
-        : state.version === version
-          ? `installing another build of ${version}`
-          : `upgrading from ${state.version} to ${version}`,
+        ? `installing ${release}`
+        : order === 0
+          ? `installing another build of ${release}`
+          : `${order < 0 ? "upgrading" : "downgrading"} from ${state.version} to ${release}`,
     );
     await shell.run(`install ${program.name}`, [
       program.kind === "package" ? "install_package" : "install_program",
-      directoryNameOf(version, program.build),
+      directoryNameOf(program),
     ]);
     server.build = program.build;
   }
@@ -273,9 +297,22 @@ async function awaitCatchUp(
   }
 }
 
-/** Reads which build each server has, if `--install` gives one to compare it with. */
-export function inspectBuilds({ machines, programs }: Session): Promise<void> {
-  return forAll(machines, async (machine) => {
+export function noteOlderRelease(session: Session): void {
+  const { version, reporter } = session;
+  const release = releaseToInstall(session);
+  if (compareReleases(release, version) < 0)
+    reporter.note(
+      `This client's next \`ciruela setup\` upgrades the servers to ${version}. Add --no-upgrade to stay on ${release}.`,
+    );
+}
+
+/** Identifies the packages of `--install`, and reads which build each server has if there is a file to compare it with. */
+export async function inspectBuilds(session: Session): Promise<void> {
+  const { machines } = session;
+  const programs: LocalProgram[] = [];
+  for (const each of session.programs) programs.push(await identifyPackage(each, machines));
+  session.programs = programs;
+  await forAll(machines, async (machine) => {
     const program = findFittingProgram(machine, programs);
     if (program?.build == null || machine.state.version === "") return;
     await collectFaults(async () => {

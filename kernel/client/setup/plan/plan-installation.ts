@@ -1,5 +1,5 @@
 /**
- * Plans upgrades and joins:
+ * Plans upgrades and joins. A downgrade takes the steps of an upgrade.
  *
  *   check -> upload everywhere -> upgrade one member at a time -> start the new servers -> list them once they have caught up
  *
@@ -16,10 +16,26 @@ import {
   compareReleases,
   findFittingProgram,
   findProgramFault,
+  findReleaseFault,
+  needsDowngrade,
   needsProgram,
+  releaseToInstall,
 } from "../install/program-choice.ts";
 import { createWrite, findSteps, type Installation, type Join, serversOf } from "../steps.ts";
 import { addStep, type Draft, type Outcome, scheduled, unscheduled } from "./draft.ts";
+
+/** The last release that generated `earlierPolkitRule`. */
+const EARLIER_RULE_RELEASE = "1.0.0-alpha.5";
+
+/**
+ * An upgrade precedes the edit, which may need the new release. A downgrade follows it, because it may remove a setting
+ * that the older release rejects. But a server whose installation is incomplete cannot validate the edit.
+ */
+export function installsBeforeEdit({ request }: Draft, members: readonly Server[]): boolean {
+  return members.some((each) => needsDowngrade(each, request))
+    ? members.some(({ state }) => state.isHalfInstalled)
+    : request.upgrades && members.some((each) => needsProgram(each, request));
+}
 
 /** Plans the checks and uploads for all of `servers`, and the upgrades of its members. Any fault cancels all changes. */
 export function planUpgrades(draft: Draft, servers: readonly Server[]): Outcome {
@@ -39,6 +55,8 @@ export function planUpgrades(draft: Draft, servers: readonly Server[]): Outcome 
   }
   const { joins, faults } = prepareJoins(draft, servers);
   const needy = servers.filter((each) => needsProgram(each, request));
+  const unusable = needy.length === 0 ? null : findReleaseFault(request);
+  if (unusable !== null) return [unusable];
   const refusals = [...needy.flatMap((each) => findProgramFault(each, servers, request) ?? []), ...faults];
   if (refusals.length > 0) return refusals;
   if (unscheduled(draft, "check_requirements", servers).length > 0)
@@ -75,6 +93,7 @@ function installationOf(server: Server, { request }: Draft): Installation {
   return {
     server,
     program: needsProgram(server, request) ? (findFittingProgram(server, request.programs) ?? null) : null,
+    checksConfiguration: isMember(server) && needsDowngrade(server, request),
   };
 }
 
@@ -149,13 +168,16 @@ export function planJoins(draft: Draft, servers: readonly Server[]): void {
 /**
  * Rewrites the polkit rule of an earlier release, which granted fewer commands for the same services. This is part of an
  * upgrade and needs no confirmation, so it leaves a rule alone that is not exactly what setup has generated.
+ * A downgrade keeps the current rule, which includes every command of the earlier one.
  */
 export function planPolkitRules(draft: Draft, servers: readonly Server[]): void {
   const { formats, request } = draft;
   const writes = servers.flatMap((server) => {
     const { files, configuration, version } = server.state;
     const { generated, earlierPolkitRule } = formats.layoutOf(files);
-    const isCurrent = request.upgrades || compareReleases(version, request.version) >= 0;
+    const isCurrent =
+      (request.upgrades && compareReleases(releaseToInstall(request), EARLIER_RULE_RELEASE) > 0) ||
+      compareReleases(version, request.version) >= 0;
     if (configuration.get(POLKIT_RULE_FILE)?.text !== earlierPolkitRule || !isCurrent) return [];
     const before = new Map([[POLKIT_RULE_FILE, earlierPolkitRule]]);
     return createWrite(

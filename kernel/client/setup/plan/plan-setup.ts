@@ -16,12 +16,11 @@ import { planRepair } from "../hosts/cluster-keys.ts";
 import type { Server } from "../hosts/host.ts";
 import { isMember } from "../hosts/membership.ts";
 import { findMissedServers, type Roster, takeRoster } from "../hosts/roster.ts";
-import { needsProgram } from "../install/program-choice.ts";
 import { findSteps, type Step } from "../steps.ts";
 import { planConsent } from "./consent.ts";
 import { addStep, type Draft, type Outcome, scheduled, type SetupState, unscheduled } from "./draft.ts";
 import { afterUpdate, planConfiguration, planRevocations } from "./plan-edit.ts";
-import { planJoins, planPolkitRules, planUpgrades } from "./plan-installation.ts";
+import { installsBeforeEdit, planJoins, planPolkitRules, planUpgrades } from "./plan-installation.ts";
 import { planKeyChange, planKeyRepair, planPin } from "./plan-keys.ts";
 import { planRetirement, planServerList } from "./plan-removal.ts";
 
@@ -80,15 +79,14 @@ function clusterOf(draft: Draft, applies: boolean): readonly Server[] {
 
 /** @param edit null if this run applies none */
 function planChanges(draft: Draft, edit: Edit | null, hosts: readonly Server[]): Outcome {
-  const { roster, request } = draft;
+  const { roster } = draft;
   const unavailable = findMissedServers(roster);
   if (edit !== null) planRevocations(draft, edit);
   if (edit !== null && edit.obstacles.length > 0) return [...edit.obstacles, ...unavailable];
   const stranded = planRepairs(draft);
   if (edit !== null) {
     const established = roster.members.filter(({ state }) => state.pending !== "join");
-    const upgrades =
-      unavailable.length === 0 && request.upgrades && established.some((each) => needsProgram(each, request));
+    const upgrades = unavailable.length === 0 && installsBeforeEdit(draft, established);
     const faults = upgrades ? planUpgrades(draft, established) : [];
     if (faults.length > 0) return faults;
     planConfiguration(draft, edit);

@@ -21,13 +21,21 @@ import {
   mergeConfiguration,
 } from "../../../../../kernel/client/setup/install/configuration.ts";
 import { compareReleases } from "../../../../../kernel/client/setup/install/program-choice.ts";
+import { installsBeforeEdit } from "../../../../../kernel/client/setup/plan/plan-installation.ts";
 import { planSetup } from "../../../../../kernel/client/setup/plan/plan-setup.ts";
 import { readFileSync } from "node:fs";
 
 const BLANK = parseHostState(
   "system Linux\ncpu x86_64\nlibc glibc 2.36\nsystemd yes\ndpkg yes\nfree 1000000",
 );
-const EXECUTABLE = { kind: "executable", name: "own", build: null, cpu: "x86_64", bytes: 1 };
+const EXECUTABLE = {
+  kind: "executable",
+  name: "own",
+  release: "2.0.0",
+  build: null,
+  cpu: "x86_64",
+  bytes: 1,
+};
 const PACKAGE = { ...EXECUTABLE, kind: "package", name: "deb" };
 const formats = createFormats();
 const configuration = createConfiguration(
@@ -64,7 +72,9 @@ function plan(machines, options = {}) {
       [
         kind,
         ...servers.map(({ label }) => label),
-        ...(installations?.map(({ program }) => program.name) ?? []),
+        ...(installations?.map(
+          ({ program, checksConfiguration }) => `${program.name}${checksConfiguration ? "+check" : ""}`,
+        ) ?? []),
         ...new Set(writes?.flatMap(({ peers }) => peers)),
       ].join(" "),
     );
@@ -219,6 +229,66 @@ describe("the plan", () => {
       "initialise web1",
       "initialise web2",
     ]);
+  });
+});
+
+describe("a file of another release", () => {
+  const fileOf = (release, program = EXECUTABLE) => ({ ...program, name: "file", release, build: "hash" });
+  const giving = (...given) => ({ programs: [...given, EXECUTABLE] });
+  const older = giving(fileOf("1.0.0"));
+  const downgraded = (n, state) => ({ ...member(n, { version: "1.0.0", ...state }), build: "hash" });
+
+  test.each([true, false])(
+    "is uploaded everywhere before one server is downgraded (upgrades: %s)",
+    (upgrades) => {
+      expect(plan([member(1), member(2)], { ...older, upgrades })).toEqual([
+        "upload web1 web2 file+check file+check",
+        "upgrade web1",
+        "upgrade web2",
+      ]);
+    },
+  );
+
+  test("finishes the interrupted server first, and then has nothing to do", () => {
+    expect(plan([member(1), downgraded(2, { pending: "upgrade" })], older)).toEqual([
+      "upload web1 file+check",
+      "upgrade web2",
+      "upgrade web1",
+    ]);
+    expect(plan([downgraded(1), downgraded(2)], older)).toEqual([]);
+  });
+
+  test("is also installed on a new server, for which the client's own program never substitutes", () => {
+    const peers = ["web1"];
+    expect(plan([blank(2), downgraded(1, { peers })], older)).toContain("upload web2 file");
+    expect(() => plan([blank(2, { cpu: "aarch64" }), downgraded(1, { peers })], older)).toThrow(
+      /--install ciruela-1.0.0-linux-arm64/,
+    );
+    expect(() => plan([member(1)], giving(fileOf("1.0.0", PACKAGE)))).toThrow(
+      /--install ciruela-1.0.0-linux-x64/,
+    );
+  });
+
+  test.each([
+    [["3.0.0"], "2.0.0", /file is 3.0.0, but this client is 2.0.0/],
+    [["1.0.0-alpha.4"], "2.0.0", /nothing older than 1.0.0-alpha.5.*"Downgrades"/],
+    [["1.0.0", "2.0.0"], "2.0.0", /files of one release/],
+    [["1.0.0"], "3.0.0", /web1 has 3.0.0: use a client of that release/],
+  ])("is refused if it has %j and the server has %s", (releases, version, message) => {
+    expect(() => plan([member(1, { version })], giving(...releases.map((each) => fileOf(each))))).toThrow(
+      message,
+    );
+  });
+
+  test("follows the edit, unless a server has no working program to validate that", () => {
+    const isFirst = (state, offer) =>
+      installsBeforeEdit({ request: { version: "2.0.0", upgrades: true, ...offer } }, [
+        member(1),
+        member(2, state),
+      ]);
+    expect(isFirst({}, older)).toBe(false);
+    expect(isFirst({ isHalfInstalled: true }, older)).toBe(true);
+    expect(isFirst({ version: "1.0.0" }, giving())).toBe(true);
   });
 });
 
