@@ -32,9 +32,12 @@ export type HttpProxy = {
   readonly label: string;
 };
 
-/** The URL may come from a cloned repository, and `ssh` substitutes the user and host into shell commands (`ProxyCommand`). */
+/**
+ * The URL may come from a cloned repository, and `ssh` substitutes the user and host into shell commands (`ProxyCommand`).
+ * `ssh -G` also prints the IPv4 address of a jump host in brackets.
+ */
 const SSH_URL =
-  /^ssh:\/\/(\w[\w.@-]{0,252}@)?(?:(\w[\w.-]{0,252})|\[([\da-f]*:[\da-f:.]{1,44})\])(?::([1-9]\d{0,4}))?\/?$/i;
+  /^ssh:\/\/(\w[\w.@-]{0,252}@)?(?:(\w[\w.-]{0,252})|\[([\da-f]*:[\da-f:.]{1,44}|\d{1,3}(?:\.\d{1,3}){3})\])(?::([1-9]\d{0,4}))?\/?$/i;
 const PORT_MAX = 65_535;
 
 /** As in curl, a URL without a scheme means `http://`. The `detail` of an error completes "the proxy ...". */

@@ -1,8 +1,8 @@
 /**
  * Opens TCP connections with the user's own `ssh -W`.
  *
- * `ssh` does not report that a tunnel is open, and a server never sends first. So a second `ssh -W` without input probes
- * the same address at the same time. The server closes that connection, and the exit status shows whether it was reached.
+ * `ssh` does not report that a tunnel is open, and a server never sends first. So a second `ssh -W` probes the same address
+ * at the same time. It sends a request, because a forwarder on the way may not pass on the end of its input.
  */
 import type { ChildProcessWithoutNullStreams } from "node:child_process";
 import type { Socket } from "node:net";
@@ -21,6 +21,8 @@ const OPEN_TIMEOUT_MS = CAN_SHARE_LOGIN ? 5_000 : 15_000;
 const TIMEOUT_MEMORY_MS = 3_000;
 /** Servers report addresses, and `ssh -W` would also accept the path of a Unix socket. */
 const TCP_ADDRESS = /^(?:\w[\w.-]*|\[[\da-f:.]+\]):\d+$/i;
+/** Every server responds to this without doing any work. */
+const PROBE_REQUEST = "OPTIONS * HTTP/1.0\r\n\r\n";
 
 const recentTimeouts = new Map<string, Error>();
 /** Without a shared login, four tunnels open at a time. By default, sshd drops logins once ten are in progress. */
@@ -83,20 +85,24 @@ async function forward(
   if (lost?.aborted === true) cancel();
   lost?.addEventListener("abort", cancel);
   destroyOnAbort(socket, signal);
+  probe.stdin.write(PROBE_REQUEST);
+  const { stdout } = probe;
+  stdout.once("data", () => stopSsh(probe));
   const { ok, stderr } = await resultOf(probe, signal);
   cancelTimeout();
-  if (ok && socket.writable) return socket;
+  if ((ok || stdout.readableDidRead) && socket.writable) return socket;
   socket.destroy();
-  const cause = probe.killed
+  const isSilent = probe.killed && !stdout.readableDidRead;
+  const cause = isSilent
     ? `no response within ${OPEN_TIMEOUT_MS / 1_000} s`
     : summariseMessages(login.readLog().slice(logStart) || stderr || "the connection was closed");
-  const obstacle = probe.killed
+  const obstacle = isSilent
     ? "no firewall blocks the proxy"
     : "sshd allows it (AllowTcpForwarding, PermitOpen)";
   const error = new Error(
     `the proxy ${login.host.label} cannot reach ${address} (${cause}); check that ciruela-server is running there, and that ${obstacle}`,
   );
-  if (probe.killed && signal?.aborted !== true && lost?.aborted !== true) {
+  if (isSilent && signal?.aborted !== true && lost?.aborted !== true) {
     recentTimeouts.set(route, error);
     setTimeout(() => recentTimeouts.delete(route), TIMEOUT_MEMORY_MS).unref();
   }

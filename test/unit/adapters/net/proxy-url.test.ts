@@ -27,11 +27,12 @@ test.each([
 });
 
 test("keeps the case and the users of SSH alternatives", () => {
-  const url = "ssh://Jump_1 ssh://me@corp@web1:2222 ssh://[::1]";
+  const url = "ssh://Jump_1 ssh://me@corp@web1:2222 ssh://[::1] ssh://me@[10.0.0.1]:22";
   const hosts = [
     { destination: "Jump_1", port: null },
     { destination: "me@corp@web1", port: 2222 },
     { destination: "::1" },
+    { destination: "me@10.0.0.1", port: 22 },
   ];
   expect(parseProxyUrl(url)).toMatchObject({ value: { hosts, credentials: null } });
   expect(proxyWithoutCredentials(url)).toBe(url);

@@ -20,6 +20,7 @@ case "$*" in
       *) : >master ;;
     esac ;;
   *"-W stopped:1"*) echo refused >&2; exit 255 ;;
+  *"-W forwarder:1"*) read -r _ && echo hello; exec sleep 600 ;;
   *) test -e master && exec cat ;;
 esac`;
 
@@ -37,10 +38,10 @@ function useProxy(url: string) {
   });
   async function echo(address = "web1:1"): Promise<string> {
     const socket = await openTunnel(address as Address, proxy, undefined, false);
-    socket.write("hello");
+    socket.write("hello\n");
     const [data] = await once(socket, "data");
     socket.resetAndDestroy();
-    return String(data);
+    return String(data).trim();
   }
   const logins = () => readFileSync(join(directory, "logins"), "utf8").trim().split("\n");
   return { echo, logins, endMaster: () => rmSync(join(directory, "master")) };
@@ -66,4 +67,8 @@ test("reports a failed login without repeating it at once", async () => {
   await expect(echo()).rejects.toThrow("cannot log in to the proxy ssh://denied (Permission denied)");
   await expect(echo()).rejects.toThrow("cannot log in");
   expect(logins()).toHaveLength(1);
+});
+
+test("opens a tunnel through a forwarder that does not pass on the end of the input", async () => {
+  expect(await useProxy("ssh://before-forwarder").echo("forwarder:1")).toBe("hello");
 });
