@@ -1,7 +1,15 @@
 /** Runs commands and the library through `--proxy ssh://`, with the real ssh and sshd. */
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { build } from "../support/ensure-built.ts";
 import { collectOutput, type Environment, until } from "../support/rig/child-processes.ts";
@@ -12,7 +20,7 @@ import { checkedPid } from "../support/rig/process-ids.ts";
 import { CLIENT_PROGRAM } from "../support/rig/server-config.ts";
 import { configureSshClient, startSshServer } from "./rig/ssh-server.ts";
 
-const [OPEN, JUMP, STRICT, FROZEN, ABSENT] = [4, 11, 12, 13, 14];
+const [OPEN, JUMP, STRICT, FROZEN, ABSENT, SHELL] = [4, 11, 12, 13, 14, 15];
 const PATH_OPTION = ["-d", "/site/current"];
 const CONTENT = randomBytes(8_000_000).toString("base64");
 /** The rig's own directory is too long for a socket, and the client would use /tmp itself. */
@@ -30,18 +38,24 @@ beforeAll(async () => {
   }
   rig.configure(OPEN, []);
   await rig.startAll(4);
+  writeFileSync(rig.path("shell-keys"), rig.publicKey);
   sshds = [
     await startSshServer(rig, JUMP),
     await startSshServer(rig, STRICT, "AllowTcpForwarding=no"),
     await startSshServer(rig, FROZEN),
+    await startSshServer(rig, SHELL, "MaxSessions=1", `AuthorizedKeysFile=${rig.path("shell-keys")}`),
   ];
   sshds[2]?.process.signal("SIGSTOP");
   const PATH = configureSshClient(
     rig,
-    `Host Jump unknown own inner\nHostName ${rig.addressOf(JUMP)}
+    `Host Jump unknown own inner generous\nHostName ${rig.addressOf(JUMP)}
 Host unknown\nUserKnownHostsFile /dev/null
 Host own\nControlPath ${rig.path("own")}
-Host inner\nProxyJump Jump`,
+Host inner\nProxyJump Jump
+Host shell hidden\nHostName ${rig.addressOf(SHELL)}
+Host hidden\nProxyCommand false
+Host shell hidden generous
+ForwardAgent yes\nPermitLocalCommand yes\nLocalCommand touch ${rig.path("ran")}\nStdinNull yes\nSessionType none`,
   );
   environment = {
     PATH,
@@ -137,6 +151,28 @@ test("skips the alternatives that are down", async () => {
 
 test("follows ProxyJump", async () => {
   await expectLogins(2, ["status", "--proxy", "ssh://inner", rig.addressOf(1)]);
+});
+
+test("overrides StdinNull", async () => {
+  await expectLogins(1, ["status", "--proxy", "ssh://generous", rig.addressOf(1)]);
+});
+
+test.each([
+  ["shell", 0],
+  ["hidden", 1],
+])("setup's shell on the host %s gets no agent, and logs in to the proxy %i times", async (host, logins) => {
+  const program = `const { RemoteShell } = await import("./adapters/cli/setup/remote-shell.ts");
+    for (const each of [1, 2]) {
+      const shell = new RemoteShell("${host}", "${urlOf(ABSENT)} ssh://generous");
+      console.log(await shell.run("print", ["eval", "echo agent:$SSH_AUTH_SOCK"]));
+      shell.close();
+    }`;
+  const before = countLogins();
+  const env = rig.environment({ ...environment, CIRUELA_PROXY: undefined });
+  const node = [process.execPath, "--import=tsx", "--input-type=module", "-e", program];
+  const ended = await collectOutput(spawn("ssh-agent", node, { env }));
+  expect(ended, ended.stderr).toMatchObject({ status: 0, stdout: "agent:\nagent:\n" });
+  expect([countLogins() - before, existsSync(rig.path("ran"))]).toEqual([logins, false]);
 });
 
 test("uses the user's own master, and leaves it running", async () => {

@@ -31,6 +31,7 @@ export type DiscoveryOptions = {
   /** The addresses to start from. */
   readonly entryPoints: readonly string[];
   readonly fingerprints: readonly string[];
+  readonly proxy: string | null;
   readonly locks: boolean;
   readonly onInspected: (machine: Machine) => void;
 };
@@ -60,7 +61,7 @@ export async function discoverMachines(
   const limit = isatty(0) ? 1 : undefined;
 
   async function connect(destination: string, names: string[], isNamed: boolean): Promise<void> {
-    const shell = new RemoteShell(destination);
+    const shell = new RemoteShell(destination, options.proxy);
     shells.push(shell);
     const field = parseFields(await shell.run("identify the host", ["identify"]));
     const [user, clientAddress = "", machineId = "", boot] = ["user", "client", "machine", "boot"].map(

@@ -40,6 +40,7 @@ export function parseHostState(output: string): HostState {
     version: releaseOf(one("version")),
     isHalfInstalled: one("broken") !== "",
     pending: OPERATIONS.find((each) => each === one("pending")) ?? null,
+    lockOwner: one("owner"),
     isRunning: ["active", "reloading"].includes(one("service")),
     hasFailed: one("service") === "failed",
     isMasked: one("enabled").startsWith("masked"),

@@ -2,11 +2,23 @@
  * A root shell on a host, over one connection of the user's own `ssh`. It runs the steps of `remote.sh` one at a time.
  *
  * One connection means one authentication. It also holds the host's lock, which is released when this process dies.
+ * If the user's own route to the host fails, the connection uses the project's SSH proxy as a jump host.
  */
-import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+import type { ChildProcessWithoutNullStreams } from "node:child_process";
 import { randomBytes } from "node:crypto";
+import { hostname, userInfo } from "node:os";
 import { createInterface } from "node:readline";
 import { singleQuote } from "../../../kernel/core/base/shell-quote.ts";
+import { parseProxyUrl, type SshProxy } from "../../net/proxy/proxy-url.ts";
+import {
+  CAN_SHARE_LOGIN,
+  configuredLogin,
+  jumpOptionsOf,
+  sharedLogin,
+  isLoggedIn,
+} from "../../net/proxy/ssh-login.ts";
+import { asOptions, spawnSsh } from "../../net/proxy/ssh-process.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 import { readUtf8 } from "../../process/io/utf8-file.ts";
 import { fail } from "./failure.ts";
 import { AUDIT_DESCRIPTOR, findSudoAccess, rootShellScript, withoutPrompts } from "./sudo.ts";
@@ -15,63 +27,89 @@ import { AUDIT_DESCRIPTOR, findSudoAccess, rootShellScript, withoutPrompts } fro
 export type ShellStep = readonly [string, ...string[]];
 export type StepResult = { readonly ok: boolean; readonly output: string };
 type Response = { readonly status: number; readonly output: string };
+type Connection = {
+  readonly ssh: ChildProcessWithoutNullStreams;
+  readonly lines: AsyncIterator<string>;
+  readonly closed: Promise<unknown>;
+  stderr: string;
+};
 
-const SSH_OPTIONS = [
-  "-T",
-  "-o",
-  "ConnectTimeout=20",
-  "-o",
-  "ServerAliveInterval=15",
-  "-o",
-  "RemoteCommand=none",
-];
+const SSH_OPTIONS = ["-T", ...asOptions(["ConnectTimeout=20", "ServerAliveInterval=15"])];
+/** The host was reached, so another route would only repeat the prompts, and the failed logins that it may count. */
+const REJECTED_LOGIN = /Permission denied \(|Host key verification failed|Too many authentication failures/;
 const SSH_ERROR_STATUS = 255;
 const NO_INPUT = Buffer.alloc(0);
 const OUTPUT_LINES_SHOWN_MAX = 6;
 const STDERR_LENGTH_MAX = 4_096;
 
+/** The proxies that have reached a host after the user's own route failed. They come first, which saves a timeout per host. */
+const neededProxies = new Set<string>();
+
 export class RemoteShell {
   readonly destination: string;
-  readonly #ssh: ChildProcessWithoutNullStreams;
-  readonly #lines: AsyncIterator<string>;
-  readonly #closed: Promise<unknown>;
+  readonly #proxy: SshProxy | null;
+  /** The first step opens the connection. */
+  #connection: Connection | null = null;
   /** Distinguishes responses from the output of login scripts. */
   readonly #tag = randomBytes(8).toString("hex");
-  #stderr = "";
-  #hasResponded = false;
   #usesSudo = false;
+  #isClosed = false;
 
-  constructor(destination: string) {
+  /** @param proxyUrl the proxy of the target. As for other commands, `CIRUELA_PROXY` overrides it. */
+  constructor(destination: string, proxyUrl: string | null = null) {
     this.destination = destination;
-    this.#ssh = spawn("ssh", [...SSH_OPTIONS, "--", destination, "bash"]);
-    this.#closed = new Promise((resolve) => this.#ssh.once("close", resolve));
-    this.#ssh.on("error", ({ message }) => (this.#stderr = `${message}: install an OpenSSH client`));
-    this.#ssh.stdin.on("error", () => {}); // The end of stdout reports a closed connection.
-    this.#ssh.stderr.on("data", (text: Buffer) => {
-      this.#stderr = (this.#stderr + text.toString()).slice(-STDERR_LENGTH_MAX);
-    });
-    this.#lines = createInterface({ input: this.#ssh.stdout })[Symbol.asyncIterator]();
-    this.#defineSteps();
+    const proxy = parseProxyUrl(process.env["CIRUELA_PROXY"] || (proxyUrl ?? ""));
+    this.#proxy = proxy.ok && proxy.value.kind === "ssh" ? proxy.value : null;
   }
 
-  #defineSteps(): void {
-    // A checkout on Windows may have other line endings.
-    for (const script of ["remote.sh", "configure.sh"])
-      this.#ssh.stdin.write(readUtf8(new URL(script, import.meta.url)).replaceAll("\r", ""));
+  /** Tries each route until the host responds, and returns the connection. */
+  async #connect(): Promise<Connection> {
+    const proxy = this.#proxy;
+    const routes = proxy === null ? [null] : [null, ...routesThrough(proxy)];
+    if (proxy !== null && neededProxies.has(proxy.label)) routes.push(...routes.splice(0, 1));
+    const causes: string[] = [];
+    for (const route of routes) {
+      const options = route === null ? [] : await route().catch((error: Error) => error);
+      if (options instanceof Error) {
+        causes.push(options.message.replace(/;.*/, ""));
+        continue;
+      }
+      const connection = openConnection(this.destination, options);
+      connection.ssh.stdin.write(`printf '\\n%s 0\\n' ${this.#tag}\n`);
+      if ((await this.#readResponse(connection)) !== null) {
+        if (route !== null && proxy !== null) neededProxies.add(proxy.label);
+        return connection;
+      }
+      await connection.closed;
+      causes.push((route === null ? "" : `through ${proxy?.label}: `) + lastLinesOf(connection.stderr));
+      if (REJECTED_LOGIN.test(connection.stderr)) break;
+    }
+    const remedy = `check that \`ssh ${this.destination} bash\` works`;
+    return fail("ssh_failed", this.destination, `cannot log in (${causes.join("; ")}): ${remedy}`);
+  }
+
+  async #open(): Promise<Connection> {
+    this.#connection ??= await this.#connect();
+    if (this.#isClosed) this.close();
+    return this.#connection;
   }
 
   /** @param askPassword returns null if the user cannot be asked */
   async becomeRoot(askPassword: (isRetry: boolean) => string | null): Promise<void> {
     const access = await findSudoAccess((step, input) => this.#call(step, input), askPassword);
     if (!access.ok) return this.#failNotRoot(access.output, access.remedy);
-    this.#ssh.stdin.write(rootShellScript(access.password, `${this.#tag} 0`));
-    if ((await this.#readResponse()) === null) {
-      await this.#closed;
-      if (this.#ssh.exitCode === SSH_ERROR_STATUS) return this.#failClosed();
-      this.#failNotRoot(this.#stderr, "check that `sudo bash` works, and that /dev/shm or /tmp is writable");
+    const connection = await this.#open();
+    connection.ssh.stdin.write(rootShellScript(access.password, `${this.#tag} 0`));
+    if ((await this.#readResponse(connection)) === null) {
+      await connection.closed;
+      if (connection.ssh.exitCode === SSH_ERROR_STATUS) return this.#failClosed(connection);
+      this.#failNotRoot(
+        connection.stderr,
+        "check that `sudo bash` works, and that /dev/shm or /tmp is writable",
+      );
     }
     this.#usesSudo = true;
-    this.#defineSteps();
+    defineSteps(connection);
   }
 
   #failNotRoot(output: string, remedy: string): never {
@@ -85,8 +123,9 @@ export class RemoteShell {
 
   /** Waits for the host's lock. The last step of a killed setup may still hold it. */
   async lock(waitSeconds: number): Promise<boolean> {
-    this.#ssh.stdin.write("open_lock\n");
-    return (await this.attempt(["lock", `${waitSeconds}`])).ok;
+    (await this.#open()).ssh.stdin.write("open_lock\n");
+    const owner = `${tryOr("unknown", () => userInfo().username)}@${hostname()}`;
+    return (await this.attempt(["lock", `${waitSeconds}`, owner])).ok;
   }
 
   async attempt(step: ShellStep, input: Uint8Array = NO_INPUT): Promise<StepResult> {
@@ -95,22 +134,22 @@ export class RemoteShell {
   }
 
   async #call(step: ShellStep, input: Uint8Array): Promise<Response> {
+    const connection = this.#connection ?? (await this.#open());
     // Only the name goes to sudo's log, because the arguments can hold secrets.
     const audit = this.#usesSudo ? `echo ${singleQuote(step[0])} >&${AUDIT_DESCRIPTOR}; ` : "";
     // The braces keep bash from running a line that was cut off.
-    this.#ssh.stdin.write(`{ ${audit}call ${this.#tag} ${input.length} ${quote(step)}; }\n`);
-    this.#ssh.stdin.write(input);
-    return (await this.#readResponse()) ?? this.#failClosed();
+    connection.ssh.stdin.write(`{ ${audit}call ${this.#tag} ${input.length} ${quote(step)}; }\n`);
+    connection.ssh.stdin.write(input);
+    return (await this.#readResponse(connection)) ?? this.#failClosed(connection);
   }
 
   /** Returns null if the connection has ended. */
-  async #readResponse(): Promise<Response | null> {
+  async #readResponse({ lines }: Connection): Promise<Response | null> {
     for (;;) {
-      const line = await this.#lines.next();
+      const line = await lines.next();
       if (line.done === true) return null;
       const [tag, status, output = ""] = line.value.split(" ");
       if (tag !== this.#tag) continue;
-      this.#hasResponded = true;
       return { status: Number(status), output: Buffer.from(output, "base64").toString() };
     }
   }
@@ -121,21 +160,52 @@ export class RemoteShell {
     return ok ? output : fail("step_failed", this.destination, `cannot ${action}: ${lastLinesOf(output)}`);
   }
 
-  async #failClosed(): Promise<never> {
-    await this.#closed;
-    const cause = lastLinesOf(withoutPrompts(this.#stderr));
-    return fail(
-      "ssh_failed",
-      this.destination,
-      this.#hasResponded
-        ? `the SSH connection was lost (${cause})`
-        : `cannot log in (${cause}): check that \`ssh ${this.destination} bash\` works`,
-    );
+  async #failClosed(connection: Connection): Promise<never> {
+    await connection.closed;
+    const cause = lastLinesOf(withoutPrompts(connection.stderr));
+    return fail("ssh_failed", this.destination, `the SSH connection was lost (${cause})`);
   }
 
   close(): void {
-    this.#ssh.stdin.end();
+    this.#isClosed = true;
+    this.#connection?.ssh.stdin.end();
   }
+}
+
+/** Returns functions that log in to the proxy, and return the options for jumping through it. */
+function routesThrough(proxy: SshProxy): readonly (() => Promise<readonly string[]>)[] {
+  if (!CAN_SHARE_LOGIN)
+    return proxy.hosts.map((host) => () => Promise.resolve(jumpOptionsOf(configuredLogin(host))));
+  return [
+    async () => {
+      const current = sharedLogin(proxy, true);
+      // An idle login ends, for example while the user types a password for sudo.
+      const isAlive = await isLoggedIn(await current);
+      return jumpOptionsOf(await (isAlive ? current : sharedLogin(proxy, true, current)));
+    },
+  ];
+}
+
+function openConnection(destination: string, options: readonly string[]): Connection {
+  const ssh = spawnSsh({ destination, port: null }, [...SSH_OPTIONS, ...options], true, "bash");
+  const connection: Connection = {
+    ssh,
+    lines: createInterface({ input: ssh.stdout })[Symbol.asyncIterator](),
+    closed: new Promise((resolve) => ssh.once("close", resolve)),
+    stderr: "",
+  };
+  ssh.on("error", ({ message }) => (connection.stderr = `${message}: install an OpenSSH client`));
+  ssh.stderr.on("data", (text: Buffer) => {
+    connection.stderr = (connection.stderr + text.toString()).slice(-STDERR_LENGTH_MAX);
+  });
+  defineSteps(connection);
+  return connection;
+}
+
+function defineSteps({ ssh }: Connection): void {
+  // A checkout on Windows may have other line endings.
+  for (const script of ["remote.sh", "configure.sh"])
+    ssh.stdin.write(readUtf8(new URL(script, import.meta.url)).replaceAll("\r", ""));
 }
 
 function quote(step: ShellStep): string {

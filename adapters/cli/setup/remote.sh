@@ -14,6 +14,7 @@ programs=/usr/local/lib/ciruela
 work=/var/lib/ciruela-setup
 # The hash of the package file that setup has installed, which dpkg does not record.
 package_hash=/var/cache/ciruela-setup.sha256
+lock_file=/run/ciruela-setup.lock
 
 # call TAG BYTES STEP [ARGUMENT...] runs a step on the next BYTES of input, and prints its status and output as one line.
 call() {
@@ -39,8 +40,20 @@ identify() {
 }
 
 # The shell keeps this file open, and so holds the lock until its connection ends.
-open_lock() { exec 9>>/run/ciruela-setup.lock; }
-lock() { ! has flock || flock --wait "$1" 9; }
+open_lock() { exec 9>>$lock_file; }
+
+# lock SECONDS OWNER
+lock() {
+  ! has flock || flock --wait "$1" 9 || return
+  echo "$$ $2 since $(date -u '+%F %T') UTC" >$lock_file || true
+}
+
+# Names another setup that holds the lock. The text outlives its shell, and an older client takes the lock without writing one.
+lock_owner() {
+  local pid owner
+  read -r pid owner 2>/dev/null <$lock_file || return 0
+  [ "$pid" = $$ ] || [ ! "/proc/$pid/fd/9" -ef $lock_file ] || echo "$owner"
+}
 
 inspect() {
   echo "system $(uname -s)"
@@ -59,6 +72,7 @@ inspect() {
     installed) printf 'installation package\nversion %s\n' "$(dpkg-query -W -f '${Version}' ciruela)" ;;
     *) printf 'installation package\nbroken yes\nversion %s\n' "$(dpkg-query -W -f '${Version}' ciruela)" ;;
   esac
+  echo "owner $(lock_owner)"
   echo "pending $(cat $work/pending 2>/dev/null)"
   echo "service $(systemctl is-active $unit)"
   echo "enabled $(systemctl is-enabled $unit 2>/dev/null)"
@@ -227,10 +241,6 @@ write_file() {
   sync "${1%/*}"
 }
 
-append_peers() {
-  { [ -z "$(tail -c 1 /etc/ciruela/peers.txt)" ] || echo; printf '%s\n' "$@"; } | dd of=/etc/ciruela/peers.txt oflag=append conv=notrunc,fsync ibs=1M obs=1M status=none
-}
-
 enable_service() { systemctl enable --quiet $unit; }
 
 restart() {
@@ -244,4 +254,12 @@ restart() {
 # Prints the response to a health check, which a closed cluster gives without TLS on the loopback interface.
 health() {
   timeout 10 bash -c "exec 3<>/dev/tcp/127.0.0.1/$port && printf 'GET /caught-up HTTP/1.0\r\nHost: localhost\r\n\r\n' >&3 && cat <&3" 2>/dev/null || true
+}
+
+# handshake BASE64 sends a TLS ClientHello to the server, and prints its response in base64, or `stopped`. The alert after
+# the first part makes the server close the connection.
+handshake() {
+  systemctl is-active --quiet $unit || { echo stopped; return; }
+  timeout 10 bash -c 'exec 3<>"/dev/tcp/127.0.0.1/$0" && printf %s "$1" | base64 -d >&3 &&
+    dd bs=64K count=1 status=none <&3 && printf "\25\3\3\0\2\2\50" >&3 && cat <&3' $port "$1" 2>/dev/null | base64 -w0 || true
 }

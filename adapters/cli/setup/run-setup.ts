@@ -145,6 +145,7 @@ async function discover(session: Session, shells: RemoteShell[]): Promise<readon
     servers,
     entryPoints,
     fingerprints,
+    proxy: target?.proxy ?? null,
     locks: !command.dryRun,
     onInspected,
   };

@@ -5,14 +5,21 @@
  * The master runs no remote command, so the account needs no shell. It is stopped when this process exits. If this
  * process is killed, its tunnels close, and `ControlPersist` ends the master.
  */
-import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { isatty } from "node:tty";
 import { tryOr } from "../../process/io/os-error.ts";
 import type { SshHost, SshProxy } from "./proxy-url.ts";
 import { makeSocketDirectory } from "./socket-pair.ts";
-import { cleanUpByExit, resultOf, spawnSsh, sshArguments, summariseMessages } from "./ssh-process.ts";
+import {
+  asOptions,
+  cleanUpByExit,
+  resultOf,
+  runSshSync,
+  spawnSsh,
+  sshArguments,
+  summariseMessages,
+} from "./ssh-process.ts";
 import { raceStaggered } from "./staggered-race.ts";
 
 export type SshLogin = {
@@ -32,7 +39,6 @@ const CONNECT_TIMEOUT_SECONDS = 15;
 /** Applies if a second attempt with prompts follows, which a host that is down would delay. */
 const SHORT_CONNECT_TIMEOUT_SECONDS = 3;
 const LOG_LENGTH_MAX = 65_536;
-const EXIT_TIMEOUT_MS = 2_000;
 /** Commands reconnect quickly, and a host may ban an address after a few failed logins. */
 const BACKOFF_MIN_MS = 5_000;
 const BACKOFF_MAX_MS = 60_000;
@@ -71,6 +77,14 @@ export function configuredLogin(host: SshHost): SshLogin {
   return { host, options: ["-o", "ControlMaster=no"], readLog: () => "", close: () => {} };
 }
 
+/**
+ * Returns the options with which another `ssh` connects through a login. `ProxyJump` would start a process without our
+ * settings. A shell reads the command, but no word needs quoting, because hosts and socket paths are validated.
+ */
+export function jumpOptionsOf({ host, options }: SshLogin): readonly string[] {
+  return asOptions([`ProxyCommand=ssh ${sshArguments(host, [...options, "-W", '"[%h]:%p"']).join(" ")}`]);
+}
+
 /** Alternatives race without prompts, which would garble each other. If all fail, each may prompt in turn. */
 async function logInToAny({ hosts }: SshProxy, mayPrompt: boolean): Promise<SshLogin> {
   /** In the order of failure, so that a host that is down comes last. */
@@ -105,17 +119,16 @@ async function logIn(host: SshHost, timeoutSeconds: number, lost?: AbortSignal):
   const [socket, log] = [join(directory, "master"), join(directory, "log")];
   const readLog = (): string => tryOr("", () => readAndLimit(log));
   const close = cleanUpByExit(() => {
-    if (existsSync(socket))
-      spawnSync("ssh", sshArguments(host, ["-S", socket, "-O", "exit"]), { timeout: EXIT_TIMEOUT_MS });
+    if (existsSync(socket)) runSshSync(sshArguments(host, ["-S", socket, "-O", "exit"]));
     rmSync(directory, { recursive: true, force: true });
   });
   lost?.addEventListener("abort", close);
-  const settings = [
+  const settings = asOptions([
     "ControlMaster=yes",
     `ControlPersist=${IDLE_SECONDS}`,
     `ConnectTimeout=${timeoutSeconds}`,
     "LogLevel=INFO",
-  ].flatMap((setting) => ["-o", setting]);
+  ]);
   const master = spawnSsh(host, ["-f", "-N", "-S", socket, "-E", log, ...settings], lost === undefined);
   // A login may wait for the user, after a request such as to touch a security key.
   if (isatty(2)) master.stderr.on("data", (text: Buffer) => process.stderr.write(text));

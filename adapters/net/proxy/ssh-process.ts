@@ -1,10 +1,11 @@
-/** Runs the user's `ssh` for a proxy. Callers decide from its exit status, and only quote its messages. */
-import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+/** The only module that starts the user's `ssh`, for proxies and for `ciruela setup`. */
+import { type ChildProcessWithoutNullStreams, spawn, spawnSync } from "node:child_process";
 import { dirname } from "node:path";
 import { Writable } from "node:stream";
 import { errnoOf } from "../../process/io/os-error.ts";
 import type { SshHost } from "./proxy-url.ts";
 
+type Destination = Pick<SshHost, "destination" | "port">;
 export type SshResult = { readonly ok: boolean; readonly stderr: string };
 
 /** A project file can name the host, so it gets nothing that the user's configuration grants to interactive sessions. */
@@ -17,6 +18,11 @@ const SETTINGS = [
   "RemoteCommand=none",
   "ServerAliveInterval=5",
 ];
+/** OpenSSH rejects these before 8.7, and `IgnoreUnknown` would replace the user's own list. */
+const NEWER_SETTINGS = ["StdinNull=no", "SessionType=default", "ForkAfterAuthentication=no"];
+/** Windows searches the working directory for programs, and on Linux it would keep a mount busy. */
+const WORKING_DIRECTORY = process.platform === "win32" ? dirname(process.execPath) : "/";
+const SYNC_TIMEOUT_MS = 2_000;
 const STDERR_LENGTH_MAX = 4_096;
 const LINES_SHOWN_MAX = 3;
 /** How long to wait for the rest of an error message. A `ProxyCommand` can keep the pipe open after `ssh` has exited. */
@@ -31,25 +37,43 @@ export function cleanUpByExit(cleanup: () => void): () => void {
   return () => void (cleanups.delete(cleanup) && cleanup());
 }
 
-export function sshArguments({ destination, port }: SshHost, options: readonly string[]): string[] {
-  const settings = SETTINGS.flatMap((setting) => ["-o", setting]);
+export const asOptions = (settings: readonly string[]): string[] => settings.flatMap((each) => ["-o", each]);
+
+let knowsNewerSettings: boolean | undefined;
+
+/** `ssh` uses the first value of a setting, so `options` take precedence. */
+export function sshArguments({ destination, port }: Destination, options: readonly string[]): string[] {
+  knowsNewerSettings ??= runSshSync(["-G", "-F", "none", ...asOptions(NEWER_SETTINGS), "--", "localhost"]);
+  const settings = asOptions([...SETTINGS, ...(knowsNewerSettings ? NEWER_SETTINGS : [])]);
   return [...options, ...settings, ...(port === null ? [] : ["-p", `${port}`]), "--", destination];
 }
 
-/** @param mayPrompt keeps the terminal. Otherwise Ctrl+C spares `ssh`, so that a command can still finish cleanly. */
+/** Runs a command of `ssh` that opens no connection, and returns true if it succeeds. */
+export function runSshSync(words: readonly string[]): boolean {
+  const options = { cwd: WORKING_DIRECTORY, timeout: SYNC_TIMEOUT_MS, windowsHide: true };
+  return spawnSync("ssh", words, { ...options, stdio: "ignore" }).status === 0;
+}
+
+/**
+ * @param mayPrompt keeps the terminal. Otherwise Ctrl+C spares `ssh`, so that a command can still finish cleanly.
+ * @param command runs on the host. It is not stopped when this process exits, but reads the end of its input.
+ */
 export function spawnSsh(
-  host: SshHost,
+  host: Destination,
   options: readonly string[],
   mayPrompt = false,
+  command?: string,
 ): ChildProcessWithoutNullStreams {
-  const ssh = spawn("ssh", sshArguments(host, mayPrompt ? options : [...options, "-o", "BatchMode=yes"]), {
-    // Windows searches the working directory for programs, and on Linux it would keep a mount busy.
-    cwd: process.platform === "win32" ? dirname(process.execPath) : "/",
+  const words = sshArguments(host, mayPrompt ? options : [...options, "-o", "BatchMode=yes"]);
+  const ssh = spawn("ssh", command === undefined ? words : [...words, command], {
+    cwd: WORKING_DIRECTORY,
     detached: !mayPrompt && process.platform !== "win32",
-    windowsHide: true,
+    windowsHide: !mayPrompt, // A hidden process has no console for a prompt.
   });
-  const kill = cleanUpByExit(() => stopSsh(ssh));
-  ssh.on("error", kill).on("exit", kill);
+  if (command === undefined) {
+    const kill = cleanUpByExit(() => stopSsh(ssh));
+    ssh.on("error", kill).on("exit", kill);
+  }
   if (!(ssh.stdin instanceof Writable))
     throw new Error("cannot run ssh: too many open files; raise `ulimit -n`");
   ssh.stdin.on("error", () => {}); // The exit status reports the failure.

@@ -96,7 +96,7 @@ export async function connectTls({
   });
 }
 
-function serverFingerprintOf(socket: TLSSocket): KeyId {
+export function serverFingerprintOf(socket: TLSSocket): KeyId {
   const { raw } = socket.getPeerCertificate();
   return clusterFingerprintOf(new X509Certificate(raw).publicKey.export({ type: "spki", format: "der" }));
 }

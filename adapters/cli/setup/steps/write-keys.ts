@@ -1,8 +1,8 @@
 /** Performs the steps that change the cluster key. */
-import { setTimeout } from "node:timers/promises";
 import { keyEntryOf } from "../../../../kernel/client/setup/hosts/file-changes.ts";
 import { KEY_FILE } from "../../../../kernel/client/setup/hosts/host.ts";
 import type { StepOf } from "../../../../kernel/client/setup/steps.ts";
+import { awaitKeys } from "../await-keys.ts";
 import { reportStep } from "../progress.ts";
 import { commitSteps, stepsOf } from "../server-files.ts";
 import { forEachServer, type Session } from "../session.ts";
@@ -19,5 +19,5 @@ export function writeKeys({ servers, keys }: StepOf<"write_keys">, session: Sess
 }
 
 export function awaitLoadedKeys({ servers }: StepOf<"await_keys">, session: Session): Promise<void> {
-  return forEachServer(servers, session, () => setTimeout(6_000));
+  return forEachServer(servers, session, (server) => awaitKeys(server, server.state.keys, session));
 }

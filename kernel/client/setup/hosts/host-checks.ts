@@ -44,8 +44,8 @@ function findPlatformFault(machine: Host, all: readonly Host[]): Fault | null {
 /** Returns why a reachable host cannot take part, if it is locked or is a stopped member. */
 export function findUnavailability(machine: Host): Fault | null {
   const { state, label: host } = machine;
-  const locked =
-    "another `ciruela setup` is connected to this host: wait for it, or end the process that holds /run/ciruela-setup.lock";
+  const owner = state.lockOwner === "" ? "" : ` (${state.lockOwner})`;
+  const locked = `another \`ciruela setup\` is connected to this host${owner}: wait for it, or end the process that holds /run/ciruela-setup.lock`;
   if (!machine.isLocked) return { reason: "setup_running", host, message: locked };
   // An operator may have stopped it on purpose, for example to restore a backup.
   const isDown = isMember(machine) && !state.isRunning && state.pending === null;

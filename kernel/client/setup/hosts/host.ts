@@ -57,6 +57,8 @@ export type HostState = {
   readonly isHalfInstalled: boolean;
   /** The operation that an earlier setup did not finish. */
   readonly pending: (typeof OPERATIONS)[number] | null;
+  /** Another setup that holds the lock, as `USER@WORKSTATION since TIME`. Empty if there is none, or its client is older. */
+  readonly lockOwner: string;
   readonly isRunning: boolean;
   /** True if the service has ended with an error, rather than being stopped. */
   readonly hasFailed: boolean;

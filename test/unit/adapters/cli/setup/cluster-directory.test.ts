@@ -257,6 +257,7 @@ describe("an edit", () => {
     append("configs/flags.yaml", FLAGS);
     [web(1).isOn, web(2).isLocked] = [false, true];
     await expectRefusal({ yes: true }, "no_majority", /locked 1 of 3/);
+    await expectRefusal({ yes: true }, "no_majority", "connected to this host (bob@laptop since 12:00)");
     web(2).isLocked = false;
     expect(await setup({ yes: true })).toMatchObject({
       status: 69,

@@ -47,6 +47,7 @@ function queriesOf(host, name) {
     inspect: () =>
       [
         `system Linux\ncpu x86_64\nlibc glibc 2.36\nsystemd yes\ninstallation package\nversion ${host.version}`,
+        `owner ${host.isLocked ? "bob@laptop since 12:00" : ""}`,
         `pending ${host.pending}\nservice ${host.service}\nport ${portOf(host)}\naddresses 10.0.0.${name.at(-1)}`,
         ...Array.from(
           host.files,
@@ -59,6 +60,7 @@ function queriesOf(host, name) {
         .map((each) => `${each} ${portOf(world.hosts.get(`web${each.at(-1)}`))} 10.0.0.${each.at(-1)}`)
         .join("\n"),
     private_groups: (...paths) => paths.map((path) => `group ${host.groups.get(path) ?? ""}`).join("\n"),
+    handshake: () => "stopped", // These hosts load a key file at once, so there is nothing to wait for.
     health: () => host.health,
     has_content: () => (host.hasSite ? "" : new Error("")),
     test: () => (host.hasSite ? "" : new Error("")),
@@ -77,7 +79,6 @@ function changesOf(host) {
     write_file: (path, _mode, _owner, content) =>
       host.files.set(path, Buffer.from(content, "base64").toString()),
     remove_file: (path) => host.files.delete(path),
-    append_peers: (...names) => host.edit("peers.txt", (text) => `${text}${names.join("\n")}\n`),
     require_unchanged: (path, hash) =>
       hash ===
         (host.files.has(path) ? createHash("sha256").update(host.files.get(path)).digest("hex") : "") ||

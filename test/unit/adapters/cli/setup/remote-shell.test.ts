@@ -1,7 +1,7 @@
 /** Runs the steps that need no root in a real bash. The `ssh` in `PATH` is a stand-in that stays on this machine. */
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { randomBytes } from "node:crypto";
-import { tmpdir, userInfo } from "node:os";
+import { hostname, tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { hashOf } from "../../../../../kernel/client/setup/files/managed-files.ts";
@@ -10,11 +10,13 @@ import { uploadOf } from "../../../../../adapters/cli/setup/programs.ts";
 import { RemoteShell } from "../../../../../adapters/cli/setup/remote-shell.ts";
 import { until } from "../../../../support/rig/child-processes.ts";
 
-function connect(script = "printf 'Welcome'; exec bash") {
+function connect(script = "printf 'Welcome'; exec bash", proxy = null) {
   const directory = mkdtempSync(join(tmpdir(), "ciruela-shell-"));
-  writeFileSync(join(directory, "ssh"), `#!/bin/bash\n${script}\n`, { mode: 0o755 });
+  writeFileSync(join(directory, "ssh"), `#!/bin/bash\ncd "\${0%/*}"\n[ "$1" != -G ] || exit 0\n${script}\n`, {
+    mode: 0o755,
+  });
   vi.stubEnv("PATH", `${directory}:${process.env["PATH"]}`);
-  const shell = new RemoteShell("web1");
+  const shell = new RemoteShell("web1", proxy);
   onTestFinished(() => {
     shell.close();
     vi.unstubAllEnvs();
@@ -70,6 +72,57 @@ test("reports the message of ssh if the login fails", async () => {
   await expect(shell.run("identify", ["identify"])).rejects.toThrow(
     /cannot log in \(Host key verification failed\)/,
   );
+});
+
+test("forwards no agent, but lets ssh prompt", async () => {
+  const words = await connect('WORDS="$*" exec bash').shell.run("print", ["printenv", "WORDS"]);
+  expect(words).toMatch(/ForwardAgent=no .*StdinNull=no .*-- web1 bash$/);
+  expect(words).not.toContain("BatchMode");
+});
+
+/** The user's own master is running, so the proxy needs no login. */
+const behindProxy = (ownFailure, jump = "exec bash") => `case "$*" in
+  *"-O check"*) ;;
+  *ProxyCommand*) echo "$*" >jump; ${jump} ;;
+  *) echo >>own; echo '${ownFailure}' >&2; exit 255 ;;
+esac`;
+
+test("jumps through the proxy if the user's own route fails, and then prefers it", async () => {
+  const { shell, directory } = connect(behindProxy("Connection timed out"), "ssh://me@jump:2222");
+  const second = new RemoteShell("web2", "ssh://me@jump:2222");
+  onTestFinished(() => second.close());
+  for (const each of [shell, second]) await each.run("test", ["true"]);
+  expect(readFileSync(join(directory, "own"), "utf8")).toBe("\n");
+  expect(readFileSync(join(directory, "jump"), "utf8")).toMatch(
+    /ProxyCommand=ssh .*ForwardAgent=no .* -p 2222 -- me@jump .*ForwardAgent=no .* -- web2 bash/,
+  );
+});
+
+test.each([
+  ["Connection timed out", "ssh://a", "(Connection timed out; through ssh://a: refused)"],
+  ["web1: Permission denied (publickey).", "ssh://b", "(web1: Permission denied (publickey))"],
+  ["Connection timed out", "http://c", "(Connection timed out)"],
+])("reports each route that it has tried after %j with the proxy %s", async (failure, proxy, causes) => {
+  const { shell } = connect(behindProxy(failure, "echo refused >&2; exit 255"), proxy);
+  await expect(shell.run("test", ["true"])).rejects.toThrow(`cannot log in ${causes}`);
+});
+
+test("names the setup that holds the lock, but not an earlier one", async () => {
+  const { shell: first } = connect('sed -u "s|=/run/ciruela-setup|=$PWD/setup|" | bash');
+  const [older, waiting] = [new RemoteShell("web1"), new RemoteShell("web1")];
+  onTestFinished(() => [older, waiting].forEach((each) => each.close()));
+  const ownerAt = (shell) => shell.run("inspect", ["lock_owner"]);
+  expect(await ownerAt(waiting)).toBe("");
+  expect([await first.lock(0), await waiting.lock(0), await older.lock(0)]).toEqual([true, false, false]);
+  expect(await ownerAt(first)).toBe("");
+  const [owner, time] = (await ownerAt(waiting)).split(" since ");
+  expect([owner, time]).toEqual([
+    `${userInfo().username}@${hostname()}`,
+    expect.stringMatching(/^[\d-]+ [\d:]+ UTC$/),
+  ]);
+  first.close();
+  await older.run("lock without a name", ["flock", "9"]);
+  await until("the first shell has exited", async () => (await ownerAt(waiting)) === "");
 });
 
 /** A function stands in for sudo, because the steps set their own `PATH`. */
