@@ -15,7 +15,7 @@ import { CLUSTER_KEYS_MAX } from "../../crypto/auth/cluster-key.ts";
 import { NO_AUTHORITIES, serverFingerprintOf, TLS_VERSION } from "../../net/tls/connect.ts";
 import { FIRST_KEY_NAME, serverNameOf } from "../../net/tls/sni-name.ts";
 import { fail } from "./failure.ts";
-import type { RemoteShell } from "./remote-shell.ts";
+import { RemoteShell } from "./remote-shell.ts";
 
 type Server = {
   readonly shell: Pick<RemoteShell, "run">;

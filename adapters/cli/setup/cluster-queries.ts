@@ -18,14 +18,25 @@ type Connection = { readonly access: ClusterAccess; readonly entryPoints: readon
 const SURVEY_TIMEOUT_MS = 15_000;
 const LISTING_TIMEOUT_MS = 30_000;
 
+function keySelectionOf({ command, target }: Session) {
+  const identity = command.identity ?? target?.identity ?? null;
+  return { files: identity === null ? [] : [identity], variables: [] };
+}
+
+/** Returns the fingerprints of the keys that this user signs with. */
+export async function findOwnKeys(session: Session): Promise<readonly string[]> {
+  const { keys } = await discoverSigningKeys(keySelectionOf(session), process.env);
+  return keys.map(({ publicKey }) => printFingerprint(publicKey));
+}
+
 /** Returns null if the project has no usable target. */
 async function withConnection<Value>(
-  { command, target }: Session,
+  session: Session,
   query: (connection: Connection) => Promise<Value>,
 ): Promise<Value | null> {
+  const { target } = session;
   if (target === null) return null;
-  const identity = command.identity ?? target.identity;
-  const selection = { files: identity === null ? [] : [identity], variables: [] };
+  const selection = keySelectionOf(session);
   const { keys } = await discoverSigningKeys(selection, process.env);
   const closing = new AbortController();
   const access = new ClusterAccess(DEFAULT_PORT, closing.signal);
@@ -88,8 +99,12 @@ export async function fetchRevokedPaths(session: Session): Promise<readonly stri
 
 /** Waits as `ciruela safe-to-remove` does, and returns true if the servers may be switched off. */
 export async function awaitRemoval(leaving: readonly Server[], session: Session): Promise<boolean> {
-  const { directory, command, reporter } = session;
-  const entries = [...(directory?.baseline.servers.map(parseEntry) ?? []), ...(directory?.servers ?? [])];
+  const { directory, history, command, reporter } = session;
+  const entries = [
+    ...(directory?.baseline.servers.map(parseEntry) ?? []),
+    ...(directory?.servers ?? []),
+    ...(history?.commits.flatMap(({ servers }) => servers ?? []) ?? []),
+  ];
   const names = leaving.map(
     ({ address }) => entries.find((each) => each.address === address)?.client ?? address,
   );

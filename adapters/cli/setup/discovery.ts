@@ -9,7 +9,7 @@ import { setTimeout } from "node:timers/promises";
 import { isatty } from "node:tty";
 import type { Fault } from "../../../kernel/client/setup/fault.ts";
 import type { ServerEntry } from "../../../kernel/client/setup/git-history.ts";
-import { findForeignHosts, isMember } from "../../../kernel/client/setup/hosts/membership.ts";
+import { isMember } from "../../../kernel/client/setup/hosts/membership.ts";
 import type { Discovery, UnreachableHost } from "../../../kernel/client/setup/hosts/roster.ts";
 import { quoted } from "../../client/report/text-formatting.ts";
 import { promptForSecret } from "../../crypto/ssh-keys/passphrase-prompt.ts";
@@ -26,12 +26,13 @@ import { SudoPasswords } from "./sudo-passwords.ts";
 
 export type DiscoveryOptions = {
   readonly hosts: readonly HostArgument[];
-  /** The servers of the cluster directory, including those that its pending edit removes. */
+  /** The servers of the cluster directory, followed by those of its earlier versions. */
   readonly servers: readonly ServerEntry[];
   /** The addresses to start from. */
   readonly entryPoints: readonly string[];
-  readonly fingerprints: readonly string[];
   readonly proxy: string | null;
+  /** Returns the addresses that these machines and the checkout lead to. */
+  readonly findFurtherNames: (machines: readonly Machine[]) => readonly string[];
   readonly locks: boolean;
   readonly onInspected: (machine: Machine) => void;
 };
@@ -148,10 +149,7 @@ export async function discoverMachines(
     const count = machines.length;
     await forAll(unknown, connectToListed, limit);
     machines.push(...machines.splice(count).toSorted((a, b) => (a.label < b.label ? -1 : 1)));
-    const foreign = findForeignHosts(machines, options.fingerprints).map(({ host }) => host);
-    listed = machines
-      .filter((each) => isMember(each) && !foreign.includes(each.label))
-      .flatMap(({ state }) => state.peers);
+    listed = [...options.findFurtherNames(machines)];
   }
 }
 

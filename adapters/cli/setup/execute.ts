@@ -1,14 +1,17 @@
 /** The executor of `ciruela setup`: performs the first step of the plan, and plans again until none is left. */
-import type { UnreachableHost } from "../../../kernel/client/setup/hosts/roster.ts";
+import { hostname, userInfo } from "node:os";
+import type { Fault } from "../../../kernel/client/setup/fault.ts";
 import type { SetupRequest } from "../../../kernel/client/setup/plan/draft.ts";
 import { type Plan, planSetup } from "../../../kernel/client/setup/plan/plan-setup.ts";
 import { CHECK_KINDS, type Step, type StepKind, type StepOf } from "../../../kernel/client/setup/steps.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import { newClusterKey } from "../../crypto/auth/cluster-key.ts";
+import { tryOr } from "../../process/io/os-error.ts";
 import { collectFaults, failIfAny } from "./failure.ts";
 import { parseKeyLines } from "./host-state.ts";
 import { pinClusterKeys, recordServers } from "./project-files.ts";
-import type { Session } from "./session.ts";
+import { inspectHost } from "./server-files.ts";
+import { forEachServer, observationsOf, type Session } from "./session.ts";
 import { checkAddresses, checkProjectAndHosts, generateConfiguration } from "./steps/checks.ts";
 import {
   configureServers,
@@ -28,7 +31,7 @@ import {
   upgradeMember,
   uploadPrograms,
 } from "./steps/install.ts";
-import { removePeers, requireSafeRemoval, uninstallServers } from "./steps/remove-servers.ts";
+import { finishRemoval, removePeers, requireSafeRemoval, uninstallServers } from "./steps/remove-servers.ts";
 import { saveTarget } from "./steps/save-target.ts";
 import { awaitLoadedKeys, writeKeys } from "./steps/write-keys.ts";
 
@@ -64,27 +67,19 @@ const PERFORMERS: { readonly [Kind in StepKind]: Performer<Kind> } = {
   remove_peers: removePeers,
   await_removal: requireSafeRemoval,
   uninstall: uninstallServers,
+  finish_removal: finishRemoval,
+  verify: ({ servers }, session) =>
+    forEachServer(servers, session, async (each) => (each.state = await inspectHost(each.shell))),
 };
 
 /** Returns the last plan, whose steps a dry run has not performed, and the steps that were performed. */
-export async function executePlans(
-  unreachable: readonly UnreachableHost[],
-  session: Session,
-): Promise<Plan & { readonly done: readonly Step[] }> {
+export async function executePlans(session: Session): Promise<Plan & { readonly done: readonly Step[] }> {
   const request = requestOf(session);
   const done: Step[] = [];
+  const rejections: Fault[] = [];
   for (;;) {
-    const { formats, directory, target, machines, founding } = session;
-    const pinned = target?.cluster == null ? null : { ...target, fingerprints: target.cluster.split(" ") };
-    const plan = planSetup({
-      request,
-      formats,
-      directory,
-      target: pinned,
-      discovery: { machines, unreachable },
-      done,
-      founding,
-    });
+    const { founding } = session;
+    const plan = planSetup({ ...observationsOf(session), request, done, founding, rejections });
     const step = plan.steps.find(({ kind }) => !request.isDryRun || CHECK_KINDS.includes(kind));
     if (step === undefined) {
       failIfAny(plan.faults);
@@ -92,7 +87,8 @@ export async function executePlans(
     }
     const perform = PERFORMERS[step.kind] as Performer<StepKind>;
     const failed = await collectFaults(() => perform(step, session, plan));
-    if (failed.length > 0) failIfAny([...failed, ...(step.kind === "confirm" ? [] : plan.faults)]);
+    if (step.kind === "validate") rejections.push(...failed);
+    else if (failed.length > 0) failIfAny([...failed, ...(step.kind === "confirm" ? [] : plan.faults)]);
     done.push(step);
   }
 }
@@ -105,6 +101,7 @@ function requestOf({ command, version, programs, token }: Session): SetupRequest
     programs,
     upgrades: command.upgrades,
     destinations: command.hosts.map(({ destination }) => destination),
+    origin: `${tryOr("unknown", () => userInfo().username)}@${hostname()} at ${new Date().toISOString().replace(/\.\d+/, "")}`,
     yes: command.yes,
     overwrites: command.overwrites,
     isDryRun: command.dryRun,

@@ -17,30 +17,24 @@ import {
   PEERS_FILE,
   type Server,
 } from "../../../kernel/client/setup/hosts/host.ts";
-import { type Roster, takeRoster, type UnreachableHost } from "../../../kernel/client/setup/hosts/roster.ts";
+import type { Roster } from "../../../kernel/client/setup/hosts/roster.ts";
+import { surveyCluster } from "../../../kernel/client/setup/plan/plan-setup.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { printable, truncatedList } from "../../client/report/text-formatting.ts";
 import { chooseRoute } from "./client-route.ts";
-import { findClusterDirectory, unusedPathOf } from "./directory/cluster-directory.ts";
+import { findClusterDirectory, unusedPathOf, writeIgnoreRules } from "./directory/cluster-directory.ts";
 import { fail, failIfAny, SetupFailure } from "./failure.ts";
 import { warn } from "./progress.ts";
 import { recordServers, writeMonitoringFiles } from "./project-files.ts";
 import { confirmDefaultPath, DEFAULT_PATH, writeTarget } from "./project-target.ts";
 import { baseDirectoriesOf } from "./server-layout.ts";
-import { connectionOf, saveDirectory, type Session } from "./session.ts";
+import { connectionOf, observationsOf, saveDirectory, type Session } from "./session.ts";
 
 const FILES_SHOWN_MAX = 10;
 
-export async function importCluster(
-  unreachable: readonly UnreachableHost[],
-  session: Session,
-): Promise<void> {
-  const { command, reporter, name, machines, directory } = session;
-  const roster = takeRoster(
-    { machines, unreachable },
-    session.target?.cluster?.split(" ") ?? directory?.fingerprints ?? [],
-    directory,
-  );
+export async function importCluster(session: Session): Promise<void> {
+  const { command, reporter, name } = session;
+  const { checkout, roster } = surveyCluster(observationsOf(session), false);
   const { members, absent, listed } = roster;
   const [first] = members;
   // A dead server must not prevent the import, which is the way to remove it.
@@ -74,13 +68,14 @@ export async function importCluster(
         client: address,
       },
   );
-  const local: ClusterDirectory = session.directory ?? {
-    path: unusedPathOf(project, name),
-    fingerprints,
-    servers,
-    source: new Map(),
-    baseline: { ...EMPTY_BASELINE, servers: servers.map(formatEntry) },
-  };
+  const local: ClusterDirectory = checkout ??
+    session.directory ?? {
+      path: unusedPathOf(project, name),
+      fingerprints,
+      servers,
+      source: new Map(),
+      baseline: { ...EMPTY_BASELINE, servers: servers.map(formatEntry) },
+    };
   failIfAny(
     session.formats.findProblems(local).map(({ message }) => faultOf("invalid_configuration", null, message)),
   );
@@ -96,11 +91,13 @@ export async function importCluster(
   writeTarget(session, target, command.dryRun);
   if (!command.dryRun) {
     saveDirectory(session, { ...local, source, baseline });
+    writeIgnoreRules(local.path);
     if (isNew) await writeMonitoringFiles(local, keys);
     await recordServers(
       {
         addresses: [...listed, ...roster.dead.map(({ address }) => address)],
         servers: members,
+        before: { servers: baseline.servers, removals: baseline.removals },
         unreached: [],
       },
       session,

@@ -27,6 +27,8 @@ import { warn } from "./progress.ts";
 import { loadTarget } from "./project-target.ts";
 import { saveDirectory, type Session } from "./session.ts";
 
+const HOSTS_MAX = 3;
+
 /** Changes every target of the project that belongs to the session's cluster. */
 export function updateTargets(session: Session, changeOf: (target: Target) => TargetChange): void {
   if (session.target === null) return;
@@ -88,19 +90,20 @@ export async function pinClusterKeys({ servers, keys }: StepOf<"pin_keys">, sess
 }
 
 export async function recordServers(
-  { addresses, servers: reached, unreached }: Omit<StepOf<"save_servers">, "kind">,
+  step: Omit<StepOf<"save_servers">, "kind">,
   session: Session,
 ): Promise<void> {
+  const { addresses, before, unreached } = step;
   const { directory, target, reporter } = session;
   if (directory === null) return;
-  const unknown = findUnknownServers(directory, reached);
+  const unknown = findUnknownServers(directory, step);
   const joined = await Promise.all(
     unknown.map(async (each) => ({
       ...entryFor(each),
       client: (target?.proxy == null ? await findClientHost(each) : null) ?? each.address,
     })),
   );
-  const updated = withServers(directory, addresses, joined);
+  const updated = withServers(directory, step, joined);
   const warnAboutUpdate = (message: string): void =>
     warn(reporter, "server_list_updated", `${join(directory.path, CLUSTER_FILE)} ${message}`);
   for (const { address, ssh } of directory.servers.filter((each) => !updated.servers.includes(each)))
@@ -122,7 +125,7 @@ export async function recordServers(
   );
   if (present.length > 0)
     updateTargets(session, (each) =>
-      followServers(each, directory.baseline.servers.map(parseEntry), present),
+      followServers(each, [...directory.baseline.servers, ...before.servers].map(parseEntry), present),
     );
   saveDirectory(session, updated);
 }
@@ -143,8 +146,14 @@ export function followServers(
   const urlsOf = (entries: readonly ServerEntry[]): readonly string[] =>
     entries.map((each) => proxyThrough([each]));
   const isStale = proxy?.split(" ").some((url) => urlsOf(before).includes(url) && !urlsOf(now).includes(url));
+  // A cluster that has shrunk to one server, and grows again, must not depend on that one.
+  const isOutgrown =
+    new Set(before.map(({ address }) => address)).size === 1 && hosts.join() === before[0]?.client;
   return {
-    hosts: [...new Set([...kept, ...now.map(({ client }) => client)])].slice(0, hosts.length),
+    hosts: [...new Set([...kept, ...now.map(({ client }) => client)])].slice(
+      0,
+      isOutgrown ? HOSTS_MAX : hosts.length,
+    ),
     proxy: isStale === true ? proxyThrough(now) : proxy,
   };
 }

@@ -1,8 +1,10 @@
 /** Implements `ciruela setup`: reads the project, discovers the servers, imports or executes the plan, and runs `doctor`. */
 import { existsSync } from "node:fs";
+import { findServersToVisit } from "../../../kernel/client/setup/edit/server-list.ts";
 import { formatFault } from "../../../kernel/client/setup/fault.ts";
 import { parseEntry } from "../../../kernel/client/setup/files/applied-state.ts";
-import type { UnreachableHost } from "../../../kernel/client/setup/hosts/roster.ts";
+import { isCredentialFile, namesIn } from "../../../kernel/client/setup/files/managed-files.ts";
+import { selectOurs } from "../../../kernel/client/setup/hosts/membership.ts";
 import type { Plan } from "../../../kernel/client/setup/plan/plan-setup.ts";
 import { findSteps } from "../../../kernel/client/setup/steps.ts";
 import { printable } from "../../client/report/text-formatting.ts";
@@ -10,6 +12,7 @@ import type { CommandContext } from "../command.ts";
 import { SYSEXIT, SYSEXIT_BY_REASON } from "../session/exit-status.ts";
 import { readGivenKeys } from "./deploy-keys.ts";
 import { defaultPathOf, findClusterDirectory } from "./directory/cluster-directory.ts";
+import { findIgnored, readHistory } from "./directory/read-history.ts";
 import { discoverMachines } from "./discovery.ts";
 import { executePlans } from "./execute.ts";
 import { fail, faultsOfProblems, SetupFailure } from "./failure.ts";
@@ -25,6 +28,7 @@ import { createToken, withTextOnStderr } from "./new-token.ts";
 import { findPrograms } from "./programs.ts";
 import { describeMachine, reportStep, warn } from "./progress.ts";
 import { checkArguments, loadTarget } from "./project-target.ts";
+import { warnAboutRemainingAccess } from "./remaining-access.ts";
 import { RemoteShell } from "./remote-shell.ts";
 import { connectionOf, type Session, type SetupCommand } from "./session.ts";
 import { printDryRun } from "./steps/confirm.ts";
@@ -43,10 +47,10 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
   process.once("exit", noteInterruption); // A signal ends the process at once.
   try {
     session = await openSession(command, context);
-    const unreachable = await discover(session, shells);
-    if (command.imports) return await importCluster(unreachable, session).then(() => SYSEXIT.ok);
+    await discover(session, shells);
+    if (command.imports) return await importCluster(session).then(() => SYSEXIT.ok);
     await inspectBuilds(session);
-    const plan = await executePlans(unreachable, session);
+    const plan = await executePlans(session);
     if (command.dryRun) printDryRun(plan, session);
     else
       await warnAboutStartingServices(
@@ -73,13 +77,14 @@ export async function runSetup(command: SetupCommand, context: CommandContext): 
   }
 }
 
-function describeUnfinished({ faults }: SetupFailure, { command, hasRevoked }: Session): string {
-  const missed = faults.flatMap(({ reason, host }) =>
+function describeUnfinished({ faults }: SetupFailure, { command, unrevoked }: Session): string {
+  const unreached = faults.flatMap(({ reason, host }) =>
     reason === "ssh_failed" || reason === "not_root" ? (host ?? []) : [],
   );
+  const missed = [...new Set([...unreached, ...(unrevoked ?? [])])];
   const next =
     (command.token ?? command.metricsToken) === null ? "the same command again" : "`ciruela setup`";
-  return `Setup is incomplete${missed.length === 0 ? "" : `, and has missed ${missed.join(", ")}${hasRevoked ? ", where the removed keys and tokens still work" : ""}`}. Fix the cause, and run ${next} to continue.`;
+  return `Setup is incomplete${missed.length === 0 ? "" : `, and has missed ${missed.join(", ")}${unrevoked === null ? "" : ", where the removed keys and tokens still work"}`}. Fix the cause, and run ${next} to continue.`;
 }
 
 async function openSession(command: SetupCommand, context: CommandContext): Promise<Session> {
@@ -88,7 +93,16 @@ async function openSession(command: SetupCommand, context: CommandContext): Prom
   checkArguments(command, target);
   const name = target?.name ?? requested ?? DEFAULT_TARGET;
   const directory = target && findClusterDirectory(target, target.cluster?.split(" ") ?? []);
-  if (directory?.baselineProblem) throw new SetupFailure(faultsOfProblems([directory.baselineProblem]));
+  const { history, failure } =
+    directory === null ? { history: null, failure: null } : await readHistory(directory);
+  if (failure !== null)
+    warn(
+      context.reporter,
+      "no_git_history",
+      `setup cannot read the Git history, and relies on applied.json: ${failure}`,
+    );
+  if (directory?.baselineProblem && history === null)
+    throw new SetupFailure(faultsOfProblems([directory.baselineProblem]));
   const createsToken = (command.token ?? command.metricsToken) !== null;
   const other = defaultPathOf(target?.directory ?? ".", name);
   if (directory === null && target !== null && existsSync(other)) {
@@ -120,44 +134,59 @@ async function openSession(command: SetupCommand, context: CommandContext): Prom
     programs: findPrograms(command.programFiles, context.version),
     givenKeys: await readGivenKeys(command.deployKeyFiles),
     token: directory && createToken(command, directory, context.reporter),
+    history,
     machines: [],
+    unreachable: [],
     probes: new Map(),
     founding: null,
     hasChanged: false,
     hasChangedProject: false,
-    hasRevoked: false,
+    unrevoked: null,
+    shown: new Set(),
   };
 }
 
-async function discover(session: Session, shells: RemoteShell[]): Promise<readonly UnreachableHost[]> {
-  const { command, target, directory, reporter } = session;
+async function discover(session: Session, shells: RemoteShell[]): Promise<void> {
+  const { command, target, directory, history, reporter } = session;
   const fingerprints = target?.cluster?.split(" ") ?? directory?.fingerprints ?? [];
-  const servers = [...(directory?.servers ?? []), ...(directory?.baseline.servers.map(parseEntry) ?? [])];
+  const servers = [
+    ...(directory?.servers ?? []),
+    ...(directory?.baseline.servers.map(parseEntry) ?? []),
+    ...(history?.commits.flatMap((each) => each.servers ?? []) ?? []),
+  ];
   // A host with a port is a tunnel or a load balancer, which does not matter if the user names a server.
   const hosts = (target?.hosts ?? []).filter(
     (each) => command.hosts.length === 0 || isPlainAddress(withoutDefaultPort(each)),
   );
-  const entryPoints = directory === null ? hosts : servers.map(({ address }) => address);
+  const entryPoints = directory === null ? hosts : directory.servers.map(({ address }) => address);
   const onInspected = (machine: Machine): void =>
     reportStep(reporter, machine.label, "inspect", describeMachine(machine));
   const options = {
     hosts: command.hosts,
     servers,
     entryPoints,
-    fingerprints,
     proxy: target?.proxy ?? null,
+    findFurtherNames(machines: readonly Machine[]): readonly string[] {
+      const members = selectOurs(machines, fingerprints);
+      const listed = directory === null ? [] : findServersToVisit(directory, history, members);
+      return [...members.flatMap(({ state }) => state.peers), ...listed.map(({ address }) => address)];
+    },
     locks: !command.dryRun,
     onInspected,
   };
   const { machines, unreachable } = await discoverMachines(options, shells);
-  session.machines = machines;
-  return unreachable;
+  Object.assign(session, { machines, unreachable });
+  if (directory === null || history === null) return;
+  const names = namesIn(...machines.map(({ state }) => state.files));
+  const missing = names.filter((name) => isCredentialFile(name) && !directory.source.has(name));
+  session.history = { ...history, ignored: await findIgnored(directory, missing) };
 }
 
 async function conclude(plan: Plan, session: Session): Promise<number> {
   const { command, reporter, target, directory, probes } = session;
   const servers = plan.servers.map((each) => connectionOf(each, session));
   if (command.dryRun || target === null) {
+    warnAboutRemainingAccess(plan, session);
     reporter.note(
       `${target === null ? "Setup would also write the target to ciruela.yaml. " : ""}Nothing was changed.`,
     );
@@ -180,6 +209,7 @@ async function conclude(plan: Plan, session: Session): Promise<number> {
   if (moved.length > 0)
     reporter.note(`Replaced the earlier cluster key of ${moved.join(", ")} in known_clusters.`);
   const status = await checkCluster(target, servers, session);
+  warnAboutRemainingAccess(plan, session);
   if (session.hasChanged && directory !== null)
     reporter.note(printable(`Commit ${target.file} and ${directory.path}.`));
   if (command.rotatesKey)

@@ -6,6 +6,7 @@ import {
   settingsOf,
   type UnitAction,
 } from "../../../kernel/boundary/config.ts";
+import { isWithin } from "../../../kernel/client/setup/edit/hazards.ts";
 import type { Fault } from "../../../kernel/client/setup/fault.ts";
 import type { BaseDirectory, Layout } from "../../../kernel/client/setup/files/formats.ts";
 import {
@@ -56,8 +57,6 @@ export function baseDirectoriesOf(files: Files): readonly BaseDirectory[] {
 }
 
 const rootsOf = (files: Files): readonly string[] => baseDirectoriesOf(files).flatMap(({ roots }) => roots);
-const isWithin = (path: string, parent: string): boolean =>
-  parent === "/" || `${path}/`.startsWith(`${parent}/`);
 
 /** Returns the files outside the configuration directory, by absolute path. */
 function generatedFilesOf(files: Files): Files {
@@ -184,6 +183,7 @@ polkit.addRule(function (action, subject) {
 export function layoutOf(files: Files): Layout {
   return {
     baseDirectories: baseDirectoriesOf(files),
+    hooks: hooksOf(files),
     generated: generatedFilesOf(files),
     earlierPolkitRule: formatEarlierRule(unitActionsOf(serverSettingsOf(files))),
   };

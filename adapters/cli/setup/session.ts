@@ -2,7 +2,9 @@
 import { isDeepStrictEqual } from "node:util";
 import type { ClusterDirectory } from "../../../kernel/client/setup/files/applied-state.ts";
 import type { Formats } from "../../../kernel/client/setup/files/formats.ts";
+import type { GitHistory } from "../../../kernel/client/setup/git-history.ts";
 import type { Server } from "../../../kernel/client/setup/hosts/host.ts";
+import type { UnreachableHost } from "../../../kernel/client/setup/hosts/roster.ts";
 import type { NewConfiguration } from "../../../kernel/client/setup/install/configuration.ts";
 import { assert } from "../../../kernel/core/base/assert.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
@@ -49,7 +51,9 @@ export type Session = CommandContext & {
   programs: readonly LocalProgram[];
   target: SelectedTarget | null;
   directory: ClusterDirectory | null;
+  history: GitHistory | null;
   machines: readonly Machine[];
+  unreachable: readonly UnreachableHost[];
   /** The result of the latest network check. */
   probes: Probes;
   /** The configuration of a new cluster. Its deploy key is not stored before a host is changed. */
@@ -58,8 +62,10 @@ export type Session = CommandContext & {
   hasChanged: boolean;
   /** True once a file of the project has been changed. */
   hasChangedProject: boolean;
-  /** True once a key or token has been removed from a server. */
-  hasRevoked: boolean;
+  /** The reachable servers that have yet to lose a key or token. Null if this run has revoked none. */
+  unrevoked: Set<string> | null;
+  /** The parts of the plan that have been printed. */
+  readonly shown: Set<string>;
 };
 
 export function saveDirectory(session: Session, directory: ClusterDirectory): void {
@@ -82,4 +88,10 @@ export function forEachServer<Item extends Server | { readonly server: Server }>
   action: (server: ConnectedServer, item: Item) => Promise<unknown> | undefined,
 ): Promise<void> {
   return forAll(items, (item) => action(connectionOf("server" in item ? item.server : item, session), item));
+}
+
+/** Returns what the planner needs to know about the project and the hosts. */
+export function observationsOf({ formats, directory, history, target, machines, unreachable }: Session) {
+  const pinned = target?.cluster == null ? null : { ...target, fingerprints: target.cluster.split(" ") };
+  return { formats, directory, history, target: pinned, discovery: { machines, unreachable } };
 }

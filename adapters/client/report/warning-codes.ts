@@ -269,8 +269,24 @@ export const WARNING_REASONS = {
     "follow the message; pages may miss assets until they are reloaded",
   ],
   edit_not_applied: [
-    "`setup`: the cluster directory differs from the servers, and this command has not applied it",
+    "`setup`: a cluster directory differs from its servers, and this command has not applied it",
     "run `ciruela setup` without hosts, or add `--yes`",
+  ],
+  unsafe_configuration: [
+    "`setup`: a setting or a copied file is probably a mistake, or `--check-config` warns about an edit",
+    "follow the message",
+  ],
+  lockout: [
+    "`setup`: the edit removes the last deploy key, or one that you sign with",
+    "decline the edit, unless another key is meant to take over",
+  ],
+  key_still_accepted: [
+    "`setup`: a removed key still works through another file, or the servers accept an old cluster key",
+    "remove the key from the file that the message names, or finish the rotation",
+  ],
+  no_git_history: [
+    "`setup`: the project is in a Git repository whose history cannot be read, so only `applied.json` relates it to the servers",
+    "fix the cause in the message",
   ],
   import_review: [
     "`setup --import`: the imported files may have secrets, or the servers differ",

@@ -31,3 +31,6 @@ export type GitHistory = {
   /** The key files of the servers that the checkout does not have, and that an ignore rule matches. */
   readonly ignored: readonly string[];
 };
+
+/** Servers record thousands of commits, so they abbreviate the IDs. */
+export const shortIdOf = ({ id }: Pick<Commit, "id">): string => id.slice(0, 16);

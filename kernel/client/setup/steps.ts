@@ -1,10 +1,10 @@
 /** The steps of `ciruela setup`. A step acts on all of its servers at once, and the executor then inspects them again. */
 import type { Revocation } from "./edit/edit.ts";
 import type { Baseline, ServerRecord } from "./files/applied-state.ts";
-import type { Files } from "./files/managed-files.ts";
+import { changedNames, type Files } from "./files/managed-files.ts";
 import { changesBetween, type FileChanges, recordEntriesOf } from "./hosts/file-changes.ts";
 import type { Configuration, KeyLine, Server } from "./hosts/host.ts";
-import type { NewConfiguration } from "./install/configuration.ts";
+import type { InheritedConfiguration } from "./install/inherit-configuration.ts";
 import type { Program } from "./install/program-choice.ts";
 
 /** New files for a server. They are written in one transaction, which fails if one of them has changed since the inspection. */
@@ -30,11 +30,16 @@ export type Installation = {
   /** True if the uploaded program must accept the server's configuration, because it is older than the installed one. */
   readonly checksConfiguration: boolean;
 };
-export type Join = NewConfiguration & { readonly server: Server };
+export type Join = InheritedConfiguration & { readonly server: Server };
+
+export type Warning = {
+  readonly reason: "edit_not_applied" | "unsafe_configuration" | "lockout" | "key_still_accepted";
+  readonly message: string;
+};
 
 type StepDetails = {
   /** Shows the plan, and asks if `asks` is set. `applies` is false if this run leaves the pending changes alone. */
-  confirm: { readonly applies: boolean; readonly asks: boolean; readonly warnings: readonly string[] };
+  confirm: { readonly applies: boolean; readonly asks: boolean; readonly warnings: readonly Warning[] };
   /** Lets each server's own program check its new files. */
   validate: { readonly updates: readonly ServerUpdate[] };
   /** Chooses the addresses, and checks the connections between the servers. */
@@ -49,8 +54,12 @@ type StepDetails = {
   save_revision: { readonly baseline: Baseline };
   /** Writes the target, and the directory of a new cluster. */
   save_target: { readonly isFounding: boolean };
-  /** Records the cluster's servers in the checkout. `unreached` are the removed ones that could not be uninstalled. */
-  save_servers: { readonly addresses: readonly string[]; readonly unreached: readonly string[] };
+  /** Records the cluster's servers in the checkout, with `withServers`. `unreached` are the removed ones that could not be uninstalled. */
+  save_servers: {
+    readonly before: Pick<Baseline, "servers" | "removals">;
+    readonly addresses: readonly string[];
+    readonly unreached: readonly string[];
+  };
 
   /** Servers reread these files by themselves. A reload could fail, or activate an unrelated edit. */
   revoke: { readonly writes: readonly (ServerWrite & Revocation)[] };
@@ -79,6 +88,10 @@ type StepDetails = {
   /** Waits until the other servers no longer need these ones. */
   await_removal: object;
   uninstall: object;
+  /** Records on the remaining servers that a removal is complete. */
+  finish_removal: { readonly writes: readonly ServerWrite[] };
+  /** Inspects the servers again, so that the last plan checks what they have at the end. */
+  verify: object;
 };
 
 export type StepKind = keyof StepDetails;
@@ -121,3 +134,6 @@ export function createWrite(
 
 export const serversOf = (items: readonly { readonly server: Server }[]): readonly Server[] =>
   items.map(({ server }) => server);
+
+export const changesFiles = ({ before, after }: ServerWrite): boolean =>
+  changedNames(before, after).length > 0;

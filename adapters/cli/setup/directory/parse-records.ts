@@ -3,6 +3,7 @@ import {
   type Baseline,
   EMPTY_BASELINE,
   EMPTY_RECORD,
+  OPTIONAL_FIELDS,
   type Revision,
   type ServerRecord,
 } from "../../../../kernel/client/setup/files/applied-state.ts";
@@ -29,7 +30,9 @@ function parseLike<Shape extends Revision>(template: Shape, text: string): Shape
         Object.values(value).every((each) => typeof each === "string")
       : value !== null && typeof value === typeof model;
   try {
-    const parsed = JSON.parse(text) as Shape & Record<string, unknown>;
+    const defaults = Object.entries(OPTIONAL_FIELDS).filter(([key]) => key in template);
+    const parsed = { ...Object.fromEntries(defaults), ...(JSON.parse(text) as object) } as Shape &
+      Record<string, unknown>;
     const isValid = Object.entries(template).every(([key, model]) => matches(parsed[key], model));
     return isValid && parsed.history.every((each) => /^[0-9a-f]{64}$/.test(each)) ? parsed : null;
   } catch {

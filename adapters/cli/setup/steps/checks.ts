@@ -24,6 +24,7 @@ import { confirmDefaultPath, DEFAULT_PATH, writeTarget } from "../project-target
 import { checkRequirements } from "../server-layout.ts";
 import { connectionOf, forEachServer, type Session } from "../session.ts";
 import { checkVersionsDirectory, offerVersionsDirectory } from "../source-layout.ts";
+import { confirmCopies } from "./confirm.ts";
 import { newTargetOf } from "./save-target.ts";
 
 const PATHS_SHOWN_MAX = 5;
@@ -89,6 +90,7 @@ export async function checkProjectAndHosts(
     await requireFetchablePaths(session);
   writeTarget(session, newTargetOf(servers, configuration, session), true);
   await confirmDefaultPath(path, members, session);
+  await confirmCopies(joins, session);
   if (!command.dryRun) rememberDestinations(servers.map(({ address, label }) => [address, label]));
 }
 

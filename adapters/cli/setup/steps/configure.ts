@@ -10,13 +10,16 @@ import {
 } from "../../../../kernel/client/setup/hosts/host.ts";
 import { compareReleases } from "../../../../kernel/client/setup/install/program-choice.ts";
 import type { StepOf } from "../../../../kernel/client/setup/steps.ts";
+import { writeIgnoreRules } from "../directory/cluster-directory.ts";
 import { fail } from "../failure.ts";
 import type { ConnectedServer } from "../machine.ts";
-import { reportStep } from "../progress.ts";
+import { reportStep, warn } from "../progress.ts";
 import { lastLinesOf, type ShellStep } from "../remote-shell.ts";
 import { commitSteps, joinSteps, stepsOf } from "../server-files.ts";
 import { accessStepsOf, baseDirectoriesOf, checkRequirements, creationStepsOf } from "../server-layout.ts";
 import { forEachServer, saveDirectory, type Session } from "../session.ts";
+
+const OVERLAP = /uses the same directory as|overlaps the directory of/;
 
 /** Applications would keep reading the old directory, which no deployment updates any more. */
 async function refuseLiveMove({ shell, state, label }: ConnectedServer, after: Files): Promise<void> {
@@ -63,16 +66,33 @@ export function validateUpdates({ updates }: StepOf<"validate">, session: Sessio
         label,
         `the server rejects the new configuration: ${lastLinesOf(output)}${hint}`,
       );
+    for (const message of await findNewWarnings(server, output)) {
+      // Links can make two directories overlap on one host only.
+      if (OVERLAP.test(message)) fail("invalid_configuration", label, message);
+      if (!session.shown.has(message)) warn(session.reporter, "unsafe_configuration", `${label}: ${message}`);
+      session.shown.add(message);
+    }
   });
+}
+
+/** Returns the warnings in the output of `--check-config` that the server's present files do not cause. */
+async function findNewWarnings({ shell }: ConnectedServer, output: string): Promise<readonly string[]> {
+  const warnings = output.match(/\S.*/g) ?? [];
+  if (warnings.length === 0) return [];
+  const withoutPosition = (text: string): string => text.replace(/:\d+:\d+:/g, ":");
+  const present = withoutPosition((await shell.attempt(["check_staged"])).output);
+  return warnings.filter((each) => !present.includes(withoutPosition(each)));
 }
 
 export function revokeGrants({ writes }: StepOf<"revoke">, session: Session): Promise<void> {
   session.hasChanged = true;
-  session.hasRevoked ||= writes.some(({ grants }) =>
+  const holders = writes.filter(({ grants }) =>
     [...grants.keys()].some((each) => fileOf(each) !== PEERS_NAME),
   );
+  if (holders.length > 0) session.unrevoked = new Set(holders.map(({ server }) => server.label));
   return forEachServer(writes, session, async (server, { changes, grants }) => {
     await commitSteps(server, "revoke access", stepsOf(changes));
+    session.unrevoked?.delete(server.label);
     for (const [grant, line] of grants)
       reportStep(
         session.reporter,
@@ -87,6 +107,7 @@ export function saveRevision({ baseline }: StepOf<"save_revision">, session: Ses
   const { directory, token } = session;
   if (directory === null) return;
   saveDirectory(session, { ...directory, source: token?.source ?? directory.source, baseline });
+  writeIgnoreRules(directory.path);
   // From now on, this setup or the next is certain to apply the token.
   if (token?.source !== directory.source) token?.print();
 }

@@ -1,13 +1,20 @@
 /** Shows the plan, and asks for the confirmation that it needs. */
 import type { Edit } from "../../../../kernel/client/setup/edit/edit.ts";
-import { fileOf, grantsOf, idOf } from "../../../../kernel/client/setup/files/grants.ts";
+import {
+  fileOf,
+  type Grant,
+  grantsOf,
+  idOf,
+  isRetired,
+} from "../../../../kernel/client/setup/files/grants.ts";
 import { POLKIT_RULE_FILE } from "../../../../kernel/client/setup/hosts/host.ts";
 import { findMissedServers } from "../../../../kernel/client/setup/hosts/roster.ts";
 import type { Plan } from "../../../../kernel/client/setup/plan/plan-setup.ts";
-import { findSteps, type StepOf } from "../../../../kernel/client/setup/steps.ts";
+import { findSteps, type Join, type StepOf } from "../../../../kernel/client/setup/steps.ts";
 import { jsonObject } from "../../../client/report/json-schema.ts";
+import { printable } from "../../../client/report/text-formatting.ts";
 import { escapeForTerminal } from "../../../process/io/terminal-escaping.ts";
-import { fetchSignedPaths } from "../cluster-queries.ts";
+import { fetchSignedPaths, findOwnKeys } from "../cluster-queries.ts";
 import { collectFaults, fail, forAll } from "../failure.ts";
 import { promptFor, reportStep, warn } from "../progress.ts";
 import { inspectHost } from "../server-files.ts";
@@ -15,6 +22,7 @@ import type { Session } from "../session.ts";
 import {
   type Change,
   describeChanges,
+  describeCopies,
   describeInstallations,
   describeKeyChange,
   describeRevocations,
@@ -27,13 +35,17 @@ export async function confirmPlan(
 ): Promise<void> {
   const { command, reporter, machines } = session;
   const { edit, roster } = plan;
-  for (const message of warnings) warn(reporter, "edit_not_applied", message);
-  if (!applies) return;
-  printChanges(
-    [...(edit === null ? [] : await listRevocations(edit, session)), ...describeChanges(plan, session)],
-    session,
-  );
-  if (edit !== null && edit.obstacles.length > 0) reporter.note("Only these removals can be applied now.");
+  if (applies)
+    printChanges(
+      [...(edit === null ? [] : await listRevocations(edit, session)), ...describeChanges(plan, session)],
+      session,
+    );
+  printChanges(describeCopies(findSteps(plan.steps, "initialise").flatMap(({ joins }) => joins)), session);
+  for (const { reason, message } of warnings) warn(reporter, reason, message);
+  if (edit !== null && !warnings.some(({ reason }) => reason === "lockout"))
+    await warnAboutOwnKey(edit, session);
+  if (applies && edit !== null && edit.obstacles.length > 0)
+    reporter.note("Only these removals can be applied now.");
   if (!asks) return;
   const prompt = promptFor(command);
   if (prompt === undefined)
@@ -67,8 +79,11 @@ export function printDryRun(plan: Plan, session: Session): void {
   printChanges(describeKeyChange(plan, session), session);
 }
 
-function printChanges(changes: readonly Change[], { reporter }: Session): void {
+function printChanges(changes: readonly Change[], { reporter, shown }: Session): void {
   for (const change of changes) {
+    const text = [change.message, ...change.lines].join("\n");
+    if (shown.has(text)) continue;
+    shown.add(text);
     reporter.data(escapeForTerminal(change.message), jsonObject("setup_change", change));
     for (const line of change.lines) reporter.data(escapeForTerminal(line.replaceAll("\t", "    ")), null);
   }
@@ -85,4 +100,33 @@ async function listRevocations(edit: Edit, session: Session): Promise<readonly C
     keptKeys,
     session.formats,
   );
+}
+
+async function warnAboutOwnKey({ revocations, directory }: Edit, session: Session): Promise<void> {
+  const activeIdsOf = (grants: Iterable<Grant>): readonly string[] =>
+    [...grants].filter((each) => !isRetired(each)).map(idOf);
+  const kept = activeIdsOf(grantsOf(directory.source, session.formats).keys());
+  const lost = revocations
+    .flatMap(({ grants }) => activeIdsOf(grants.keys()))
+    .filter((id) => !kept.includes(id));
+  const own = lost.length === 0 ? [] : await findOwnKeys(session);
+  for (const id of own.filter((each) => lost.includes(each)))
+    warn(
+      session.reporter,
+      "lockout",
+      `this removes your own key ${id}${own.some((each) => kept.includes(each)) ? "" : ", so you can no longer deploy or read the status"}: \`ciruela setup\` needs only SSH, and can add a key again`,
+    );
+}
+
+/** Names the files that new servers get from the members. If only one member vouches for what root would run, it asks or warns. */
+export async function confirmCopies(joins: readonly Join[], session: Session): Promise<void> {
+  const { command, reporter } = session;
+  printChanges(describeCopies(joins), session);
+  const paths = [...new Set(joins.flatMap(({ unverified }) => unverified))];
+  if (paths.length === 0) return;
+  const cause = `${paths.join(", ")} can run commands as root on the new server, and no second member confirms the content`;
+  const prompt = command.yes || command.dryRun ? undefined : promptFor(command);
+  if (prompt === undefined) return warn(reporter, "unsafe_configuration", `${cause}: check it on the member`);
+  if (!(await prompt(`${printable(cause)}. Copy anyway?`)))
+    fail("unconfirmed_edit", null, `you declined the copy of ${paths.join(", ")}`);
 }

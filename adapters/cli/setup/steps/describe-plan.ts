@@ -26,7 +26,7 @@ import type { Server } from "../../../../kernel/client/setup/hosts/host.ts";
 import { selectNewest } from "../../../../kernel/client/setup/hosts/membership.ts";
 import { updateOf } from "../../../../kernel/client/setup/plan/plan-edit.ts";
 import type { Plan } from "../../../../kernel/client/setup/plan/plan-setup.ts";
-import { findSteps, type StepKind } from "../../../../kernel/client/setup/steps.ts";
+import { findSteps, type Join, type StepKind } from "../../../../kernel/client/setup/steps.ts";
 import { groupBy } from "../../../client/report/format.ts";
 import type { JsonFields } from "../../../client/report/json-schema.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
@@ -226,4 +226,29 @@ export function describeInstallations({ steps, roster, servers, edit }: Plan, { 
       },
     };
   });
+}
+
+/** Describes the members' files that no revision has. Their content can be secret, so it is not shown. */
+export function describeCopies(joins: readonly Join[]): readonly Change[] {
+  const all = joins.flatMap(({ server, copied, skipped }) => [
+    ...copied.map((file) => ({ server, file, action: "copy" })),
+    ...skipped.map((file) => ({ server, file, action: "skip" })),
+  ]);
+  return [...groupBy(all, ({ action, file }) => `${action} ${file}`).values()].flatMap((group) =>
+    group.slice(0, 1).map(({ action, file }) => {
+      const labels = group.map(({ server }) => server.label).join(", ");
+      const message =
+        action === "copy"
+          ? `Copy ${file}, which every member has, to ${labels}.`
+          : `Do not copy ${file} to ${labels}, because the members differ in it.`;
+      return {
+        ...createChange(
+          action,
+          group.map(({ server }) => server.address),
+          message,
+        ),
+        file,
+      };
+    }),
+  );
 }

@@ -58,3 +58,9 @@ export function uninstallServers({ servers }: StepOf<"uninstall">, session: Sess
     server.state = await inspectHost(shell);
   });
 }
+
+export function finishRemoval({ writes }: StepOf<"finish_removal">, session: Session): Promise<void> {
+  return forEachServer(writes, session, (server, { changes }) =>
+    commitSteps(server, "record the removal", stepsOf(changes)),
+  );
+}

@@ -24,6 +24,8 @@ export type Baseline = Revision & {
   readonly servers: readonly string[];
   /** `NAME HASH` for each edited file of a server that an import has seen. */
   readonly imported: readonly string[];
+  /** The removals of servers that `servers` takes into account. */
+  readonly removals: readonly string[];
 };
 
 export type ServerRecord = Revision & {
@@ -35,11 +37,27 @@ export type ServerRecord = Revision & {
   readonly hashes: FileHashes;
   /** The grants that were revoked after this revision. */
   readonly revokedSince: readonly string[];
+  /** The applied commit of the cluster directory, followed by those that it supersedes. */
+  readonly commits: readonly string[];
+  /** Who has applied the revision, and when. Only messages use it. */
+  readonly origin: string;
+  /** Every removal of a server, as `server-list.ts` describes. */
+  readonly removals: readonly string[];
+  /** The addresses that have been delisted, but not yet uninstalled. */
+  readonly leaving: readonly string[];
 };
 
-const NO_REVISION = { history: [], content: "", revoked: [], hashes: {} };
+/** The fields that 1.0.0-alpha.5 does not write. It ignores them, and drops them from a server's record with each edit. */
+export const OPTIONAL_FIELDS = { commits: [], origin: "", removals: [], leaving: [] };
+const NO_REVISION = { history: [], content: "", revoked: [], hashes: {}, removals: [] };
 export const EMPTY_BASELINE: Baseline = { ...NO_REVISION, grants: [], servers: [], imported: [] };
-export const EMPTY_RECORD: ServerRecord = { ...NO_REVISION, generation: 0, source: {}, revokedSince: [] };
+export const EMPTY_RECORD: ServerRecord = {
+  ...NO_REVISION,
+  ...OPTIONAL_FIELDS,
+  generation: 0,
+  source: {},
+  revokedSince: [],
+};
 
 export const digestOf = ({ history }: Revision): string => history.at(-1) ?? hashOf("");
 export const sourceOf = ({ source }: ServerRecord): Files => new Map(Object.entries(source));
@@ -48,6 +66,28 @@ export const contentOf = (source: Files): string => hashOf(JSON.stringify(hashes
 
 export function descendsFrom(revision: Revision, ancestor: Revision): boolean {
   return ancestor.history.length === 0 || revision.history.includes(digestOf(ancestor));
+}
+
+/** Returns the revisions that no other one descends from. There are several if they are equal, or have diverged. */
+export function latestOf<Item extends Revision>(revisions: readonly Item[]): readonly Item[] {
+  const distinct = [...new Map(revisions.map((each) => [digestOf(each), each])).values()];
+  return revisions.filter(
+    (one) => !distinct.some((other) => digestOf(other) !== digestOf(one) && descendsFrom(other, one)),
+  );
+}
+
+/** Returns the grants that are revoked, and that no later revision has restored. */
+export function revokedGrantsOf(
+  records: readonly ServerRecord[],
+  others: readonly Revision[] = [],
+): readonly string[] {
+  const latest = latestOf([...records, ...others]).filter((each) => !others.includes(each));
+  return [
+    ...new Set([
+      ...latest.flatMap(({ revoked }) => revoked),
+      ...records.flatMap(({ revokedSince }) => revokedSince),
+    ]),
+  ];
 }
 
 /** Returns the revision that has these files, which is `parent` itself if they are unchanged. */

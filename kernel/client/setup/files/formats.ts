@@ -2,6 +2,7 @@
  * The file formats that the planner needs, and how a server's files derive from the cluster directory. The server's own
  * parsers live in an adapter, so the planner receives them as pure functions.
  */
+import type { Hook } from "../../../boundary/config.ts";
 import type { ClusterDirectory } from "./applied-state.ts";
 import { type Files, parseOverrideName, SERVER_FILE } from "./managed-files.ts";
 
@@ -15,6 +16,7 @@ export type BaseDirectory = {
 /** The consequences of a server's files for its host. */
 export type Layout = {
   readonly baseDirectories: readonly BaseDirectory[];
+  readonly hooks: readonly Hook[];
   /** The files outside the configuration directory, by absolute path. */
   readonly generated: Files;
   /** The polkit rule that 1.0.0-alpha.5 generated for the same settings. */

@@ -22,7 +22,7 @@ function activeKeysOf(members: readonly Server[]): readonly KeyLine[] {
 }
 
 /** Returns the newest key that is in use and that a majority has, followed by the other accepted keys. Null if unclear. */
-export function currentKeysOf(roster: Roster): CurrentKeys | null {
+export function currentKeysOf(roster: Pick<Roster, "members" | "listed">): CurrentKeys | null {
   const { members } = roster;
   const active = activeKeysOf(members);
   const [current, rival] = active.filter(

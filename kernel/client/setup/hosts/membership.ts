@@ -56,3 +56,23 @@ export function findSeparateMembers(machines: readonly Host[]): readonly Fault[]
       message: `this host has the key of ${members.at(-1)?.label}, but neither lists the other's servers: setup never joins two clusters, so leave the host out, or erase its data and configuration`,
     }));
 }
+
+/** Returns the members that belong to the cluster with these fingerprints. */
+export function selectOurs(machines: readonly Host[], fingerprints: readonly string[]): readonly Host[] {
+  const foreign = findForeignHosts(machines, fingerprints);
+  return machines.filter((each) => isMember(each) && !foreign.some(({ host }) => host === each.label));
+}
+
+/** Returns the items that have the same key, if they are more than half of `total`. */
+export function findMajority<Item>(
+  items: readonly Item[],
+  keyOf: (item: Item) => string,
+  total = items.length,
+): readonly Item[] {
+  const groups = new Map<string, Item[]>();
+  for (const item of items) {
+    const key = keyOf(item);
+    groups.set(key, [...(groups.get(key) ?? []), item]);
+  }
+  return [...groups.values()].find(({ length }) => 2 * length > total) ?? [];
+}

@@ -5,12 +5,12 @@
  * the difference between `cluster.yaml` and its baseline is an edit, so a stale checkout neither adds nor removes a server.
  */
 import { compareText } from "../../../core/base/text.ts";
-import type { Fault } from "../fault.ts";
+import { type Fault, faultOf } from "../fault.ts";
 import { CLUSTER_FILE, type ClusterDirectory, parseEntry } from "../files/applied-state.ts";
 import { peerGrantOf } from "../files/grants.ts";
 import { findUnavailability, findUnsupportedOption } from "./host-checks.ts";
 import type { Host, Server } from "./host.ts";
-import { findForeignHosts, findSeparateMembers, isMember, selectNewest } from "./membership.ts";
+import { findForeignHosts, findSeparateMembers, isMember, selectNewest, selectOurs } from "./membership.ts";
 
 export type UnreachableHost = Pick<Host, "names" | "isNamed"> & { readonly faults: readonly Fault[] };
 export type Discovery = {
@@ -66,7 +66,7 @@ export function takeRoster(
   const wanted = directory?.servers.map(({ address }) => address) ?? [];
   const before = directory?.baseline.servers.map((each) => parseEntry(each).address) ?? [];
   const foreign = findForeignHosts(machines, fingerprints);
-  const ours = machines.filter((each) => isMember(each) && !foreign.some(({ host }) => host === each.label));
+  const ours = selectOurs(machines, fingerprints);
   const newest = selectNewest(ours);
   const revoked = newest.flatMap(({ state: { record } }) => [...record.revoked, ...record.revokedSince]);
   const peers = [...new Set(ours.flatMap(({ state }) => state.peers))];
@@ -111,7 +111,18 @@ export function takeRoster(
     const isListed = names.some((name) => peers.includes(name) && !gone.includes(name));
     const entries = wanted.filter((each) => names.includes(each));
     const renamed = entries.find((each) => each !== address);
-    if (renamed !== undefined && server !== null)
+    if (renamed !== undefined && server !== null && peers.includes(renamed) && peers.includes(address)) {
+      const message = `${CLUSTER_FILE} gives ${address} and ${renamed} \`ssh\` values that reach the same machine, so setup has missed one of them: correct that value`;
+      roster.conflicts.push(faultOf("invalid_configuration", null, message));
+      roster.absent.push({
+        address: renamed,
+        faults: [
+          faultOf("ssh_failed", renamed, `its \`ssh\` value reaches the same machine as that of ${address}`),
+        ],
+        server: null,
+      });
+      roster.listed.push(renamed);
+    } else if (renamed !== undefined && server !== null)
       roster.conflicts.push({
         reason: "invalid_configuration",
         host: server.label,

@@ -1,93 +1,28 @@
 /**
- * The configuration that a joining host receives: that of a member, or a new one. It exists only in memory and on the
+ * The configuration that a joining host receives. It exists only in memory and on the
  * servers, because it includes the cluster key.
  */
-import { assert } from "../../../core/base/assert.ts";
-import { type Fault, faultOf } from "../fault.ts";
-import { EMPTY_RECORD, nextRevision, sourceOf } from "../files/applied-state.ts";
-import { type Formats, renderFiles, withGeneratedFiles } from "../files/formats.ts";
-import { describeGrant, fileOf, grantsOf, TOKENS_NAME, withoutGrants, withPeers } from "../files/grants.ts";
-import {
-  changedNames,
-  effectiveLinesOf,
-  type Files,
-  hashesOf,
-  hashOf,
-  withFile,
-} from "../files/managed-files.ts";
-import { changesBetween, entryOf, keyEntryOf, recordEntriesOf, withChanges } from "../hosts/file-changes.ts";
+import { EMPTY_RECORD, nextRevision } from "../files/applied-state.ts";
+import type { Formats } from "../files/formats.ts";
+import { withPeers } from "../files/grants.ts";
+import { effectiveLinesOf, type Files, hashesOf } from "../files/managed-files.ts";
+import { entryOf, keyEntryOf, recordEntriesOf } from "../hosts/file-changes.ts";
 import {
   CONFIG_DIRECTORY,
   type ConfigEntry,
   type Configuration,
-  editedFilesOf,
   GENERATION_FILE,
   KEY_FILE,
   type KeyLine,
   managedFilesIn,
   PEERS_FILE,
   RECORD_FILE,
-  type Server,
 } from "../hosts/host.ts";
-import { selectNewest } from "../hosts/membership.ts";
 
 /** `files` is the managed part of `entries`, and also names the private directories. */
 export type NewConfiguration = { readonly entries: Configuration; readonly files: Files };
 
-const OPTIONS_FILE = "/etc/default/ciruela-server";
-
-/**
- * Returns the members' configuration for a new server, with its own overrides instead of the donor's. If the members'
- * deploy keys differ, even a majority may have missed a revocation, so none of them is copied.
- */
-export function copyConfiguration(
-  members: readonly Server[],
-  address: string,
-  formats: Formats,
-): NewConfiguration | Fault {
-  const newest = selectNewest(members);
-  const rankOf = ({ state }: Server): number =>
-    2 * Number(state.pending !== null) + Number(editedFilesOf(state).length > 0);
-  const [donor] = newest.toSorted((a, b) => rankOf(a) - rankOf(b));
-  assert(donor !== undefined, "a cluster has a member");
-  const { record, configuration } = donor.state;
-  // A minority cannot vouch for its own keys merely by claiming a later revision.
-  const held = new Map(
-    (2 * newest.length > members.length ? newest : members).map((each) => [
-      each,
-      grantsOf(each.state.files, formats),
-    ]),
-  );
-  let { files } = donor.state;
-  for (const [grant, line] of new Map([...held.values()].flatMap((each) => [...each]))) {
-    const missing = members.filter(
-      (each) => held.get(each)?.has(grant) === false || each.state.record.revokedSince.includes(grant),
-    );
-    if (missing.length === 0) continue;
-    if (fileOf(grant) === TOKENS_NAME) files = withoutGrants(files, [grant], formats);
-    else
-      return faultOf(
-        "keys_differ",
-        null,
-        `${describeGrant(grant, line, formats)} is missing on ${missing.map(({ label }) => label).join(", ")}, and may have been revoked, so setup copies no keys to ${address}: give all servers the same keys first, for example with \`ciruela setup --import\` and then \`ciruela setup\``,
-      );
-  }
-  const own = renderFiles(sourceOf(record), address, formats);
-  const hashes = { ...record.hashes };
-  for (const name of changedNames(renderFiles(sourceOf(record), donor.address, formats), own)) {
-    files = withFile(files, name, own.get(name));
-    hashes[name] = hashOf(own.get(name));
-  }
-  const [before, after] = [
-    withGeneratedFiles(donor.state.files, formats),
-    withGeneratedFiles(files, formats),
-  ];
-  const entries = new Map([
-    ...configuration,
-    ...(record.generation === 0 ? [] : recordEntriesOf({ ...record, hashes })),
-  ]);
-  return { entries: withChanges(entries, changesBetween(before, after, configuration)), files };
-}
+export const OPTIONS_FILE = "/etc/default/ciruela-server";
 
 /** @param texts the first files of a cluster, by name */
 export function createConfiguration(texts: Files, key: KeyLine): NewConfiguration {

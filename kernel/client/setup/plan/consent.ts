@@ -1,45 +1,44 @@
 /** Decides whether a run applies the pending changes, and whether the user must confirm them. It is decided once for each run. */
 import type { Edit } from "../edit/edit.ts";
+import { findHazards, findUnusedKeyFiles } from "../edit/hazards.ts";
 import { formatFault } from "../fault.ts";
 import { sourceOf } from "../files/applied-state.ts";
+import { fileOf, type Grant, grantsOf, isRetired } from "../files/grants.ts";
 import { changedNames } from "../files/managed-files.ts";
 import { planRepair } from "../hosts/cluster-keys.ts";
 import { isMember, selectNewest } from "../hosts/membership.ts";
 import { findMissedServers } from "../hosts/roster.ts";
 import { compareReleases } from "../install/program-choice.ts";
+import { changesFiles, type Warning } from "../steps.ts";
 import { type Draft, type Outcome, scheduled } from "./draft.ts";
-import { changesFiles, updateOf } from "./plan-edit.ts";
+import { planValidation, updateOf } from "./plan-edit.ts";
+import { installsBeforeEdit } from "./plan-installation.ts";
 
-function hasUpgrade({ request, roster }: Draft): boolean {
-  return (
-    request.upgrades &&
-    (request.programs.some(({ build }) => build !== null) ||
-      roster.members.some(({ state }) => compareReleases(state.version, request.version) < 0))
-  );
-}
-
-/** Returns true if the command creates, joins, upgrades or rotates, which applies no edit unless the user requests that. */
+/** Returns true if the command creates, joins, upgrades or rotates, which applies no edit unless it removes access or the user requests that. */
 function hasOtherWork(draft: Draft): boolean {
   const { roster, request } = draft;
   const joins = [...roster.members, ...roster.blank].some(
     (each) => each.isNamed && (each.state.pending === "join" || !isMember(each)),
   );
+  const installs =
+    request.programs.some(({ build }) => build !== null) ||
+    (request.upgrades &&
+      roster.members.some(({ state }) => compareReleases(state.version, request.version) < 0));
   const isComplete = findMissedServers(roster).length + roster.dead.length === 0;
-  return request.keyChange !== null || (isComplete && (joins || hasUpgrade(draft)));
+  return request.keyChange !== null || (isComplete && (joins || installs));
 }
 
-/** Returns true if an edit changes more than the servers' records and its revocations. */
-function isVisible(edit: Edit, { roster, formats }: Draft): boolean {
-  const { members, added, leaving, dead } = roster;
+/** Returns true if an edit changes more than the servers' records. */
+function isVisible(edit: Edit, draft: Draft): boolean {
+  const { members, added } = draft.roster;
   const { source } = edit.directory;
   const newest = selectNewest(members)[0]?.state.record;
   return (
-    members.flatMap((server) => updateOf(server, edit, formats) ?? []).some(changesFiles) ||
+    members.flatMap((server) => updateOf(server, edit, draft.formats) ?? []).some(changesFiles) ||
     (newest !== undefined &&
       newest.history.length > 0 &&
       changedNames(sourceOf(newest), source).length > 0) ||
-    added.length + leaving.length > 0 ||
-    dead.some(({ server }) => server !== null)
+    added.length > 0
   );
 }
 
@@ -51,17 +50,25 @@ export function planConsent(draft: Draft, edit: Edit | null, own: Edit | null): 
   const isStranded = (request.keyChange === null || request.yes) && planRepair(roster).servers.length > 0;
   const isRequested = request.yes || request.overwrites || request.tokenSource !== null;
   const isPending = edit?.isPending === true || isStranded;
-  const revokes = edit !== null && edit.revocations.length > 0;
-  const isShown = revokes || isStranded || (own !== null && isVisible(own, draft));
-  const applies = isRequested || (isPending && !hasOtherWork(draft));
-  if (applies && obstacles.length > 0 && !revokes) return [...obstacles, ...findMissedServers(roster)];
-  const skipped = `this command does not apply the pending changes${revokes ? ", which include a revocation" : ""}: run \`ciruela setup\` afterwards, or add --yes`;
-  const warnings = applies
-    ? []
-    : [
-        ...obstacles.filter(({ reason }) => reason !== "no_majority").map(formatFault),
-        ...(isPending && isShown ? [skipped] : []),
-      ];
+  const removesAccess = edit?.removesAccess === true;
+  const isShown = removesAccess || isStranded || (own !== null && isVisible(own, draft));
+  const applies = isRequested || removesAccess || (isPending && !hasOtherWork(draft));
+  if (applies && edit !== null) {
+    if (obstacles.length > 0 && edit.revocations.length === 0)
+      return [...obstacles, ...findMissedServers(roster)];
+    // A server cannot check a setting of the release that it has yet to receive.
+    if (obstacles.length === 0 && !installsBeforeEdit(draft)) planValidation(draft, edit);
+  }
+  const skipped =
+    "this command does not apply the pending changes: run `ciruela setup` afterwards, or add --yes";
+  const unapplied = [
+    ...obstacles.filter(({ reason }) => reason !== "no_majority").map(formatFault),
+    ...(isPending && isShown ? [skipped] : []),
+  ];
+  const warnings = [
+    ...(applies ? [] : unapplied).map((message): Warning => ({ reason: "edit_not_applied", message })),
+    ...(edit === null ? [] : findEditWarnings(edit, draft)),
+  ];
   steps.push({
     kind: "confirm",
     servers: [],
@@ -70,4 +77,29 @@ export function planConsent(draft: Draft, edit: Edit | null, own: Edit | null): 
     asks: applies && isShown && !request.yes && !request.isDryRun,
   });
   return [];
+}
+
+function findEditWarnings({ directory, revocations }: Edit, { roster, formats }: Draft): readonly Warning[] {
+  const isDeployKey = (grant: Grant): boolean => fileOf(grant).endsWith(".key") && !isRetired(grant);
+  const revokesKey = revocations.some(({ grants }) => [...grants.keys()].some(isDeployKey));
+  const isLast = revokesKey && ![...grantsOf(directory.source, formats).keys()].some(isDeployKey);
+  const doubts = [
+    ...findHazards(directory, roster.members, formats).existing,
+    ...findUnusedKeyFiles(directory).map(
+      (name) =>
+        `no setting names ${name}, so its keys cannot deploy: add it to \`upload-keys\` in configs/NAME.yaml`,
+    ),
+  ];
+  return [
+    ...doubts.map((message): Warning => ({ reason: "unsafe_configuration", message })),
+    ...(isLast
+      ? [
+          {
+            reason: "lockout",
+            message:
+              "this removes the last deploy key, so nobody can deploy or read the status until you add one",
+          } as const,
+        ]
+      : []),
+  ];
 }

@@ -1,8 +1,10 @@
 /** The input of the planner, and the list of steps that its phases extend. */
+import type { Checkout } from "../edit/baseline.ts";
 import type { Fault } from "../fault.ts";
 import type { ClusterDirectory } from "../files/applied-state.ts";
 import type { Formats } from "../files/formats.ts";
 import type { Files } from "../files/managed-files.ts";
+import type { GitHistory } from "../git-history.ts";
 import type { KeyLine, Server } from "../hosts/host.ts";
 import type { Discovery, Roster } from "../hosts/roster.ts";
 import type { NewConfiguration } from "../install/configuration.ts";
@@ -12,6 +14,8 @@ import { findSteps, type Step, type StepKind, type StepOf } from "../steps.ts";
 export type SetupRequest = ProgramOffer & {
   /** The SSH destinations of the command line. */
   readonly destinations: readonly string[];
+  /** Who runs the command, and when. */
+  readonly origin: string;
   readonly yes: boolean;
   readonly overwrites: boolean;
   readonly isDryRun: boolean;
@@ -26,6 +30,7 @@ export type SetupState = {
   readonly request: SetupRequest;
   readonly formats: Formats;
   readonly directory: ClusterDirectory | null;
+  readonly history: GitHistory | null;
   /** The project's target, if it pins a cluster. */
   readonly target: {
     readonly name: string;
@@ -37,9 +42,12 @@ export type SetupState = {
   readonly done: readonly Step[];
   /** The result of the step `create_configuration`. */
   readonly founding: NewConfiguration | null;
+  /** The faults of the step `validate`, which must not end the run before its revocations. */
+  readonly rejections: readonly Fault[];
 };
 
 export type Draft = SetupState & {
+  readonly checkout: Checkout | null;
   readonly roster: Roster;
   readonly steps: Step[];
 };

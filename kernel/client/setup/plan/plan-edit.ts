@@ -6,10 +6,11 @@
  * The local record comes first, so that a checkout descends from every server that an interrupted setup has reached. A
  * server's record comes last, so that the next setup repeats a reload that has failed.
  */
-import { type Edit, unknownEditsOf } from "../edit/edit.ts";
+import type { Edit } from "../edit/edit.ts";
+import { unknownEditsOf } from "../edit/obstacles.ts";
 import type { ServerRecord } from "../files/applied-state.ts";
 import { type Formats, renderFiles, withGeneratedFiles } from "../files/formats.ts";
-import { grantsOf, PEERS_NAME, withoutGrants } from "../files/grants.ts";
+import { fileOf, grantsOf, idOf, PEERS_NAME, withoutGrants } from "../files/grants.ts";
 import { byCodeUnit, changedNames, hashesOf, hashOf, isHook } from "../files/managed-files.ts";
 import { withChanges } from "../hosts/file-changes.ts";
 import {
@@ -20,8 +21,11 @@ import {
   RECORD_FILE,
   type Server,
 } from "../hosts/host.ts";
-import { createWrite, findSteps, serversOf, type ServerUpdate, type ServerWrite } from "../steps.ts";
+import { changesFiles, createWrite, findSteps, serversOf, type ServerUpdate } from "../steps.ts";
 import { addStep, type Draft, scheduled, unscheduled } from "./draft.ts";
+import { withDelisted } from "./plan-removal.ts";
+
+const COMMIT_DIGITS_SHOWN = 8;
 
 export function planRevocations(draft: Draft, { revocations, directory }: Edit): void {
   const writes = revocations.map(({ server, grants }) => {
@@ -33,7 +37,11 @@ export function planRevocations(draft: Draft, { revocations, directory }: Edit):
       .filter((name) => !edited.includes(name))
       .map((name) => [name, hashOf(after.get(name))] as const);
     const write = createWrite(server, before, after, {
-      ...record,
+      ...withDelisted(
+        record,
+        [...grants.keys()].filter((each) => fileOf(each) === PEERS_NAME).map(idOf),
+        draft,
+      ),
       generation: record.generation + grants.size,
       hashes: { ...record.hashes, ...Object.fromEntries(hashes) },
       revokedSince: [...record.revokedSince, ...grants.keys()],
@@ -46,8 +54,9 @@ export function planRevocations(draft: Draft, { revocations, directory }: Edit):
 /** Returns null if the server already has the files and the record of the edit. */
 export function updateOf(
   server: Server,
-  { directory: { source }, revision, generation }: Edit,
+  { directory: { source, baseline, history }, revision, generation, commits }: Edit,
   formats: Formats,
+  origin = "",
 ): ServerUpdate | null {
   const { files, configuration, hasFailed, isRunning, record } = server.state;
   const wanted = renderFiles(source, server.address, formats);
@@ -62,7 +71,9 @@ export function updateOf(
   );
   const hashes = hashesOf(wanted);
   const isRecorded =
-    record.generation === generation && JSON.stringify(record.hashes) === JSON.stringify(hashes);
+    record.generation === generation &&
+    JSON.stringify([record.hashes, record.commits]) === JSON.stringify([hashes, commits]) &&
+    baseline.removals.every((each) => record.removals.includes(each));
   if (changed.length + unexecutable.length === 0 && isRecorded) return null;
   const served = formats.layoutOf(files).baseDirectories;
   const movesTrees = formats
@@ -74,26 +85,42 @@ export function updateOf(
   const restarts = hasFailed
     ? changed.length > 0
     : isRunning && (movesTrees || changed.includes(DROP_IN_FILE));
-  const next = { ...revision, generation, source: Object.fromEntries(source), hashes, revokedSince: [] };
+  const commit = history === null ? "" : `, from commit ${history.head.slice(0, COMMIT_DIGITS_SHOWN)}`;
+  const next = {
+    ...revision,
+    generation,
+    source: Object.fromEntries(source),
+    hashes,
+    revokedSince: [],
+    commits,
+    origin: origin + commit,
+    removals: baseline.removals,
+    leaving: record.leaving,
+  };
   return { ...createWrite(server, before, after, next), restarts, unexecutable };
 }
 
-export const changesFiles = ({ before, after }: ServerWrite): boolean =>
-  changedNames(before, after).length > 0;
+function updatesOf(draft: Draft, edit: Edit): readonly ServerUpdate[] {
+  return draft.roster.members.flatMap((server) =>
+    server.isLocked ? (updateOf(server, edit, draft.formats, draft.request.origin) ?? []) : [],
+  );
+}
+
+export function planValidation(draft: Draft, edit: Edit): void {
+  const updates = updatesOf(draft, edit).filter(changesFiles);
+  const servers = unscheduled(draft, "validate", serversOf(updates));
+  addStep(draft, {
+    kind: "validate",
+    servers,
+    updates: updates.filter(({ server }) => servers.includes(server)),
+  });
+}
 
 export function planConfiguration(draft: Draft, edit: Edit): void {
-  const { roster, formats, request, steps } = draft;
+  const { roster, formats, steps } = draft;
   const { directory, revision } = edit;
   const servers = roster.members.filter(({ isLocked }) => isLocked);
-  const updates = servers.flatMap((server) => updateOf(server, edit, formats) ?? []);
-  const unchecked = unscheduled(draft, "validate", serversOf(updates.filter(changesFiles)));
-  // A server cannot check a setting of the release that it has yet to receive.
-  if (!request.isDryRun || scheduled(draft, "upgrade").length === 0)
-    addStep(draft, {
-      kind: "validate",
-      servers: unchecked,
-      updates: updates.filter(({ server }) => unchecked.includes(server)),
-    });
+  const updates = updatesOf(draft, edit);
   const baseline = {
     ...directory.baseline,
     ...revision,

@@ -11,7 +11,9 @@ import { withFile } from "../files/managed-files.ts";
 import { findUnsuitableHosts } from "../hosts/host-checks.ts";
 import { filesWithPeersOf, POLKIT_RULE_FILE, type Server } from "../hosts/host.ts";
 import { isMember, selectNewest } from "../hosts/membership.ts";
-import { copyConfiguration, mergeConfiguration } from "../install/configuration.ts";
+import { findMissedServers } from "../hosts/roster.ts";
+import { mergeConfiguration } from "../install/configuration.ts";
+import { findNeededFiles, inheritConfiguration } from "../install/inherit-configuration.ts";
 import {
   compareReleases,
   findFittingProgram,
@@ -31,7 +33,9 @@ const EARLIER_RULE_RELEASE = "1.0.0-alpha.5";
  * An upgrade precedes the edit, which may need the new release. A downgrade follows it, because it may remove a setting
  * that the older release rejects. But a server whose installation is incomplete cannot validate the edit.
  */
-export function installsBeforeEdit({ request }: Draft, members: readonly Server[]): boolean {
+export function installsBeforeEdit({ roster, request }: Draft): boolean {
+  const members = roster.members.filter(({ state }) => state.pending !== "join");
+  if (findMissedServers(roster).length > 0) return false;
   return members.some((each) => needsDowngrade(each, request))
     ? members.some(({ state }) => state.isHalfInstalled)
     : request.upgrades && members.some((each) => needsProgram(each, request));
@@ -105,7 +109,10 @@ function prepareJoins(
   const [joins, faults]: [Join[], Fault[]] = [[], []];
   for (const server of servers.filter((each) => !isMember(each))) {
     const { state, label, address } = server;
-    const wanted = founding ?? copyConfiguration(servers.filter(isMember), address, formats);
+    const wanted =
+      founding === null
+        ? inheritConfiguration(servers.filter(isMember), address, formats)
+        : { ...founding, copied: [], skipped: [], unverified: [] };
     if ("reason" in wanted) return { joins, faults: [wanted] };
     const { conflicts, entries } = mergeConfiguration(
       state.configuration,
@@ -119,6 +126,14 @@ function prepareJoins(
           "unsuitable_host",
           label,
           `${path} differs from the cluster's, and setup never overwrites configuration: move the file away`,
+        ),
+      );
+    for (const path of findNeededFiles(wanted, state.configuration))
+      faults.push(
+        faultOf(
+          "unsuitable_host",
+          label,
+          `its configuration needs ${path}, which setup does not copy because the members differ in it: install that file on this host first`,
         ),
       );
     const foreignPeer = state.peers.find((peer) => !servers.some(({ names }) => names.includes(peer)));
@@ -159,7 +174,11 @@ export function planJoins(draft: Draft, servers: readonly Server[]): void {
       .map(({ address }) => address);
     const before = filesWithPeersOf(server.state);
     const after = withFile(before, PEERS_NAME, withPeers(before.get(PEERS_NAME) ?? "", peers, formats));
-    return peers.length === 0 ? [] : { ...createWrite(server, before, after, null), peers };
+    // The record keeps an earlier deletion of a server's line from removing it again.
+    const { record } = server.state;
+    const removals = [...new Set([...record.removals, ...(draft.checkout?.baseline.removals ?? [])])];
+    const next = record.generation === 0 ? null : { ...record, removals };
+    return peers.length === 0 ? [] : { ...createWrite(server, before, after, next), peers };
   });
   addStep(draft, { kind: "add_peers", servers: serversOf(writes), writes });
   addStep(draft, { kind: "finish_join", servers: joining });

@@ -50,12 +50,6 @@ export function planKeyChange(draft: Draft, roster: Roster, missed: readonly Fau
           "the old key stays while a listed server is absent: start that server, or remove it from cluster.yaml",
         )
       : findMissingMajority(roster)),
-    ...(roster.leaving.length > 0
-      ? refusal(
-          "unconfirmed_edit",
-          "cluster.yaml removes a server, which must not get the new key: apply that first, or add --yes",
-        )
-      : []),
   ];
   if (obstacles.length > 0) return obstacles;
   const keys = currentKeysOf(roster);

@@ -1,28 +1,78 @@
 /** Plans the removal of servers: delist the running ones, wait until the others no longer need them, and uninstall Ciruela. */
-import { type ClusterDirectory, formatEntry, parseEntry } from "../files/applied-state.ts";
+import { findUnfinishedRemovals, isSameListing, removalOf } from "../edit/server-list.ts";
+import { type ClusterDirectory, formatEntry, parseEntry, type ServerRecord } from "../files/applied-state.ts";
 import { peerGrantOf, withoutGrants } from "../files/grants.ts";
 import { byCodeUnit } from "../files/managed-files.ts";
 import type { ServerEntry } from "../git-history.ts";
 import { filesWithPeersOf, type Server } from "../hosts/host.ts";
-import { createWrite, serversOf } from "../steps.ts";
+import { changesFiles, createWrite, serversOf, type StepOf } from "../steps.ts";
 import { addStep, type Draft, scheduled, unscheduled } from "./draft.ts";
-import { changesFiles } from "./plan-edit.ts";
+
+/** Returns a server's record for the transaction that deletes these addresses from its `peers.txt`. */
+export function withDelisted(
+  record: ServerRecord,
+  addresses: readonly string[],
+  { checkout, roster, history }: Draft,
+): ServerRecord {
+  const known = checkout?.baseline.removals ?? [];
+  // This server may only be catching up with a removal that the others have finished.
+  const fresh = addresses.filter((address) =>
+    [...roster.leaving, ...roster.dead].some((each) => each.address === address),
+  );
+  return {
+    ...record,
+    removals: [
+      ...new Set([...record.removals, ...fresh.map((address) => removalOf(address, history, known))]),
+    ],
+    leaving: [...new Set([...record.leaving, ...fresh])],
+  };
+}
+
+/** Lets the members forget the removals that are complete, so that no later setup logs in to those hosts. */
+export function planRemovalEnd(draft: Draft, members: readonly Server[]): void {
+  const { roster, checkout, history } = draft;
+  const known = checkout?.baseline.removals ?? [];
+  const unfinished = findUnfinishedRemovals(roster.members);
+  const dead = roster.dead.map(({ address }) => address);
+  const uninstalled = scheduled(draft, "uninstall").flatMap(({ servers }) =>
+    servers.map(({ address }) => address),
+  );
+  const isPending = (address: string): boolean =>
+    unfinished.includes(address) && !dead.includes(address) && !uninstalled.includes(address);
+  // No member has delisted a server that never finished its join.
+  const unrecorded = dead
+    .map((address) => removalOf(address, history, known))
+    .filter((each) => !known.some((other) => isSameListing(each, other)));
+  const writes = members.flatMap((server) => {
+    const { record } = server.state;
+    const next = {
+      ...record,
+      leaving: record.leaving.filter(isPending),
+      removals: [...record.removals, ...unrecorded],
+    };
+    const isSame = next.leaving.length === record.leaving.length && unrecorded.length === 0;
+    return isSame || !server.isLocked ? [] : createWrite(server, new Map(), new Map(), next);
+  });
+  addStep(draft, { kind: "finish_removal", servers: serversOf(writes), writes });
+}
 
 /** @param cluster every server, including the leaving ones */
 export function planRetirement(draft: Draft, leaving: readonly Server[], cluster: readonly Server[]): void {
   if (leaving.length > 0 && leaving.length < cluster.length) {
+    const peers = leaving.map(({ address }) => address);
     const grants = leaving.flatMap(({ names }) => names.map(peerGrantOf));
     const writes = cluster
       .map((server) => {
         const before = filesWithPeersOf(server.state);
-        return createWrite(server, before, withoutGrants(before, grants, draft.formats), null);
+        const record = withDelisted(server.state.record, peers, draft);
+        return createWrite(server, before, withoutGrants(before, grants, draft.formats), record);
       })
       .filter(changesFiles);
     addStep(draft, {
       kind: "remove_peers",
       servers: serversOf(writes),
       writes,
-      peers: leaving.map(({ address }) => address),
+      peers,
     });
     addStep(draft, { kind: "await_removal", servers: unscheduled(draft, "await_removal", leaving) });
   }
@@ -31,9 +81,20 @@ export function planRetirement(draft: Draft, leaving: readonly Server[], cluster
 
 /** @param addresses every server that the cluster has, of which `servers` are the ones that setup has logged in to */
 export function planServerList(draft: Draft, addresses: readonly string[], servers: readonly Server[]): void {
-  if (draft.directory === null || scheduled(draft, "save_servers").length > 0) return;
+  if (
+    draft.checkout === null ||
+    scheduled(draft, "save_servers").some((step) => addresses.every((each) => step.addresses.includes(each)))
+  )
+    return;
   const unreached = draft.roster.dead.filter(({ isReached }) => !isReached).map(({ address }) => address);
-  draft.steps.push({ kind: "save_servers", servers, addresses, unreached });
+  const { servers: before, removals } = draft.checkout.baseline;
+  draft.steps.push({
+    kind: "save_servers",
+    servers,
+    before: { servers: before, removals },
+    addresses,
+    unreached,
+  });
 }
 
 /**
@@ -44,31 +105,31 @@ export function planServerList(draft: Draft, addresses: readonly string[], serve
  */
 export function withServers(
   directory: ClusterDirectory,
-  addresses: readonly string[],
+  { addresses, before }: Pick<StepOf<"save_servers">, "addresses" | "before">,
   joined: readonly ServerEntry[],
 ): ClusterDirectory {
-  const before = directory.baseline.servers.map(parseEntry);
+  const earlier = before.servers.map(parseEntry);
   const servers = [
     ...directory.servers.filter(
-      ({ address }) => addresses.includes(address) || !before.some((each) => each.address === address),
+      ({ address }) => addresses.includes(address) || !earlier.some((each) => each.address === address),
     ),
     ...joined,
   ];
   const present = addresses.flatMap(
-    (address) => [...servers, ...before].find((each) => each.address === address) ?? [],
+    (address) => [...servers, ...earlier].find((each) => each.address === address) ?? [],
   );
   return {
     ...directory,
     servers,
-    baseline: { ...directory.baseline, servers: present.map(formatEntry).toSorted(byCodeUnit) },
+    baseline: { ...directory.baseline, ...before, servers: present.map(formatEntry).toSorted(byCodeUnit) },
   };
 }
 
-/** Returns the servers that neither `cluster.yaml` nor its baseline has. */
+/** Returns the servers that `cluster.yaml` does not list, unless it removes them. */
 export function findUnknownServers(
-  { servers, baseline }: ClusterDirectory,
-  members: readonly Server[],
+  directory: ClusterDirectory,
+  { servers, before }: Pick<StepOf<"save_servers">, "servers" | "before">,
 ): readonly Server[] {
-  const known = [...servers, ...baseline.servers.map(parseEntry)];
-  return members.filter(({ address }) => !known.some((each) => each.address === address));
+  const known = [...directory.servers, ...before.servers.map(parseEntry)];
+  return servers.filter(({ address }) => !known.some((each) => each.address === address));
 }

@@ -10,24 +10,29 @@
  * release. New servers then get the new configuration, and have caught up before the servers that they replace leave.
  * Upgrading, joining and removing a running server need every member. The other phases skip the absent ones.
  */
+import { resolveCheckout } from "../edit/baseline.ts";
 import { compareEdit, type Edit } from "../edit/edit.ts";
 import { type Fault, faultOf } from "../fault.ts";
+import type { Files } from "../files/managed-files.ts";
 import { planRepair } from "../hosts/cluster-keys.ts";
 import type { Server } from "../hosts/host.ts";
-import { isMember } from "../hosts/membership.ts";
+import { isMember, selectOurs } from "../hosts/membership.ts";
 import { findMissedServers, type Roster, takeRoster } from "../hosts/roster.ts";
-import { findSteps, type Step } from "../steps.ts";
+import { CHECK_KINDS, findSteps, type Step, type StepKind, type Warning } from "../steps.ts";
 import { planConsent } from "./consent.ts";
 import { addStep, type Draft, type Outcome, scheduled, type SetupState, unscheduled } from "./draft.ts";
-import { afterUpdate, planConfiguration, planRevocations } from "./plan-edit.ts";
+import { findRemainingAccess, findUnfinishedRevocations } from "./final-state.ts";
+import { afterUpdate, planConfiguration, planRevocations, planValidation } from "./plan-edit.ts";
 import { installsBeforeEdit, planJoins, planPolkitRules, planUpgrades } from "./plan-installation.ts";
 import { planKeyChange, planKeyRepair, planPin } from "./plan-keys.ts";
-import { planRetirement, planServerList } from "./plan-removal.ts";
+import { planRemovalEnd, planRetirement, planServerList } from "./plan-removal.ts";
 
 export type Plan = {
   readonly steps: readonly Step[];
   /** The run fails with these faults once no step is left. */
   readonly faults: readonly Fault[];
+  /** The warnings for the end of a successful run. */
+  readonly warnings: readonly Warning[];
   readonly roster: Roster;
   readonly edit: Edit | null;
   /** The servers that the cluster has after the steps. */
@@ -36,28 +41,58 @@ export type Plan = {
 
 /** A repair and the two rounds of a rotation each write one server's keys, and wait for them. */
 const REPETITIONS_MAX = 4;
+const READ_ONLY_KINDS: readonly StepKind[] = [...CHECK_KINDS, "pin_keys", "save_target", "save_servers"];
 
 export function planSetup(state: SetupState): Plan {
-  const { request, formats, directory, target, discovery } = state;
-  const roster = takeRoster(discovery, target?.fingerprints ?? directory?.fingerprints ?? [], directory);
-  const draft: Draft = { ...state, roster, steps: [] };
-  const own =
-    directory === null || roster.members.length === 0
-      ? null
-      : compareEdit(directory, roster, request.overwrites, formats);
-  const edit =
-    own && request.tokenSource
-      ? compareEdit({ ...own.directory, source: request.tokenSource }, roster, false, formats)
-      : own;
+  const { request, formats, done, rejections } = state;
+  // Once the servers are overwritten, a difference is somebody else's new change.
+  const isConfigured = findSteps(done, "configure").length > 0;
+  const options = {
+    overwrites: request.overwrites && !isConfigured,
+    isRecorded: !isConfigured && findSteps(done, "save_revision").length > 0,
+  };
+  const { checkout, roster } = surveyCluster(state, options.overwrites);
+  const draft: Draft = { ...state, checkout, roster, steps: [] };
+  const editOf = (source: Files | undefined): Edit | null => {
+    if (checkout === null || source === undefined || roster.members.length === 0) return null;
+    const compared = compareEdit({ ...checkout, source }, roster, options, formats);
+    return { ...compared, obstacles: [...compared.obstacles, ...rejections] };
+  };
+  const own = editOf(checkout?.source);
+  const edit = request.tokenSource === null ? own : editOf(request.tokenSource);
   planPin(draft);
   const refusals = planConsent(draft, edit, own);
   const applies = scheduled(draft, "confirm")[0]?.applies === true;
   const cluster = clusterOf(draft, applies && edit !== null);
   const faults = refusals.length > 0 ? refusals : planChanges(draft, applies ? edit : null, cluster);
   const servers = cluster.filter((each) => !applies || !isLeaving(each, roster));
-  const plan = { steps: draft.steps, faults, roster, edit, servers };
+  if (
+    faults.length === 0 &&
+    done.some(({ kind, servers: changed }) => changed.length > 0 && !READ_ONLY_KINDS.includes(kind))
+  )
+    addStep(draft, { kind: "verify", servers: unscheduled(draft, "verify", servers) });
+  const warnings = findRemainingAccess([...done, ...draft.steps], servers, state);
+  const plan = { steps: draft.steps, faults, warnings, roster, edit, servers };
   const stuck = findStuckServers(draft);
   return stuck.length === 0 ? plan : { ...plan, steps: [], faults: stuck };
+}
+
+/** Relates the checkout to the discovered hosts. An import starts from the same result. */
+export function surveyCluster(
+  {
+    directory,
+    history,
+    target,
+    discovery,
+    formats,
+  }: Pick<SetupState, "directory" | "history" | "target" | "discovery" | "formats">,
+  overwrites: boolean,
+): Pick<Draft, "checkout" | "roster"> {
+  const fingerprints = target?.fingerprints ?? directory?.fingerprints ?? [];
+  const checkout =
+    directory &&
+    resolveCheckout(directory, history, selectOurs(discovery.machines, fingerprints), overwrites, formats);
+  return { checkout, roster: takeRoster(discovery, fingerprints, checkout) };
 }
 
 const isLeaving = ({ label }: Server, { leaving }: Roster): boolean =>
@@ -82,13 +117,15 @@ function planChanges(draft: Draft, edit: Edit | null, hosts: readonly Server[]):
   const { roster } = draft;
   const unavailable = findMissedServers(roster);
   if (edit !== null) planRevocations(draft, edit);
-  if (edit !== null && edit.obstacles.length > 0) return [...edit.obstacles, ...unavailable];
+  const obstacles = edit?.obstacles ?? findUnfinishedRevocations(draft);
+  if (obstacles.length > 0) return [...obstacles, ...unavailable];
   const stranded = planRepairs(draft);
   if (edit !== null) {
     const established = roster.members.filter(({ state }) => state.pending !== "join");
-    const upgrades = unavailable.length === 0 && installsBeforeEdit(draft, established);
+    const upgrades = installsBeforeEdit(draft);
     const faults = upgrades ? planUpgrades(draft, established) : [];
     if (faults.length > 0) return faults;
+    if (!upgrades || !draft.request.isDryRun) planValidation(draft, edit);
     planConfiguration(draft, edit);
     // The revocations have already delisted these servers.
     addStep(draft, { kind: "uninstall", servers: roster.dead.flatMap(({ server }) => server ?? []) });
@@ -112,11 +149,8 @@ function planChanges(draft: Draft, edit: Edit | null, hosts: readonly Server[]):
   );
   planRetirement(draft, leaving, cluster);
   planServerList(draft, listed, members);
-  return planKeyChange(
-    draft,
-    { ...roster, members, blank: [], listed, leaving: edit === null ? roster.leaving : [] },
-    [],
-  );
+  if (edit !== null) planRemovalEnd(draft, members);
+  return planKeyChange(draft, { ...roster, members, blank: [], listed }, []);
 }
 
 /** Gives the current cluster key to the members that have missed a rotation, and returns the faults of those that may not get it. */
@@ -147,7 +181,9 @@ function planWithoutAll(draft: Draft, applies: boolean, missed: readonly Fault[]
       ),
       [],
     );
-  const refusals = planKeyChange(draft, roster, missed);
+  if (applies) planRemovalEnd(draft, roster.members);
+  // A server that leaves must not get a new key.
+  const refusals = roster.leaving.length > 0 ? [] : planKeyChange(draft, roster, missed);
   const message = "setup adds or removes a running server only while every member is available";
   return [...refusals, ...missed, ...waiting.map(({ label }) => faultOf("member_down", label, message))];
 }

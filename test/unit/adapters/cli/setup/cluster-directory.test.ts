@@ -39,6 +39,7 @@ vi.mock("../../../../../adapters/cli/setup/programs.ts", async (original) => ({
 }));
 vi.mock("../../../../../adapters/cli/setup/cluster-queries.ts", () => ({
   fetchSignedPaths: () => Promise.resolve(null),
+  findOwnKeys: () => Promise.resolve([]),
   fetchRevokedPaths: () => Promise.resolve([]),
   awaitRemoval: () => Promise.resolve(true),
 }));
@@ -417,15 +418,16 @@ describe("the servers", () => {
     await setup({ yes: true });
     web(1).isOn = true;
     append("master.key", EXTRA);
-    expect((await succeed({ hosts: ["root@web4"] })).stderr).toContain("which include a revocation");
+    await expectRefusal({ hosts: ["root@web4"] }, "unconfirmed_edit", /add --yes/);
+    remove("master.key", EXTRA);
+    await succeed({ hosts: ["root@web4"], yes: true });
     expect(parse(web(4).read("server.yaml"))).toEqual({ "keep-versions": 5, mode: "closed", zone: "d" });
-    expect([holders(CI), holders(EXTRA), web(4).groups.get("/srv/ciruela/site")]).toEqual([
-      [1],
-      [],
-      "www-data",
-    ]);
+    expect([holders(CI), web(4).groups.get("/srv/ciruela/site")]).toEqual([[], "www-data"]);
+    append("master.key", EXTRA);
+    expect((await succeed({ hosts: ["root@web5"] })).stderr).toContain("does not apply the pending changes");
+    expect(holders(EXTRA)).toEqual([]);
     await succeed();
-    expect([holders(CI), holders(EXTRA)]).toEqual([[], [1, 2, 3, 4]]);
+    expect(holders(EXTRA)).toEqual([1, 2, 3, 4, 5]);
   });
 
   test.each([true, false])(

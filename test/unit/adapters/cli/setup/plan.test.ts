@@ -60,6 +60,8 @@ function plan(machines, options = {}) {
     request,
     formats,
     directory: null,
+    history: null,
+    rejections: [],
     target: null,
     discovery,
     done: [],
@@ -282,10 +284,10 @@ describe("a file of another release", () => {
 
   test("follows the edit, unless a server has no working program to validate that", () => {
     const isFirst = (state, offer) =>
-      installsBeforeEdit({ request: { version: "2.0.0", upgrades: true, ...offer } }, [
-        member(1),
-        member(2, state),
-      ]);
+      installsBeforeEdit({
+        request: { version: "2.0.0", upgrades: true, ...offer },
+        roster: { members: [member(1), member(2, state)], absent: [], blank: [], added: [] },
+      });
     expect(isFirst({}, older)).toBe(false);
     expect(isFirst({ isHalfInstalled: true }, older)).toBe(true);
     expect(isFirst({ version: "1.0.0" }, giving())).toBe(true);

@@ -1,0 +1,163 @@
+/**
+ * Finds the baseline of a checkout: the revision that its files are an edit of.
+ *
+ *   applied.json descends from every server        -> applied.json
+ *   the servers' files appear in the Git history   -> the servers' revision
+ *   otherwise                                      -> the checkout is stale, and can only revoke
+ *
+ * Git is compared by content, so that a squash, a rebase and an edit that was applied before its commit all match. Content
+ * cannot order the commits A, B and A again, so the servers also record the IDs of the applied commits.
+ */
+import {
+  type Baseline,
+  type ClusterDirectory,
+  contentOf,
+  descendsFrom,
+  digestOf,
+  formatEntry,
+  latestOf,
+  type Revision,
+  revokedGrantsOf,
+  type ServerRecord,
+  sourceOf,
+} from "../files/applied-state.ts";
+import type { Formats } from "../files/formats.ts";
+import { fileOf, type Grant, grantsOf, PEERS_NAME } from "../files/grants.ts";
+import { byCodeUnit, changedNames, type Files, hashesOf } from "../files/managed-files.ts";
+import { type Commit, type GitHistory, type ServerEntry, shortIdOf } from "../git-history.ts";
+import type { Host } from "../hosts/host.ts";
+import { findMajority } from "../hosts/membership.ts";
+import { resolveServerList } from "./server-list.ts";
+
+/** A cluster directory whose `baseline` takes Git and the servers into account. */
+export type Checkout = ClusterDirectory & {
+  readonly history: GitHistory | null;
+  /** The record of a server that has applied a descendant of the checkout's commit, unless `applied.json` is as new. */
+  readonly supersededBy: ServerRecord | null;
+  /** True for a superseded commit without a pending edit, such as an old CI job. It must not even revoke. */
+  readonly isFrozen: boolean;
+  /** The keys and tokens that the servers record as revoked. */
+  readonly revoked: readonly Grant[];
+  /** The revoked grants that the user adds again by an edit, with knowledge of their revocation. */
+  readonly restorable: readonly Grant[];
+  /** The key files that the checkout is missing only because Git ignores them. */
+  readonly hidden: readonly string[];
+};
+
+export function resolveCheckout(
+  directory: ClusterDirectory,
+  history: GitHistory | null,
+  members: readonly Host[],
+  overwrites: boolean,
+  formats: Formats,
+): Checkout {
+  const { baseline: applied, source, servers } = directory;
+  const records = members.map(({ state }) => state.record);
+  const tip = history?.commits[0];
+  const later =
+    tip && !overwrites
+      ? latestOf(records).find(({ commits }) => commits.indexOf(shortIdOf(tip)) > 0)
+      : undefined;
+  const isClean =
+    tip !== undefined &&
+    changedNames(tip.source, source).length === 0 &&
+    addressesOf(tip.servers ?? servers) === addressesOf(servers);
+  const isFrozen = later !== undefined && isClean;
+  const isCurrent =
+    !isFrozen && applied.history.length > 0 && records.every((each) => descendsFrom(applied, each));
+  const grantsIn = (files: Files): readonly Grant[] => [...grantsOf(files, formats).keys()];
+  const fromGit = (commits: GitHistory["commits"]): Baseline =>
+    (later === undefined ? matchServers(directory, commits, members, grantsIn) : null) ??
+    findFork(applied, commits, records, grantsIn);
+  const baseline = isCurrent || history === null ? applied : fromGit(history.commits);
+  const hidden =
+    history?.ignored.filter((name) => !history.commits.some((each) => each.source.has(name))) ?? [];
+  return {
+    ...directory,
+    baseline: {
+      ...baseline,
+      hashes: Object.fromEntries(Object.entries(baseline.hashes).filter(([name]) => !hidden.includes(name))),
+      grants: baseline.grants.filter((each) => !hidden.includes(fileOf(each))),
+      ...(isFrozen ? { servers: servers.map(formatEntry) } : resolveServerList(directory, history, members)),
+    },
+    history,
+    supersededBy: isCurrent ? null : (later ?? null),
+    isFrozen,
+    revoked: revokedGrantsOf(records, isCurrent ? [applied] : []).filter(
+      (each) => fileOf(each) !== PEERS_NAME,
+    ),
+    restorable: isCurrent
+      ? applied.revoked.filter((each) => tip === undefined || !grantsIn(tip.source).includes(each))
+      : [],
+    hidden,
+  };
+}
+
+const addressesOf = (servers: readonly ServerEntry[]): string =>
+  servers
+    .map(({ address }) => address)
+    .toSorted(byCodeUnit)
+    .join();
+
+/** Returns the servers' revision if Git has its files. A majority decides alone, and otherwise Git must have those of every server. */
+function matchServers(
+  { baseline: applied, source }: ClusterDirectory,
+  commits: readonly Commit[],
+  members: readonly Host[],
+  grantsIn: (files: Files) => readonly Grant[],
+): Baseline | null {
+  const records = members.map(({ state }) => state.record);
+  const listed = new Set(members.flatMap(({ state }) => state.peers)).size;
+  const agreed = findMajority(records, digestOf, Math.max(listed, records.length));
+  const bases = agreed[0]?.history.length ? agreed : latestOf(records);
+  const isKnown = ({ content }: Revision): boolean =>
+    [source, ...commits.map((each) => each.source)].some((files) => contentOf(files) === content);
+  const [base] = bases;
+  if (base === undefined || ![...new Map(bases.map((each) => [each.content, each])).values()].every(isKnown))
+    return null;
+  const [newest = base, ...forks] = new Map(latestOf(records).map((each) => [digestOf(each), each])).values();
+  return {
+    ...applied,
+    history: [...new Set([...forks, newest].flatMap(({ history }) => history))],
+    content: forks.length === 0 ? newest.content : "",
+    revoked: revokedGrantsOf(records),
+    hashes: hashesOf(sourceOf(base)),
+    grants: [...new Set(bases.flatMap((each) => grantsIn(sourceOf(each))))],
+  };
+}
+
+/**
+ * Returns the baseline of a stale checkout: its newest commit that the servers know, unless `applied.json` has been written
+ * since. Every grant that the checkout has had from then on counts, so that its removal is a revocation.
+ */
+function findFork(
+  applied: Baseline,
+  commits: GitHistory["commits"],
+  records: readonly ServerRecord[],
+  grantsIn: (files: Files) => readonly Grant[],
+): Baseline {
+  const [ids, contents] = [
+    new Set(records.flatMap((each) => each.commits)),
+    new Set(records.map(({ content }) => content)),
+  ];
+  const at = commits.findIndex((each) => ids.has(shortIdOf(each)) || contents.has(contentOf(each.source)));
+  const fork = commits[at];
+  const since = commits.slice(0, Math.max(at, 0) + 1).flatMap(({ source }) => grantsIn(source));
+  return fork !== undefined && (fork.revision === applied.history.at(-1) || applied.history.length === 0)
+    ? { ...applied, hashes: hashesOf(fork.source), grants: [...new Set(since)] }
+    : { ...applied, grants: [...new Set([...applied.grants, ...since])] };
+}
+
+/** Returns the commits that the servers record with a revision: that of the checkout first, and then all superseded ones. */
+export function commitsToRecord(
+  { history }: Checkout,
+  revision: Revision,
+  newest: ServerRecord,
+  overwrites: boolean,
+): readonly string[] {
+  const own = history?.commits.map(shortIdOf) ?? [];
+  if (overwrites) return own;
+  if (own[0] === undefined || newest.commits.indexOf(own[0]) > 0) return newest.commits;
+  // A commit with the same files, such as the original of a squashed one, is not superseded.
+  return [...new Set([...own, ...newest.commits.slice(digestOf(newest) === digestOf(revision) ? 1 : 0)])];
+}

@@ -1,0 +1,134 @@
+/** The reasons to refuse an edit. None of them delays a revocation. */
+import { type Fault, faultOf } from "../fault.ts";
+import {
+  CLUSTER_FILE,
+  type ClusterDirectory,
+  descendsFrom,
+  parseEntry,
+  type Revision,
+  type ServerRecord,
+} from "../files/applied-state.ts";
+import { type Formats, renderFiles } from "../files/formats.ts";
+import { describeGrant, type Grant, grantsOf, idOf, isRetired } from "../files/grants.ts";
+import { type Files, hashOf } from "../files/managed-files.ts";
+import { editedFilesOf, type Server } from "../hosts/host.ts";
+import { selectNewest } from "../hosts/membership.ts";
+import type { Roster } from "../hosts/roster.ts";
+import type { Checkout } from "./baseline.ts";
+
+/** Returns the files that were edited on a server, and that applying the directory would replace without an import. */
+export function unknownEditsOf(
+  { state, address }: Server,
+  { source, baseline }: ClusterDirectory,
+  formats: Formats,
+): readonly string[] {
+  const wanted = renderFiles(source, address, formats);
+  return editedFilesOf(state).filter((name) => {
+    const text = state.files.get(name);
+    return text !== wanted.get(name) && !baseline.imported.includes(`${name} ${hashOf(text)}`);
+  });
+}
+
+const describeOrigin = ({ origin }: ServerRecord): string => (origin === "" ? "" : ` (applied by ${origin})`);
+
+/** Returns why a checkout may not replace the servers' revision. */
+export function findStaleness(
+  { path, history, supersededBy }: Checkout,
+  revision: Revision,
+  members: readonly Server[],
+): readonly Fault[] {
+  const newer = members.filter(({ state }) => !descendsFrom(revision, state.record));
+  const record = selectNewest(newer)[0]?.state.record;
+  const stale = (message: string): readonly Fault[] => [faultOf("stale_checkout", null, message)];
+  if (supersededBy !== null)
+    return stale(
+      `the servers have a later commit of ${path} than this checkout${describeOrigin(supersededBy)}: apply the newest commit; to go back, use \`git revert\`, or add --overwrite`,
+    );
+  if (record === undefined) return [];
+  const cause = `${path} does not descend from the configuration on ${newer.map(({ label }) => label).join(", ")}${describeOrigin(record)}`;
+  return stale(
+    history?.isShallow === true
+      ? `${cause}, as far as this shallow clone shows: ${UNSHALLOW}`
+      : `${cause}: update your checkout, or run \`ciruela setup --import\`; to discard the servers' changes, add --overwrite`,
+  );
+}
+
+const UNSHALLOW =
+  "run `git fetch --unshallow`, or set `fetch-depth: 0` in GitHub Actions or `GIT_DEPTH: 0` in GitLab CI";
+
+/** A shallow clone cannot tell a member whose line a commit has deleted from one that never had a line. */
+export function findUnexplainedMembers(checkout: Checkout, { listed }: Roster): readonly Fault[] {
+  const known = [...checkout.servers, ...checkout.baseline.servers.map(parseEntry)];
+  const unknown = listed.filter((address) => !known.some((each) => each.address === address));
+  const message = `${CLUSTER_FILE} does not list ${unknown.join(", ")}, and this shallow clone does not show whether a commit has deleted that line: ${UNSHALLOW}`;
+  return checkout.history?.isShallow === true && unknown.length > 0
+    ? [faultOf("stale_checkout", null, message)]
+    : [];
+}
+
+/** Finds the revoked keys and tokens that the checkout would restore, also under the name of another file. */
+export function findReturningGrants(checkout: Checkout, formats: Formats): readonly Fault[] {
+  const { path, source, baseline, restorable } = checkout;
+  const revoked = [...checkout.revoked, ...baseline.revoked].filter((each) => !restorable.includes(each));
+  const activeIdsOf = (grants: readonly Grant[]): readonly string[] =>
+    grants.filter((each) => !isRetired(each)).map(idOf);
+  const [revokedIds, liveIds] = [
+    activeIdsOf(revoked),
+    activeIdsOf(baseline.grants.filter((each) => !revoked.includes(each))),
+  ];
+  const returns = (grant: Grant): boolean =>
+    revoked.includes(grant) ||
+    (!isRetired(grant) && revokedIds.includes(idOf(grant)) && !liveIds.includes(idOf(grant)));
+  return [...grantsOf(source, formats)]
+    .filter(([grant]) => returns(grant))
+    .map(([grant, line]) =>
+      faultOf(
+        "stale_checkout",
+        null,
+        `${describeGrant(grant, line, formats)} has been revoked, but ${path} has it: remove its line, or restore it with --overwrite`,
+      ),
+    );
+}
+
+export function findEditedServers(
+  checkout: Checkout,
+  members: readonly Server[],
+  formats: Formats,
+): readonly Fault[] {
+  return members.flatMap((server) => {
+    const names = unknownEditsOf(server, checkout, formats);
+    const message = `${names.join(", ")} ${names.length === 1 ? "was" : "were"} edited on this server: keep the edit with \`ciruela setup --import\`, or discard it with --overwrite`;
+    return names.length === 0 ? [] : faultOf("edited_on_server", server.label, message);
+  });
+}
+
+export function findHiddenKeyFiles({ path, hidden }: Checkout): readonly Fault[] {
+  return hidden.map((name) =>
+    faultOf(
+      "invalid_configuration",
+      null,
+      `${path}/${name} is missing, because Git ignores it: commit it with \`git add --force\` in the checkout that has it, or get it with \`ciruela setup --import\`; to revoke its keys, create an empty file`,
+    ),
+  );
+}
+
+export function findChangedLevels(
+  source: Files,
+  members: readonly Server[],
+  formats: Formats,
+): readonly Fault[] {
+  const names = members.flatMap(({ state, address }) => {
+    const served = formats
+      .layoutOf(state.files)
+      .baseDirectories.filter(({ name }) => !editedFilesOf(state).includes(`configs/${name}.yaml`));
+    const wanted = formats.layoutOf(renderFiles(source, address, formats)).baseDirectories;
+    return served
+      .filter(({ name, levels }) => wanted.some((each) => each.name === name && each.levels !== levels))
+      .map(({ name }) => name);
+  });
+  return Array.from(new Set(names), (name) => ({
+    reason: "invalid_configuration",
+    host: null,
+    message: `configs/${name}.yaml changes num-levels, which would hide its deployed paths: add another base directory, or remove this one first`,
+  }));
+}

@@ -1,0 +1,135 @@
+/**
+ * Decides which differences between `cluster.yaml` and the cluster are edits.
+ *
+ * Servers also join from other projects, so a missing line is no removal: a commit or a pending edit must have deleted it.
+ * Each deletion removes its server once. The servers record a removal as `ADDRESS COMMIT COUNT`, where the commit is the
+ * one that had added the line, because that one survives a rebase of the deletion and exists before it is committed.
+ * `applied.json` lists the removals that it has seen, and says nothing about a server that was removed after that.
+ */
+import { type Baseline, type ClusterDirectory, formatEntry, parseEntry } from "../files/applied-state.ts";
+import { byCodeUnit } from "../files/managed-files.ts";
+import { type Commit, type GitHistory, type ServerEntry, shortIdOf } from "../git-history.ts";
+import type { Host } from "../hosts/host.ts";
+
+const UNCOMMITTED = "-";
+
+const entryIn = (
+  servers: readonly ServerEntry[] | null | undefined,
+  address: string,
+): ServerEntry | undefined => servers?.find((each) => each.address === address);
+
+/** Returns the commits that have added a server's line, newest first. */
+function additionsOf(address: string, history: GitHistory | null): readonly Commit[] {
+  const listing = history?.commits.filter(({ servers }) => entryIn(servers, address) !== undefined) ?? [];
+  const ids = new Set(listing.map(({ id }) => id));
+  return listing.filter(({ parents }) => !parents.some((id) => ids.has(id)));
+}
+
+/** Returns the record of the next removal of a server. */
+export function removalOf(address: string, history: GitHistory | null, removals: readonly string[]): string {
+  const [addition] = additionsOf(address, history);
+  const count = removals.filter((each) => each.startsWith(`${address} `)).length;
+  return `${address} ${addition === undefined ? UNCOMMITTED : shortIdOf(addition)} ${count + 1}`;
+}
+
+/** Returns the servers that a setup has delisted but not yet uninstalled, and that have not joined again. */
+export function findUnfinishedRemovals(members: readonly Host[]): readonly string[] {
+  const states = members.map(({ state }) => state);
+  return [...new Set(states.flatMap(({ record }) => record.leaving))].filter(
+    (address) =>
+      !states.some(({ record, peers }) => record.leaving.includes(address) && peers.includes(address)),
+  );
+}
+
+/** Returns the servers of `cluster.yaml` before its pending edit, and the removals that this list takes into account. */
+export function resolveServerList(
+  { servers: wanted, baseline }: ClusterDirectory,
+  history: GitHistory | null,
+  members: readonly Host[],
+): Pick<Baseline, "servers" | "removals"> {
+  const records = members.map(({ state }) => state.record);
+  const recorded = [...new Set(records.flatMap((each) => each.removals))];
+  const appliedCommits = new Set(records.flatMap(({ commits }) => commits));
+  const applied = baseline.servers.map(parseEntry);
+  const unfinished = findUnfinishedRemovals(members);
+  const listed = new Set(members.flatMap(({ state }) => (state.pending === "join" ? [] : state.peers)));
+  const factsOf = (address: string) => {
+    const removals = recorded.filter((each) => each.startsWith(`${address} `));
+    const [addition, earlier] = additionsOf(address, history);
+    // A shallow clone cannot tell which commit has added a line that its oldest commit has.
+    const isCut = history?.isShallow === true && addition?.parents.length === 0;
+    return {
+      isApplied: entryIn(applied, address) !== undefined,
+      isSeen: removals.every((each) => baseline.removals.includes(each)),
+      addition,
+      isAddedAgain: earlier !== undefined,
+      isSpent:
+        addition !== undefined &&
+        removals.some((each) => isCut || each.startsWith(`${address} ${shortIdOf(addition)} `)),
+    };
+  };
+  const isAdded = ({ address }: ServerEntry): boolean => {
+    const { isApplied, isSeen, addition, isAddedAgain, isSpent } = factsOf(address);
+    if (entryIn(history?.commits[0].servers, address) === undefined)
+      return !isApplied || (addition !== undefined && !isSeen);
+    return isSpent ? !isApplied && isSeen : !isApplied || isAddedAgain || !isSeen;
+  };
+  const isRemoved = ({ address }: ServerEntry): boolean => {
+    const { isApplied, isSeen, addition, isSpent } = factsOf(address);
+    if (unfinished.includes(address) || (isApplied && isSeen)) return true;
+    // A server whose join was interrupted is not listed, but may have the cluster key.
+    return (
+      addition !== undefined && !isSpent && (listed.has(address) || appliedCommits.has(shortIdOf(addition)))
+    );
+  };
+  const former = formerServersOf(wanted, [
+    ...applied,
+    ...(history?.commits.flatMap(({ servers }) => servers ?? []) ?? []),
+    ...unfinished.map((address) => ({ address, ssh: address, client: address })),
+  ]);
+  const kept = wanted.filter((each) => !isAdded(each)).map((each) => entryIn(applied, each.address) ?? each);
+  // A server that was removed by hand or by an earlier release must be able to join again.
+  const unrecorded = former.filter((each) => {
+    const { addition, isSpent } = factsOf(each.address);
+    return addition !== undefined && !isSpent && !isRemoved(each);
+  });
+  return {
+    servers: [...kept, ...former.filter(isRemoved)].map(formatEntry).toSorted(byCodeUnit),
+    removals: [
+      ...new Set([
+        ...baseline.removals,
+        ...recorded,
+        ...unrecorded.map(({ address }) => removalOf(address, history, recorded)),
+      ]),
+    ].toSorted(byCodeUnit),
+  };
+}
+
+/** Returns the first entry of each address that is not wanted. */
+function formerServersOf(
+  wanted: readonly ServerEntry[],
+  entries: readonly ServerEntry[],
+): readonly ServerEntry[] {
+  const byAddress = new Map(entries.toReversed().map((each) => [each.address, each]));
+  return [...byAddress.values()].filter(({ address }) => entryIn(wanted, address) === undefined);
+}
+
+/**
+ * Returns the servers that discovery must log in to besides the members' peers: those of `cluster.yaml`, and the ones that
+ * it removes. Until a member is found, that includes the previous list, because an edit may replace every server.
+ */
+export function findServersToVisit(
+  directory: ClusterDirectory,
+  history: GitHistory | null,
+  members: readonly Host[],
+): readonly ServerEntry[] {
+  const { servers: wanted } = directory;
+  const before = resolveServerList(directory, history, members).servers.map(parseEntry);
+  const previous =
+    history?.commits.find(({ servers }) => formerServersOf(wanted, servers ?? []).length > 0)?.servers ?? [];
+  return [...wanted, ...formerServersOf(wanted, members.length > 0 ? before : [...before, ...previous])];
+}
+
+/** Returns true if two removals end the same line of `cluster.yaml`. */
+export const isSameListing = (a: string, b: string): boolean =>
+  a.replace(/\d+$/, "") === b.replace(/\d+$/, "");

@@ -1,0 +1,73 @@
+/** Checks what status 0 promises: no listed server accepts a removed grant, or lists a removed server. */
+import { faultOf } from "../fault.ts";
+import { type ClusterDirectory, contentOf, formatEntry, revokedGrantsOf } from "../files/applied-state.ts";
+import type { Formats } from "../files/formats.ts";
+import {
+  describeGrant,
+  fileOf,
+  grantsOf,
+  idOf,
+  isRetired,
+  peerGrantOf,
+  PEERS_NAME,
+} from "../files/grants.ts";
+import { byCodeUnit } from "../files/managed-files.ts";
+import { filesWithPeersOf, type Server } from "../hosts/host.ts";
+import { findSteps, type Step, type Warning } from "../steps.ts";
+import type { Draft, Outcome, SetupState } from "./draft.ts";
+
+/** Finds the revocations that have reached only some servers. A run that applies no edit would leave them so. */
+export function findUnfinishedRevocations({ roster: { members, gone }, formats }: Draft): Outcome {
+  const revoked = revokedGrantsOf(members.map(({ state }) => state.record)).filter(
+    (each) => fileOf(each) !== PEERS_NAME,
+  );
+  const removed = [...revoked, ...gone.map(peerGrantOf)];
+  return members.flatMap(({ label, state }) =>
+    [...grantsOf(filesWithPeersOf(state), formats)]
+      .filter(([grant]) => removed.includes(grant))
+      .map(([grant, line]) =>
+        faultOf(
+          "keys_differ",
+          label,
+          `${describeGrant(grant, line, formats)} has been removed, but this server still has it: run \`ciruela setup\` in a current checkout of the cluster directory`,
+        ),
+      ),
+  );
+}
+
+/** Returns the ways in which access outlasts the steps of a run, although the user may believe that it has ended. */
+export function findRemainingAccess(
+  steps: readonly Step[],
+  servers: readonly Server[],
+  { formats, request }: Pick<SetupState, "formats" | "request">,
+): readonly Warning[] {
+  const revoked = findSteps(steps, "revoke").flatMap(({ writes }) =>
+    writes.flatMap(({ grants }) => [...grants.keys()]),
+  );
+  const held = new Map(servers.flatMap(({ state }) => [...grantsOf(state.files, formats)]));
+  const messages = [...held]
+    .filter(([grant]) => !isRetired(grant) && !revoked.includes(grant))
+    .flatMap(([grant, line]) => {
+      const removed = revoked.find((each) => idOf(each) === idOf(grant));
+      return removed === undefined
+        ? []
+        : `${describeGrant(grant, line, formats)} still works, although ${fileOf(removed)} no longer has it: remove it there too`;
+    });
+  if (request.keyChange === null && servers.some(({ state }) => state.keys.length > 1))
+    messages.push(
+      "the servers accept more than one cluster key: finish the rotation with `ciruela setup --rotate-key` and `ciruela setup --drop-old-key`",
+    );
+  return messages.map((message) => ({ reason: "key_still_accepted", message }));
+}
+
+/** Compares the directory of another cluster with its `applied.json`, because this run does not connect to its servers. */
+export function findPendingEdit(
+  { source, servers, baseline }: ClusterDirectory,
+  formats: Formats,
+): "revocation" | "edit" | null {
+  const grants = grantsOf(source, formats);
+  if (baseline.grants.some((each) => !grants.has(each))) return "revocation";
+  const isSameList =
+    servers.map(formatEntry).toSorted(byCodeUnit).join() === baseline.servers.toSorted(byCodeUnit).join();
+  return isSameList && contentOf(source) === baseline.content ? null : "edit";
+}
