@@ -70,11 +70,11 @@ export default defineCommand({
   ],
   remarks: [
     "The client logs in with your own ssh, as root or through sudo, and checks every host before it changes any. It then installs the server as a systemd service, creates the cluster key, writes ciruela.yaml and runs `ciruela doctor`. If it is interrupted, run it again.",
-    "If ciruela.yaml or a HOST belongs to a cluster, the other HOSTs join that cluster, and older members are upgraded one at a time. Both need every member, and apply no pending edit without --yes.",
-    "The cluster directory, ciruela-clusters/NAME, holds the servers, keys and settings. Edit it, run setup, and commit it. The client shows the difference, asks, validates it on the servers, and reloads them. That needs a majority of the servers, but the removal of a key, a token or a dead server proceeds on every server that is reachable. See docs/cluster.md.",
+    "If ciruela.yaml or a HOST belongs to a cluster, the other HOSTs join that cluster, and older members are upgraded one at a time. Both need every member. Without --yes, they skip a pending edit, unless it removes a key, a token or a server.",
+    "The cluster directory, ciruela-clusters/NAME, holds the servers, keys and settings. Edit it, run setup, and commit it, or let CI run setup --yes on each commit. The client shows the difference, asks, validates it on the servers, and reloads them. That needs a majority of the servers, but the removal of a key, a token or a dead server proceeds on every server that is reachable. See docs/cluster.md.",
   ],
   statuses: {
-    [SYSEXIT.ok]: "the cluster is set up, or the dry run found no obstacle",
+    [SYSEXIT.ok]: "the cluster is set up, and no listed server accepts a removed key, or the dry run found no obstacle",
     [SYSEXIT.different]: "the cluster is set up, but a check of `doctor` failed",
     [SYSEXIT.usage]: "an option, host or path is invalid, or an edit was not confirmed",
     [SYSEXIT.noInput]: "a file of --install cannot be read",
