@@ -29,7 +29,8 @@ const LONG = [
 /** Tests that need their own process, because they replace a Node.js module or count all connections of the process. */
 const ALONE = [
   "test/integration/os-errors/*.test.ts",
-  "test/unit/adapters/**/{cluster-directory,connection-limiter,datagram-rate-limit,key-files,websocket-and-udp}.test.ts",
+  "test/unit/adapters/cli/setup/cluster-*.test.ts",
+  "test/unit/adapters/**/{connection-limiter,datagram-rate-limit,key-files,websocket-and-udp}.test.ts",
 ];
 
 /** The end-to-end tests that `npm run test:portable` repeats with koffi hidden: those that use the local disk most. */

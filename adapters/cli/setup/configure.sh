@@ -39,6 +39,7 @@ private_groups() {
 }
 
 property() { systemctl show --property "$2" --value -- "$1"; }
+find_absent() { for path; do [ -e "$path" ] || echo "$path"; done; }
 find_missing_groups() { for name; do [ "$name" = ciruela ] || getent group "$name" >/dev/null || echo "$name"; done; }
 # Earlier versions of polkit read no rules, and do not have this directory.
 find_missing_polkit() { [ "$(property polkit.service LoadState)" = loaded ] && [ -d /etc/polkit-1/rules.d ] || echo "$1"; }

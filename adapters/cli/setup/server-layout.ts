@@ -31,6 +31,12 @@ export function serverSettingsOf(files: Files): ServerSettings {
   return parsed.ok ? parsed.settings : DEFAULT_SETTINGS;
 }
 
+function certificateFilesOf(files: Files): readonly string[] {
+  const parsed = parseServerFile(SERVER_FILE, Buffer.from(files.get(SERVER_FILE) ?? ""));
+  const paths = Object.values((parsed.ok ? parsed.security.certificate : null) ?? {});
+  return paths.flatMap((path) => (path === null ? [] : resolve(CONFIG_DIRECTORY, path)));
+}
+
 function hooksOf(files: Files) {
   const { everywhere, directories } = serverSettingsOf(files);
   return [everywhere, ...directories.values()].flatMap((each) =>
@@ -122,6 +128,8 @@ export async function checkRequirements(
   );
   const actions = unitActionsOf(serverSettingsOf(after));
   const unitsOf = (some: typeof actions): readonly string[] => [...new Set(some.map(({ unit }) => unit))];
+  // A member's own program checks these files, but a new host has none yet.
+  const certificates = before.size === 0 ? certificateFilesOf(after).filter((each) => !isProvided(each)) : [];
   const checks: readonly (readonly [ShellStep, string])[] = [
     [
       [
@@ -134,6 +142,10 @@ export async function checkRequirements(
     [
       ["find_missing", ...programs],
       "is a hook of the cluster, but is missing or not executable here: install it first",
+    ],
+    [
+      ["find_absent", ...certificates],
+      "is a TLS file that server.yaml names, but setup does not copy it: install it here first",
     ],
     [
       ["find_missing_groups", ...privateGroupsOf(after).values()],

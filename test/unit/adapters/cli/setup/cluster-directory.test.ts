@@ -1,161 +1,40 @@
-/** Runs all of `ciruela setup` with real project files and in-memory hosts. `day-two.system.ts` uses real machines. */
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+/** Tests `ciruela setup` in a project without Git. `day-two.system.ts` uses real machines. */
+import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import fc from "fast-check";
-import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { promptOf } from "../../../../../adapters/cli/session/editor-and-prompts.ts";
-import { parseHostArgument } from "../../../../../adapters/cli/setup/host-argument.ts";
-import { runSetup } from "../../../../../adapters/cli/setup/run-setup.ts";
 import { newClusterKey } from "../../../../../adapters/crypto/auth/cluster-key.ts";
 import { digestOfToken } from "../../../../../adapters/crypto/auth/page-token.ts";
-import { newKeyPair } from "../../../../../adapters/crypto/ssh-keys/generate-key-pair.ts";
-import { resetWorld, VERSION, world } from "./fake-hosts.ts";
-
-vi.mock("../../../../../adapters/cli/setup/remote-shell.ts", async (original) => ({
-  ...(await original()),
-  RemoteShell: (await import("./fake-hosts.ts")).FakeShell,
-}));
-vi.mock("../../../../../adapters/cli/session/editor-and-prompts.ts", { spy: true });
-vi.mock("../../../../../adapters/cli/setup/ssh-settings.ts", () => ({
-  sshSettingOf: () => Promise.resolve(null),
-}));
-vi.mock("../../../../../adapters/cli/setup/final-check.ts", () => ({
-  checkCluster: () => Promise.resolve(0),
-}));
-vi.mock("../../../../../adapters/cli/setup/programs.ts", async (original) => ({
-  ...(await original()),
-  findPrograms: () => [],
-}));
-vi.mock("../../../../../adapters/cli/setup/cluster-queries.ts", () => ({
-  fetchSignedPaths: () => Promise.resolve(null),
-  findOwnKeys: () => Promise.resolve([]),
-  fetchRevokedPaths: () => Promise.resolve([]),
-  awaitRemoval: () => Promise.resolve(true),
-}));
-vi.mock("../../../../../adapters/net/proxy/tunnel.ts", () => ({
-  openTcpConnection: () => Promise.resolve({ destroy() {} }),
-}));
-vi.mock("node:dns/promises", () => ({ lookup: () => Promise.resolve({}) }));
-// A pause ends at once, and a timeout, which has a value, never does.
-vi.mock("node:timers/promises", () => ({
-  setTimeout: (_, value) => (value === undefined ? Promise.resolve() : new Promise(() => {})),
-}));
-
-const DIRECTORY = "ciruela-clusters/production";
-const HOSTS = ["root@web1", "admin@web2", "root@web3"];
-const FLAGS = "directory: /srv/ciruela/flags\nappend-only: false\nnum-levels: 1\n";
-const [CI, OPS, EXTRA] = ["ci", "ops", "extra"].map((name) => `${newKeyPair(name).public}\n`);
-const START = process.cwd();
-let root;
-
-const web = (n) => world.hosts.get(`web${n}`);
-const onServers = (name, numbers = [1, 2, 3]) => numbers.map((n) => web(n).read(name));
-const holders = (line) => [1, 2, 3, 4, 5].filter((n) => web(n).read("master.key")?.includes(`\n${line}`));
-const snapshot = () => JSON.stringify(Array.from(world.hosts.values(), ({ files }) => [...files]));
-const read = (name) => readFileSync(join(DIRECTORY, name), "utf8");
-const target = () => parse(readFileSync("ciruela.yaml", "utf8")).targets.production;
-const clusterKeys = (n) =>
-  web(n)
-    .read("cluster.key")
-    .trim()
-    .split("\n")
-    .map((line) => line.split(" ")[2]);
-const peers = (n) =>
-  web(n)
-    .read("peers.txt")
-    .match(/^web\d/gm)
-    .join();
-const append = (name, text) => edit(name, (old) => old + text);
-const remove = (name, text) => edit(name, (old) => old.replace(text, ""));
-const clone = (name) => cpSync(".", join(root, name), { recursive: true });
-
-function edit(name, change) {
-  const file = join(DIRECTORY, name);
-  mkdirSync(dirname(file), { recursive: true });
-  writeFileSync(file, change(existsSync(file) ? read(name) : ""));
-}
-
-function enter(name) {
-  mkdirSync(join(root, name), { recursive: true });
-  process.chdir(join(root, name));
-}
-
-async function setup({ hosts = [], ...options } = {}) {
-  const result = { stdout: "", stderr: "", reasons: [] };
-  const reporter = {
-    data: (line) => (result.stdout += line === null ? "" : `${line}\n`),
-    note: (line) => (result.stderr += `${line}\n`),
-    error: (reason, message) => (result.reasons.push(reason), reporter.note(message)),
-  };
-  const unset = { name: null, source: null, path: null, identity: null, token: null, metricsToken: null };
-  const defaults = {
-    ...unset,
-    port: 24783,
-    deployKeyFiles: [],
-    programFiles: [],
-    upgrades: true,
-    waitMs: 1,
-    json: true,
-  };
-  const command = { ...defaults, ...options, hosts: hosts.map((each) => parseHostArgument(each).value) };
-  const status = await runSetup(command, { reporter, version: VERSION });
-  return { ...result, status };
-}
-
-async function succeed(options = { yes: true }) {
-  const result = await setup(options);
-  expect(result.status, result.stderr).toBe(0);
-  return result;
-}
-
-async function expectRefusal(options, reason, message) {
-  const before = snapshot();
-  const result = await setup(options);
-  expect(result.stderr).toMatch(message);
-  expect(result.reasons[0]).toBe(reason);
-  expect(snapshot()).toBe(before);
-  return result;
-}
-
-async function createCluster() {
-  process.chdir(root);
-  for (const name of ["own", "other"]) rmSync(name, { recursive: true, force: true });
-  resetWorld();
-  enter("own");
-  await succeed({ hosts: HOSTS, deployKeyFiles: [join(root, "keys.pub")] });
-}
-
-/** Turns the cluster into one that was set up by hand. */
-function forgetDirectory() {
-  rmSync("ciruela-clusters", { recursive: true });
-  for (const { files } of world.hosts.values())
-    for (const name of [".applied", ".applied.json"]) files.delete(`/etc/ciruela/${name}`);
-}
-
-beforeEach(() => {
-  root = mkdtempSync(join(tmpdir(), "ciruela-setup-"));
-  for (const name of ["HOME", "XDG_CONFIG_HOME"]) vi.stubEnv(name, root);
-  vi.stubEnv("SSH_AUTH_SOCK", "");
-  writeFileSync(join(root, "keys.pub"), CI + OPS);
-  return createCluster();
-});
-
-afterEach(() => {
-  process.chdir(START);
-  vi.unstubAllEnvs();
-  rmSync(root, { recursive: true });
-});
+import { resetWorld, world } from "./fake-hosts.ts";
+import {
+  answer,
+  append,
+  CI,
+  clone,
+  clusterKeys,
+  createCluster,
+  DIRECTORY,
+  edit,
+  enter,
+  expectRefusal,
+  EXTRA,
+  FLAGS,
+  forgetDirectory,
+  holders,
+  HOSTS,
+  onServers,
+  OPS,
+  peers,
+  read,
+  remove,
+  root,
+  setup,
+  snapshot,
+  succeed,
+  target,
+  web,
+} from "./project-harness.ts";
 
 describe("an edit", () => {
   test("is not pending after the creation, even with a byte order mark and CRLF", async () => {
@@ -554,13 +433,6 @@ describe("server code", () => {
     mkdirSync("build");
     writeFileSync(join("build", file), "");
     return { hosts: HOSTS, source: "build", deployKeyFiles: [join(root, "keys.pub")] };
-  }
-
-  function answer(isYes) {
-    const prompt = vi.fn(() => Promise.resolve(isYes));
-    vi.stubEnv("CI", "");
-    vi.mocked(promptOf).mockReturnValueOnce(prompt);
-    return prompt;
   }
 
   test.each([true, false])(

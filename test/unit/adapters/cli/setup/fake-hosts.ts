@@ -18,6 +18,8 @@ class FakeHost {
   health = "HTTP/1.1 200 OK\r\n\r\n";
   /** The output of a configuration check that fails. */
   rejection = null;
+  /** The warnings of a configuration check, for the present files and for an edit. */
+  warnings = ["", ""];
 
   read(name) {
     return this.files.get(`/etc/ciruela/${name}`);
@@ -29,12 +31,13 @@ class FakeHost {
 }
 
 /** `stepsLeft` counts down with each change to a host. At zero, the client dies. */
-export const world = { hosts: new Map(), locks: [], stepsLeft: Infinity };
+export const world = { hosts: new Map(), locks: [], stepsLeft: Infinity, ownKeys: [] };
 
 export function resetWorld() {
   Object.assign(world, {
     hosts: new Map([1, 2, 3, 4, 5].map((n) => [`web${n}`, new FakeHost()])),
     locks: [],
+    ownKeys: [],
     stepsLeft: Infinity,
   });
 }
@@ -61,10 +64,12 @@ function queriesOf(host, name) {
         .join("\n"),
     private_groups: (...paths) => paths.map((path) => `group ${host.groups.get(path) ?? ""}`).join("\n"),
     handshake: () => "stopped", // These hosts load a key file at once, so there is nothing to wait for.
+    find_absent: (...paths) => paths.filter((path) => !host.files.has(path)).join("\n"),
     health: () => host.health,
     has_content: () => (host.hasSite ? "" : new Error("")),
     test: () => (host.hasSite ? "" : new Error("")),
-    check_staged: () => (host.rejection === null ? "" : new Error(host.rejection)),
+    check_staged: (...steps) =>
+      host.rejection === null ? host.warnings[steps.length === 0 ? 0 : 1] : new Error(host.rejection),
   };
 }
 

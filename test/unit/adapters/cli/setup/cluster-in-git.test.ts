@@ -1,0 +1,203 @@
+/** Tests `ciruela setup` with the real Git. The model in `test/simulation/setup/` explores longer histories. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { beforeEach, describe, expect, test } from "vitest";
+import { commit, git } from "../../../../support/git-repository.ts";
+import {
+  append,
+  CI,
+  clone,
+  DIRECTORY,
+  edit,
+  enter,
+  expectRefusal,
+  EXTRA,
+  holders,
+  onServers,
+  OPS,
+  peers,
+  read,
+  remove,
+  root,
+  setup,
+  succeed,
+  web,
+} from "./project-harness.ts";
+
+const YES = { yes: true };
+const run = (...words) => git(".", ...words);
+const zones = () => onServers("server.yaml").map((text) => /^zone: (.*)/m.exec(text)?.[1] ?? null);
+
+/** Runs an action in a fresh clone that has only the history up to a commit, and discards the clone. */
+async function inClone(action, { at = "HEAD", depth = [] } = {}) {
+  const [own, job] = [process.cwd(), mkdtempSync(join(root, "job-"))];
+  git(job, "init", "-q");
+  git(job, "fetch", "-q", ...depth, `file://${own}`, run("rev-parse", at));
+  git(job, "checkout", "-q", "FETCH_HEAD");
+  process.chdir(job);
+  try {
+    return await action();
+  } finally {
+    process.chdir(own);
+  }
+}
+
+/** Commits, and lets CI apply the commit. */
+async function push() {
+  const id = commit(".");
+  await inClone(succeed);
+  return id;
+}
+
+async function revert() {
+  run("revert", "--no-edit", "HEAD");
+  await inClone(succeed);
+}
+
+beforeEach(() => {
+  run("init", "-q", "-b", "main");
+  commit(".");
+});
+
+describe("a CI job", () => {
+  test("revokes a key that an earlier job has added, also on a minority", async () => {
+    append("master.key", EXTRA);
+    await push();
+    run("revert", "--no-edit", "HEAD");
+    [web(1).isOn, web(2).isOn] = [false, false];
+    expect((await inClone(() => setup(YES))).status).not.toBe(0);
+    expect(holders(EXTRA)).toEqual([1, 2]);
+    [web(1).isOn, web(2).isOn] = [true, true];
+    await inClone(succeed);
+    expect(holders(EXTRA)).toEqual([]);
+  });
+
+  test.each([true, false])(
+    "changes nothing after a later commit with the earlier files (first run applied: %s)",
+    async (isApplied) => {
+      append("server.yaml", "zone: b\n");
+      remove("master.key", isApplied ? "" : CI);
+      const at = isApplied ? await push() : commit(".");
+      await revert();
+      await inClone(
+        () => expectRefusal(YES, "stale_checkout", /later commit.*applied by .+@.+ at \d+-.*from commit/),
+        { at },
+      );
+      expect([zones(), holders(CI)]).toEqual([
+        [null, null, null],
+        [1, 2, 3],
+      ]);
+    },
+  );
+
+  test.each(["master.key", "keys/other.key"])(
+    "restores a revoked key in %s only with --overwrite",
+    async (file) => {
+      remove("master.key", CI);
+      await push();
+      append(file, CI);
+      commit(".");
+      await inClone(() => expectRefusal(YES, "stale_checkout", /\(ci\).*has been revoked.*--overwrite/));
+      await inClone(() => succeed({ ...YES, overwrites: true }));
+      await inClone(succeed);
+      expect(web(2).read(file)).toContain(CI);
+    },
+  );
+
+  test("gets the remedy in a shallow clone, which still revokes what it can see", async () => {
+    append("server.yaml", "zone: a\n");
+    await push();
+    remove("master.key", CI);
+    commit(".");
+    expect((await inClone(() => setup(YES), { depth: ["--depth=1"] })).stderr).toMatch(
+      /shallow clone.*--unshallow/,
+    );
+    expect(holders(CI)).toEqual([]);
+  });
+
+  test("follows a branch that was applied before its commit, and then squashed", async () => {
+    run("checkout", "-q", "-b", "topic");
+    append("server.yaml", "zone: a\n");
+    await succeed();
+    run("checkout", "--", join(DIRECTORY, "applied.json"));
+    commit(".");
+    await succeed();
+    run("checkout", "-q", "-f", "main");
+    run("merge", "--squash", "topic");
+    commit(".", "squashed");
+    edit("server.yaml", (text) => text.replace("zone: a", "zone: b"));
+    await push();
+    expect(zones()).toEqual(["b", "b", "b"]);
+  });
+});
+
+describe("a server", () => {
+  test("leaves and returns with reverts", async () => {
+    await succeed({ hosts: ["root@web4"] });
+    commit(".");
+    await revert();
+    expect([peers(1), web(4).files.size]).toEqual(["web1,web2,web3", 0]);
+    await revert();
+    expect(peers(1)).toBe("web1,web2,web3,web4");
+  });
+
+  test.each(["by CI", "before the commit"])(
+    "stays if it has joined again since its line was deleted %s",
+    async (when) => {
+      remove("cluster.yaml", /.*web3.*\n/);
+      if (when !== "by CI") await succeed();
+      await (when === "by CI" ? push() : commit("."));
+      expect(peers(1)).toBe("web1,web2");
+      enter("second");
+      await succeed({ hosts: ["root@web1", "root@web3"] });
+      enter("own");
+      append("server.yaml", "zone: a\n");
+      commit(".");
+      expect((await inClone(succeed)).stderr).toMatch(/now lists web3/);
+      expect([peers(1), zones()]).toEqual(["web1,web2,web3", ["a", "a", "a"]]);
+    },
+  );
+
+  test("that was removed while dead is not contacted again", async () => {
+    web(3).isOn = false;
+    remove("cluster.yaml", /.*web3.*\n/);
+    commit(".");
+    expect((await inClone(succeed)).stderr).toMatch(/web3.*--rotate-key/);
+    web(3).isOn = true;
+    expect((await inClone(succeed)).stderr).not.toContain("web3");
+  });
+});
+
+test("a conflict in applied.json blocks no revocation", async () => {
+  clone("other");
+  append("server.yaml", "zone: a\n");
+  await succeed();
+  commit(".");
+  enter("other");
+  await succeed({ imports: true });
+  append("master.key", EXTRA);
+  await succeed();
+  commit(".");
+  expect(() => run("pull", "--no-rebase", join(root, "own"), "main")).toThrow();
+  expect(read("applied.json")).toContain("<<<<<<<");
+  remove("master.key", EXTRA);
+  await succeed();
+  expect([holders(EXTRA), read("applied.json").includes("<<<")]).toEqual([[], false]);
+});
+
+test("a key file that Git ignores is an error in a clone, which an import corrects", async () => {
+  for (const path of [".git", join(DIRECTORY, ".gitignore")]) rmSync(path, { recursive: true });
+  writeFileSync(".gitignore", "*.key\n");
+  run("init", "-q");
+  commit(".");
+  await inClone(async () => {
+    for (const options of [YES, { ...YES, overwrites: true }])
+      await expectRefusal(options, "invalid_configuration", /master.key is missing, because Git ignores it/);
+    await succeed({ imports: true });
+    await succeed();
+    commit(".");
+    expect(run("ls-files")).toContain("master.key");
+    expect(readFileSync(join(DIRECTORY, "master.key"), "utf8")).toContain(OPS);
+  });
+  expect(holders(OPS)).toEqual([1, 2, 3]);
+});
