@@ -57,8 +57,8 @@ export function initProject(command: InitCommand, reporter: Reporter, onlyChecks
   const file = existing.value?.file ?? PROJECT_FILE_NAME;
   const framework = command.retain.length > 0 ? null : detectFramework(directory, command.source);
   const isPair = new Set(command.hosts).size === PAIR_SIZE;
-  // Older clients reject `auto`, and colleagues may use them with an existing file.
-  const confirm = command.confirm ?? (isPair && existing.value === null ? "auto" : "majority");
+  const confirm =
+    command.confirm ?? (isPair && mayAddAuto(existing.value, command.name) ? "auto" : "majority");
   const retain = framework?.retain ?? command.retain;
   const target = buildTarget({ ...command, confirm, retain }, directory, file);
   if (!target.ok) return fail(target);
@@ -96,6 +96,16 @@ export function initProject(command: InitCommand, reporter: Reporter, onlyChecks
     );
   printSummary(written, { file, isChanged: text.value !== null, isDefault, framework }, reporter);
   return SYSEXIT.ok;
+}
+
+/** Older clients reject `confirm: auto`, so it goes only into a new file, or a new target of one that they already reject. */
+function mayAddAuto(existing: ProjectFile | null, name: string): boolean {
+  if (existing === null) return true;
+  const targets = parseProjectFile(existing.file, existing.bytes).project?.targets ?? [];
+  return (
+    !targets.some((each) => each.name === name) &&
+    targets.some((each) => each.confirm === "auto" || each["on-ambiguity"] !== null)
+  );
 }
 
 function buildTarget(command: InitCommand, directory: string, file: string): Result<Target, "usage"> {

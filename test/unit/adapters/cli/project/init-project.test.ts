@@ -1,5 +1,5 @@
 /** Tests which `confirm` setting `ciruela init` writes, and what `doctor` says about it. */
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
@@ -50,8 +50,15 @@ test.each([
   },
 );
 
-test("a pair in an existing file gets majority, which older clients can read, and a note", () => {
+test("a pair gets auto in a file that older clients already reject", () => {
   init("staging", "s");
+  const expected = { status: 0, settings: ["majority", "auto"], messages: [] };
+  expect([init("www", "a b"), init("www", "a b")]).toEqual([expected, expected]);
+});
+
+test("a pair gets majority and a note in a file that older clients can read", () => {
+  init("staging", "s");
+  writeFileSync("ciruela.yaml", readFileSync("ciruela.yaml", "utf8").replace(/.*on-ambiguity.*\n/, ""));
   const expected = {
     status: 0,
     settings: ["majority", "majority"],
