@@ -16,10 +16,22 @@ import { printFingerprint } from "../../../crypto/ssh-keys/public-keys.ts";
 export type ComparedServer = Pick<ExaminedServer, "name" | "survey" | "diagnostics">;
 
 /** Remedies name the files on the servers. This translates all of them for a cluster that `setup` manages. */
-export const SETUP_NOTE =
+const SETUP_NOTE =
   "to change or repair a configuration file of this cluster, edit it in ciruela-clusters/NAME/ instead of on the servers, and run `ciruela setup`, which also repairs cluster.key";
 
-export function isManagedBySetup(servers: readonly ComparedServer[]): boolean {
+/** The note explains the text that the user reads, so it depends on that text and not on a problem's code. */
+const MANAGED_FILE =
+  /\b(?:server\.yaml|master\.key|cluster\.key|peers\.txt|page-tokens\.txt|configs\/|keys\/)/;
+
+/** Returns the note if `setup` manages the cluster, and one of the messages names a configuration file. */
+export function explainManagedFiles(
+  servers: readonly ComparedServer[],
+  messages: readonly string[],
+): string | null {
+  return isManagedBySetup(servers) && messages.some((each) => MANAGED_FILE.test(each)) ? SETUP_NOTE : null;
+}
+
+function isManagedBySetup(servers: readonly ComparedServer[]): boolean {
   return servers.some(({ diagnostics }) => diagnostics?.generation !== undefined);
 }
 
@@ -68,10 +80,20 @@ export function compareDeployKeys(
       `${fingerprints} may deploy to ${paths} on ${namesOf(accepting)}, but not on ${namesOf(rejecting)}`,
       // The client cannot know whether a key is being added or revoked, so the remedy covers both, with the safe one first.
       isManagedBySetup(all)
-        ? "run `ciruela setup` in the project that has the cluster's directory"
+        ? adviseSetup(all)
         : `to revoke a key, remove it from master.key and keys/ on ${namesOf(accepting)}; to allow it, add it on ${namesOf(rejecting)}`,
     );
   });
+}
+
+/** If no server has missed a configuration, a file was edited by hand, and a plain `setup` leaves that alone. */
+function adviseSetup(servers: readonly ComparedServer[]): string {
+  const generations = new Set(
+    servers.flatMap(({ diagnostics }) => (diagnostics ? [diagnostics.generation] : [])),
+  );
+  return generations.size > 1
+    ? "run `ciruela setup` in the project that has the cluster's directory"
+    : "a key file was edited on a server: in the project that has the cluster's directory, discard the edit with `ciruela setup --overwrite`, or keep it with `ciruela setup --import` and then `ciruela setup`";
 }
 
 /**

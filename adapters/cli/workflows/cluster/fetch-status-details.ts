@@ -35,7 +35,7 @@ import {
 } from "../../../client/connection/status-client.ts";
 import type { SurveyedServerAccess } from "../../../client/connection/access-denials.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
-import { compareDeployKeys, findUnlistedSenders, isManagedBySetup, SETUP_NOTE } from "./drift.ts";
+import { compareDeployKeys, explainManagedFiles, findUnlistedSenders } from "./drift.ts";
 import { assessVoters, type VoterHealth } from "./voter-health.ts";
 import { identifySigner } from "../../../client/trust/identify-signer.ts";
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
@@ -104,11 +104,11 @@ export async function fetchDrift(
       diagnostics: queried.has(each.survey) ? await diagnosticsOf(each.survey) : null,
     }),
   );
-  const needsNote = isManagedBySetup(compared) && servers.some(({ problems }) => problems.length > 0);
+  const messages = servers.flatMap(({ problems }) => problems.map(({ what }) => what));
   return {
     keys: compareDeployKeys(compared, path),
     unlisted: findUnlistedSenders(compared),
-    note: needsNote ? SETUP_NOTE : null,
+    note: explainManagedFiles(compared, messages),
   };
 }
 

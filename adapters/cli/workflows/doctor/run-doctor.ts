@@ -15,7 +15,7 @@ import type { AccessOptions, GlobalOptions } from "../../args/options.ts";
 import type { CommandContext } from "../../command.ts";
 import { SYSEXIT } from "../../session/exit-status.ts";
 import { requireSigningKeys, setUpReadAccess, withoutKeyBanner } from "../../session/load-credentials.ts";
-import { isManagedBySetup, SETUP_NOTE } from "../cluster/drift.ts";
+import { explainManagedFiles } from "../cluster/drift.ts";
 import type { TrustError } from "./network-checks.ts";
 import { explainSlowHashing } from "./hashing-note.ts";
 import { explainPairSetting } from "./pair-note.ts";
@@ -94,7 +94,9 @@ export async function runDoctor(
       `note: only the target's destination, ${destination}, was fully checked: use --all to check every path`,
     );
   const findings = CHECKS.flatMap((check) => results[check].findings);
-  if (isManagedBySetup(up) && findings.length > 0) reporter.note(`note: ${SETUP_NOTE}`);
+  const messages = findings.flatMap(({ message, remedy }) => [message, remedy]);
+  const setupNote = explainManagedFiles(up, messages);
+  if (setupNote !== null) reporter.note(`note: ${setupNote}`);
   const failures = findings.filter(({ status }) => status === "failed").length;
   const counts = `${pluralise(failures, "failure")} and ${pluralise(findings.length - failures, "warning")}`;
   const proxyFailure = command.access.diagnostics.describeProxyFailure();
