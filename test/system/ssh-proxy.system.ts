@@ -49,10 +49,10 @@ beforeAll(async () => {
   const PATH = configureSshClient(
     rig,
     `Host Jump unknown own inner generous\nHostName ${rig.addressOf(JUMP)}
-Host unknown\nUserKnownHostsFile /dev/null
+Host unknown new\nUserKnownHostsFile /dev/null
 Host own\nControlPath ${rig.path("own")}
 Host inner\nProxyJump Jump
-Host shell hidden\nHostName ${rig.addressOf(SHELL)}
+Host shell hidden new\nHostName ${rig.addressOf(SHELL)}
 Host hidden\nProxyCommand false
 Host shell hidden generous
 ForwardAgent yes\nPermitLocalCommand yes\nLocalCommand touch ${rig.path("ran")}\nStdinNull yes\nSessionType none`,
@@ -173,6 +173,19 @@ test.each([
   const ended = await collectOutput(spawn("ssh-agent", node, { env }));
   expect(ended, ended.stderr).toMatchObject({ status: 0, stdout: "agent:\nagent:\n" });
   expect([countLogins() - before, existsSync(rig.path("ran"))]).toEqual([logins, false]);
+});
+
+test("setup's shell lets ssh ask about a host key at the terminal", async () => {
+  const program = `import { RemoteShell } from "./adapters/cli/setup/remote-shell.ts";
+    const shell = new RemoteShell("new");
+    console.log(await shell.run("print", ["echo", "logged in"]));
+    shell.close();`;
+  const env = rig.environment({ ...environment, CIRUELA_PROXY: undefined, PROGRAM: program });
+  const command = `${process.execPath} --import=tsx --input-type=module -e "$PROGRAM"`;
+  const terminal = spawn("script", ["-qec", command, "/dev/null"], { env });
+  terminal.stdout.once("data", () => terminal.stdin.write("yes\n"));
+  const stdout = expect.stringMatching(/continue connecting.*logged in/s);
+  expect(await collectOutput(terminal)).toMatchObject({ status: 0, stdout });
 });
 
 test("uses the user's own master, and leaves it running", async () => {
