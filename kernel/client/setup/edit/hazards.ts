@@ -1,5 +1,5 @@
 /**
- * Finds the settings that a server accepts, but that nobody can have meant. An edit that adds one is refused. One that the
+ * Finds the settings that a server accepts, but that are almost certainly mistakes. An edit that adds one is refused. One that the
  * servers already have only causes a warning, because their configuration must keep working.
  */
 import type { ClusterDirectory } from "../files/applied-state.ts";

@@ -1,6 +1,6 @@
 /**
- * Builds the configuration of a new server from those of the members. One server's word never decides: whoever is root on
- * one server must not become root on the next.
+ * Builds the configuration of a new server from those of the members. No single member is trusted, so that root on
+ * one server does not become root on the next.
  *
  * The managed files come from the revision that a majority has applied. Any other file is copied only if its path is of a
  * known kind and every member has the same content.

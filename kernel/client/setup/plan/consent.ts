@@ -97,7 +97,7 @@ function findEditWarnings({ directory, revocations }: Edit, { roster, formats }:
           {
             reason: "lockout",
             message:
-              "this removes the last deploy key, so nobody can deploy or read the status until you add one",
+              "this removes the last deploy key, so no client can deploy or read the status until you add one",
           } as const,
         ]
       : []),

@@ -45,7 +45,7 @@ const READ_ONLY_KINDS: readonly StepKind[] = [...CHECK_KINDS, "pin_keys", "save_
 
 export function planSetup(state: SetupState): Plan {
   const { request, formats, done, rejections } = state;
-  // Once the servers are overwritten, a difference is somebody else's new change.
+  // Once the servers are overwritten, a difference is a concurrent change.
   const isConfigured = findSteps(done, "configure").length > 0;
   const options = {
     overwrites: request.overwrites && !isConfigured,
