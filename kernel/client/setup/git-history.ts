@@ -14,13 +14,14 @@ export type Commit = {
   readonly parents: readonly string[];
   /** The managed files, exactly as a checkout of the commit would yield them. */
   readonly source: ReadonlyMap<string, string>;
-  /**
-   * Null if `cluster.yaml` is missing or invalid, or may belong to another cluster: no chain of shared fingerprints links
-   * it to the checkout. That also applies before a rotation whose two steps are in one commit.
-   */
+  /** Those of `cluster.yaml`. */
+  readonly fingerprints: readonly string[];
+  /** Null if `cluster.yaml` is missing or invalid. */
   readonly servers: readonly ServerEntry[] | null;
   /** The newest revision in its `applied.json`. Empty if that file is missing or invalid. */
   readonly revision: string;
+  /** The grants, servers and removals in its `applied.json`. */
+  readonly applied: readonly string[];
 };
 
 export type GitHistory = {
@@ -34,3 +35,15 @@ export type GitHistory = {
 
 /** Servers record thousands of commits, so they abbreviate the IDs. */
 export const shortIdOf = ({ id }: Pick<Commit, "id">): string => id.slice(0, 16);
+
+/** Forgets the servers of an earlier cluster that had the same directory. A rotation by hand lists the old key beside the new one. */
+export function withOwnServers(history: GitHistory, fingerprints: readonly string[]): GitHistory {
+  const linked = new Set(fingerprints);
+  const link = (commit: Commit): Commit => {
+    if (!commit.fingerprints.some((each) => linked.has(each))) return { ...commit, servers: null };
+    for (const each of commit.fingerprints) linked.add(each);
+    return commit;
+  };
+  const [tip, ...earlier] = history.commits;
+  return { ...history, commits: [link(tip), ...earlier.map(link)] };
+}

@@ -5,7 +5,11 @@
  * where the directory got its present path. Nothing here throws, because nothing may block a revocation.
  */
 import { relative, sep } from "node:path";
-import { CLUSTER_FILE, type ClusterDirectory } from "../../../../kernel/client/setup/files/applied-state.ts";
+import {
+  CLUSTER_FILE,
+  type ClusterDirectory,
+  EMPTY_BASELINE,
+} from "../../../../kernel/client/setup/files/applied-state.ts";
 import { withPrivateGroups } from "../../../../kernel/client/setup/files/managed-files.ts";
 import type { Commit, GitHistory } from "../../../../kernel/client/setup/git-history.ts";
 import { findWorkTree, realPathOf, runGit } from "../../../client/project/git-process.ts";
@@ -53,7 +57,7 @@ export async function readHistory(
     return output;
   };
   try {
-    return { history: await listCommits(git, prefixOf(top, directory), directory), failure: null };
+    return { history: await listCommits(git, prefixOf(top, directory)), failure: null };
   } catch (error) {
     const cause = error instanceof Error ? error.message : String(error);
     const remedy = REMEDIES.find(([pattern]) => pattern.test(cause))?.[1] ?? DEFAULT_REMEDY;
@@ -80,7 +84,7 @@ function prefixOf(top: string, { path }: ClusterDirectory): string {
   return relative(top, realPathOf(path)).replaceAll(sep, "/").replace(/.$/, "$&/");
 }
 
-async function listCommits(git: Git, prefix: string, checkout: ClusterDirectory): Promise<GitHistory | null> {
+async function listCommits(git: Git, prefix: string): Promise<GitHistory | null> {
   const lines = async (...args: string[]) => (await git(args)).toString().match(/.+/g) ?? [];
   const [shallow, head] = await lines("rev-parse", "--is-shallow-repository", "--verify", "--quiet", "HEAD");
   if (head === undefined) return null;
@@ -95,20 +99,24 @@ async function listCommits(git: Git, prefix: string, checkout: ClusterDirectory)
   if (trees[0]?.type !== "tree") return null;
   const roots = await readEntries(git, trees);
   const parse = memoise((text) => tryOr(null, () => parseClusterFile(CLUSTER_FILE, text)));
-  const revisionOf = memoise((text) => parseMergedBaseline(text)?.history.at(-1) ?? "");
+  const baselineOf = memoise((text) => parseMergedBaseline(text) ?? EMPTY_BASELINE);
   const sizeOf = memoise(recordedBytesOf);
-  // A key belongs to one cluster, and a rotation lists the old key beside the new one.
-  const fingerprints = new Set(checkout.fingerprints);
   const [first, ...rest] = graph.map(([id = "", ...parents], at): Commit => {
     const files = new Map(filesOf(roots[at]));
     const [settings, applied] = [parse(files.get(CLUSTER_FILE) ?? ""), files.get(BASELINE_FILE) ?? ""];
     for (const name of [CLUSTER_FILE, BASELINE_FILE]) files.delete(name);
+    const { history, grants, servers, removals } = baselineOf(applied);
+    const commit = {
+      id,
+      parents,
+      fingerprints: settings?.fingerprints ?? [],
+      revision: history.at(-1) ?? "",
+      applied: [...grants, ...servers, ...removals],
+    };
     if ([...files.values()].reduce((sum, text) => sum + sizeOf(text), 0) > SOURCE_BYTES_MAX)
-      return { id, parents, source: new Map(), servers: null, revision: "" };
-    const own = settings?.fingerprints.some((each) => fingerprints.has(each)) === true ? settings : null;
-    for (const each of own?.fingerprints ?? []) fingerprints.add(each);
+      return { ...commit, source: new Map(), servers: null };
     const source = withPrivateGroups(files, settings?.privateGroups ?? []);
-    return { id, parents, source, servers: own?.servers ?? null, revision: revisionOf(applied) };
+    return { ...commit, source, servers: settings?.servers ?? null };
   });
   return first ? { head, commits: [first, ...rest], isShallow: shallow === "true", ignored: [] } : null;
 }

@@ -22,12 +22,12 @@ import {
   sourceOf,
 } from "../files/applied-state.ts";
 import type { Formats } from "../files/formats.ts";
-import { fileOf, type Grant, grantsOf, PEERS_NAME } from "../files/grants.ts";
+import { fileOf, type Grant, grantsOf, idOf, PEERS_NAME } from "../files/grants.ts";
 import { byCodeUnit, changedNames, type Files, hashesOf } from "../files/managed-files.ts";
 import { type Commit, type GitHistory, type ServerEntry, shortIdOf } from "../git-history.ts";
 import type { Host } from "../hosts/host.ts";
 import { findMajority } from "../hosts/membership.ts";
-import { resolveServerList } from "./server-list.ts";
+import { ownHistoryOf, resolveServerList } from "./server-list.ts";
 
 /** A cluster directory whose `baseline` takes Git and the servers into account. */
 export type Checkout = ClusterDirectory & {
@@ -38,7 +38,7 @@ export type Checkout = ClusterDirectory & {
   readonly isFrozen: boolean;
   /** The keys and tokens that the servers record as revoked. */
   readonly revoked: readonly Grant[];
-  /** The revoked grants that the user adds again by an edit, with knowledge of their revocation. */
+  /** The grants that an uncommitted edit adds, with knowledge of every revocation of their keys. */
   readonly restorable: readonly Grant[];
   /** The key files that the checkout is missing only because Git ignores them. */
   readonly hidden: readonly string[];
@@ -46,32 +46,40 @@ export type Checkout = ClusterDirectory & {
 
 export function resolveCheckout(
   directory: ClusterDirectory,
-  history: GitHistory | null,
+  wholeHistory: GitHistory | null,
   members: readonly Host[],
   overwrites: boolean,
   formats: Formats,
 ): Checkout {
   const { baseline: applied, source, servers } = directory;
   const records = members.map(({ state }) => state.record);
+  const history = ownHistoryOf(directory, wholeHistory, members);
   const tip = history?.commits[0];
   const later =
     tip && !overwrites
       ? latestOf(records).find(({ commits }) => commits.indexOf(shortIdOf(tip)) > 0)
       : undefined;
+  const grantsIn = (files: Files): readonly Grant[] => [...grantsOf(files, formats).keys()];
+  // An edit may also delete a line that was applied, but never committed.
   const isClean =
     tip !== undefined &&
     changedNames(tip.source, source).length === 0 &&
-    addressesOf(tip.servers ?? servers) === addressesOf(servers);
+    addressesOf(tip.servers ?? servers) === addressesOf(servers) &&
+    [...applied.grants, ...applied.servers].every((each) =>
+      [...tip.applied, ...grantsIn(source), ...servers.map(formatEntry)].includes(each),
+    );
   const isFrozen = later !== undefined && isClean;
   const isCurrent =
     !isFrozen && applied.history.length > 0 && records.every((each) => descendsFrom(applied, each));
-  const grantsIn = (files: Files): readonly Grant[] => [...grantsOf(files, formats).keys()];
   const fromGit = (commits: GitHistory["commits"]): Baseline =>
     (later === undefined ? matchServers(directory, commits, members, grantsIn) : null) ??
     findFork(applied, commits, records, grantsIn);
   const baseline = isCurrent || history === null ? applied : fromGit(history.commits);
   const hidden =
     history?.ignored.filter((name) => !history.commits.some((each) => each.source.has(name))) ?? [];
+  const revoked = revokedGrantsOf(records, isCurrent ? [applied] : []).filter(
+    (each) => fileOf(each) !== PEERS_NAME,
+  );
   return {
     ...directory,
     baseline: {
@@ -83,11 +91,13 @@ export function resolveCheckout(
     history,
     supersededBy: isCurrent ? null : (later ?? null),
     isFrozen,
-    revoked: revokedGrantsOf(records, isCurrent ? [applied] : []).filter(
-      (each) => fileOf(each) !== PEERS_NAME,
-    ),
+    revoked,
     restorable: isCurrent
-      ? applied.revoked.filter((each) => tip === undefined || !grantsIn(tip.source).includes(each))
+      ? grantsIn(source).filter(
+          (grant) =>
+            !(tip && grantsIn(tip.source).includes(grant)) &&
+            revoked.every((each) => idOf(each) !== idOf(grant) || applied.revoked.includes(each)),
+        )
       : [],
     hidden,
   };

@@ -69,7 +69,7 @@ export function findUnexplainedMembers(checkout: Checkout, { listed }: Roster): 
 /** Finds the revoked keys and tokens that the checkout would restore, also under the name of another file. */
 export function findReturningGrants(checkout: Checkout, formats: Formats): readonly Fault[] {
   const { path, source, baseline, restorable } = checkout;
-  const revoked = [...checkout.revoked, ...baseline.revoked].filter((each) => !restorable.includes(each));
+  const revoked = [...checkout.revoked, ...baseline.revoked];
   const activeIdsOf = (grants: readonly Grant[]): readonly string[] =>
     grants.filter((each) => !isRetired(each)).map(idOf);
   const [revokedIds, liveIds] = [
@@ -80,7 +80,7 @@ export function findReturningGrants(checkout: Checkout, formats: Formats): reado
     revoked.includes(grant) ||
     (!isRetired(grant) && revokedIds.includes(idOf(grant)) && !liveIds.includes(idOf(grant)));
   return [...grantsOf(source, formats)]
-    .filter(([grant]) => returns(grant))
+    .filter(([grant]) => returns(grant) && !restorable.includes(grant))
     .map(([grant, line]) =>
       faultOf(
         "stale_checkout",

@@ -8,8 +8,8 @@
  */
 import { type Baseline, type ClusterDirectory, formatEntry, parseEntry } from "../files/applied-state.ts";
 import { byCodeUnit } from "../files/managed-files.ts";
-import { type Commit, type GitHistory, type ServerEntry, shortIdOf } from "../git-history.ts";
-import type { Host } from "../hosts/host.ts";
+import { type Commit, type GitHistory, type ServerEntry, shortIdOf, withOwnServers } from "../git-history.ts";
+import { type Host, lineageOf } from "../hosts/host.ts";
 
 const UNCOMMITTED = "-";
 
@@ -18,11 +18,29 @@ const entryIn = (
   address: string,
 ): ServerEntry | undefined => servers?.find((each) => each.address === address);
 
+/** The members know the keys that theirs have replaced, even if one commit has both steps of a rotation. */
+export function ownHistoryOf(
+  { fingerprints }: ClusterDirectory,
+  history: GitHistory | null,
+  members: readonly Host[],
+): GitHistory | null {
+  return (
+    history && withOwnServers(history, [...fingerprints, ...members.flatMap(({ state }) => lineageOf(state))])
+  );
+}
+
 /** Returns the commits that have added a server's line, newest first. */
 function additionsOf(address: string, history: GitHistory | null): readonly Commit[] {
   const listing = history?.commits.filter(({ servers }) => entryIn(servers, address) !== undefined) ?? [];
   const ids = new Set(listing.map(({ id }) => id));
   return listing.filter(({ parents }) => !parents.some((id) => ids.has(id)));
+}
+
+/** Returns true if a commit has added the server to `applied.json`. */
+function recordsJoin(commit: Commit, address: string, history: GitHistory | null): boolean {
+  const entry = entryIn(commit.servers, address);
+  const lists = ({ applied }: Commit): boolean => entry !== undefined && applied.includes(formatEntry(entry));
+  return lists(commit) && !history?.commits.some((each) => commit.parents.includes(each.id) && lists(each));
 }
 
 /** Returns the record of the next removal of a server. */
@@ -55,24 +73,31 @@ export function resolveServerList(
   const listed = new Set(members.flatMap(({ state }) => (state.pending === "join" ? [] : state.peers)));
   const factsOf = (address: string) => {
     const removals = recorded.filter((each) => each.startsWith(`${address} `));
-    const [addition, earlier] = additionsOf(address, history);
+    const [addition, ...earlier] = additionsOf(address, history);
     // A shallow clone cannot tell which commit has added a line that its oldest commit has.
     const isCut = history?.isShallow === true && addition?.parents.length === 0;
+    const ends = (removal: string, commit: Commit): boolean =>
+      removal.startsWith(`${address} ${shortIdOf(commit)} `);
+    // A commit may only record an earlier join, which a removal from another checkout has already ended.
+    const isOvertaken = (removal: string, commit: Commit): boolean =>
+      recordsJoin(commit, address, history) &&
+      !commit.applied.includes(removal) &&
+      !earlier.some((each) => ends(removal, each));
     return {
       isApplied: entryIn(applied, address) !== undefined,
       isSeen: removals.every((each) => baseline.removals.includes(each)),
       addition,
-      isAddedAgain: earlier !== undefined,
+      isAddedAgain: earlier.length > 0,
       isSpent:
         addition !== undefined &&
-        removals.some((each) => isCut || each.startsWith(`${address} ${shortIdOf(addition)} `)),
+        removals.some((each) => isCut || ends(each, addition) || isOvertaken(each, addition)),
     };
   };
   const isAdded = ({ address }: ServerEntry): boolean => {
     const { isApplied, isSeen, addition, isAddedAgain, isSpent } = factsOf(address);
     if (entryIn(history?.commits[0].servers, address) === undefined)
       return !isApplied || (addition !== undefined && !isSeen);
-    return isSpent ? !isApplied && isSeen : !isApplied || isAddedAgain || !isSeen;
+    return isSpent ? !isApplied && isSeen : !isApplied || isAddedAgain;
   };
   const isRemoved = ({ address }: ServerEntry): boolean => {
     const { isApplied, isSeen, addition, isSpent } = factsOf(address);
@@ -120,10 +145,11 @@ function formerServersOf(
  */
 export function findServersToVisit(
   directory: ClusterDirectory,
-  history: GitHistory | null,
+  wholeHistory: GitHistory | null,
   members: readonly Host[],
 ): readonly ServerEntry[] {
   const { servers: wanted } = directory;
+  const history = ownHistoryOf(directory, wholeHistory, members);
   const before = resolveServerList(directory, history, members).servers.map(parseEntry);
   const previous =
     history?.commits.find(({ servers }) => formerServersOf(wanted, servers ?? []).length > 0)?.servers ?? [];

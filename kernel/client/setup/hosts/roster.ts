@@ -5,6 +5,7 @@
  * the difference between `cluster.yaml` and its baseline is an edit, so a stale checkout neither adds nor removes a server.
  */
 import { compareText } from "../../../core/base/text.ts";
+import { findUnfinishedRemovals } from "../edit/server-list.ts";
 import { type Fault, faultOf } from "../fault.ts";
 import { CLUSTER_FILE, type ClusterDirectory, parseEntry } from "../files/applied-state.ts";
 import { peerGrantOf } from "../files/grants.ts";
@@ -74,11 +75,15 @@ export function takeRoster(
     ...machines.flatMap(({ isNamed, names }) => (isNamed ? names : [])),
     ...wanted.filter((each) => !before.includes(each)),
   ];
+  // A checkout that removes the server finishes its retirement instead.
+  const delisted = findUnfinishedRemovals(ours).filter(
+    (name) => wanted.includes(name) || !before.includes(name),
+  );
   const gone = peers.filter(
     (name) =>
-      revoked.includes(peerGrantOf(name)) &&
       !returning.includes(name) &&
-      !newest.some(({ state }) => state.peers.includes(name)),
+      (delisted.includes(name) ||
+        (revoked.includes(peerGrantOf(name)) && !newest.some(({ state }) => state.peers.includes(name)))),
   );
   const hosts = [
     ...unreachable.map((each) => ({ ...each, machine: null })),

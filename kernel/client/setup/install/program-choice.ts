@@ -38,6 +38,7 @@ const MIB = 2 ** 20;
 
 /** Compares two releases by the rules of Semantic Versioning. */
 export function compareReleases(a: string, b: string): number {
+  if (a === b) return 0;
   const pad = (text: string): string => text.replace(/\d+/g, (digits) => digits.padStart(20, "0"));
   const [[coreA = "", preA], [coreB = "", preB]] = [pad(a).split(/-(.*)/), pad(b).split(/-(.*)/)];
   if (coreA !== coreB) return byCodeUnit(coreA, coreB);

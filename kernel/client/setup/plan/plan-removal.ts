@@ -12,8 +12,9 @@ import { addStep, type Draft, scheduled, unscheduled } from "./draft.ts";
 export function withDelisted(
   record: ServerRecord,
   addresses: readonly string[],
-  { checkout, roster, history }: Draft,
+  { checkout, roster }: Draft,
 ): ServerRecord {
+  const history = checkout?.history ?? null;
   const known = checkout?.baseline.removals ?? [];
   // This server may only be catching up with a removal that the others have finished.
   const fresh = addresses.filter((address) =>
@@ -30,7 +31,8 @@ export function withDelisted(
 
 /** Lets the members forget the removals that are complete, so that no later setup logs in to those hosts. */
 export function planRemovalEnd(draft: Draft, members: readonly Server[]): void {
-  const { roster, checkout, history } = draft;
+  const { roster, checkout } = draft;
+  const history = checkout?.history ?? null;
   const known = checkout?.baseline.removals ?? [];
   const unfinished = findUnfinishedRemovals(roster.members);
   const dead = roster.dead.map(({ address }) => address);

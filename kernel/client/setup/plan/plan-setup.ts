@@ -108,7 +108,9 @@ function clusterOf(draft: Draft, applies: boolean): readonly Server[] {
     .toSorted((a, b) => rankOf(a) - rankOf(b))
     .map((each) => ({
       ...each,
-      isNamed: (each.isNamed || added.includes(each)) && !(applies && isLeaving(each, roster)),
+      isNamed:
+        (each.isNamed || added.includes(each) || each.state.pending === "join") &&
+        !(applies && isLeaving(each, roster)),
     }));
 }
 
@@ -133,6 +135,7 @@ function planChanges(draft: Draft, edit: Edit | null, hosts: readonly Server[]):
   const missed = [
     ...unavailable,
     ...stranded,
+    ...(roster.members.length === 0 ? roster.additionFaults : []),
     ...(edit === null ? roster.dead.flatMap(({ faults }) => faults) : []),
   ];
   if (missed.length > 0) return planWithoutAll(draft, edit !== null, missed);
@@ -148,7 +151,15 @@ function planChanges(draft: Draft, edit: Edit | null, hosts: readonly Server[]):
     hosts.filter((each) => edit === null || !isLeaving(each, roster)),
   );
   planRetirement(draft, leaving, cluster);
-  planServerList(draft, listed, members);
+  // An addition that this run skips stays a pending edit.
+  const skipped = members.filter(
+    (one) => !one.isNamed && roster.added.some(({ label }) => label === one.label),
+  );
+  planServerList(
+    draft,
+    listed.filter((address) => !skipped.some((each) => each.address === address)),
+    members,
+  );
   if (edit !== null) planRemovalEnd(draft, members);
   return planKeyChange(draft, { ...roster, members, blank: [], listed }, []);
 }

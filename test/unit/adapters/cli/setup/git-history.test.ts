@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { EMPTY_BASELINE } from "../../../../../kernel/client/setup/files/applied-state.ts";
+import { withOwnServers } from "../../../../../kernel/client/setup/git-history.ts";
 import {
   findSiblingDirectories,
   readClusterDirectory,
@@ -119,7 +120,8 @@ describe("the history", () => {
     for (const letters of ["B", "CB", "", "C"]) save({ "cluster.yaml": clusterFile(letters) });
     save({ "hooks/a": "x".repeat(600_000), "hooks/b": "x".repeat(600_000) });
     git(top, "revert", "HEAD");
-    const commits = (await commitsOf()).toReversed();
+    const { history } = await readHistory(open());
+    const commits = withOwnServers(history, open().fingerprints).commits.toReversed();
     expect(commits.map(({ servers }) => servers?.length ?? 0)).toEqual([0, 0, 1, 1, 0, 1, 0, 1]);
     expect(commits.map(({ source }) => source.size)).toEqual([1, 0, 0, 0, 0, 0, 0, 0]);
   });
