@@ -16,7 +16,7 @@ const LONG = [
   "test/integration/npm-package.test.ts",
   "test/integration/recording/!(crash-regressions).test.ts",
   "test/simulation/!(partitions-and-joins).test.ts",
-  "test/simulation/!(mutants)/**/*.test.ts",
+  "test/simulation/!(mutants|setup)/**/*.test.ts",
   "test/simulation/mutants/{mutant-detection,mutation-runner}.test.ts",
   "test/unit/adapters/cli/**/{client-process,empty-event-loop,local-write-errors,patch-put,pipes-and-signals,raw-argv,source-warnings}.test.ts",
   "test/unit/adapters/crypto/ssh-keys/{agent-and-passphrases,private-keys}.test.ts",

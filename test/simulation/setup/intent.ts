@@ -1,0 +1,177 @@
+/**
+ * The model's own record of what users have asked for. It derives from their edits and from the changes to the hosts,
+ * never from the planner's records.
+ *
+ * A client can know of an earlier run only from its checkout or from a server. Each fact therefore has *witnesses*: the
+ * hosts that have been changed with knowledge of it. It binds only a run that reaches one of them.
+ */
+import type { Change, Run } from "./executor.ts";
+import { grantsIn, isGrant, type Item, keyOf } from "./files.ts";
+import { hasKey } from "./hosts.ts";
+import type { Checkout } from "./repository.ts";
+import type { Times, Tree } from "./tree.ts";
+
+export type Removal = {
+  readonly at: number;
+  /** The time of the line that had put the item on the servers. */
+  readonly line: number | undefined;
+  readonly witnesses: readonly string[];
+  /** False for a key that has only moved to another file. */
+  readonly isFinal: boolean;
+};
+
+export type Intent = {
+  /** The servers that have joined, and whose removal has not begun. */
+  readonly members: Set<string>;
+  readonly joinedAt: Map<string, number>;
+  /** The time of the line that has put each item on the servers. */
+  readonly lines: Map<Item, number>;
+  /** The items that a run has removed, and that no user has asked for since. */
+  readonly removals: Map<Item, Removal>;
+  /** The lines of revoked keys that a user has asked to restore. */
+  readonly restorations: Map<Item, number>;
+  /** The commit of the last run that has configured each host. */
+  readonly commits: Map<string, Pick<Checkout, "head" | "isShallow">>;
+  /** The trees that runs have applied, wholly or partly, since the last complete run. */
+  applied: readonly Tree[];
+};
+
+/** A run, with what preceded it. */
+export type Trial = {
+  readonly args: readonly string[];
+  readonly checkout: Checkout;
+  readonly hasGit: boolean;
+  readonly run: Run;
+};
+
+export const copyIntent = (intent: Intent): Intent =>
+  Object.fromEntries(
+    Object.entries(intent).map(([key, value]) => [
+      key,
+      value instanceof Map ? new Map(value) : value instanceof Set ? new Set(value) : value,
+    ]),
+  ) as Intent;
+
+/** Returns the removals that a reachable host has witnessed. */
+export function knownRemovals({ removals }: Intent, { reached }: Run): readonly (readonly [Item, Removal])[] {
+  return [...removals].filter(([, { witnesses }]) => witnesses.some((name) => reached.includes(name)));
+}
+
+/** Returns the items whose current line the checkout once had, in a commit or when it last applied, and has deleted. */
+export function deletedItems(
+  { lines }: Intent,
+  { checkout: { head, tree, isShallow }, hasGit }: Trial,
+): readonly Item[] {
+  const commits = hasGit ? head.log.slice(0, isShallow ? 1 : undefined) : [];
+  const earlier: readonly Times[] = [tree.applied.lines, ...commits.map((each) => each.tree.lines)];
+  return [...lines].flatMap(([item, at]) =>
+    !tree.lines.has(item) && earlier.some((each) => each.get(item) === at) ? item : [],
+  );
+}
+
+/** A user asks with `--overwrite`, or by adding the line to a checkout whose `applied.json` knows of the revocation. */
+export function asksToRestore(
+  intent: Intent,
+  grant: Item,
+  { args, checkout: { head, tree }, hasGit }: Trial,
+): boolean {
+  const addedAt = tree.lines.get(grant);
+  if (addedAt === undefined) return false;
+  const isUncommitted = !hasGit || !head.tree.lines.has(grant);
+  const isCurrent = [...intent.removals].every(
+    ([item, { at }]) => keyOf(item) !== keyOf(grant) || at <= tree.applied.at,
+  );
+  return (
+    args.includes("--overwrite") || (isUncommitted && isCurrent) || intent.restorations.get(grant) === addedAt
+  );
+}
+
+export function asksToRemove(intent: Intent, name: string, trial: Trial): boolean {
+  const { lines, deletions } = trial.checkout.tree;
+  const isDeleted = !lines.has(name) && (deletions.get(name) ?? -1) > (intent.joinedAt.get(name) ?? -1);
+  return isDeleted || intent.removals.has(name) || deletedItems(intent, trial).includes(name);
+}
+
+/** Returns the items that a change takes from a host. */
+export function lostItems({ name, before, after, step }: Change): readonly Item[] {
+  if (step.kind === "uninstall") return [name];
+  const kept = [...grantsIn(after.files), ...after.peers];
+  return hasKey(before)
+    ? [...grantsIn(before.files), ...before.peers].filter((each) => !kept.includes(each))
+    : [];
+}
+
+export function forgetHost({ removals, commits }: Intent, name: string): void {
+  commits.delete(name);
+  for (const [item, removal] of removals)
+    removals.set(item, { ...removal, witnesses: removal.witnesses.filter((each) => each !== name) });
+}
+
+/** Returns true if the run has applied the checkout, at least in part. */
+export const hasApplied = ({ steps }: Run): boolean => steps.some(({ kind }) => kind === "save_revision");
+
+/** Records a run, and returns the lines that it has given a new meaning, because they bring back a removed item. */
+export function recordRun(intent: Intent, trial: Trial, now: number): readonly Item[] {
+  const { members, joinedAt, lines, removals, restorations, commits } = intent;
+  const {
+    run,
+    checkout: { head, tree, isShallow },
+  } = trial;
+  const grants = grantsIn(tree.source);
+  const known = knownRemovals(intent, run).map(([item]) => item);
+  const asked = hasApplied(run) ? grants.filter((each) => asksToRestore(intent, each, trial)) : [];
+  const renewed = new Set<Item>();
+  const bringBack = (item: Item): void => {
+    if (removals.delete(item)) renewed.add(item);
+    lines.set(item, renewed.has(item) ? now : (tree.lines.get(item) ?? now));
+  };
+  for (const grant of asked) restorations.set(grant, tree.lines.get(grant)!);
+  for (const change of run.changes) {
+    const { name, step, before, after } = change;
+    for (const item of lostItems(change)) {
+      const isFinal = !isGrant(item) || !grants.some((each) => keyOf(each) === keyOf(item));
+      const removal = removals.get(item) ?? { at: now, line: lines.get(item), witnesses: [], isFinal };
+      // A removed server is no longer consulted.
+      removals.set(item, {
+        ...removal,
+        witnesses: members.has(name) && item !== name ? [...removal.witnesses, name] : removal.witnesses,
+      });
+      for (const each of [members, lines, restorations]) each.delete(item);
+      if (!isGrant(item)) forgetHost(intent, item);
+    }
+    if (step.kind === "configure") {
+      commits.set(name, { head, isShallow });
+      for (const grant of grants.filter(
+        (each) => !removals.has(each) || asked.includes(each) || !known.includes(each),
+      ))
+        bringBack(grant);
+      for (const [item, removal] of removals)
+        if (grants.some((each) => keyOf(each) === keyOf(item)))
+          removals.set(item, { ...removal, isFinal: false });
+    }
+    if (step.kind === "configure" || (step.kind === "initialise" && hasKey(after)))
+      for (const [item, removal] of removals)
+        if (known.includes(item) && item !== name)
+          removals.set(item, { ...removal, witnesses: [...removal.witnesses, name] });
+    const joined =
+      step.kind === "add_peers"
+        ? after.peers.filter((each) => !before.peers.includes(each))
+        : step.kind === "initialise" && hasKey(after)
+          ? [name]
+          : [];
+    for (const each of joined) {
+      if (step.kind === "add_peers" || step.isFounding) members.add(each);
+      if (step.kind === "initialise" || removals.has(each)) joinedAt.set(each, now);
+      bringBack(each);
+    }
+  }
+  if (run.outcome === "success" && hasApplied(run)) {
+    for (const name of members) commits.set(name, { head, isShallow });
+    intent.applied = [{ ...tree, servers: [...members] }];
+  } else if (
+    run.changes.length > 0 &&
+    (hasApplied(run) || run.changes.some(({ step }) => step.kind === "revoke"))
+  )
+    intent.applied = [...intent.applied, tree];
+  return [...renewed];
+}
