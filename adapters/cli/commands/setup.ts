@@ -74,7 +74,8 @@ export default defineCommand({
     "The cluster directory, ciruela-clusters/NAME, holds the servers, keys and settings. Edit it, run setup, and commit it, or let CI run setup --yes on each commit. The client shows the difference, asks, validates it on the servers, and reloads them. That needs a majority of the servers, but the removal of a key, a token or a dead server proceeds on every server that is reachable. See docs/cluster.md.",
   ],
   statuses: {
-    [SYSEXIT.ok]: "the cluster is set up, and no listed server accepts a removed key, or the dry run found no obstacle",
+    [SYSEXIT.ok]:
+      "the cluster is set up, and every revocation has reached every listed server, or the dry run found no obstacle",
     [SYSEXIT.different]: "the cluster is set up, but a check of `doctor` failed",
     [SYSEXIT.usage]: "an option, host or path is invalid, or an edit was not confirmed",
     [SYSEXIT.noInput]: "a file of --install cannot be read",

@@ -1,4 +1,5 @@
 /** Ends `ciruela setup` with the checks of `doctor`, and adds the firewall commands if a port is closed. */
+import { isMember } from "../../../kernel/client/setup/hosts/membership.ts";
 import { DEFAULT_PORT } from "../../client/input/hosts.ts";
 import type { SelectedTarget } from "../../client/project/target.ts";
 import type { JsonFields } from "../../client/report/json-schema.ts";
@@ -45,6 +46,7 @@ export async function checkCluster(
     },
     { ...context, reporter: { ...reporter, data } },
     servers.map(({ machineId }) => machineId),
+    context.machines.filter((each) => !isMember(each)).flatMap(({ state }) => state.addresses),
   );
   for (const server of isPortClosed ? servers : [])
     reporter.note(

@@ -94,7 +94,7 @@ export async function recordServers(
   session: Session,
 ): Promise<void> {
   const { addresses, before, unreached } = step;
-  const { directory, target, reporter } = session;
+  const { directory, history, target, reporter } = session;
   if (directory === null) return;
   const unknown = findUnknownServers(directory, step);
   const joined = await Promise.all(
@@ -112,7 +112,7 @@ export async function recordServers(
     );
   for (const { address } of unknown.filter(({ isNamed }) => !isNamed))
     warnAboutUpdate(
-      `now lists ${address}, which is a member: to remove that server, delete its line, and run \`ciruela setup\``,
+      `now lists ${address}, which is a member and stays: commit that line; to remove the server, delete the line afterwards`,
     );
   for (const address of unreached)
     warn(
@@ -123,10 +123,15 @@ export async function recordServers(
   const present = addresses.flatMap((address) =>
     updated.baseline.servers.map(parseEntry).filter((each) => each.address === address),
   );
-  if (present.length > 0)
-    updateTargets(session, (each) =>
-      followServers(each, [...directory.baseline.servers, ...before.servers].map(parseEntry), present),
+  // A CI job that removes a server commits no change to the targets.
+  const departed = (history?.commits ?? [])
+    .flatMap(({ servers }) => servers ?? [])
+    .filter(
+      ({ address }) =>
+        !addresses.includes(address) && before.removals.some((each) => each.startsWith(`${address} `)),
     );
+  const earlier = [...[...directory.baseline.servers, ...before.servers].map(parseEntry), ...departed];
+  if (present.length > 0) updateTargets(session, (each) => followServers(each, earlier, present));
   saveDirectory(session, updated);
 }
 

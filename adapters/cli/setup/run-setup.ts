@@ -8,6 +8,7 @@ import { selectOurs } from "../../../kernel/client/setup/hosts/membership.ts";
 import type { Plan } from "../../../kernel/client/setup/plan/plan-setup.ts";
 import { findSteps } from "../../../kernel/client/setup/steps.ts";
 import { printable } from "../../client/report/text-formatting.ts";
+import { isCiJob } from "../../process/platform.ts";
 import type { CommandContext } from "../command.ts";
 import { SYSEXIT, SYSEXIT_BY_REASON } from "../session/exit-status.ts";
 import { readGivenKeys } from "./deploy-keys.ts";
@@ -84,7 +85,7 @@ function describeUnfinished({ faults }: SetupFailure, { command, unrevoked }: Se
   const missed = [...new Set([...unreached, ...(unrevoked ?? [])])];
   const next =
     (command.token ?? command.metricsToken) === null ? "the same command again" : "`ciruela setup`";
-  return `Setup is incomplete${missed.length === 0 ? "" : `, and has missed ${missed.join(", ")}${unrevoked === null ? "" : ", where the removed keys and tokens still work"}`}. Fix the cause, and run ${next} to continue.`;
+  return `Setup is incomplete${missed.length === 0 ? "" : `, and has missed ${missed.join(", ")}${unrevoked === null ? ", where the earlier keys and settings still apply" : ", where the removed keys and tokens still work"}`}. Fix the cause, and run ${next} to continue.`;
 }
 
 async function openSession(command: SetupCommand, context: CommandContext): Promise<Session> {
@@ -210,7 +211,7 @@ async function conclude(plan: Plan, session: Session): Promise<number> {
     reporter.note(`Replaced the earlier cluster key of ${moved.join(", ")} in known_clusters.`);
   const status = await checkCluster(target, servers, session);
   warnAboutRemainingAccess(plan, session);
-  if (session.hasChanged && directory !== null)
+  if (session.hasChangedProject && directory !== null && !isCiJob(process.env))
     reporter.note(printable(`Commit ${target.file} and ${directory.path}.`));
   if (command.rotatesKey)
     reporter.note(

@@ -141,7 +141,7 @@ export async function checkRequirements(
     ],
     [
       ["find_missing", ...programs],
-      "is a hook of the cluster, but is missing or not executable here: install it first",
+      "is a hook of the cluster, but is missing or not executable here: install it first, or add it to hooks/ in the cluster directory",
     ],
     [
       ["find_absent", ...certificates],

@@ -313,7 +313,11 @@ test("a server from the cloud-init recipe replicates, is reported, and is adopte
 });
 
 test("one edit removes a running server, and another uninstalls the cluster, without erasing a served file", async () => {
-  await expectOutcome(`sed -i /web3/d ${DIRECTORY}/cluster.yaml; ${SETUP}`, 0, /safe to remove web3/);
+  await expectOutcome(
+    `sed -i /web3/d ${DIRECTORY}/cluster.yaml; ${SETUP}`,
+    0,
+    /^(?!.*is not in peers.txt).*safe to remove web3/s,
+  );
   expect([having("peers.txt", "web3"), having("cluster.key", "")]).toEqual([[], [2, 4, 5]]);
   await stopPipeline();
   expect(pipeline.count).toBeGreaterThan(10);

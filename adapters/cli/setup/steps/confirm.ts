@@ -93,11 +93,11 @@ async function listRevocations(edit: Edit, session: Session): Promise<readonly C
   const revokesKey = edit.revocations.some(({ grants }) =>
     [...grants.keys()].some((each) => fileOf(each).endsWith(".key")),
   );
-  const keptKeys = [...grantsOf(edit.directory.source, session.formats).keys()].map(idOf);
+  const kept = [...grantsOf(edit.directory.source, session.formats).keys()];
   return describeRevocations(
     edit,
     revokesKey ? await fetchSignedPaths(session) : null,
-    keptKeys,
+    kept,
     session.formats,
   );
 }

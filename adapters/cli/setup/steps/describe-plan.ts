@@ -12,6 +12,7 @@ import {
   type Grant,
   grantsOf,
   idOf,
+  isRetired,
   PEERS_NAME,
 } from "../../../../kernel/client/setup/files/grants.ts";
 import {
@@ -46,7 +47,7 @@ function createChange(action: string, hosts: readonly string[], message: string)
 export function describeRevocations(
   { revocations }: Edit,
   signedPaths: ReadonlyMap<string, readonly string[]> | null,
-  keptKeys: readonly string[],
+  kept: readonly Grant[],
   formats: Formats,
 ): readonly Change[] {
   const all = revocations.flatMap(({ server, grants }) =>
@@ -57,7 +58,7 @@ export function describeRevocations(
     if (signedPaths === null)
       return ["  The live paths that it signed could not be listed. Check them with `ciruela status --all`."];
     const paths = signedPaths.get(idOf(grant)) ?? [];
-    const advice = keptKeys.includes(idOf(grant))
+    const advice = kept.some((each) => idOf(each) === idOf(grant))
       ? ""
       : ", which new servers will reject until you deploy them again or retire the key";
     return paths.length === 0
@@ -68,8 +69,13 @@ export function describeRevocations(
     groupBy(all, ({ grant }) => grant),
     ([grant, group]) => {
       const hosts = group.map(({ host }) => host);
+      const others = kept.filter((each) => idOf(each) === idOf(grant) && !isRetired(each));
       const message = `Remove ${describeGrant(grant, group[0]?.line ?? "", formats)} from ${hosts.join(", ")}.`;
-      return { ...createChange("revoke", hosts, message), file: fileOf(grant), lines: detailsOf(grant) };
+      return {
+        ...createChange("revoke", hosts, message),
+        file: fileOf(grant),
+        lines: [...others.map((each) => `  It still works through ${fileOf(each)}.`), ...detailsOf(grant)],
+      };
     },
   );
 }
@@ -125,15 +131,16 @@ function describeEdit(
     ...groups.flatMap((group) =>
       group.slice(0, 1).map(({ file, old, text }) => {
         const hosts = group.map(({ host }) => host);
+        const lines = diffLinesOf(file, old ?? "", text ?? "");
         const verb = old === undefined ? "Create" : text === undefined ? "Delete" : "Change";
         return {
           ...createChange(
             "file",
             hosts.filter((each) => each !== NEW_SERVERS),
-            `${verb} ${file} on ${hosts.join(", ")}:`,
+            `${verb} ${file} on ${hosts.join(", ")}${lines.length === 0 ? "." : ":"}`,
           ),
           file,
-          lines: diffLinesOf(file, old ?? "", text ?? ""),
+          lines,
         };
       }),
     ),

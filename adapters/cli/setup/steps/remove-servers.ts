@@ -33,7 +33,7 @@ export async function requireSafeRemoval(
       null,
       `${addresses} must keep running until the removal is known to be safe: fix the cause above, or allow more time with --wait`,
     );
-  session.reporter.note(`For a minute, the other servers may still report ${addresses} as unlisted.`);
+  session.reporter.note(`For a minute, \`ciruela status\` may still report ${addresses} as unlisted.`);
 }
 
 export function uninstallServers({ servers }: StepOf<"uninstall">, session: Session): Promise<void> {

@@ -2,6 +2,7 @@
 import { setTimeout } from "node:timers/promises";
 import type { VPath } from "../../../../kernel/core/model/ids.ts";
 import { pluralise } from "../../../plural.ts";
+import type { ClusterFacts } from "../../../client/diagnosis/cluster-facts.ts";
 import { examineCluster, withAllUnauthorisedPaths } from "../../../client/diagnosis/examine-cluster.ts";
 import {
   type CheckName,
@@ -41,11 +42,15 @@ const FINDINGS_PER_CODE_MAX = 3;
 const LABELS = { ok: "ok", skipped: "skip", warning: "WARN", failed: "FAIL" } as const;
 const NAME_COLUMNS = Math.max(...CHECKS.map(({ length }) => length));
 
-/** @param expected  the machine IDs of the servers that `ciruela setup` has just set up */
+/**
+ * @param expected  the machine IDs of the servers that `ciruela setup` has just set up
+ * @param uninstalled  the IP addresses of the servers that it has just removed, which the others remember for a minute
+ */
 export async function runDoctor(
   command: DoctorCommand,
   context: CommandContext,
   expected: readonly string[] = [],
+  uninstalled: readonly string[] = [],
 ): Promise<number> {
   const { reporter } = context;
   const keys = await requireSigningKeys(command, withoutKeyBanner(reporter));
@@ -69,13 +74,19 @@ export async function runDoctor(
   const transient = expected.length > 0 ? SETUP_TRANSIENT_CHECKS : TRANSIENT_CHECKS;
   const examine = async () => {
     const atDestination = ownPath === null ? undefined : await examineCluster(ownPath, command, false);
-    const atPath = await examineCluster(command.path, command);
+    const atPath = withoutSenders(await examineCluster(command.path, command), uninstalled);
     const cluster = destination === null ? atPath : await withAllUnauthorisedPaths(atPath, command);
     const pairNote = explainPairSetting(atDestination ?? cluster, target);
     const results = runChecks(cluster, client, atDestination);
     const isIncomplete =
       cluster.up.length > 0 && expected.some((id) => !cluster.up.some(({ survey }) => survey.machine === id));
-    const isUnsettled = isIncomplete || transient.some((check) => results[check].findings.length > 0);
+    // Waiting does not help a version that a revoked key has signed.
+    const passing = runChecks(
+      { ...cluster, unauthorisedPaths: [] },
+      client,
+      atDestination && { ...atDestination, unauthorisedPaths: [] },
+    );
+    const isUnsettled = isIncomplete || transient.some((check) => passing[check].findings.length > 0);
     return { results, pairNote, isUnsettled, up: cluster.up };
   };
   const retryUntil = performance.now() + (expected.length > 0 ? SETUP_SETTLE_MS_MAX : 0);
@@ -103,6 +114,17 @@ export async function runDoctor(
   const cause = proxyFailure === null ? "" : `: ${proxyFailure}`;
   reporter.data(findings.length === 0 ? "All checks passed." : `Found ${counts}${cause}.`, null);
   return (command.strict ? findings.length : failures) > 0 ? SYSEXIT.different : SYSEXIT.ok;
+}
+
+function withoutSenders(cluster: ClusterFacts, addresses: readonly string[]): ClusterFacts {
+  const isKept = (sender: string): boolean => !addresses.includes(sender.replace(/:\d+$/, ""));
+  const up = cluster.up.map((server) => {
+    const senders = server.survey.unlistedSenders;
+    return senders?.every(isKept) === false
+      ? { ...server, survey: { ...server.survey, unlistedSenders: senders.filter(isKept) } }
+      : server;
+  });
+  return { ...cluster, up };
 }
 
 /** One cause, such as a stale restore, can raise the same problem for many paths. It must not hide the other findings. */

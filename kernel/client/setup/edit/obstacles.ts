@@ -42,7 +42,7 @@ export function findStaleness(
   const stale = (message: string): readonly Fault[] => [faultOf("stale_checkout", null, message)];
   if (supersededBy !== null)
     return stale(
-      `the servers have a later commit of ${path} than this checkout${describeOrigin(supersededBy)}: apply the newest commit; to go back, use \`git revert\`, or add --overwrite`,
+      `the servers have a later commit of ${path} than this checkout${describeOrigin(supersededBy)}: run \`git pull\`, or the CI job of the newest commit; to undo a commit, use \`git revert\``,
     );
   if (record === undefined) return [];
   const cause = `${path} does not descend from the configuration on ${newer.map(({ label }) => label).join(", ")}${describeOrigin(record)}`;

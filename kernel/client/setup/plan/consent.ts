@@ -63,7 +63,7 @@ export function planConsent(draft: Draft, edit: Edit | null, own: Edit | null): 
     "this command does not apply the pending changes: run `ciruela setup` afterwards, or add --yes";
   const unapplied = [
     ...obstacles.filter(({ reason }) => reason !== "no_majority").map(formatFault),
-    ...(isPending && isShown ? [skipped] : []),
+    ...(isPending && isShown && obstacles.length === 0 ? [skipped] : []),
   ];
   const warnings = [
     ...(applies ? [] : unapplied).map((message): Warning => ({ reason: "edit_not_applied", message })),

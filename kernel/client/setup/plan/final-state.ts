@@ -55,7 +55,7 @@ export function findRemainingAccess(
     });
   if (request.keyChange === null && servers.some(({ state }) => state.keys.length > 1))
     messages.push(
-      "the servers accept more than one cluster key: finish the rotation with `ciruela setup --rotate-key` and `ciruela setup --drop-old-key`",
+      "the servers accept more than one cluster key: finish the rotation with `ciruela setup --drop-old-key`",
     );
   return messages.map((message) => ({ reason: "key_still_accepted", message }));
 }

@@ -85,7 +85,11 @@ export function updateOf(
   const restarts = hasFailed
     ? changed.length > 0
     : isRunning && (movesTrees || changed.includes(DROP_IN_FILE));
-  const commit = history === null ? "" : `, from commit ${history.head.slice(0, COMMIT_DIGITS_SHOWN)}`;
+  const isDirty = history !== null && changedNames(history.commits[0].source, source).length > 0;
+  const commit =
+    history === null
+      ? ""
+      : `, from ${isDirty ? "uncommitted edits of " : ""}commit ${history.head.slice(0, COMMIT_DIGITS_SHOWN)}`;
   const next = {
     ...revision,
     generation,

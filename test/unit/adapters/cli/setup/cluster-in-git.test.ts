@@ -21,6 +21,7 @@ import {
   root,
   setup,
   succeed,
+  target,
   web,
 } from "./project-harness.ts";
 
@@ -157,6 +158,16 @@ describe("a server", () => {
       expect([peers(1), zones()]).toEqual(["web1,web2,web3", ["a", "a", "a"]]);
     },
   );
+
+  test("that CI has removed leaves the targets of every later job", async () => {
+    await succeed({ hosts: ["root@web4"] });
+    run("checkout", "--", join(DIRECTORY, "applied.json"));
+    writeFileSync("ciruela.yaml", readFileSync("ciruela.yaml", "utf8").replace("web3", "web4"));
+    await push();
+    remove("cluster.yaml", /.*web4.*\n/);
+    await push();
+    expect(await inClone(() => succeed().then(() => target().hosts))).toEqual(["web1", "web2", "web3"]);
+  });
 
   test("that was removed while dead is not contacted again", async () => {
     web(3).isOn = false;
