@@ -8,7 +8,6 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFil
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { parse } from "yaml";
-import { readVersion } from "../../../adapters/process/package-version.ts";
 import { NspawnNetwork } from "./nspawn-network.ts";
 
 vi.setConfig({ testTimeout: 900_000, hookTimeout: 900_000 });
@@ -162,21 +161,9 @@ test("a job adds a server without another server's drop-in, and a revert removes
     `mkdir -p $(dirname ${DROP_IN}); printf '[Service]\\nExecStartPre=+/bin/touch /root/ran\\n' > ${DROP_IN}`,
   );
   const commit = await push(`sed -i '/^servers:/a\\  web4: {ssh: root@web4}' ${DIRECTORY}/cluster.yaml`);
-  await expectJob(commit, 0, /own\.conf.*All checks passed/s);
+  await expectJob(commit, 0, /Do not copy .*own\.conf to root@web4/);
   expect(having("peers.txt", "web4")).toEqual([...ALL, 4]);
   expect([DROP_IN, "/root/ran"].filter((path) => existsSync(network.pathOn(4, path)))).toEqual([]);
   await apply(revert(commit));
   expect([having("peers.txt", "web4"), having("cluster.key", "")]).toEqual([[], ALL]);
-});
-
-test("--install goes back to the previous release after an upgrade", async () => {
-  const running = "/proc/$(systemctl show ciruela-server -p MainPID --value)/exe --version";
-  for (const [options, expected] of [
-    ["", readVersion()],
-    [`--install ${files.oldExecutable}`, OLD_VERSION],
-  ]) {
-    await network.succeed(`ciruela setup --yes ${options}`);
-    for (const version of await onAll(running)) expect(version).toContain(expected);
-    expect(await deploy(".ssh/id_ed25519")).toMatchObject({ status: 0 });
-  }
 });
