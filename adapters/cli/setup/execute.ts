@@ -10,6 +10,7 @@ import { tryOr } from "../../process/io/os-error.ts";
 import { collectFaults, failIfAny } from "./failure.ts";
 import { parseKeyLines } from "./host-state.ts";
 import { pinClusterKeys, recordServers } from "./project-files.ts";
+import { printWarnings } from "./remaining-access.ts";
 import { inspectHost } from "./server-files.ts";
 import { forEachServer, observationsOf, type Session } from "./session.ts";
 import { checkAddresses, checkProjectAndHosts, generateConfiguration } from "./steps/checks.ts";
@@ -82,6 +83,7 @@ export async function executePlans(session: Session): Promise<Plan & { readonly 
     const plan = planSetup({ ...observationsOf(session), request, done, founding, rejections });
     const step = plan.steps.find(({ kind }) => !request.isDryRun || CHECK_KINDS.includes(kind));
     if (step === undefined) {
+      if (plan.faults.length > 0) printWarnings(plan, session);
       failIfAny(plan.faults);
       return { ...plan, done };
     }

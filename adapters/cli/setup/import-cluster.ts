@@ -98,7 +98,6 @@ export async function importCluster(session: Session): Promise<void> {
         addresses: [...listed, ...roster.dead.map(({ address }) => address)],
         servers: members,
         before: { servers: baseline.servers, removals: baseline.removals },
-        unreached: [],
       },
       session,
     );

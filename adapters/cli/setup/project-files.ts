@@ -90,10 +90,10 @@ export async function pinClusterKeys({ servers, keys }: StepOf<"pin_keys">, sess
 }
 
 export async function recordServers(
-  step: Omit<StepOf<"save_servers">, "kind">,
+  step: Omit<StepOf<"save_servers">, "kind" | "unreached">,
   session: Session,
 ): Promise<void> {
-  const { addresses, before, unreached } = step;
+  const { addresses, before } = step;
   const { directory, history, target, reporter } = session;
   if (directory === null) return;
   const unknown = findUnknownServers(directory, step);
@@ -113,12 +113,6 @@ export async function recordServers(
   for (const { address } of unknown.filter(({ isNamed }) => !isNamed))
     warnAboutUpdate(
       `now lists ${address}, which is a member and stays: commit that line; to remove the server, delete the line afterwards`,
-    );
-  for (const address of unreached)
-    warn(
-      reporter,
-      "key_left_behind",
-      `${address} was removed without its help, and may still have the cluster key: if it could return or was stolen, run \`ciruela setup --rotate-key\``,
     );
   const present = addresses.flatMap((address) =>
     updated.baseline.servers.map(parseEntry).filter((each) => each.address === address),

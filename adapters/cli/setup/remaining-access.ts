@@ -6,12 +6,16 @@ import { findSiblingDirectories } from "./directory/cluster-directory.ts";
 import { warn } from "./progress.ts";
 import type { Session } from "./session.ts";
 
-export function warnAboutRemainingAccess(
-  { warnings }: Plan,
-  { reporter, directory, formats }: Session,
-): void {
+export function printWarnings({ warnings }: Plan, { reporter }: Session): void {
   for (const { reason, message } of warnings) warn(reporter, reason, message);
-  for (const sibling of directory === null ? [] : findSiblingDirectories(directory)) {
+}
+
+export function warnAboutRemainingAccess(plan: Plan, session: Session): void {
+  const { reporter, directory, formats, isAppliedByOthers, unrevoked } = session;
+  printWarnings(plan, session);
+  // Where CI applies the commits, every directory differs from its applied.json, and only a revocation is worth a reminder.
+  if (directory === null || (isAppliedByOthers && unrevoked === null)) return;
+  for (const sibling of findSiblingDirectories(directory)) {
     const pending = findPendingEdit(sibling, formats);
     if (pending !== null)
       warn(

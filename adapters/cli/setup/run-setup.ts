@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { findServersToVisit } from "../../../kernel/client/setup/edit/server-list.ts";
 import { formatFault } from "../../../kernel/client/setup/fault.ts";
-import { parseEntry } from "../../../kernel/client/setup/files/applied-state.ts";
+import { descendsFrom, parseEntry } from "../../../kernel/client/setup/files/applied-state.ts";
 import { isCredentialFile, namesIn } from "../../../kernel/client/setup/files/managed-files.ts";
 import { selectOurs } from "../../../kernel/client/setup/hosts/membership.ts";
 import type { Plan } from "../../../kernel/client/setup/plan/plan-setup.ts";
@@ -85,7 +85,7 @@ function describeUnfinished({ faults }: SetupFailure, { command, unrevoked }: Se
   const missed = [...new Set([...unreached, ...(unrevoked ?? [])])];
   const next =
     (command.token ?? command.metricsToken) === null ? "the same command again" : "`ciruela setup`";
-  return `Setup is incomplete${missed.length === 0 ? "" : `, and has missed ${missed.join(", ")}${unrevoked === null ? ", where the earlier keys and settings still apply" : ", where the removed keys and tokens still work"}`}. Fix the cause, and run ${next} to continue.`;
+  return `Setup is incomplete${missed.length === 0 ? "" : `, and has missed ${missed.join(", ")}${unrevoked === null ? ", where the earlier keys and settings still apply" : ", where the removed keys and tokens may still work"}`}. Fix the cause, and run ${next} to continue.`;
 }
 
 async function openSession(command: SetupCommand, context: CommandContext): Promise<Session> {
@@ -136,6 +136,7 @@ async function openSession(command: SetupCommand, context: CommandContext): Prom
     givenKeys: await readGivenKeys(command.deployKeyFiles),
     token: directory && createToken(command, directory, context.reporter),
     history,
+    isAppliedByOthers: false,
     machines: [],
     unreachable: [],
     probes: new Map(),
@@ -178,6 +179,7 @@ async function discover(session: Session, shells: RemoteShell[]): Promise<void> 
   const { machines, unreachable } = await discoverMachines(options, shells);
   Object.assign(session, { machines, unreachable });
   if (directory === null || history === null) return;
+  session.isAppliedByOthers = machines.some(({ state }) => !descendsFrom(directory.baseline, state.record));
   const names = namesIn(...machines.map(({ state }) => state.files));
   const missing = names.filter((name) => isCredentialFile(name) && !directory.source.has(name));
   session.history = { ...history, ignored: await findIgnored(directory, missing) };

@@ -50,12 +50,16 @@ export function baseDirectoriesOf(files: Files): readonly BaseDirectory[] {
     const name = basename(file, ".yaml");
     const parsed = dirname(file) === "configs" ? parseDirectoryFile(file, name, Buffer.from(text)) : null;
     if (parsed?.ok !== true) return [];
-    const { root, numLevels: levels } = parsed.directory;
+    const { root, numLevels: levels, uploadKeys, downloadKeys = [] } = parsed.directory;
     const versions = settingsOf(settings, name).versionsDirectory;
     return [
       {
         name,
         levels,
+        keyUses: [
+          ...uploadKeys.map((each) => `upload ${each}`),
+          ...downloadKeys.map((each) => `download ${each}`),
+        ],
         roots: [resolve("/", root), ...(versions === undefined ? [] : [resolve("/", versions)])],
       },
     ];

@@ -52,6 +52,8 @@ export type Session = CommandContext & {
   target: SelectedTarget | null;
   directory: ClusterDirectory | null;
   history: GitHistory | null;
+  /** True if the servers had a revision that `applied.json` did not, although the project is in Git. */
+  isAppliedByOthers: boolean;
   machines: readonly Machine[];
   unreachable: readonly UnreachableHost[];
   /** The result of the latest network check. */

@@ -33,7 +33,12 @@ export type Installation = {
 export type Join = InheritedConfiguration & { readonly server: Server };
 
 export type Warning = {
-  readonly reason: "edit_not_applied" | "unsafe_configuration" | "lockout" | "key_still_accepted";
+  readonly reason:
+    | "edit_not_applied"
+    | "unsafe_configuration"
+    | "lockout"
+    | "key_still_accepted"
+    | "key_left_behind";
   readonly message: string;
 };
 

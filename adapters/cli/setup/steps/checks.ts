@@ -1,4 +1,5 @@
 /** Performs the checks of `ciruela setup` that precede an installation. They change nothing on a host. */
+import { grantsOf, idOf } from "../../../../kernel/client/setup/files/grants.ts";
 import {
   CONFIG_DIRECTORY,
   type Configuration,
@@ -7,13 +8,14 @@ import {
 } from "../../../../kernel/client/setup/hosts/host.ts";
 import { isMember } from "../../../../kernel/client/setup/hosts/membership.ts";
 import { createConfiguration } from "../../../../kernel/client/setup/install/configuration.ts";
-import type { Step, StepOf } from "../../../../kernel/client/setup/steps.ts";
+import type { Plan } from "../../../../kernel/client/setup/plan/plan-setup.ts";
+import { findSteps, type Step, type StepOf } from "../../../../kernel/client/setup/steps.ts";
 import { assert } from "../../../../kernel/core/base/assert.ts";
 import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import { printable, truncatedList } from "../../../client/report/text-formatting.ts";
 import { newClusterKey } from "../../../crypto/auth/cluster-key.ts";
 import { formatNewConfiguration } from "../../../daemon/commands/init/default-files.ts";
-import { fetchRevokedPaths } from "../cluster-queries.ts";
+import { fetchRevokedPaths, fetchSignedPaths } from "../cluster-queries.ts";
 import { chooseDeployKeys, requireListedKeys } from "../deploy-keys.ts";
 import { fail } from "../failure.ts";
 import type { HostArgument } from "../host-argument.ts";
@@ -74,6 +76,7 @@ export async function generateConfiguration(_: Step, session: Session): Promise<
 export async function checkProjectAndHosts(
   { servers, configuration, joins }: StepOf<"check_requirements">,
   session: Session,
+  plan: Plan,
 ): Promise<void> {
   const { command, target } = session;
   const path = command.path ?? DEFAULT_PATH;
@@ -87,15 +90,23 @@ export async function checkProjectAndHosts(
   );
   const isJoining = ({ state }: Server): boolean => state.pending === "join";
   if ((joins.length > 0 || members.some(isJoining)) && members.some(({ state }) => state.pending === null))
-    await requireFetchablePaths(session);
+    await requireFetchablePaths(plan, session);
   writeTarget(session, newTargetOf(servers, configuration, session), true);
   await confirmDefaultPath(path, members, session);
   await confirmCopies(joins, session);
   if (!command.dryRun) rememberDestinations(servers.map(({ address, label }) => [address, label]));
 }
 
-async function requireFetchablePaths(session: Session): Promise<void> {
-  const paths = await fetchRevokedPaths(session);
+async function requireFetchablePaths({ edit, steps }: Plan, session: Session): Promise<void> {
+  // In a dry run, the revocations are still ahead.
+  const kept = [...grantsOf(edit?.directory.source ?? new Map(), session.formats).keys()].map(idOf);
+  const lost = findSteps(steps, "revoke")
+    .flatMap(({ writes }) => writes.flatMap(({ grants }) => [...grants.keys()].map(idOf)))
+    .filter((id) => !kept.includes(id));
+  const signed = lost.length === 0 ? null : await fetchSignedPaths(session);
+  const paths = [
+    ...new Set([...(await fetchRevokedPaths(session)), ...lost.flatMap((id) => signed?.get(id) ?? [])]),
+  ];
   if (paths.length > 0)
     fail(
       "unhealthy_server",

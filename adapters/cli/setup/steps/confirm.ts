@@ -128,5 +128,9 @@ export async function confirmCopies(joins: readonly Join[], session: Session): P
   const prompt = command.yes || command.dryRun ? undefined : promptFor(command);
   if (prompt === undefined) return warn(reporter, "unsafe_configuration", `${cause}: check it on the member`);
   if (!(await prompt(`${printable(cause)}. Copy anyway?`)))
-    fail("unconfirmed_edit", null, `you declined the copy of ${paths.join(", ")}`);
+    fail(
+      "unconfirmed_edit",
+      null,
+      `you declined the copy of ${paths.join(", ")}: review it on the member, or move it away there while you add the server`,
+    );
 }

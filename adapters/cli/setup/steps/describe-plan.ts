@@ -69,12 +69,19 @@ export function describeRevocations(
     groupBy(all, ({ grant }) => grant),
     ([grant, group]) => {
       const hosts = group.map(({ host }) => host);
-      const others = kept.filter((each) => idOf(each) === idOf(grant) && !isRetired(each));
+      const others = kept.filter((each) => idOf(each) === idOf(grant));
       const message = `Remove ${describeGrant(grant, group[0]?.line ?? "", formats)} from ${hosts.join(", ")}.`;
       return {
         ...createChange("revoke", hosts, message),
         file: fileOf(grant),
-        lines: [...others.map((each) => `  It still works through ${fileOf(each)}.`), ...detailsOf(grant)],
+        lines: [
+          ...others.map((each) =>
+            isRetired(each)
+              ? `  It counts as retired once ${fileOf(each)} is applied.`
+              : `  It still works through ${fileOf(each)}.`,
+          ),
+          ...detailsOf(grant),
+        ],
       };
     },
   );
@@ -247,7 +254,7 @@ export function describeCopies(joins: readonly Join[]): readonly Change[] {
       const message =
         action === "copy"
           ? `Copy ${file}, which every member has, to ${labels}.`
-          : `Do not copy ${file} to ${labels}, because the members differ in it.`;
+          : `Do not copy ${file} to ${labels}, because not every member has the same file.`;
       return {
         ...createChange(
           action,

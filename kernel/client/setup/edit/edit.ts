@@ -6,8 +6,9 @@
  */
 import { type Fault, faultOf } from "../fault.ts";
 import { descendsFrom, digestOf, EMPTY_RECORD, nextRevision, type Revision } from "../files/applied-state.ts";
-import type { Formats } from "../files/formats.ts";
+import { type Formats, renderFiles } from "../files/formats.ts";
 import { fileOf, type Grant, grantsOf, idOf, isRetired, peerGrantOf, PEERS_NAME } from "../files/grants.ts";
+import type { Files } from "../files/managed-files.ts";
 import { filesWithPeersOf, type Server } from "../hosts/host.ts";
 import { selectNewest } from "../hosts/membership.ts";
 import { findMissingMajority, type Roster } from "../hosts/roster.ts";
@@ -90,10 +91,15 @@ export function compareEdit(
     return found.length === 0 ? [] : [{ server, grants: new Map(found) }];
   });
   const records = members.map(({ state }) => state.record);
+  // A key that moves within keys/ keeps working, so reverting the move restores nothing.
+  const isRestricted = (grant: Grant): boolean => grant.startsWith("keys/");
+  const isNew = (grant: Grant): boolean => held.filter((each) => each === grant).length < members.length;
+  const isRenamed = (grant: Grant): boolean =>
+    isRestricted(grant) &&
+    [...grants.keys()].some((each) => isRestricted(each) && idOf(each) === idOf(grant) && isNew(each));
   const revoked = [
     ...baseline.revoked,
-    ...removed,
-    ...held,
+    ...[...removed, ...held].filter((each) => !isRenamed(each)),
     ...records.flatMap((each) => [...each.revoked, ...each.revokedSince]),
   ].filter((each) => !grants.has(each));
   let revision = nextRevision(baseline, source, revoked);
@@ -108,7 +114,9 @@ export function compareEdit(
     selectNewest(members)[0]?.state.record ?? EMPTY_RECORD,
     overwrites,
   );
+  const staleness = findStaleness(directory, revision, members);
   const removesAccess =
+    (staleness.length === 0 && members.some((each) => losesKeyFile(each, source, formats))) ||
     revocations.length + roster.leaving.length > 0 ||
     roster.dead.some(({ server }) => server !== null) ||
     withdrawn.some((each) => held.includes(each));
@@ -116,7 +124,6 @@ export function compareEdit(
     removesAccess ||
     [problems, hidden, roster.added, roster.additionFaults, roster.dead].some(({ length }) => length > 0) ||
     records.some((each) => each.generation !== generation);
-  const staleness = findStaleness(directory, revision, members);
   const findDivergence = (): readonly Fault[] => [
     ...(isRecorded ? [] : findReturningGrants(directory, formats)),
     ...findEditedServers(directory, members, formats),
@@ -136,6 +143,16 @@ export function compareEdit(
     ...findMissingMajority(roster),
   ];
   return { directory, revision, generation, commits, revocations, isPending, removesAccess, obstacles };
+}
+
+/** Returns true if an edit removes a name from `upload-keys` or `download-keys` of a server's base directory. */
+function losesKeyFile({ state, address }: Server, source: Files, formats: Formats): boolean {
+  const wanted = formats.layoutOf(renderFiles(source, address, formats)).baseDirectories;
+  return formats
+    .layoutOf(state.files)
+    .baseDirectories.some(({ name, keyUses }) =>
+      wanted.some((each) => each.name === name && keyUses.some((use) => !each.keyUses.includes(use))),
+    );
 }
 
 /** Returns the generation of a revision: that of the servers which have it, but higher than that of all others. */

@@ -9,6 +9,8 @@ import { type Files, parseOverrideName, SERVER_FILE } from "./managed-files.ts";
 export type BaseDirectory = {
   readonly name: string;
   readonly levels: number;
+  /** `upload NAME` or `download NAME` for each key file that it names. */
+  readonly keyUses: readonly string[];
   /** The base directory, and its versions directory if it has one. */
   readonly roots: readonly [string, ...string[]];
 };

@@ -53,11 +53,32 @@ export function findRemainingAccess(
         ? []
         : `${describeGrant(grant, line, formats)} still works, although ${fileOf(removed)} no longer has it: remove it there too`;
     });
-  if (request.keyChange === null && servers.some(({ state }) => state.keys.length > 1))
+  const isRotating = servers.some(({ state }) => state.keys.length > 1);
+  const hasNewKey = findSteps(steps, "write_keys").some(({ keys }) =>
+    keys.some(({ id }) => id === request.freshKey.id),
+  );
+  if (request.keyChange === null && isRotating)
     messages.push(
       "the servers accept more than one cluster key: finish the rotation with `ciruela setup --drop-old-key`",
     );
-  return messages.map((message) => ({ reason: "key_still_accepted", message }));
+  if (request.keyChange === "rotate" && isRotating && !hasNewKey)
+    messages.push(
+      "no new cluster key was created, because an earlier rotation was unfinished: if the present key is exposed too, run `ciruela setup --drop-old-key`, and then rotate again",
+    );
+  const rotation = `${isRotating ? "finish the present rotation with `ciruela setup --drop-old-key`, and then " : ""}run \`ciruela setup --rotate-key\``;
+  const unreached = new Set(
+    findSteps(steps, "save_servers").flatMap((step) => (hasNewKey ? [] : step.unreached)),
+  );
+  return [
+    ...messages.map((message): Warning => ({ reason: "key_still_accepted", message })),
+    ...Array.from(
+      unreached,
+      (address): Warning => ({
+        reason: "key_left_behind",
+        message: `${address} was removed without its help, and may still have the cluster key: if it could return or was stolen, ${rotation}`,
+      }),
+    ),
+  ];
 }
 
 /** Compares the directory of another cluster with its `applied.json`, because this run does not connect to its servers. */

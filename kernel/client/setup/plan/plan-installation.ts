@@ -133,7 +133,7 @@ function prepareJoins(
         faultOf(
           "unsuitable_host",
           label,
-          `its configuration needs ${path}, which setup does not copy because the members differ in it: install that file on this host first`,
+          `its configuration needs ${path}, which setup does not copy because not every member has the same file: install that file on this host first`,
         ),
       );
     const foreignPeer = state.peers.find((peer) => !servers.some(({ names }) => names.includes(peer)));

@@ -31,7 +31,7 @@ export type Plan = {
   readonly steps: readonly Step[];
   /** The run fails with these faults once no step is left. */
   readonly faults: readonly Fault[];
-  /** The warnings for the end of a successful run. */
+  /** The warnings for the end of the run. */
   readonly warnings: readonly Warning[];
   readonly roster: Roster;
   readonly edit: Edit | null;

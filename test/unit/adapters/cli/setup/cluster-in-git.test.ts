@@ -105,6 +105,15 @@ describe("a CI job", () => {
     },
   );
 
+  test("reverts the rename of a key file", async () => {
+    append("keys/old.key", EXTRA);
+    await push();
+    run("mv", join(DIRECTORY, "keys/old.key"), join(DIRECTORY, "keys/new.key"));
+    await push();
+    await revert();
+    expect(onServers("keys/old.key")).toEqual([EXTRA, EXTRA, EXTRA]);
+  });
+
   test("gets the remedy in a shallow clone, which still revokes what it can see", async () => {
     append("server.yaml", "zone: a\n");
     await push();

@@ -99,6 +99,24 @@ describe("a pending revocation", () => {
     expect([prompt.mock.calls.length, holders(CI)]).toEqual([1, []]);
   });
 
+  test("of a name in upload-keys is not skipped either", async () => {
+    append("keys/team.key", EXTRA);
+    append("configs/flags.yaml", `${FLAGS}upload-keys: [team]\n`);
+    await succeed();
+    edit("configs/flags.yaml", () => FLAGS);
+    await expectRefusal(JOIN, "unconfirmed_edit", /--yes/);
+  });
+
+  test("of a server during a rotation asks for a second one, which --rotate-key alone does not begin", async () => {
+    expect((await succeed({ rotatesKey: true })).stderr).not.toContain("warning");
+    web(3).isOn = false;
+    remove("cluster.yaml", /.*web3.*\n/);
+    expect((await succeed()).stderr).toMatch(
+      /web3 was removed.*--drop-old-key`, and then run .*--rotate-key/,
+    );
+    expect((await succeed({ rotatesKey: true })).stderr).toContain("no new cluster key was created");
+  });
+
   test("that has missed a server fails a run from another project", async () => {
     remove("master.key", CI);
     web(3).isOn = false;

@@ -52,6 +52,7 @@ function plan(machines, options = {}) {
     upgrades: true,
     destinations: [],
     keyChange: null,
+    freshKey: { id: "K2" },
     tokenSource: null,
     ...options,
   };
