@@ -78,11 +78,8 @@ export function statesDuring(step: Step, name: string, host: HostState): readonl
       const marked = { ...host, pending: "join" } as const;
       return [marked, withProgram(marked, own(step.installations).program)];
     }
-    case "initialise": {
-      const { entries } = own(step.joins);
-      const withoutKey = new Map([...entries].filter(([path]) => path !== KEY_FILE));
-      return [write(host, withoutKey), write(host, entries)];
-    }
+    case "initialise":
+      return [write(host, own(step.joins).entries)];
     case "start":
       return [withService(host, true)];
     case "restart":

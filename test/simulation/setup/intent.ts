@@ -8,8 +8,8 @@
 import type { Change, Run } from "./executor.ts";
 import { grantsIn, isGrant, type Item, keyOf } from "./files.ts";
 import { hasKey } from "./hosts.ts";
-import type { Checkout } from "./repository.ts";
-import type { Times, Tree } from "./tree.ts";
+import type { Checkout, Commit } from "./repository.ts";
+import { hasSameContent, isSameTree, type Times, type Tree } from "./tree.ts";
 
 export type Removal = {
   readonly at: number;
@@ -30,8 +30,8 @@ export type Intent = {
   readonly removals: Map<Item, Removal>;
   /** The lines of revoked keys that a user has asked to restore. */
   readonly restorations: Map<Item, number>;
-  /** The commit of the last run that has configured each host. */
-  readonly commits: Map<string, Pick<Checkout, "head" | "isShallow">>;
+  /** The checkouts that have configured each host since the last `--overwrite`. */
+  readonly commits: Map<string, readonly Checkout[]>;
   /** The trees that runs have applied, wholly or partly, since the last complete run. */
   applied: readonly Tree[];
 };
@@ -86,10 +86,37 @@ export function asksToRestore(
   );
 }
 
+export function hasJoinedSinceDeletion(
+  { joinedAt }: Intent,
+  name: string,
+  { lines, deletions }: Tree,
+): boolean {
+  return !lines.has(name) && (deletions.get(name) ?? Infinity) < (joinedAt.get(name) ?? 0);
+}
+
+/** Returns true if the run records in `applied.json` that the checkout's lines stand for the present members. */
+export function adoptsServers(intent: Intent, { args, checkout: { head, tree }, run }: Trial): boolean {
+  const isOld =
+    !args.some((each) => each.startsWith("root@")) &&
+    hasSameContent(tree, head.tree) &&
+    isSuperseded(intent, head, run);
+  return args.includes("--import") || (!isOld && run.steps.some(({ kind }) => kind === "save_servers"));
+}
+
+/** Besides deleting a line, a user asks by merging its deletion into a checkout that has adopted the server since it joined. */
 export function asksToRemove(intent: Intent, name: string, trial: Trial): boolean {
-  const { lines, deletions } = trial.checkout.tree;
-  const isDeleted = !lines.has(name) && (deletions.get(name) ?? -1) > (intent.joinedAt.get(name) ?? -1);
+  const { lines, deletions, applied } = trial.checkout.tree;
+  const askedAt = Math.max(deletions.get(name) ?? -1, applied.adoptions.get(name) ?? -1);
+  const isDeleted = !lines.has(name) && askedAt >= (intent.joinedAt.get(name) ?? 0);
   return isDeleted || intent.removals.has(name) || deletedItems(intent, trial).includes(name);
+}
+
+/** Returns true if a full clone has applied a descendant of the commit that has changed the directory. */
+export function isSuperseded({ commits }: Intent, commit: Commit, { reached }: Run): boolean {
+  return reached
+    .flatMap((name) => commits.get(name) ?? [])
+    .flatMap(({ head, isShallow }) => (isShallow ? [] : head.log))
+    .some(({ log, tree }) => log.includes(commit) && !isSameTree(tree, commit.tree));
 }
 
 /** Returns the items that a change takes from a host. */
@@ -113,19 +140,21 @@ export const hasApplied = ({ steps }: Run): boolean => steps.some(({ kind }) => 
 /** Records a run, and returns the lines that it has given a new meaning, because they bring back a removed item. */
 export function recordRun(intent: Intent, trial: Trial, now: number): readonly Item[] {
   const { members, joinedAt, lines, removals, restorations, commits } = intent;
-  const {
-    run,
-    checkout: { head, tree, isShallow },
-  } = trial;
+  const { run, checkout, args } = trial;
+  const { tree } = checkout;
+  const remember = (name: string): unknown => commits.set(name, [...(commits.get(name) ?? []), checkout]);
   const grants = grantsIn(tree.source);
   const known = knownRemovals(intent, run).map(([item]) => item);
   const asked = hasApplied(run) ? grants.filter((each) => asksToRestore(intent, each, trial)) : [];
   const renewed = new Set<Item>();
   const bringBack = (item: Item): void => {
-    if (removals.delete(item)) renewed.add(item);
+    if ((tree.lines.get(item) ?? -1) <= (removals.get(item)?.line ?? -Infinity)) renewed.add(item);
+    removals.delete(item);
     lines.set(item, renewed.has(item) ? now : (tree.lines.get(item) ?? now));
   };
   for (const grant of asked) restorations.set(grant, tree.lines.get(grant)!);
+  if (args.includes("--overwrite") && run.changes.some(({ step }) => step.kind === "configure"))
+    commits.clear();
   for (const change of run.changes) {
     const { name, step, before, after } = change;
     for (const item of lostItems(change)) {
@@ -140,7 +169,9 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
       if (!isGrant(item)) forgetHost(intent, item);
     }
     if (step.kind === "configure") {
-      commits.set(name, { head, isShallow });
+      remember(name);
+      for (const each of tree.servers)
+        if (lines.has(each)) lines.set(each, Math.max(lines.get(each)!, tree.lines.get(each)!));
       for (const grant of grants.filter(
         (each) => !removals.has(each) || asked.includes(each) || !known.includes(each),
       ))
@@ -166,7 +197,7 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
     }
   }
   if (run.outcome === "success" && hasApplied(run)) {
-    for (const name of members) commits.set(name, { head, isShallow });
+    for (const name of members) remember(name);
     intent.applied = [{ ...tree, servers: [...members] }];
   } else if (
     run.changes.length > 0 &&

@@ -7,12 +7,14 @@ import {
   asksToRemove,
   asksToRestore,
   deletedItems,
+  hasJoinedSinceDeletion,
   type Intent,
+  isSuperseded,
   knownRemovals,
   lostItems,
   type Trial,
 } from "./intent.ts";
-import type { Checkout, Commit } from "./repository.ts";
+import type { Commit } from "./repository.ts";
 import { hasSameContent, isSameTree } from "./tree.ts";
 
 export type Observation = Trial & {
@@ -44,17 +46,20 @@ function findHolders(items: readonly Item[], hosts: Hosts, { members }: Intent):
 /** Returns the items that the checkout has deleted, or that an earlier run has removed, unless this run asks for them. */
 function removedItems(observation: Observation): readonly Item[] {
   const { intent, intentAfter, run, args, checkout } = observation;
+  const { head, tree } = checkout;
+  const isAddedAgain = (name: string): boolean =>
+    args.includes("--overwrite") ||
+    tree.lines.get(name) !== intent.removals.get(name)?.line ||
+    (!head.tree.lines.has(name) && head.log.some((each) => each.tree.lines.has(name)));
   const isRequested = (item: Item): boolean =>
     isGrant(item)
       ? asksToRestore(intent, item, observation)
       : args.includes(`root@${item}`) ||
-        (checkout.tree.lines.has(item) &&
-          (args.includes("--overwrite") ||
-            checkout.tree.lines.get(item) !== intent.removals.get(item)?.line) &&
-          intentAfter.members.has(item));
-  return [...deletedItems(intent, observation), ...knownRemovals(intent, run).map(([item]) => item)].filter(
-    (item) => !isRequested(item),
-  );
+        (tree.lines.has(item) && isAddedAgain(item) && intentAfter.members.has(item));
+  return [
+    ...deletedItems(intent, observation).filter((item) => !hasJoinedSinceDeletion(intent, item, tree)),
+    ...knownRemovals(intent, run).map(([item]) => item),
+  ].filter((item) => !isRequested(item));
 }
 
 const successRemoves: Invariant = (observation) => {
@@ -109,25 +114,12 @@ const serversStay: Invariant = (observation) => {
   );
 };
 
-/** Returns the applied checkouts of the reachable hosts in which a descendant of the commit has changed the directory. */
-function findSuccessors(
-  commit: Commit,
-  { intent, run }: Observation,
-): readonly Pick<Checkout, "isShallow">[] {
-  return run.reached
-    .flatMap((name) => intent.commits.get(name) ?? [])
-    .filter(({ head }) =>
-      head.log.some(({ log, tree }) => log.includes(commit) && !isSameTree(tree, commit.tree)),
-    );
-}
-
 const oldJobsFail: Invariant = (observation) => {
-  const { isJob, checkout, run, count } = observation;
+  const { isJob, checkout, intent, run, count } = observation;
   const { head, isShallow } = checkout;
   // A shallow clone knows no ancestors, and the servers know only the commits that have changed the directory.
   const isRecognisable = !isShallow || head.parents.every(({ tree }) => !isSameTree(tree, head.tree));
-  if (!isJob || !isRecognisable || findSuccessors(head, observation).every((each) => each.isShallow))
-    return [];
+  if (!isJob || !isRecognisable || !isSuperseded(intent, head, run)) return [];
   count("an old job runs");
   return [
     ...run.changes.map(({ name, step }) => `${step.kind} changes ${name}`),
@@ -143,9 +135,21 @@ const newestJobApplies: Invariant = (observation) => {
   const lastChange = head.log.findLast((one) =>
     head.log.every((each) => !each.log.includes(one) || isSameTree(each.tree, tree)),
   )!;
-  if (findSuccessors(lastChange, observation).length > 0) return [];
+  const isNews = (commit: Commit): boolean =>
+    !head.log.includes(commit) && commit.parents.some((each) => !isSameTree(each.tree, commit.tree));
+  const logs = [...intent.commits.values()].flat().flatMap((each) => each.head.log);
+  // A branch that was applied after this commit supersedes it.
+  if (logs.includes(lastChange) && logs.some(isNews)) return [];
   const isCommitted = (name: string): boolean =>
-    head.log.some((each) => each.tree.lines.get(name) === intent.lines.get(name));
+    head.log.some((each) => each.tree.lines.get(name) === intent.lines.get(name)) &&
+    !hasJoinedSinceDeletion(intent, name, tree);
+  // Setup trusts a new cluster key only if a majority has it, which an outage during a rotation and a wiped host can prevent.
+  const held = [...intent.members].map((name) => observation.hosts.get(name)!);
+  const newest = held
+    .flatMap(({ keys }) => keys.slice(0, 1))
+    .toSorted((a, b) => b.replaces.length - a.replaces.length)[0]!;
+  const holders = held.filter(({ fingerprints }) => fingerprints.includes(newest.id));
+  if (holders.length < held.filter(hasKey).length && 2 * holders.length <= held.length) return [];
   if (![...intent.members].every(isCommitted)) return [];
   if (!intent.applied.every((each) => head.log.some((commit) => hasSameContent(commit.tree, each))))
     return [];
@@ -172,7 +176,8 @@ const newestJobApplies: Invariant = (observation) => {
 
 /** A server may use any of the key files that it has had since the run last waited for it. */
 const majoritySharesKey: Invariant = ({ run, hosts, intent, intentAfter }) => {
-  if (!run.changes.some(({ before, after }) => before.keys !== after.keys)) return [];
+  if (!run.changes.some(({ before, after, step }) => before.keys !== after.keys || step.kind === "add_peers"))
+    return [];
   const names = [...intentAfter.members].filter(
     (name) => intent.members.has(name) && hasKey(hosts.get(name)!),
   );

@@ -26,6 +26,30 @@ const SCENARIOS: Readonly<Record<string, string>> = {
     alice delist web5; alice commit; alice merge; ci 0; bob merge; ci 0`,
   "a run that reaches none of its servers fails": `cluster 1
     alice delist web1; down web1; alice remove k1 master.key; alice setup; alice list web1; alice setup`,
+  "a host whose join was interrupted before a rotation gets the current key": `cluster 1
+    alice setup root@web4 kill=3:33333; alice setup --rotate-key; alice setup --drop-old-key
+    alice list web4; alice delist web1; alice commit; alice push; ci 0`,
+  "a removed server that is named again gets the current key": `cluster 2
+    down web2; alice delist web2; alice setup --yes --rotate-key; alice setup --drop-old-key
+    heal; alice setup --yes root@web2`,
+  "two branches that record one join do not undo its removal": `cluster 1
+    alice commit; bob list web5; bob setup y; alice setup; bob commit; bob merge
+    bob delist web5; bob setup --yes; alice commit; alice merge; ci 0`,
+  "a new server does not list a removed one whose return is pending": `cluster 3
+    down web3; alice delist web3; alice commit; alice push; ci 0; bob remove k1 master.key; heal
+    bob rebase; bob revert 0; bob setup y kill=4:33333; bob setup root@web4`,
+  "a merged applied.json hides no revocation": `cluster 1
+    alice add k2 master.key; alice setup --yes; alice commit; alice merge
+    bob rebase; bob set 2; bob setup y; bob revert 1; bob setup --rotate-key`,
+  "a server that returns forgets the servers that have left since": `cluster 3
+    down web1; bob delist web3; bob commit; bob delist web1; bob setup --yes
+    bob commit; bob revert 0; bob push; heal; ci 0`,
+  "a run in an old commit does not make its merge remove a server that has joined again": `cluster 4
+    alice delist web4; alice setup --yes; alice commit; alice push
+    alice delist web1; alice setup --yes root@web4; bob setup; bob push; bob commit; bob merge; ci 0`,
+  "a job removes a server whose line was restored between two commits": `cluster 2
+    alice delist web1; alice setup y; alice list web1; alice commit; alice push; ci 0
+    alice delist web1; alice commit; alice push; ci 0`,
 };
 
 test.each(Object.entries(SCENARIOS))("%s", (_, scenario) => {

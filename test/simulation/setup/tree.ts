@@ -1,7 +1,7 @@
 /**
  * The files of a project, in a commit or a working tree, and Git's three-way merge of them.
  *
- * `lines`, `deletions` and `applied.lines` are the model's own annotations. The planner never sees them.
+ * `lines`, `deletions` and most of `applied` are the model's own annotations. The planner never sees them.
  */
 import { isDeepStrictEqual } from "node:util";
 import { parseMergedBaseline } from "../../../adapters/cli/setup/directory/cluster-directory.ts";
@@ -13,7 +13,13 @@ import { grantsIn, isSameFiles, type Item, KEY_FILES, linesOf, textOf } from "./
 export type Times = ReadonlyMap<Item, number>;
 
 /** `applied.json`, with the time at which setup wrote it and the lines that it had then applied. */
-export type Applied = { readonly baseline: Baseline; readonly at: number; readonly lines: Times };
+export type Applied = {
+  readonly baseline: Baseline;
+  readonly at: number;
+  readonly lines: Times;
+  /** When setup last found each listed server in the cluster. */
+  readonly adoptions: Times;
+};
 
 export type Tree = {
   readonly source: Files;
@@ -99,6 +105,7 @@ function mergeApplied(base: Applied, ours: Applied, theirs: Applied, resolution:
   return {
     baseline: parseMergedBaseline(text)!,
     at: Math.max(ours.at, theirs.at),
+    adoptions: new Map([...ours.adoptions, ...theirs.adoptions].toSorted(([, a], [, b]) => a - b)),
     lines: new Map([...ours.lines].filter(([item, at]) => theirs.lines.get(item) === at)),
   };
 }

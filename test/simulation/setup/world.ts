@@ -4,7 +4,7 @@ import { findSteps } from "../../../kernel/client/setup/steps.ts";
 import { type Hosts, type Invocation, type Run, runSetup } from "./executor.ts";
 import { HOSTS, isGrant, isSameFiles } from "./files.ts";
 import { BLANK_HOST, hasKey, withService } from "./hosts.ts";
-import { copyIntent, hasApplied, type Intent, recordRun } from "./intent.ts";
+import { adoptsServers, copyIntent, hasApplied, type Intent, recordRun, type Trial } from "./intent.ts";
 import { findViolations } from "./invariants.ts";
 import { type Checkout, checkOut, type Commit, createCommit, entryOf, historyOf } from "./repository.ts";
 import { editTree, type Tree } from "./tree.ts";
@@ -65,7 +65,7 @@ export function createWorld(size: number, options: Pick<World, "hasGit" | "count
   const lines = new Map(["master.key k1", ...names].map((item) => [item, 0]));
   const tree = {
     ...filesOf(directory!),
-    applied: { baseline: directory!.baseline, at: 0, lines },
+    applied: { baseline: directory!.baseline, at: 0, lines, adoptions: new Map() },
     lines,
     deletions: new Map(),
   };
@@ -105,21 +105,23 @@ export function startAllHosts(world: World): void {
 }
 
 /** Returns the working tree with the files that a run has written. */
-function treeAfter(
-  tree: Tree,
-  run: Run,
-  isImport: boolean,
-  renewed: readonly string[],
-  { now, intent }: World,
-): Tree {
+function treeAfter(trial: Trial, renewed: readonly string[], { now, intent }: World): Tree {
+  const {
+    args,
+    checkout: { tree },
+    run,
+  } = trial;
+  const isImport = args.includes("--import");
   const edited = editTree(tree, filesOf(run.directory!), now, (item) => intent.lines.get(item) ?? now);
   const lines = new Map(Array.from(edited.lines, ([item, at]) => [item, renewed.includes(item) ? now : at]));
   const hasSavedGrants = hasApplied(run) || (isImport && run.outcome === "success");
   const hasSavedServers = run.steps.some(({ kind }) => kind === "save_servers");
   const isSaved = (item: string): boolean => (isGrant(item) ? hasSavedGrants : hasSavedServers);
+  const adopted = adoptsServers(intent, trial) ? edited.servers : [];
   const applied = {
     baseline: run.directory!.baseline,
     at: hasSavedGrants ? now : tree.applied.at,
+    adoptions: new Map([...tree.applied.adoptions, ...adopted.map((name) => [name, now] as const)]),
     lines: new Map([
       ...[...tree.applied.lines].filter(([item, at]) => intent.lines.get(item) === at || !isSaved(item)),
       ...[...lines].filter(([item, at]) => isSaved(item) && intent.lines.get(item) === at),
@@ -153,7 +155,7 @@ export function performRun(world: World, user: string, invocation: Invocation): 
   world.intent = copyIntent(intent);
   if (run.steps.some(({ kind }) => kind === "write_keys")) world.keySerial++;
   const renewed = recordRun(world.intent, trial, world.now);
-  const tree = treeAfter(checkout.tree, run, args.includes("--import"), renewed, world);
+  const tree = treeAfter(trial, renewed, world);
   if (user !== JOB) world.checkouts = { ...world.checkouts, [user]: { ...checkout, tree } };
   // A server that joins from the command line is an uncommitted edit.
 

@@ -125,10 +125,13 @@ export async function initialiseServers(
     reportStep(session.reporter, server.label, "configure", "writing /etc/ciruela");
     await server.shell.run("stop the unconfigured server", ["stop"]);
     const database = ["make_directory", "/var/lib/ciruela", "750", "ciruela:ciruela"] as const;
-    for (const step of [database, ...creationStepsOf(new Map(), files), ...stepsOf(entries)])
-      await server.shell.run("write the configuration", step);
+    // Half of a configuration would conflict with the cluster's after its next edit.
+    await commitSteps(server, "write the configuration", [
+      database,
+      ...creationStepsOf(new Map(), files),
+      ...stepsOf(entries),
+    ]);
     if (isFounding) writeTarget(session, newTargetOf(plan.servers, entries, session));
-    server.state = await inspectHost(server.shell);
   });
 }
 

@@ -14,6 +14,7 @@ import {
   contentOf,
   descendsFrom,
   digestOf,
+  EMPTY_RECORD,
   formatEntry,
   latestOf,
   type Revision,
@@ -75,6 +76,9 @@ export function resolveCheckout(
     (later === undefined ? matchServers(directory, commits, members, grantsIn) : null) ??
     findFork(applied, commits, records, grantsIn);
   const baseline = isCurrent || history === null ? applied : fromGit(history.commits);
+  // A merge of applied.json can combine the revision of one side with the grants of the other.
+  const recorded = records.find((each) => digestOf(each) === digestOf(baseline)) ?? EMPTY_RECORD;
+  const grants = [...new Set([...baseline.grants, ...grantsIn(sourceOf(recorded))])];
   const hidden =
     history?.ignored.filter((name) => !history.commits.some((each) => each.source.has(name))) ?? [];
   const revoked = revokedGrantsOf(records, isCurrent ? [applied] : []).filter(
@@ -85,7 +89,7 @@ export function resolveCheckout(
     baseline: {
       ...baseline,
       hashes: Object.fromEntries(Object.entries(baseline.hashes).filter(([name]) => !hidden.includes(name))),
-      grants: baseline.grants.filter((each) => !hidden.includes(fileOf(each))),
+      grants: grants.filter((each) => !hidden.includes(fileOf(each))),
       ...(isFrozen ? { servers: servers.map(formatEntry) } : resolveServerList(directory, history, members)),
     },
     history,

@@ -29,18 +29,43 @@ export function ownHistoryOf(
   );
 }
 
+/** The entry of a server ends with its client address, and a removal with its count. */
+const isAppliedIn = ({ applied }: Commit, address: string): boolean =>
+  applied.some((each) => each.startsWith(`${address} `) && !/ \d+$/.test(each));
+
 /** Returns the commits that have added a server's line, newest first. */
 function additionsOf(address: string, history: GitHistory | null): readonly Commit[] {
   const listing = history?.commits.filter(({ servers }) => entryIn(servers, address) !== undefined) ?? [];
-  const ids = new Set(listing.map(({ id }) => id));
-  return listing.filter(({ parents }) => !parents.some((id) => ids.has(id)));
+  const byId = new Map(listing.map((each) => [each.id, each]));
+  return listing.filter((commit) => {
+    const parents = commit.parents.flatMap((id) => byId.get(id) ?? []);
+    // A line that was deleted, applied and restored between two commits shows only as a removal in applied.json.
+    const own = commit.applied.filter((each) => each.startsWith(`${address} `));
+    const isRestored =
+      !isAppliedIn(commit, address) &&
+      own.some((each) => !parents.some(({ applied }) => applied.includes(each)));
+    return parents.length === 0 || isRestored;
+  });
+}
+
+/** Two branches can add the same line, and then neither has added it again. */
+function selectAncestors(
+  commits: readonly Commit[],
+  { parents }: Commit,
+  history: GitHistory | null,
+): readonly Commit[] {
+  const ids = new Set(parents);
+  for (const each of commits.length > 0 ? (history?.commits ?? []) : [])
+    if (ids.has(each.id)) for (const id of each.parents) ids.add(id);
+  return commits.filter(({ id }) => ids.has(id));
 }
 
 /** Returns true if a commit has added the server to `applied.json`. */
 function recordsJoin(commit: Commit, address: string, history: GitHistory | null): boolean {
-  const entry = entryIn(commit.servers, address);
-  const lists = ({ applied }: Commit): boolean => entry !== undefined && applied.includes(formatEntry(entry));
-  return lists(commit) && !history?.commits.some((each) => commit.parents.includes(each.id) && lists(each));
+  return (
+    isAppliedIn(commit, address) &&
+    !history?.commits.some((each) => commit.parents.includes(each.id) && isAppliedIn(each, address))
+  );
 }
 
 /** Returns the record of the next removal of a server. */
@@ -73,7 +98,8 @@ export function resolveServerList(
   const listed = new Set(members.flatMap(({ state }) => (state.pending === "join" ? [] : state.peers)));
   const factsOf = (address: string) => {
     const removals = recorded.filter((each) => each.startsWith(`${address} `));
-    const [addition, ...earlier] = additionsOf(address, history);
+    const [addition, ...others] = additionsOf(address, history);
+    const earlier = addition === undefined ? [] : selectAncestors(others, addition, history);
     // A shallow clone cannot tell which commit has added a line that its oldest commit has.
     const isCut = history?.isShallow === true && addition?.parents.length === 0;
     const ends = (removal: string, commit: Commit): boolean =>

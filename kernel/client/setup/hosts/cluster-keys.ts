@@ -16,19 +16,28 @@ export type CurrentKeys = readonly [KeyLine, ...KeyLine[]];
 
 const holds = ({ state }: Server, { id }: KeyLine): boolean => state.fingerprints.includes(id);
 
+function isJoining(server: Server, { members, added }: Pick<Roster, "members" | "added">): boolean {
+  const isListed = members.some((other) => other !== server && other.state.peers.includes(server.address));
+  return server.state.pending === "join" || added.includes(server) || (server.isNamed && !isListed);
+}
+
 function activeKeysOf(members: readonly Server[]): readonly KeyLine[] {
   const active = members.flatMap(({ state }) => state.keys.slice(0, 1));
   return active.filter(({ id }, at) => active.findIndex((each) => each.id === id) === at);
 }
 
 /** Returns the newest key that is in use and that a majority has, followed by the other accepted keys. Null if unclear. */
-export function currentKeysOf(roster: Pick<Roster, "members" | "listed">): CurrentKeys | null {
-  const { members } = roster;
+export function currentKeysOf(roster: Pick<Roster, "members" | "listed" | "added">): CurrentKeys | null {
+  // A host that is only joining may have the key of an earlier attempt or membership.
+  const established = roster.members.filter((each) => !isJoining(each, roster));
+  const members = established.length > 0 ? established : roster.members;
+  const joining = roster.members.filter((each) => !members.includes(each)).map(({ address }) => address);
+  const listed = roster.listed.filter((address) => !joining.includes(address));
   const active = activeKeysOf(members);
   const [current, rival] = active.filter(
     (key) =>
       !active.some(({ replaces }) => replaces.includes(key.id)) &&
-      members.filter((each) => holds(each, key)).length >= majorityOf(roster),
+      members.filter((each) => holds(each, key)).length >= majorityOf({ listed }),
   );
   if (current === undefined || rival !== undefined) return null;
   const accepted = members.find(({ state }) => state.fingerprints[0] === current.id)?.state.keys ?? [];
@@ -44,7 +53,7 @@ export function planRepair(roster: Roster): KeyRound {
     (each) =>
       each.isLocked &&
       !holds(each, keys[0]) &&
-      (each.isNamed || listed.includes(each.address)) &&
+      (each.isNamed || isJoining(each, roster) || listed.includes(each.address)) &&
       !lineageOf(each.state).includes(keys[0].id),
   );
   return { servers, keys };

@@ -69,7 +69,11 @@ export function takeRoster(
   const foreign = findForeignHosts(machines, fingerprints);
   const ours = selectOurs(machines, fingerprints);
   const newest = selectNewest(ours);
-  const revoked = newest.flatMap(({ state: { record } }) => [...record.revoked, ...record.revokedSince]);
+  const revoked = newest.flatMap(({ state: { record } }) => [
+    ...record.revoked,
+    ...record.revokedSince,
+    ...record.removals.map((each) => peerGrantOf(parseEntry(each).address)),
+  ]);
   const peers = [...new Set(ours.flatMap(({ state }) => state.peers))];
   const returning = [
     ...machines.flatMap(({ isNamed, names }) => (isNamed ? names : [])),

@@ -65,7 +65,7 @@ export function inheritConfiguration(
     ({ state: { record } }) => `${digestOf(record)} ${contentOf(sourceOf(record))}`,
   );
   const record = selectNewest(agreed)[0]?.state.record;
-  const keys = currentKeysOf({ members, listed: members.map((each) => each.address) });
+  const keys = currentKeysOf({ members, listed: members.map((each) => each.address), added: [] });
   if (record === undefined || keys === null)
     return faultOf(
       "no_majority",

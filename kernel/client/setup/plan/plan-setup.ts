@@ -104,7 +104,15 @@ function clusterOf(draft: Draft, applies: boolean): readonly Server[] {
   const added = applies ? roster.added : [];
   const rankOf = ({ label }: Server): number =>
     request.destinations.includes(label) ? request.destinations.indexOf(label) : request.destinations.length;
-  return unscheduled(draft, "uninstall", [...new Set([...roster.members, ...roster.blank, ...added])])
+  // A removed server may still have the cluster key, but returns only with the edit that adds it.
+  const members = roster.members.filter(
+    (one) =>
+      one.isNamed ||
+      one.state.pending === "join" ||
+      !roster.added.includes(one) ||
+      roster.members.some((other) => other !== one && other.state.peers.includes(one.address)),
+  );
+  return unscheduled(draft, "uninstall", [...new Set([...members, ...roster.blank, ...added])])
     .toSorted((a, b) => rankOf(a) - rankOf(b))
     .map((each) => ({
       ...each,
