@@ -44,7 +44,7 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "a server that returns forgets the servers that have left since": `cluster 3
     down web1; bob delist web3; bob commit; bob delist web1; bob setup --yes
     bob commit; bob revert 0; bob push; heal; ci 0`,
-  "a run in an old commit does not make its merge remove a server that has joined again": `cluster 4
+  "a conflict in applied.json does not remove a server that has joined again": `cluster 4
     alice delist web4; alice setup --yes; alice commit; alice push
     alice delist web1; alice setup --yes root@web4; bob setup; bob push; bob commit; bob merge; ci 0`,
   "a job removes a server whose line was restored between two commits": `cluster 2

@@ -212,7 +212,7 @@ function readBaseline(file: string): Pick<LocalDirectory, "baseline" | "baseline
 
 /**
  * Returns null if the text is invalid. Of a merge conflict it takes the side with the longer history, and the grants of
- * both sides, so that removing any of them is a revocation.
+ * both sides, so that removing any of them is a revocation. A server must be on both, because the removals may come from either.
  */
 export function parseMergedBaseline(text: string): Baseline | null {
   const texts = text.includes("<<<<<<<") ? ["$1", "$2"].map((side) => text.replace(CONFLICT, side)) : [text];
@@ -221,7 +221,8 @@ export function parseMergedBaseline(text: string): Baseline | null {
     .filter(({ servers }) => servers.every((each) => findInvalidHost(parseEntry(each)) === null));
   const [newest] = sides.toSorted((one, other) => other.history.length - one.history.length);
   if (newest === undefined) return null;
-  return { ...newest, grants: [...new Set([newest, ...sides].flatMap(({ grants }) => grants))] };
+  const servers = newest.servers.filter((each) => sides.every((side) => side.servers.includes(each)));
+  return { ...newest, servers, grants: [...new Set([newest, ...sides].flatMap(({ grants }) => grants))] };
 }
 
 function adviseOn(name: string): string {

@@ -89,19 +89,11 @@ export function planServerList(draft: Draft, addresses: readonly string[], serve
   )
     return;
   const unreached = draft.roster.dead.filter(({ isReached }) => !isReached).map(({ address }) => address);
-  const { baseline, isFrozen, servers: wanted } = draft.checkout;
-  // An old commit must not claim a server that has joined again, because a pull would then remove it.
-  const isUnclaimed = ({ address, isNamed }: Server): boolean =>
-    isFrozen && !isNamed && wanted.some((each) => each.address === address);
-  const unclaimed = servers.filter(isUnclaimed).map(({ address }) => address);
-  const removals = baseline.removals.filter(
-    (each) =>
-      !unclaimed.includes(parseEntry(each).address) || draft.directory?.baseline.removals.includes(each),
-  );
+  const { servers: before, removals } = draft.checkout.baseline;
   draft.steps.push({
     kind: "save_servers",
     servers,
-    before: { servers: baseline.servers, removals },
+    before: { servers: before, removals },
     addresses,
     unreached,
   });
