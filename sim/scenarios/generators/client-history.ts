@@ -28,9 +28,11 @@ export class ClientHistory {
   readonly #trees: TreeFamily;
   readonly #isAppendOnly: boolean;
   #content: number;
-  #clients = 0;
+  #clients: number;
 
-  constructor(trees: TreeFamily, isAppendOnly: boolean) {
+  /** `clients` is the highest number of any client that the script names already. */
+  constructor(trees: TreeFamily, isAppendOnly: boolean, clients = 0) {
+    this.#clients = clients;
     this.#trees = trees;
     this.#isAppendOnly = isAppendOnly;
     this.#content = trees.first;

@@ -23,10 +23,9 @@ import {
   type Sequence,
   type Step,
 } from "./generator-context.ts";
+import { createSteps, pathInSite, type StepTarget } from "./steps.ts";
 import { WATCHER_INCIDENTS } from "./watcher-incidents.ts";
 import { planMeasurement, planWorld, type WorldPlan } from "./world-plan.ts";
-
-type StepTarget = Partial<Pick<Step, "server" | "path">>;
 
 /**
  * Returns the script for a seed. With `nodeCount`, the script is for measurements: it has that many servers, and the
@@ -34,6 +33,12 @@ type StepTarget = Partial<Pick<Step, "server" | "path">>;
  */
 export function generateScript(seed: number, nodeCount: number | null = null): Script {
   const plan = nodeCount === null ? planWorld(seed) : planMeasurement(seed, nodeCount);
+  return withContentVariant(writeScript(seed, plan), plan.contentVariant);
+}
+
+/** Returns another script in the world of a seed: it has the same size, features, settings and kinds of fault. */
+export function generateSibling(world: number, seed: number): Script {
+  const plan = planWorld(world);
   return withContentVariant(writeScript(seed, plan), plan.contentVariant);
 }
 
@@ -47,33 +52,18 @@ function writeScript(seed: number, plan: WorldPlan): Script {
   const lost = plan.features.has("minority") ? servers.slice((plan.nodes >> 1) + 1) : [];
   const core = servers.filter((name) => !lost.includes(name));
   const history = new ClientHistory(plan.trees(randomFor("trees")), cluster.append);
-  const pathOf = (name: string): string => `/site${"/x".repeat(cluster.levels - 1)}/${name}`;
+  const pathOf = (name: string): string => pathInSite(cluster.levels, name);
   const lines: Line[] = [];
-  let [timeMs, steps, lastServer] = [0, 0, plan.nodes];
-
-  function newStep(target: StepTarget = {}): Step {
-    const random = randomFor(String(++steps));
-    const paths = [...new Set([pathOf("a"), ...history.versions.map(({ path }) => path)])];
-    const { server = random.pick(...core), path = random.pick(pathOf("a"), random.pick(...paths)) } = target;
-    const others = servers.filter((name) => name !== server);
-    return {
-      ...random,
-      ...history.linesFor(random, server, path),
-      // A shuffle draws one number per item, so it must not share the stream of the other decisions.
-      shuffled: randomFor(String(steps), "shuffle").shuffled,
-      timeMs,
-      servers,
-      server,
-      others,
-      path,
-      paths,
-      pathOf,
-      other: random.pick(...(others.length > 0 ? others : servers)),
-      newServer: () => `n${++lastServer}`,
-      levels: cluster.levels,
-      hasFeature: (name) => plan.features.has(name),
-    };
-  }
+  let timeMs = 0;
+  const stepAt = createSteps(seed, {
+    servers,
+    core,
+    lastServer: plan.nodes,
+    levels: cluster.levels,
+    history,
+    hasFeature: (name) => plan.features.has(name),
+  });
+  const newStep = (target?: StepTarget): Step => stepAt(timeMs, target);
 
   /** Aims faults at one of the clients that these lines start, or at the current time if there is none. */
   function addFaults(among: readonly Line[], target: StepTarget, count: number): void {
@@ -190,7 +180,7 @@ function setupRuns(servers: readonly string[], { pick, below, oneIn }: Random): 
   ]);
 }
 
-function linesOf(startMs: number, sequence: Sequence): readonly Line[] {
+export function linesOf(startMs: number, sequence: Sequence): readonly Line[] {
   const lines: Line[] = [];
   let timeMs = startMs;
   for (const item of sequence) {

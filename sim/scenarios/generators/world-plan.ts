@@ -107,7 +107,7 @@ const LOW_THRESHOLDS = [
 const FEATURES_BY_WEIGHT = Object.entries(WORLD_FEATURES).flatMap(([name, { weight }]) =>
   Array<string>(weight).fill(name),
 );
-const FAULTS_BY_WEIGHT = Object.entries(FAULTS).flatMap(([kind, [weight]]) =>
+export const FAULTS_BY_WEIGHT = Object.entries(FAULTS).flatMap(([kind, [weight]]) =>
   Array<string>(weight).fill(kind),
 );
 /** A feature without operations is one fixed situation, which only a world with that focus contains. */
@@ -224,7 +224,7 @@ function compatibleFeatures(names: readonly string[]): ReadonlyMap<string, Featu
   return new Map(enabled.map((name) => [name, featureOf(name)]));
 }
 
-function randomSettings(seed: number): readonly string[] {
+export function randomSettings(seed: number): readonly string[] {
   const { pick, oneIn } = randomOf(keyedPrng(seed, "settings"));
   // Each limit and constant has its own stream, so that a new one changes few seeds.
   const randomFor = (name: string): Random => randomOf(keyedPrng(seed, "settings", name));
@@ -248,7 +248,7 @@ function randomSettings(seed: number): readonly string[] {
   ];
 }
 
-function smallTrees({ pick, below }: Random): TreeFamily {
+export function smallTrees({ pick, below }: Random): TreeFamily {
   return {
     size: `files=${pick(0, 0, 1, 1, 1, 1, 2, 2, 3, 6)} bytes=${pick(below(2), 200, 200, 2_000, 2_000, 40_000)}`,
     first: pick(1, 1, 1, TEXT_CONTENTS.from) + below(80),
