@@ -1,6 +1,6 @@
 /** Value parsers and option definitions that several simulator commands share. */
 import { parseTime } from "../scenarios/script/word-parsers.ts";
-import { optional, type OptionParser, SimUsageError, type OptionValues } from "./command-spec.ts";
+import { flag, optional, type OptionParser, SimUsageError, type OptionValues } from "./command-spec.ts";
 
 export type SeedRange = { readonly kind: "seeds"; readonly from: number; readonly to: number };
 /**
@@ -112,6 +112,7 @@ export const MULTI_SEED_OPTIONS = {
   ...PROTOCOL_OPTIONS,
   "--shard": optional("I/N", asShard, "run one part of the seeds: 2/3 is the second of three"),
   "--out": optional("FILE", asText, "write one result line per seed, for `merge` and `map`"),
+  "--verbose": flag("print the full summary of several runs"),
   ...JOBS_OPTION,
 };
 

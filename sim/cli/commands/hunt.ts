@@ -9,7 +9,7 @@ import { exitStatusOfRun } from "../output/failure-code.ts";
 import { defineCommand, EXIT, flag, optional, printLine, SimUsageError } from "../command-spec.ts";
 import { describeFailureGroups, groupFailures, summarizeFailure } from "../output/failure-groups.ts";
 import { runSearch, runTasks, type WorkerOptions } from "../workers/task-runner.ts";
-import { describeHunt, huntSummaryJson } from "../output/hunt-summary.ts";
+import { describeHunt, describeHuntBriefly, huntSummaryJson } from "../output/hunt-summary.ts";
 import { scheduleSeedsAndScripts, scheduleSeeds } from "./hunt-schedule.ts";
 import {
   asMinutes,
@@ -48,8 +48,8 @@ export const hunt = defineCommand({
   about: `Searches for failures: alternates new seeds, scripts that fast-check draws and the regression scripts in
 test/simulation/regressions/ until the time is up or a run fails. New seeds get at least half of the CPU time, and the
 others a quarter each. The seeds of fast-check start at 67000000000. The summary gives an upper bound on the failure
-rate, and lists the marks, faults, phases and kernel functions that the search did not cover. An interrupted
-search prints the summary of its finished runs.`,
+rate. With --verbose, it lists the marks, faults, phases and kernel functions that the search did not cover. An
+interrupted search prints the summary of its finished runs.`,
   options: {
     "--minutes": optional("N", asMinutes, "how long to search (default: 1)"),
     "--first": optional(
@@ -127,7 +127,7 @@ search prints the summary of its finished runs.`,
     printLine(
       json
         ? JSON.stringify({ ...huntSummaryJson(...summary), ...origin })
-        : `${describeHunt(...summary)}\n${describeSimulator()}, from seed ${args.range.from}`,
+        : `${args.verbose ? describeHunt(...summary) : describeHuntBriefly(results, seconds, reach)}\n${describeSimulator()}, from seed ${args.range.from}`,
     );
     if (out !== null) await writeResultFile(out, { results, reach });
     if (!fast && !isInterrupted) await saver?.reduce();

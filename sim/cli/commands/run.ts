@@ -91,7 +91,8 @@ runs twice to check determinism. You can omit the word \`run\` before an option.
         }),
       );
     else if (search.interruption === null || reports.length > 0) {
-      printLine(describePassedRuns(name, reports, (performance.now() - startedAt) / 1000));
+      const seconds = (performance.now() - startedAt) / 1000;
+      printLine(describePassedRuns(name, reports, seconds, args.verbose || work.count === 1));
       if (what.kind === "script") for (const line of describeIneffectiveLines(reports)) printLine(line);
     }
     printLine(describeSimulator());

@@ -1,6 +1,6 @@
 /**
  * Formats the summary of a hunt: the number of seeds, the simulated time, the faults injected, the kernel coverage, and
- * a list of everything that never occurred.
+ * a list of everything that never occurred. The brief form has only the verdict and the number of gaps.
  */
 import { FAULT_PHASE_CELLS, FAULT_NAMES } from "../../scenarios/script/fault-kinds.ts";
 import { EXEMPTIONS } from "../../invariants/exemptions.ts";
@@ -80,8 +80,50 @@ function neverSeen(results: readonly SeedResult[], kind: CoverageKind): readonly
   return REQUIRED_COVERAGE[kind].filter((name) => seen[name] === undefined);
 }
 
+/** Formats the default summary. It does not list the failures, because the caller describes them. */
+export function describeHuntBriefly(
+  results: readonly SeedResult[],
+  seconds: number,
+  coverage: KernelCoverage | null,
+): string {
+  const own = results[0]?.own;
+  const exempt = results.filter(({ excused }) => excused > 0).length;
+  const gaps = findGaps(results, coverage);
+  const verdict =
+    gaps.length === 0
+      ? "coverage is complete (--verbose has the details)"
+      : `COVERAGE IS INCOMPLETE: ${sumBy(gaps, ({ count }) => count)} items never occurred (--verbose has the details)`;
+  return [
+    describeTotals(results, seconds),
+    ...(results.some(({ trouble }) => trouble !== null) ? [] : [describeFailureRate(results)]),
+    ...(exempt === 0 ? [] : [`runs with paths exempt from the convergence check: ${exempt}`]),
+    ...(own === undefined ? [...describeImpossibleCells(results), verdict] : [describeCustomChecks(own)]),
+  ].join("\n");
+}
+
+function findGaps(results: readonly SeedResult[], coverage: KernelCoverage | null): readonly CoverageGap[] {
+  return [
+    ...COVERAGE_KINDS.map((kind) =>
+      listGap(`${kind} never seen`, neverSeen(results, kind), ` of ${REQUIRED_COVERAGE[kind].length}`),
+    ),
+    listGap("script lines that never had an effect", ineffectiveLineKinds(results)),
+    ...(coverage === null ? [] : [describeKernelCoverage(coverage).gap]),
+  ].filter(({ count }) => count > 0);
+}
+
+function describeImpossibleCells(results: readonly SeedResult[]): readonly string[] {
+  const cells = Object.keys(totalCounts(results, "cells")).filter(
+    (cell) => !FAULT_PHASE_CELLS.includes(cell),
+  );
+  return cells.length === 0
+    ? []
+    : [
+        `cells seen although sim/scenarios/script/fault-kinds.ts lists them as impossible: ${cells.join(", ")}`,
+      ];
+}
+
 /**
- * Formats the summary of a hunt. `coverage` is the kernel's code coverage, or null if it was not collected. `seconds` is
+ * Formats the full summary of a hunt. `coverage` is the kernel's code coverage, or null if it was not collected. `seconds` is
  * null for merged results, whose summary lists everything that never occurred, however long the lists are.
  */
 export function describeHunt(
@@ -104,31 +146,18 @@ export function describeHunt(
       faultsLine,
       `marks: ${formatCounts(marks) || "none"}`,
     ].join("\n");
-  const idle = ineffectiveLineKinds(results);
-  const gaps = [
-    ...COVERAGE_KINDS.map((kind) => {
-      const never = neverSeen(results, kind);
-      return listGap(`${kind} never seen`, never, ` of ${REQUIRED_COVERAGE[kind].length}`);
-    }),
-    listGap("script lines that never had an effect", idle),
-    ...(kernel === null ? [] : [kernel.gap]),
-  ].filter(({ count }) => count > 0);
+  const gaps = findGaps(results, coverage);
   const missingLines = [
     ...gaps.map(({ title, count, list }) => `  ${title}${count > listedMax ? "" : `:${list}`}`),
     ...(gaps.some(({ count }) => count > listedMax) ? [`  ${FULL_LISTS_HINT}`] : []),
   ];
-  const impossible = Object.keys(cells).filter((cell) => !FAULT_PHASE_CELLS.includes(cell));
   return [
     ...describeRuns(results, seconds),
     ...describeCpuTime(cpuTime),
     faultsLine,
     `marks: ${formatCounts(Object.fromEntries(Object.entries(marks).filter(([name]) => REQUIRED_TRACE_EVENTS.includes(name))))}`,
     `fault x phase: ${FAULT_PHASE_CELLS.length - neverSeen(results, "cells").length} of ${FAULT_PHASE_CELLS.length} cells seen, ${describeRarest(cells)}`,
-    ...(impossible.length === 0
-      ? []
-      : [
-          `cells seen although sim/scenarios/script/fault-kinds.ts lists them as impossible: ${impossible.join(", ")}`,
-        ]),
+    ...describeImpossibleCells(results),
     ...describeExemptions(results),
     ...(kernel?.counts ?? []),
     ...(missingLines.length === 0
@@ -172,29 +201,36 @@ export function huntSummaryJson(
   };
 }
 
+function describeTotals(results: readonly SeedResult[], seconds: number | null): string {
+  const seeds = results.filter(({ isKept }) => isKept !== true).length;
+  const failed = results.filter(({ trouble }) => trouble !== null).length;
+  const runs = `${seeds} seeds${seeds === results.length ? "" : `, ${results.length - seeds} runs of regression scripts`}`;
+  if (seconds === null) return `${runs}, ${failed} failed`;
+  const events = sumBy(results, ({ steps }) => steps);
+  const simulated = sumBy(results, ({ time }) => time) / SECOND;
+  return `${runs} in ${seconds.toFixed(0)} s, ${failed} failed, ${Math.round(events / seconds)} events and ${Math.round(simulated / seconds)} simulated seconds per second`;
+}
+
+function describeFailureRate(results: readonly SeedResult[]): string {
+  const valid = results.filter(({ isKept, isValid }) => isKept !== true && isValid).length;
+  return valid < RULE_OF_THREE
+    ? "too few seeds to estimate the failure rate"
+    : `failure rate: below 1 in ${Math.floor(valid / RULE_OF_THREE)} seeds, with 95 % confidence`;
+}
+
 function describeRuns(results: readonly SeedResult[], seconds: number | null): readonly string[] {
   const sum = (of: (each: SeedResult) => number): number => sumBy(results, of);
   const failures = results.filter(({ trouble }) => trouble !== null);
   const exempt = results.filter((each) => each.excused > 0);
   const seeds = results.filter(({ isKept }) => isKept !== true);
-  const regressionRuns = results.length - seeds.length;
   const invalid = seeds.filter(({ isValid }) => !isValid);
-  const events = sum(({ steps }) => steps);
   const days = sum(({ serverTime }) => serverTime) / SECOND / 86_400;
-  const simulated = sum(({ time }) => time) / SECOND;
-  const speed =
-    seconds === null
-      ? ""
-      : `, ${Math.round(events / seconds)} events and ${Math.round(simulated / seconds)} simulated seconds per second`;
   const share = ((100 * exempt.length) / Math.max(1, results.length)).toFixed(1);
-  const valid = seeds.length - invalid.length;
   return [
-    `${seeds.length} seeds${regressionRuns === 0 ? "" : `, ${regressionRuns} runs of regression scripts`}${seconds === null ? "" : ` in ${seconds.toFixed(0)} s`}, ${failures.length} failed${speed}`,
-    `simulated: ${(days / 365.25).toFixed(4)} server-years (${days.toFixed(2)} server-days), ${events} events`,
+    describeTotals(results, seconds),
+    `simulated: ${(days / 365.25).toFixed(4)} server-years (${days.toFixed(2)} server-days), ${sum(({ steps }) => steps)} events`,
     failures.length === 0
-      ? valid < RULE_OF_THREE
-        ? "too few seeds to estimate the failure rate"
-        : `failure rate: below 1 in ${Math.floor(valid / RULE_OF_THREE)} seeds, with 95 % confidence`
+      ? describeFailureRate(results)
       : failures.map(({ name, trouble }) => `${name}: ${trouble}`).join("\n"),
     `large worlds: ${countLargeWorlds(results)} of ${seeds.length} seeds`,
     `seeds not counted (too little traffic before the first fault): ${invalid.length}${listRunNames(invalid)}`,

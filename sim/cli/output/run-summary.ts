@@ -21,32 +21,39 @@ export type ReproductionArgs = PlugIns & {
   readonly mutant: string | null;
 };
 
-export function describePassedRuns(name: string, reports: readonly RunReport[], seconds: number): string {
+/** Omits the statistics unless `isVerbose` is set, but never a warning or an exempt path. */
+export function describePassedRuns(
+  name: string,
+  reports: readonly RunReport[],
+  seconds: number,
+  isVerbose = true,
+): string {
   const sum = (of: (report: RunReport) => number): number => sumBy(reports, of);
   const counts = (of: (report: RunReport) => CoverageCounts): string =>
     formatCounts(sumCounts(reports.map(of))) || "nothing";
   const simulatedSeconds = sum(({ time }) => time) / SECOND;
   const slowest = Math.max(...reports.map(({ convergedAfter }) => convergedAfter ?? 0)) / SECOND;
   const exempt = sum(({ excused }) => excused);
-  const convergenceLines = [
-    `longest convergence after the last fault: ${slowest.toFixed(2)} s`,
-    ...(exempt === 0
-      ? []
-      : [
-          `paths exempt from the convergence check: ${exempt} (the faults made the newest version unavailable)`,
-        ]),
-  ];
   const own = reports[0]?.own;
-  return [
-    `${name}: passed in ${seconds.toFixed(1)} s`,
-    `simulated time: ${formatDuration(simulatedSeconds)}, ${sum(({ steps }) => steps)} events`,
+  const hasUploads = own?.hasUploads !== false;
+  const statistics = [
     `speed: ${Math.round(sum(({ steps }) => steps) / seconds)} events and ${Math.round(simulatedSeconds / seconds)} simulated seconds per second`,
-    ...(own === undefined ? [] : [describeCustomChecks(own)]),
-    ...(own?.hasUploads === false
-      ? [`sent: ${megabytes(sum(({ traffic }) => traffic.total))}`]
-      : [describeTraffic(reports), ...convergenceLines]),
+    ...(hasUploads
+      ? [describeTraffic(reports), `longest convergence after the last fault: ${slowest.toFixed(2)} s`]
+      : [`sent: ${megabytes(sum(({ traffic }) => traffic.total))}`]),
     `trace marks: ${counts(({ marks }) => marks)}`,
     `script lines: ${counts(({ script }) => countVerbs(script))}`,
+  ];
+  return [
+    `${name}: passed in ${seconds.toFixed(1)} s`,
+    `simulated time: ${formatDuration(simulatedSeconds)}, ${sum(({ steps }) => steps)} events${isVerbose ? "" : " (--verbose adds statistics)"}`,
+    ...(own === undefined ? [] : [describeCustomChecks(own)]),
+    ...(isVerbose ? statistics : []),
+    ...(hasUploads && exempt > 0
+      ? [
+          `paths exempt from the convergence check: ${exempt} (the faults made the newest version unavailable)`,
+        ]
+      : []),
     ...(reports.some(({ marks }) => ALWAYS_DUE in marks)
       ? [
           `${ALWAYS_DUE}: a server wakes up in a busy loop. Make \`wakeAt\` return a time later than now.mono, or Infinity`,

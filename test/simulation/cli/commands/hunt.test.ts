@@ -11,7 +11,7 @@ test("a fast hunt counts large worlds, and its results merge with those that hav
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const file = join(directory, "results");
   const { code, out } = await runSimulatorInProcess(
-    ..."hunt --fast --seeds 18..19 --jobs 1 --out".split(" "),
+    ..."hunt --fast --verbose --seeds 18..19 --jobs 1 --out".split(" "),
     file,
   );
   expect(code, out).toBe(0);

@@ -1,7 +1,7 @@
 /** Tests the summary that the `hunt` command prints. A cell is a combination of a fault and a server phase. */
 import { expect, test } from "vitest";
 import { describeFailureGroups, groupFailures } from "../../../../sim/cli/output/failure-groups.ts";
-import { describeHunt } from "../../../../sim/cli/output/hunt-summary.ts";
+import { describeHunt, describeHuntBriefly } from "../../../../sim/cli/output/hunt-summary.ts";
 import type { SeedResult } from "../../../../sim/cli/output/seed-result.ts";
 import { FAULT_PHASE_CELLS, FAULT_NAMES } from "../../../../sim/scenarios/script/fault-kinds.ts";
 
@@ -38,6 +38,19 @@ test("the `hunt` summary lists the combinations of fault and server phase that n
   );
   expect(text).toContain("marks never seen");
   expect(text).not.toContain("faults never seen");
+});
+
+test("the brief summary has the verdict, the exempt runs and the number of gaps, and no lists", () => {
+  const results = Array.from({ length: 30 }, (_, at) => ({ ...PASSING_RESULT, excused: at < 2 ? 3 : 0 }));
+  expect(describeHuntBriefly(results, 10, null).split("\n")).toEqual([
+    "30 seeds in 10 s, 0 failed, 300 events and 180 simulated seconds per second",
+    "failure rate: below 1 in 10 seeds, with 95 % confidence",
+    "runs with paths exempt from the convergence check: 2",
+    expect.stringMatching(/^COVERAGE IS INCOMPLETE: \d+ items never occurred \(--verbose has the details\)$/),
+  ]);
+  const failed = describeHuntBriefly([...results, { ...PASSING_RESULT, trouble: "acked_lost" }], 10, null);
+  expect(failed).toContain("1 failed");
+  expect(failed).not.toContain("failure rate");
 });
 
 test("the `hunt` summary only counts a long list of gaps, and `merge` prints it", () => {
