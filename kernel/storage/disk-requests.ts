@@ -123,6 +123,8 @@ type DiskRequestFields = {
     canary?: CanaryPlan;
     /** Set if `draft_record` was requested for this upload. */
     isDrafted?: true;
+    /** Set if the directory's scan was incomplete, so the path may have an upload record that the catalog is missing. */
+    isScanIncomplete?: true;
   };
   /** Prepares the file of a later `put_promise`, which then needs one flush instead of two. Null deletes the draft. */
   draft_record: {

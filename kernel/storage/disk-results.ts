@@ -55,7 +55,7 @@ export type StorageCode =
   | "index_too_large" // The uploader's tree has more blocks than an index can list.
   | "index_not_text" // The image has a non-UTF-8 path, which not every server supports.
   | "index_name_too_long" // A name in the image is too long for the destination file system.
-  | "older_than_present" // The disk has a newer version, whose state file startup could not read.
+  | "older_than_present" // The disk has a newer version, whose state file or upload record startup could not read.
   | "state_changed" // The image to be removed has been signed again, or is about to be replaced.
   | "removal_begun" // The removal hid the tree, but a later step failed.
   | "stage_incomplete" // Verification before the atomic switch found a mismatch with the index.

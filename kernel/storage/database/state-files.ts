@@ -112,6 +112,7 @@ function* writeUploadRecordIn(
   const name = nameOf(place.path);
   yield* rejectIfContainsImages(dir, place.path);
   if (yield* imageExists(place)) yield* rejectConflictingTree(dir, request);
+  if (request.isScanIncomplete === true) yield* rejectIfNewerIsPending(dir, name, state);
   const bytes = encodeUploadRecord(place.path, state, stage, mode, canary);
   const file = uploadRecordFile(name);
   const isDrafted = request.isDrafted === true && (yield* isDraftOf(dir, name, bytes));
@@ -214,6 +215,14 @@ function* rejectConflictingTree(
     refuse("older_than_present", `the stored version has the timestamp ${stored.timestamp}`);
   if (mode === "append" && state !== null && state.image !== offered.image)
     refuse("already_exists", `${path} has the image ${state.image}`);
+}
+
+/** Protects an accepted upload that the catalog has not loaded. It resumes when the directory is scanned again. */
+function* rejectIfNewerIsPending(dir: Handle, name: string, offered: SignedState): StorageRoutine<void> {
+  const record = yield* readUploadRecord(dir, name);
+  const [pending, incoming] = [record && versionOf(record.state), versionOf(offered)];
+  if (pending !== null && incoming !== null && compareVersions(incoming, pending) < 0)
+    refuse("older_than_present", `the pending upload has the timestamp ${pending.timestamp}`);
 }
 
 function* imageExists(place: ImageLocation): StorageRoutine<boolean> {

@@ -45,7 +45,7 @@ import type { DiskResult } from "../../../storage/disk-results.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
 import { pathStateAt } from "../../state/path-state.ts";
-import { isRescanning } from "../../state/maintenance/directories.ts";
+import { isRescanning, scanFieldOf } from "../../state/maintenance/directories.ts";
 import { noteAwaitedRepair } from "../../state/releases/hooks.ts";
 
 /** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
@@ -207,9 +207,13 @@ function repair(node: NodeState, path: VPath): void {
   const mode = node.presence.restores.get(path)?.hasOwnProblem === false ? "append" : "replace";
   const promised: PendingUpload = { ...committed, stage, mode };
   const location = { path, root: directory.root };
-  const state = stateOf(promised);
-  const plan = canaryFieldOf(node, path, promised);
-  const request: DiskRequest = { kind: "put_promise", place: location, state, stage, mode, ...plan };
+  const record = { state: stateOf(promised), stage, mode, ...canaryFieldOf(node, path, promised) } as const;
+  const request: DiskRequest = {
+    kind: "put_promise",
+    place: location,
+    ...record,
+    ...scanFieldOf(node.directories, path),
+  };
   putPendingUpload(node.catalog, path, promised);
   requestDisk(node, { kind: "restore", path, directory, promised }, request);
 }

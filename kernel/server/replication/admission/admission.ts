@@ -79,7 +79,7 @@ import { describesUpload, judgeUpload, logUpload, verifyAttachedRecord } from ".
 import { decodeRecord } from "../../../core/wire/record-codec.ts";
 import { randomHex } from "../../../gossip/address-aliases.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
-import { incompleteScanAt, isRescanning } from "../../state/maintenance/directories.ts";
+import { incompleteScanAt, isRescanning, scanFieldOf } from "../../state/maintenance/directories.ts";
 
 /**
  * Fraction of `pendingUploadsMax` that may be queued for one path, so that one unresponsive disk cannot use up the
@@ -333,7 +333,13 @@ function storeRecord(
   if (canary !== undefined) beginCanary(node, path, promised, canary);
   const plan = canary === undefined ? canaryFieldOf(node, path, promised) : { canary };
   const place = { path, root: directory.root };
-  const request: DiskRequest = { kind: "put_promise", place, state: stateOf(promised), stage, mode, ...plan };
+  const record = { state: stateOf(promised), stage, mode, ...plan };
+  const request: DiskRequest = {
+    kind: "put_promise",
+    place,
+    ...record,
+    ...scanFieldOf(node.directories, path),
+  };
   requestDisk(node, { kind: "store", ticket }, isDrafted ? { ...request, isDrafted } : request);
 }
 

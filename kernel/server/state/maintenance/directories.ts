@@ -103,6 +103,14 @@ export function incompleteScanAt({ states }: DirectoriesState, path: VPath): Inc
   return state?.kind === "partly_read" || state?.kind === "rescanning" ? state : null;
 }
 
+/** Returns the field of `put_promise` that keeps it from overwriting a newer upload record which the scan could not read. */
+export function scanFieldOf(
+  directories: DirectoriesState,
+  path: VPath,
+): { readonly isScanIncomplete?: true } {
+  return incompleteScanAt(directories, path) === null ? {} : { isScanIncomplete: true };
+}
+
 /** Returns the earliest time of the directory's next scan. A partly read one must enter `rescanning` first. */
 export function scanDueAt(state: DirectoryState | undefined): MonoMs {
   if (state === undefined || state.kind === "partly_read") return SCAN_FINISHED;
