@@ -83,7 +83,7 @@ function describeTraffic(reports: readonly RunReport[]): string {
   return [
     `sent: ${megabytes(total)} (${megabytes(clients)} by clients); busiest server: ${megabytes(up)} up, ${megabytes(down)} down`,
     histogram.count === 0
-      ? "upload efficiency: not measured (no link had a bandwidth limit)"
+      ? "upload efficiency: not measured (no upload reached every server under a constant bandwidth limit)"
       : `efficiency of ${histogram.count} uploads (minimum time / actual time): ${min} to ${max}, median ${median}`,
   ].join("\n");
 }

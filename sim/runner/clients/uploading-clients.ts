@@ -19,7 +19,6 @@ import { installDiskErrorHook } from "../faults/disk-errors.ts";
 import {
   updateTreeInPlace,
   type Content,
-  contentBlocks,
   contentBytes,
   contentOf,
   writeStaleScanCaches,
@@ -257,6 +256,6 @@ function expectSignature(
   { id, name }: ClientSpec,
   content: Content,
 ): void {
-  deliveries.expect(id, contentBlocks(content));
+  deliveries.expect(id, contentBytes(content));
   sources.set(name, content);
 }

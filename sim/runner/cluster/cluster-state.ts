@@ -18,7 +18,7 @@ import type {
   SigningKeyRule,
   NodeSpec,
 } from "../protocols/protocol-interface.ts";
-import type { DeliveryTracker } from "../../experiments/performance/traffic.ts";
+import type { DeliveryTracker } from "../../experiments/performance/upload-efficiency.ts";
 import type { FaultCoverage } from "../faults/fault-coverage.ts";
 import type { PhaseTriggers } from "../faults/phase-triggers.ts";
 import type { SimSystemd } from "../../world/hosts/systemd.ts";

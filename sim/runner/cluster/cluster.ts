@@ -10,7 +10,7 @@ import { createReadingClients } from "../clients/reading-clients.ts";
 import type { RunOptions } from "../run-options.ts";
 import { type Script, type WhenPhase } from "../../scenarios/script/script.ts";
 import type { ProtocolUnderTest, ClientSpec } from "../protocols/protocol-interface.ts";
-import { createDeliveryTracker } from "../../experiments/performance/traffic.ts";
+import { createDeliveryTracker } from "../../experiments/performance/upload-efficiency.ts";
 import { createFaultCoverage } from "../faults/fault-coverage.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { createTriggers } from "../faults/phase-triggers.ts";
@@ -179,7 +179,7 @@ export function createCluster(
     readers,
     changes: createChangingClients(),
     watchers: [],
-    deliveries: createDeliveryTracker(),
+    deliveries: createDeliveryTracker(() => world.hosts()),
     faults: new Map(),
     diskSnapshots: new Map(),
     left: new Set(),

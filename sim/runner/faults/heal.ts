@@ -40,8 +40,11 @@ export function healCluster(cluster: SimulatedCluster): void {
     restoreFreeSpace(cluster, host);
     unmountVolumes(cluster, host);
     host.station.stalledUntil = 0;
-    for (const link of [host.station.up, host.station.down])
-      link.bitsPerSecond = Math.max(link.bitsPerSecond, BITS_PER_SECOND_MIN);
+    for (const link of [host.station.up, host.station.down]) {
+      if (link.bitsPerSecond >= BITS_PER_SECOND_MIN) continue;
+      link.bitsPerSecond = BITS_PER_SECOND_MIN;
+      cluster.deliveries.rateChanged(world.timeline.now());
+    }
     if (!nodes.has(name) || cluster.left.has(name)) continue;
     const error = host.clock.errorMs();
     if (Math.abs(error) > CLOCK_ERROR_MS_MAX) stepClock(cluster, host, -error);

@@ -130,6 +130,7 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
     case "rate":
       host.station.up.bitsPerSecond = verb.up === 0 ? Infinity : verb.up * 1_000;
       host.station.down.bitsPerSecond = verb.down === 0 ? Infinity : verb.down * 1_000;
+      cluster.deliveries.rateChanged(cluster.world.timeline.now());
       recordHit();
       return true;
     case "crash":

@@ -46,6 +46,12 @@ export function queueReceive(
   return Math.max(now, Math.ceil(queue.freeAt));
 }
 
+/** Returns the bytes that have passed the link by `now`, without those that still wait in its queue. */
+export function carriedBytes({ bytes, freeAt, bitsPerSecond }: BandwidthQueue, now: number): number {
+  if (bitsPerSecond === Infinity || freeAt <= now) return bytes;
+  return bytes - ((freeAt - now) * bitsPerSecond) / (8 * SECOND);
+}
+
 function transferMicros({ bitsPerSecond }: BandwidthQueue, bytes: number): number {
   return (bytes * 8 * SECOND) / bitsPerSecond;
 }

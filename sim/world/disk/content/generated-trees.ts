@@ -212,14 +212,6 @@ export function contentBytes(content: Content): number {
   return bytes;
 }
 
-/** Returns the number of blocks (transfer units of up to 32 KiB) in the tree. */
-export function contentBlocks(content: Content): number {
-  let blocks = 0;
-  for (const entry of content.values())
-    if (entry.kind === "file") blocks += Math.ceil(entry.bytes.length / BLOCK_BYTES);
-  return blocks;
-}
-
 /** Durably writes a generated tree to a root directory of the disk. */
 export function writeGeneratedTree(disk: SimDisk, root: RootName, content: Content): void {
   runRoutine(disk, createEntries(root, content));
