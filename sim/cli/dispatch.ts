@@ -14,6 +14,7 @@ import { speed } from "./commands/speed.ts";
 import { swarm } from "./commands/swarm.ts";
 import { sweep } from "./commands/sweep.ts";
 import { verbs } from "./commands/verbs.ts";
+import { ClosedPipeError } from "./workers/pool.ts";
 
 /** The commands, grouped as in the help text. */
 const COMMAND_GROUPS: Readonly<Record<string, Readonly<Record<string, SimCommand>>>> = {
@@ -45,6 +46,7 @@ export async function runCommandLine(argv: readonly string[]): Promise<number> {
     return await parsed.run();
   } catch (error) {
     if (error instanceof SimUsageError) return reportUsageError(error.message, parsed.name);
+    if (error instanceof ClosedPipeError) return EXIT.closedPipe;
     process.stderr.write(`${String(error)}\n`);
     return EXIT.failed;
   }

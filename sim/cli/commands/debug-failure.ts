@@ -52,7 +52,7 @@ export const property = defineCommand({
     ...PROTOCOL_OPTIONS,
   },
   async run(args) {
-    const report = await runTask(args, { of: { runs: args.runs, drawnFrom: args.first } });
+    const report = await runTask(args, { of: { runs: args.runs, drawnFrom: args.first }, console: "stderr" });
     const { defect } = report;
     const detail = defect?.kind === "violation" ? defect.failure.detail : "";
     if (defect === null) printLine(`// ${args.runs} scripts passed`);
@@ -107,7 +107,7 @@ Prints the reduced script to standard output. A script whose \`expect\` line fai
   derive: (values) => ({ what: parseRunTarget(values) }),
   async run(args) {
     const work = await createWorkload(args.what);
-    const report = await runTask(args, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX });
+    const report = await runTask(args, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX, console: "stderr" });
     if (report.defect === null) printLine("the run passed, so there is nothing to shrink");
     else {
       const script = smallestScriptOf(report);

@@ -3,7 +3,6 @@ import { createHash } from "node:crypto";
 import type { RunReport } from "../../runner/checking/check-script.ts";
 import { exitStatusOfRun } from "../output/failure-code.ts";
 import { defineCommand, EXIT, flag, optional, printLine, SimUsageError } from "../command-spec.ts";
-import { ClosedPipeError } from "../workers/pool.ts";
 import { runSearch, runTask } from "../workers/task-runner.ts";
 import {
   asOneOf,
@@ -32,7 +31,7 @@ export const run = defineCommand({
   summary: "Run seeds or a script and check the invariants",
   examples: ["--seed 1", "--seeds 1..300", "found.sim --diagram"],
   about: `Runs seeds or a script and checks every invariant. Use - to read the script from standard input. One seed in ten
-runs twice to check determinism. You can omit the word \`run\` before an option.`,
+runs twice to check determinism, except with --invariant. You can omit the word \`run\` before an option.`,
   words: FILE_ARGUMENT,
   options: {
     ...SINGLE_RUN_OPTIONS,
@@ -61,14 +60,8 @@ runs twice to check determinism. You can omit the word \`run\` before an option.
   async run(args) {
     const { what, check, shrink, out } = args;
     const work = await createWorkload(what, args.shard);
-    if (args.trace !== null) {
-      try {
-        return exitStatusOfRun(await runTask(args, { of: work.of(0), trace: true }));
-      } catch (error) {
-        if (error instanceof ClosedPipeError) return EXIT.closedPipe;
-        throw error;
-      }
-    }
+    if (args.trace !== null)
+      return exitStatusOfRun(await runTask(args, { of: work.of(0), trace: true, console: "stderr" }));
     if (args.diagram) {
       const report = await showViews(args, work.of(0), work.nameOf(0));
       printLine(`digest ${report?.digest}`);

@@ -28,7 +28,11 @@ export async function showViews(
   name: string,
 ): Promise<RunReport | null> {
   if (!diagram && html === null) return null;
-  const report = await runTask({ mutant, cast, invariant }, { of, record: html === null ? "events" : "all" });
+  // Without `--diagram`, an earlier run has printed the output of a plug-in.
+  const report = await runTask(
+    { mutant, cast, invariant },
+    { of, record: html === null ? "events" : "all", console: diagram ? "stdout" : "nowhere" },
+  );
   const { recording, digest } = report;
   if (recording?.digest !== digest)
     throw new Error(`recording the run changed its digest from ${digest} to ${recording?.digest}`);

@@ -24,6 +24,10 @@ export type WorkerOptions = PlugIns & {
   readonly jobs?: number | null;
   /** Path of another checkout whose kernel is tested instead of ours. */
   readonly kernel?: string | null;
+  /** True if the user has asked for determinism checks with `--check`. */
+  readonly check?: boolean;
+  /** True if standard output is reserved for JSON. */
+  readonly json?: boolean;
 };
 
 export type RunTasksOptions = {
@@ -124,7 +128,7 @@ export async function runSearch(
     let at = 0;
     for (const task of tasks) {
       if (at >= reportLimit) return;
-      yield [at++, task];
+      yield [at++, adaptTask(task, workerOptions)];
     }
   }
   function resultOf(isInterrupted: boolean): SearchResult {
@@ -167,6 +171,15 @@ export async function runSearch(
     stopListening();
     end?.();
   }
+}
+
+/** A user's invariant may take measurements, so a determinism check repeats its run only on request. */
+function adaptTask(task: SimTask, { invariant = null, check, json }: WorkerOptions): SimTask {
+  return {
+    ...(json === true ? { console: "stderr" } : {}),
+    ...task,
+    ...(invariant === null || check === true ? {} : { twice: false }),
+  };
 }
 
 export async function runTask(

@@ -6,7 +6,7 @@ import type { Limits } from "../../../kernel/boundary/config.ts";
 import { setActiveMutants } from "../mutation/active-mutants.ts";
 import { COVERAGE_REQUEST } from "../coverage/worker-protocol.ts";
 import { createCrypto } from "../../world/determinism/cached-crypto.ts";
-import { printLineBlocking } from "./blocking-output.ts";
+import { type ConsoleTarget, printLineBlocking, redirectConsole } from "./blocking-output.ts";
 import { createFastCrypto } from "./fast-crypto.ts";
 import { scriptOfSeed } from "../../scenarios/fast-check/seed-range.ts";
 import { traceAsJsonLines } from "../../reports/trace/ndjson.ts";
@@ -41,6 +41,8 @@ export type SimTask = {
   readonly past?: number;
   /** If true, the worker prints every event to standard output as a JSON line. */
   readonly trace?: boolean;
+  /** Where `console.log` prints during the first run, by default to standard output. Repeated runs print nothing. */
+  readonly console?: ConsoleTarget;
   /** If true, the report includes the causal trace of a failure. */
   readonly story?: boolean;
   /** Requests a recording for display: `all` includes the state of each host, and `events` omits it. */
@@ -70,6 +72,7 @@ async function handleTask({
   trace,
   story,
   record,
+  console: consoleTarget = "stdout",
   limits = {},
   nodes,
   versions = [],
@@ -78,6 +81,7 @@ async function handleTask({
   const before = process.cpuUsage();
   // Discard the crypto cache, because the previous mutant may have modified its shared buffers.
   if (setActiveMutants(versions)) crypto = crypto.afresh();
+  redirectConsole(consoleTarget);
   let cast: ProtocolUnderTest | null = null;
   try {
     cast = castOf(limits);
@@ -94,6 +98,7 @@ async function handleTask({
             crypto,
             twice: false,
             shrinkRunsMax: 0,
+            onFirstRunEnd: () => redirectConsole("nowhere"),
             onShrinkRun: (shrinking) => process.send?.({ shrinking }),
             ...checkOptions,
           });

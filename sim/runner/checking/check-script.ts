@@ -75,6 +75,8 @@ export type CheckOptions = {
   readonly detailed?: boolean;
   /** Maximum number of runs to spend on shrinking a failing script. */
   readonly shrinkRunsMax: number;
+  /** Called when the script has run once. Any later run repeats or reduces it. */
+  readonly onFirstRunEnd?: () => void;
   /** Called after each run that is spent on shrinking. */
   readonly onShrinkRun?: (progress: ShrinkProgress) => void;
   /** Receives the events and faults of the first run. It needs `hashed`, and excludes `sent`. */
@@ -121,6 +123,7 @@ export function checkScript(script: Script, cast: ProtocolUnderTest, options: Ch
       marks[mark] = (marks[mark] ?? 0) + 1;
     },
   });
+  options.onFirstRunEnd?.();
   // A failure report needs the last events and the digest, so repeat the run with hashing enabled.
   if (counted && detailed && outcome.failure !== null)
     return checkScript(script, cast, { ...options, hashed: true });

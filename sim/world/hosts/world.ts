@@ -14,6 +14,7 @@ import { createTimeline, type Timeline } from "./timeline.ts";
 import { createTrace, type Trace, type TraceListener } from "../determinism/trace.ts";
 
 export type World = {
+  readonly seed: string;
   readonly timeline: Timeline;
   readonly network: Network;
   readonly links: ConnectionTable;
@@ -66,6 +67,7 @@ export function createWorld({
   const trace = createTrace(timeline, reader, !counted);
   const hosts = new Map<string, Host>();
   return {
+    seed,
     timeline,
     network,
     links,

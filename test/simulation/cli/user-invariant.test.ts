@@ -7,8 +7,10 @@ import { castOf } from "../../../sim/runner/protocols/active-protocol.ts";
 import { loadUserInvariant } from "../../../sim/runner/protocols/user-invariant.ts";
 import { runScript } from "../../../sim/runner/run.ts";
 import { parseScript } from "../../../sim/scenarios/script/parse-script.ts";
-import { runSimulatorInProcess as sim } from "./run-simulator.ts";
+import { runSimulatorInProcess as sim, setUpSimulator } from "./run-simulator.ts";
 
+// Workers print to the descriptors that they inherit, so only a separate process captures their output.
+const piped = setUpSimulator().sim;
 const EXAMPLE = "sim/examples/single-switch.ts";
 const UPLOAD = "cluster 1\nat 1s upload c1 /site/a #7 files=1 bytes=200 to n1\n";
 const directory = mkdtempSync(join(tmpdir(), "ciruela-invariant-"));
@@ -50,6 +52,37 @@ test("runs the guide's JavaScript file, and reports the line of a mistake in one
   const { code, err } = await sim("run", script, "--invariant", broken);
   expect(code).toBe(64);
   expect(err).toMatch(/invalid --invariant file: `onFact` throws TypeError: .*broken\.js:5\)/);
+});
+
+test("prints into a pipe from every worker, and calls the invariant once for each seed", async () => {
+  const counting = save(
+    "counting.js",
+    `let runs = 0;
+export function invariant({ world }) {
+  runs += 1;
+  return { onHealed: () => console.log("seed %s, run %d", world.seed, runs) };
+}`,
+  );
+  const args = ["run", save("upload.sim", UPLOAD), "--seeds", "1..3", "--invariant", counting, "--jobs"];
+  const { code, out } = await piped(...args, "1");
+  expect(code).toBe(0);
+  expect(out).toMatch(/^seed 1, run 1\nseed 2, run 2\nseed 3, run 3\n.*passed/);
+  expect((await piped(...args, "2")).out.match(/^seed \d/gm).toSorted()).toEqual([
+    "seed 1",
+    "seed 2",
+    "seed 3",
+  ]);
+});
+
+test("keeps printed lines out of a reduced script, and prints them for the first run only", async () => {
+  const failing = save(
+    "failing.js",
+    `export const invariant = () => ({ onHealed() { console.log("printed"); return "broken"; } });`,
+  );
+  const { code, out, err } = await piped("shrink", save("upload.sim", UPLOAD), "--invariant", failing);
+  expect(code).toBe(1);
+  expect(parseScript(out).ok).toBe(true);
+  expect(err.match(/^printed$/gm)).toHaveLength(1);
 });
 
 test("fails a run at the liveness deadline while the invariant has something pending", () => {
