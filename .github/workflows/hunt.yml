@@ -1,4 +1,4 @@
-# Runs the simulator on seeds that have never run before, and keeps the reduced script of each failure.
+# Runs the simulator on seeds that have never run before, aims at the last week's changes to the kernel, and keeps the reduced script of each failure.
 name: Hunt
 on:
   schedule:
@@ -20,6 +20,8 @@ jobs:
     timeout-minutes: 345
     steps:
       - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
       - uses: actions/setup-node@v7
         with:
           node-version: 20
@@ -32,7 +34,8 @@ jobs:
           MINUTES: ${{ inputs.minutes || '60' }}
         run: |
           mkdir hunt
-          npm run --silent sim -- hunt --first fresh --minutes "$MINUTES" --keep-going --save hunt | tee hunt/summary.txt
+          since=$(git rev-list -1 --first-parent --before='7 days ago' HEAD)
+          npm run --silent sim -- hunt --since "${since:-HEAD}" --first fresh --minutes "$MINUTES" --keep-going --save hunt | tee hunt/summary.txt
       - name: Keep the scripts of the failures
         if: ${{ failure() || cancelled() }}
         uses: actions/upload-artifact@v7

@@ -18,8 +18,9 @@ test("the scheduled hunt fails on a bug, and leaves a reduced script that replay
   const search = steps.find(({ name }) => name === "Search for failures")?.run ?? "";
   const planted = search
     .replace("npm run", 'npm --prefix "$CHECKOUT" run')
-    .replace('--first fresh --minutes "$MINUTES"', "--seeds 1..1 --mutant reported_early --jobs 1");
-  const env = { ...process.env, CHECKOUT: process.cwd() };
+    .replace("git rev-list", 'git -C "$CHECKOUT" rev-list')
+    .replace("--first fresh", "--mutant reported_early --jobs 1");
+  const env = { ...process.env, CHECKOUT: process.cwd(), MINUTES: "0.3" };
   const { status, stderr } = spawnSync("bash", ["-eo", "pipefail", "-c", planted], {
     cwd: directory,
     env,
@@ -27,9 +28,15 @@ test("the scheduled hunt fails on a bug, and leaves a reduced script that replay
   });
   expect(status, stderr).toBe(1);
   const uploaded = join(directory, steps.at(-1)?.with?.path ?? "");
-  expect(readdirSync(uploaded)).toEqual(["false_success-seed-1.sim", "summary.txt"]);
-  const script = join(uploaded, "false_success-seed-1.sim");
-  expect(readFileSync(script, "utf8").match(/^at /gm)?.length).toBeLessThanOrEqual(3);
+  expect(readFileSync(join(uploaded, "summary.txt"), "utf8")).toMatch(
+    /lines that changed since \w+ have run/,
+  );
+  const linesOf = (file: string) => readFileSync(file, "utf8").match(/^at /gm)?.length ?? 0;
+  const [script = ""] = readdirSync(uploaded)
+    .filter((name) => name.startsWith("false_success-"))
+    .map((name) => join(uploaded, name))
+    .toSorted((a, b) => linesOf(a) - linesOf(b));
+  expect(linesOf(script)).toBeLessThanOrEqual(3);
   const { out } = await runSimulatorInProcess("replay", script, "--mutant", "reported_early");
   expect(out).toContain("this script failed with false_success when it was saved, and still does");
 });

@@ -1,7 +1,8 @@
 /**
  * Schedules the runs of a hunt. New bugs often appear near old ones, where random seeds rarely reach. A hunt therefore
  * also runs each regression script, first unchanged and later with other seeds, and scripts that fast-check draws. The
- * three kinds of run alternate so that they share the CPU time.
+ * kinds of run alternate so that they share the CPU time. With `--since`, variations of the scripts that reach the change
+ * (`aimed-search.ts`) are a fourth kind.
  */
 import { quoteShellArgument } from "../../../kernel/core/base/shell-quote.ts";
 import { readdir, readFile } from "node:fs/promises";
@@ -17,34 +18,70 @@ import { type SimWorkload, createWorkload } from "../workers/workload.ts";
 export type HuntSchedule = SimWorkload & {
   /** Returns true if the run at this index is a regression script rather than a generated scenario. */
   readonly isKept: (at: number) => boolean;
+  /** Returns the kind of a generated run that the summary does not count among the seeds. */
+  readonly extraKindOf: (at: number) => ExtraKind | null;
   /** Records the CPU seconds that a finished run used. */
   readonly spent: (seconds: number, at: number) => void;
   readonly shares: () => HuntCpuTime;
 };
-/** CPU seconds spent on new seeds, on regression scripts (`kept`) and on the scripts of fast-check. */
-export type HuntCpuTime = { readonly seeds: number; readonly kept: number; readonly fastCheck: number };
-type RunKind = keyof HuntCpuTime;
+/** CPU seconds spent on new seeds, on regression scripts (`kept`), on the scripts of fast-check and on variations. */
+export type HuntCpuTime = Readonly<Record<RunKind, number>>;
+export type ExtraKind = "fastCheck" | "variations";
+type RunKind = "seeds" | "kept" | ExtraKind;
 type RegressionScript = { readonly file: string; readonly script: Script };
-type RunSource = Pick<SimWorkload, "of" | "nameOf" | "argumentsOf">;
+export type RunSource = Pick<SimWorkload, "of" | "nameOf" | "argumentsOf"> & {
+  /** Returns false if the run with this index cannot start now. By default, every run can. */
+  readonly isReady?: (at: number) => boolean;
+};
+/** `share` is the most CPU time that these runs get, as a multiple of the time that new seeds have had. */
+type SharedSource = RunSource & { readonly share: number };
+type ScheduledRun = { readonly kind: RunKind; readonly runs: RunSource; readonly at: number };
 
 /** The directory of regression scripts, each of which reproduces a fixed bug. */
 export const REGRESSION_SCRIPTS_DIR = new URL("../../../test/simulation/regressions/", import.meta.url);
+const BEHAVIOUR_SCRIPTS_DIR = new URL("../behaviour/", REGRESSION_SCRIPTS_DIR);
 const INITIAL_ESTIMATE_SECONDS = 1; // Estimated CPU time of a run, used until the first one of its kind finishes.
-/** Regression scripts and fast-check each get at most this fraction of the CPU time that new seeds have had. */
-const SHARE_OF_SEED_TIME = 0.5;
+const SHARES = { kept: 0.5, fastCheck: 0.5 };
+/** The fixed scripts reach rare code sooner than seeds do, so an aimed hunt gives them more until each has run once. */
+const AIMED_SHARES = { kept: 1.5, fastCheck: 0.25, variations: 1.5 };
+/** In a range of seeds, each multiple of this number also runs as a script of fast-check. */
+const FAST_CHECK_INTERVAL = 10;
 
-export async function scheduleSeeds(seeds: SeedRange, shard: Shard | null): Promise<HuntSchedule> {
-  return interleaveByCpuTime(await createWorkload(seeds, shard), {});
+/** Schedules every seed of a range. Which runs there are does not depend on their speed, or on the shards. */
+export async function scheduleSeeds(
+  range: SeedRange,
+  part: Shard | null,
+  hasFastCheck = true,
+): Promise<HuntSchedule> {
+  const shard = part ?? SINGLE_SHARD;
+  const seedRuns = await createWorkload(range, shard);
+  const seedAt = (at: number): number => range.from + shard.at + at * shard.of;
+  const fastCheck = seedSource((at) => toFastCheckSeed(seedAt(at)));
+  const isDrawn = (seed: number): boolean =>
+    hasFastCheck && seed % FAST_CHECK_INTERVAL === 0 && toFastCheckSeed(seed) !== seed;
+  let count = seedRuns.count;
+  for (let at = 0; at < seedRuns.count; at++) count += Number(isDrawn(seedAt(at)));
+  const next = (last: ScheduledRun | undefined): ScheduledRun =>
+    last?.kind === "seeds" && isDrawn(seedAt(last.at))
+      ? { kind: "fastCheck", runs: fastCheck, at: last.at }
+      : { kind: "seeds", runs: seedRuns, at: (last?.at ?? -1) + 1 };
+  return createSchedule({ name: seedRuns.name, count }, next, ["fastCheck"]);
 }
 
 /** Returns the path and the text of each regression script. */
 export async function regressionScriptTexts(): Promise<readonly (readonly [file: string, text: string])[]> {
-  return (await readRegressionScripts()).map(({ file, script }) => [file, printScript(script)]);
+  return (await readScripts(REGRESSION_SCRIPTS_DIR)).map(({ file, script }) => [file, printScript(script)]);
 }
 
-export async function scheduleSeedsAndScripts(seeds: SeedRange, part: Shard | null): Promise<HuntSchedule> {
+export async function scheduleSeedsAndScripts(
+  seeds: SeedRange,
+  part: Shard | null,
+  variations: RunSource | null = null,
+): Promise<HuntSchedule> {
   const shard = part ?? SINGLE_SHARD;
-  const [seedRuns, all] = [await createWorkload(seeds, shard), await readRegressionScripts()];
+  const seedRuns = await createWorkload(seeds, shard);
+  const directories = [REGRESSION_SCRIPTS_DIR, ...(variations === null ? [] : [BEHAVIOUR_SCRIPTS_DIR])];
+  const all = (await Promise.all(directories.map(readScripts))).flat();
   const runAt = (at: number): RegressionScript => {
     const position = shard.at + at * shard.of;
     // Offset the script index by the hunt's first seed, so that short hunts with different seeds start at different
@@ -61,42 +98,77 @@ export async function scheduleSeedsAndScripts(seeds: SeedRange, part: Shard | nu
     of: (at) => ({ script: printScript(runAt(at).script) }),
     nameOf: (at) => `${runAt(at).file}, seed ${runAt(at).script.seed}`,
     argumentsOf: (at) => `--script ${quoteShellArgument(runAt(at).file)} --seed ${runAt(at).script.seed}`,
+    // In an aimed hunt, the variations take over those scripts that reach the change.
+    isReady: (at) => (variations === null ? all.length > 0 : shard.at + at * shard.of < all.length),
   };
-  const from = toFastCheckSeed(seeds.from);
-  const fastCheck = await createWorkload({ kind: "seeds", from, to: from + seeds.to - seeds.from }, shard);
-  return interleaveByCpuTime(seedRuns, { ...(all.length === 0 ? {} : { kept: regressionRuns }), fastCheck });
+  const fastCheck = seedSource((at) => toFastCheckSeed(seeds.from + shard.at + at * shard.of));
+  const shares = variations === null ? SHARES : AIMED_SHARES;
+  return interleaveByCpuTime(seedRuns, {
+    kept: { ...regressionRuns, share: shares.kept },
+    fastCheck: { ...fastCheck, share: shares.fastCheck },
+    ...(variations && { variations: { ...variations, share: AIMED_SHARES.variations } }),
+  });
 }
 
-/** Interleaves the runs lazily. A run of another kind is next only if it would not exceed that kind's share. */
+function seedSource(seedAt: (at: number) => number): RunSource {
+  return {
+    of: (at) => ({ seed: seedAt(at) }),
+    nameOf: (at) => `seed ${seedAt(at)}`,
+    argumentsOf: (at) => `--seed ${seedAt(at)}`,
+  };
+}
+
+/** A run of another kind than a seed is next only if it would not exceed that kind's share. */
 function interleaveByCpuTime(
   seedRuns: SimWorkload,
-  others: Partial<Record<RunKind, RunSource>>,
+  others: Partial<Record<RunKind, SharedSource>>,
 ): HuntSchedule {
-  const schedule: { readonly kind: RunKind; readonly runs: RunSource; readonly at: number }[] = [];
-  const shares = { seeds: 0, kept: 0, fastCheck: 0 };
-  const [begun, ended] = [{ ...shares }, { ...shares }];
+  const begun = zeroForEachKind();
 
-  function isDue(kind: RunKind): boolean {
-    const meanSeconds = ended[kind] === 0 ? INITIAL_ESTIMATE_SECONDS : shares[kind] / ended[kind];
-    return shares[kind] + meanSeconds * (1 + begun[kind] - ended[kind]) <= SHARE_OF_SEED_TIME * shares.seeds;
+  function next(_: unknown, seconds: HuntCpuTime, ended: HuntCpuTime): ScheduledRun {
+    const isDue = (kind: RunKind): boolean => {
+      const { share = 0, isReady } = others[kind] ?? {};
+      const meanSeconds = ended[kind] === 0 ? INITIAL_ESTIMATE_SECONDS : seconds[kind] / ended[kind];
+      const expected = seconds[kind] + meanSeconds * (1 + begun[kind] - ended[kind]);
+      return expected <= share * seconds.seeds && isReady?.(begun[kind]) !== false;
+    };
+    const kind = (Object.keys(others) as RunKind[]).find(isDue) ?? "seeds";
+    return { kind, runs: others[kind] ?? seedRuns, at: begun[kind]++ };
   }
 
-  function scheduledAt(at: number): (typeof schedule)[number] {
+  return createSchedule(seedRuns, next, ["variations"]);
+}
+
+function zeroForEachKind(): Record<RunKind, number> {
+  return { seeds: 0, kept: 0, fastCheck: 0, variations: 0 };
+}
+
+/** Extends the schedule lazily. `next` gets the last run, and the CPU time and number of each kind's finished runs. */
+function createSchedule(
+  { name, count }: Pick<SimWorkload, "name" | "count">,
+  next: (last: ScheduledRun | undefined, seconds: HuntCpuTime, ended: HuntCpuTime) => ScheduledRun,
+  extraKinds: readonly ExtraKind[],
+): HuntSchedule {
+  const schedule: ScheduledRun[] = [];
+  const shares = zeroForEachKind();
+  const ended = zeroForEachKind();
+
+  function scheduledAt(at: number): ScheduledRun {
     for (;;) {
       const scheduled = schedule[at];
       if (scheduled !== undefined) return scheduled;
-      const kind = (Object.keys(others) as RunKind[]).find(isDue) ?? "seeds";
-      schedule.push({ kind, runs: others[kind] ?? seedRuns, at: begun[kind]++ });
+      schedule.push(next(schedule.at(-1), shares, ended));
     }
   }
 
   return {
-    name: seedRuns.name,
-    count: seedRuns.count,
+    name,
+    count,
     of: (at) => scheduledAt(at).runs.of(scheduledAt(at).at),
     nameOf: (at) => scheduledAt(at).runs.nameOf(scheduledAt(at).at),
     argumentsOf: (at) => scheduledAt(at).runs.argumentsOf(scheduledAt(at).at),
     isKept: (at) => scheduledAt(at).kind === "kept",
+    extraKindOf: (at) => extraKinds.find((kind) => kind === scheduledAt(at).kind) ?? null,
     spent(seconds, at) {
       const { kind } = scheduledAt(at);
       shares[kind] += seconds;
@@ -106,11 +178,13 @@ function interleaveByCpuTime(
   };
 }
 
-async function readRegressionScripts(): Promise<readonly RegressionScript[]> {
-  const names = (await readdir(REGRESSION_SCRIPTS_DIR)).filter((name) => name.endsWith(".sim")).toSorted();
+async function readScripts(directory: URL): Promise<readonly RegressionScript[]> {
+  const names = (await readdir(directory, { recursive: true }))
+    .filter((name) => name.endsWith(".sim"))
+    .toSorted();
   return await Promise.all(
     names.map(async (name) => {
-      const url = new URL(name, REGRESSION_SCRIPTS_DIR);
+      const url = new URL(name, directory);
       const parsed = parseScript(await readFile(url, "utf8"));
       if (!parsed.ok) throw new Error(`${name}:${parsed.line}: ${parsed.what}`);
       return { file: relative(process.cwd(), fileURLToPath(url)), script: parsed.script };

@@ -8,7 +8,7 @@ import { PHASES } from "../../scenarios/script/server-phases.ts";
 import { exitStatusOfRun } from "../output/failure-code.ts";
 import { defineCommand, EXIT, flag, optional, printLine, SimUsageError } from "../command-spec.ts";
 import { describeFailureGroups, groupFailures, summarizeFailure } from "../output/failure-groups.ts";
-import { runSearch, runTasks, type WorkerOptions } from "../workers/task-runner.ts";
+import { runSearch, runTasks, selectedMutants, type WorkerOptions } from "../workers/task-runner.ts";
 import { describeHunt, describeHuntBriefly, huntSummaryJson } from "../output/hunt-summary.ts";
 import { scheduleSeedsAndScripts, scheduleSeeds } from "./hunt-schedule.ts";
 import {
@@ -20,8 +20,13 @@ import {
   JOBS_OPTION,
   PROTOCOL_OPTIONS,
   type SeedRange,
+  type Shard,
+  SINGLE_SHARD,
   POSITIONALS_MAX,
 } from "../options.ts";
+import type { AimedSearch } from "./aimed-search.ts";
+import { describeChangeCoverage } from "../coverage/change-coverage.ts";
+import { readChangedLines } from "../coverage/changed-lines.ts";
 import type { KernelCoverage } from "../coverage/kernel-coverage.ts";
 import { type SeedResult, toSeedResult } from "../output/seed-result.ts";
 import { mergeResults, readResultFiles, writeResultFile } from "../output/result-files.ts";
@@ -44,12 +49,20 @@ const SHRINK_RUNS_MAX = 150;
 
 export const hunt = defineCommand({
   summary: "Search for failures for a given time, and report coverage",
-  examples: ["--minutes 5 --first fresh", "--seeds 1000..1999 --keep-going"],
+  examples: [
+    "--minutes 5 --first fresh",
+    "--since main --minutes 5 --first fresh",
+    "--seeds 1000..1999 --keep-going",
+  ],
   about: `Searches for failures: alternates new seeds, scripts that fast-check draws and the regression scripts in
 test/simulation/regressions/ until the time is up or a run fails. New seeds get at least half of the CPU time, and the
 others a quarter each. The seeds of fast-check start at 67000000000. The summary gives an upper bound on the failure
 rate. With --verbose, it lists the marks, faults, phases and kernel functions that the search did not cover. An
-interrupted search prints the summary of its finished runs.`,
+interrupted search prints the summary of its finished runs.
+
+With --since, the search also runs the scripts in test/simulation/behaviour/. It keeps every script that reaches a changed
+line of the kernel, gives most of its time to variations of them, and lists the changed lines that never ran.
+Uncommitted changes and the lines of --mutant count as changed.`,
   options: {
     "--minutes": optional("N", asMinutes, "how long to search (default: 1)"),
     "--first": optional(
@@ -57,7 +70,12 @@ interrupted search prints the summary of its finished runs.`,
       asFirstSeed,
       "the first seed, or `fresh` for one that no earlier hunt has run (default: 1)",
     ),
-    "--seeds": optional("A..B", asSeeds, "run exactly these seeds, with no time limit"),
+    "--seeds": optional(
+      "A..B",
+      asSeeds,
+      "run these seeds, and a script of fast-check for every tenth, with no time limit",
+    ),
+    "--since": optional("COMMIT", asText, "aim at the kernel lines that have changed since this commit"),
     "--keep-going": flag(
       "continue after a failure, and group the failures by invariant; only --save reduces scripts",
     ),
@@ -70,7 +88,9 @@ interrupted search prints the summary of its finished runs.`,
     "--json": flag("print the summary as JSON, including kernel branch coverage (slower)"),
     ...MULTI_SEED_OPTIONS,
   },
-  derive({ minutes, first, seeds, "keep-going": keepGoing }) {
+  derive({ minutes, first, seeds, since, cast, "keep-going": keepGoing }) {
+    if (since !== null && (seeds !== null || cast !== null))
+      throw new SimUsageError("--since cannot be combined with --seeds or --cast");
     if (seeds !== null && (minutes !== null || first !== null))
       throw new SimUsageError("--seeds cannot be combined with --minutes or --first");
     const from = first ?? 1;
@@ -80,15 +100,16 @@ interrupted search prints the summary of its finished runs.`,
   async run(args) {
     const { json, out, keepGoing, fast } = args;
     const saver = args.save === null ? null : createFailureSaver(args.save, args);
+    const aim = await aimAtChange(args);
     // Regression scripts are written for Ciruela's kernel, so a hunt on a custom protocol (`--cast`) runs only seeds.
-    const work = await (args.seeds !== null || args.cast !== null ? scheduleSeeds : scheduleSeedsAndScripts)(
-      args.range,
-      args.shard,
-    );
+    const work = await (args.seeds !== null || args.cast !== null
+      ? scheduleSeeds(args.range, args.shard, args.cast === null)
+      : scheduleSeedsAndScripts(args.range, args.shard, aim?.variations));
     const startedAt = performance.now();
-    // Continue past the deadline until new seeds have had as much CPU time as regression scripts.
+    // Continue past the deadline until new seeds have had as much CPU time as regression scripts, unless those come first.
     const shouldContinue = (): boolean =>
-      performance.now() - startedAt < args.lengthMs || work.shares().seeds < work.shares().kept;
+      performance.now() - startedAt < args.lengthMs ||
+      (aim === null && work.shares().seeds < work.shares().kept);
     function* tasks(): Iterable<SimTask> {
       const hashed = !fast && (json || out !== null);
       const shrinkRunsMax = keepGoing || fast ? 0 : SHRINK_RUNS_MAX;
@@ -111,23 +132,33 @@ interrupted search prints the summary of its finished runs.`,
         saver?.save(work.nameOf(at), runReport);
       },
       count: total,
-      unit: args.seeds === null ? "runs" : "seeds",
+      unit: "runs",
       spent: work.spent,
       ...(fast ? {} : { reached: (of: KernelCoverage) => (reach = of) }),
       branches: json,
+      ...(aim && { probes: aim.listenTo(work) }),
     });
     const seconds = (performance.now() - startedAt) / 1000;
     const isInterrupted = search.interruption !== null;
-    const results = search.runs.map(({ at, report }) => ({
-      ...toSeedResult(work.nameOf(at), report),
-      ...(work.isKept(at) ? { isKept: true as const } : {}),
-    }));
+    const results = search.runs.map(({ at, report }): SeedResult => {
+      const extra = work.extraKindOf(at);
+      return {
+        ...toSeedResult(work.nameOf(at), report),
+        ...(work.isKept(at) && { isKept: true }),
+        ...(extra && { extra }),
+      };
+    });
+    const change = args.since === null ? null : { since: args.since, files: aim?.coverage() ?? [] };
     const summary = [results, seconds, reach, work.shares()] as const;
     const origin = { simulator: currentBuild(), firstSeed: args.range.from, interrupted: isInterrupted };
     printLine(
       json
-        ? JSON.stringify({ ...huntSummaryJson(...summary), ...origin })
-        : `${args.verbose ? describeHunt(...summary) : describeHuntBriefly(results, seconds, reach)}\n${describeSimulator()}, from seed ${args.range.from}`,
+        ? JSON.stringify({ ...huntSummaryJson(...summary), ...origin, change })
+        : [
+            args.verbose ? describeHunt(...summary) : describeHuntBriefly(results, seconds, reach),
+            ...(change === null ? [] : [describeChangeCoverage(change.since, change.files)]),
+            `${describeSimulator()}, from seed ${args.range.from}`,
+          ].join("\n"),
     );
     if (out !== null) await writeResultFile(out, { results, reach });
     if (!fast && !isInterrupted) await saver?.reduce();
@@ -145,6 +176,27 @@ interrupted search prints the summary of its finished runs.`,
     return isInterrupted ? EXIT.interrupted : exitStatusOfRun(failure?.report);
   },
 });
+
+/** Returns null if there is no change to aim at. It imports the search lazily, because that loads fast-check. */
+async function aimAtChange(args: {
+  readonly since: string | null;
+  readonly mutant: string | null;
+  readonly range: SeedRange;
+  readonly shard: Shard | null;
+}): Promise<AimedSearch | null> {
+  if (args.since === null) return null;
+  const changed = readChangedLines(args.since, selectedMutants(args.mutant));
+  if (changed.size > 0)
+    return (await import("./aimed-search.ts")).createAimedSearch(
+      changed,
+      args.range.from,
+      args.shard ?? SINGLE_SHARD,
+    );
+  process.stderr.write(
+    `warning: the kernel has not changed since ${args.since}, so this hunt is not aimed\n`,
+  );
+  return null;
+}
 
 export const merge = defineCommand({
   summary: "Combine the results of several shards",

@@ -118,7 +118,10 @@ function toFunctionLocation({ file, line, name }: FunctionLocation): FunctionLoc
 /**
  * Returns a function that maps an offset in the bundle to its source location, or to null if it is outside the kernel.
  */
-function createSourceLocator(text: string, map: string): (at: number, name: string) => BranchLocation | null {
+export function createSourceLocator(
+  text: string,
+  map: string,
+): (at: number, name: string) => BranchLocation | null {
   const payload = JSON.parse(map) as ConstructorParameters<typeof SourceMap>[0];
   const entries = new SourceMap(payload);
   const sources = new Map(payload.sources.map((file, at) => [file, payload.sourcesContent[at]?.split("\n")]));

@@ -2,17 +2,24 @@
  * Collects V8 code coverage for a worker's own bundle. This module must be imported first, because V8 reports no block
  * coverage for a function that was compiled before collection started.
  */
-import { COVERAGE_FLAGS, type WorkerCoverage } from "./worker-protocol.ts";
+import { readFileSync } from "node:fs";
+import { readProbes } from "./probe-hits.ts";
+import { COVERAGE_FLAGS, type ProbeHits, PROBES_FILE, type WorkerCoverage } from "./worker-protocol.ts";
 
-const hasBranches = process.argv.includes(COVERAGE_FLAGS.branches);
+const hasProbes = process.argv.includes(COVERAGE_FLAGS.probes);
+const hasBranches = hasProbes || process.argv.includes(COVERAGE_FLAGS.branches);
 const collect = hasBranches || process.argv.includes(COVERAGE_FLAGS.functions) ? await startCoverage() : null;
+const offsets = hasProbes
+  ? (JSON.parse(readFileSync(`${process.argv[1]}${PROBES_FILE}`, "utf8")) as number[])
+  : null;
+let atLoad: string | null = null;
 
 async function startCoverage(): Promise<() => WorkerCoverage> {
   const { Session } = await import("node:inspector");
   const session = new Session();
   session.connect();
   session.post("Profiler.enable");
-  session.post("Profiler.startPreciseCoverage", { callCount: false, detailed: hasBranches });
+  session.post("Profiler.startPreciseCoverage", { callCount: hasProbes, detailed: hasBranches });
   const program = process.argv[1]?.split(/[\\/]/).at(-1) ?? "";
   return () => {
     let functions: WorkerCoverage | null = null;
@@ -26,8 +33,16 @@ async function startCoverage(): Promise<() => WorkerCoverage> {
   };
 }
 
-/** Returns the collected coverage. Call it only once, at the end, because V8 reports each block only the first time. */
+/** Returns the coverage since the previous call. Without probes, V8 reports each block only the first time. */
 export function takeCoverage(): WorkerCoverage {
   if (collect === null) throw new Error(`the worker was started without ${COVERAGE_FLAGS.functions}`);
   return collect();
+}
+
+/** Call this before a run, and the returned function after it. That returns null if the worker has no probes. */
+export function watchProbes(): () => ProbeHits | null {
+  if (offsets === null) return () => null;
+  const take = (): string => Buffer.from(readProbes(takeCoverage(), offsets)).toString("latin1");
+  const loaded = (atLoad ??= take());
+  return () => ({ atLoad: loaded, inRun: take() });
 }

@@ -3,9 +3,15 @@ import type { Profiler } from "node:inspector";
 
 /**
  * Command-line flags that make a worker collect code coverage. Function coverage has no overhead; the second flag adds
- * branch coverage.
+ * branch coverage. With the third, each response has the `ProbeHits` of its run.
  */
-export const COVERAGE_FLAGS = { functions: "--count-functions", branches: "--count-branches" } as const;
+export const COVERAGE_FLAGS = {
+  functions: "--count-functions",
+  branches: "--count-branches",
+  probes: "--count-probes",
+} as const;
+/** The suffix of the file beside the bundle that lists the offsets of the probes. */
+export const PROBES_FILE = ".probes.json";
 /** The message that requests a worker's coverage. It is sent once, after the last task. */
 export const COVERAGE_REQUEST = "coverage";
 
@@ -14,3 +20,9 @@ export const COVERAGE_REQUEST = "coverage";
  * it.
  */
 export type WorkerCoverage = readonly Pick<Profiler.FunctionCoverage, "functionName" | "ranges">[];
+
+/**
+ * The magnitude of each probe's execution count, while the modules loaded and during one run. Each probe is the code of
+ * one character, because messages between processes are JSON.
+ */
+export type ProbeHits = { readonly atLoad: string; readonly inRun: string };

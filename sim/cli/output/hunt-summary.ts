@@ -8,7 +8,7 @@ import { countOccurrences, formatCounts, sumCounts, sumBy } from "../../runner/c
 import { type CoverageCounts, RARE_EVENTS } from "../../runner/faults/fault-coverage.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import { groupFailures } from "./failure-groups.ts";
-import type { HuntCpuTime } from "../commands/hunt-schedule.ts";
+import type { ExtraKind, HuntCpuTime } from "../commands/hunt-schedule.ts";
 import type { KernelCoverage } from "../coverage/kernel-coverage.ts";
 import {
   describeKernelCoverage,
@@ -47,6 +47,10 @@ const REQUIRED_TRACE_EVENTS = [
   ...RARE_EVENTS,
 ];
 
+const EXTRA_RUNS: Readonly<Record<ExtraKind, string>> = {
+  fastCheck: "scripts of fast-check",
+  variations: "variations",
+};
 const LISTED_RUNS_MAX = 10;
 const LISTED_GAPS_MAX = 20;
 const FULL_LISTS_HINT = "for the full lists, use --json, or use --out FILE and then `merge FILE`";
@@ -66,6 +70,14 @@ const REQUIRED_COVERAGE = {
 } as const;
 type CoverageKind = keyof typeof REQUIRED_COVERAGE;
 const COVERAGE_KINDS = Object.keys(REQUIRED_COVERAGE) as readonly CoverageKind[];
+
+function isSeed({ isKept, extra }: SeedResult): boolean {
+  return isKept !== true && extra === undefined;
+}
+
+function countExtra(results: readonly SeedResult[], kind: ExtraKind): number {
+  return results.filter(({ extra }) => extra === kind).length;
+}
 
 function totalCounts(results: readonly SeedResult[], kind: CoverageKind | "excuses"): CoverageCounts {
   return sumCounts(results.map((each) => each[kind]));
@@ -175,14 +187,16 @@ export function huntSummaryJson(
 ): object {
   const isCustomProtocol = results[0]?.own !== undefined;
   return {
-    seeds: results.filter(({ isKept }) => isKept !== true).length,
+    seeds: results.filter(isSeed).length,
     largeWorlds: countLargeWorlds(results),
     kept: results.filter(({ isKept }) => isKept === true).length,
+    extra: { fastCheck: countExtra(results, "fastCheck"), variations: countExtra(results, "variations") },
     seconds: Math.round(seconds),
     processorSeconds: {
       seeds: Number(cpuTime.seeds.toFixed(1)),
       kept: Number(cpuTime.kept.toFixed(1)),
       fastCheck: Number(cpuTime.fastCheck.toFixed(1)),
+      variations: Number(cpuTime.variations.toFixed(1)),
     },
     failed: results.flatMap(({ name, trouble }) => (trouble === null ? [] : [{ name, trouble }])),
     failureGroups: groupFailures(results).map(({ code, runs }) => ({
@@ -202,17 +216,24 @@ export function huntSummaryJson(
 }
 
 function describeTotals(results: readonly SeedResult[], seconds: number | null): string {
-  const seeds = results.filter(({ isKept }) => isKept !== true).length;
+  const seeds = results.filter(isSeed).length;
+  const kept = results.filter(({ isKept }) => isKept === true).length;
   const failed = results.filter(({ trouble }) => trouble !== null).length;
-  const runs = `${seeds} seeds${seeds === results.length ? "" : `, ${results.length - seeds} runs of regression scripts`}`;
-  if (seconds === null) return `${runs}, ${failed} failed`;
+  const runs = `${seeds} seeds${kept === 0 ? "" : `, ${kept} runs of regression scripts`}`;
+  const extras = Object.entries(EXTRA_RUNS)
+    .flatMap(([kind, name]) => {
+      const count = countExtra(results, kind as ExtraKind);
+      return count === 0 ? [] : [`\n${name} that also ran: ${count}`];
+    })
+    .join("");
+  if (seconds === null) return `${runs}, ${failed} failed${extras}`;
   const events = sumBy(results, ({ steps }) => steps);
   const simulated = sumBy(results, ({ time }) => time) / SECOND;
-  return `${runs} in ${seconds.toFixed(0)} s, ${failed} failed, ${Math.round(events / seconds)} events and ${Math.round(simulated / seconds)} simulated seconds per second`;
+  return `${runs} in ${seconds.toFixed(0)} s, ${failed} failed, ${Math.round(events / seconds)} events and ${Math.round(simulated / seconds)} simulated seconds per second${extras}`;
 }
 
 function describeFailureRate(results: readonly SeedResult[]): string {
-  const valid = results.filter(({ isKept, isValid }) => isKept !== true && isValid).length;
+  const valid = results.filter((each) => isSeed(each) && each.isValid).length;
   return valid < RULE_OF_THREE
     ? "too few seeds to estimate the failure rate"
     : `failure rate: below 1 in ${Math.floor(valid / RULE_OF_THREE)} seeds, with 95 % confidence`;
@@ -222,7 +243,7 @@ function describeRuns(results: readonly SeedResult[], seconds: number | null): r
   const sum = (of: (each: SeedResult) => number): number => sumBy(results, of);
   const failures = results.filter(({ trouble }) => trouble !== null);
   const exempt = results.filter((each) => each.excused > 0);
-  const seeds = results.filter(({ isKept }) => isKept !== true);
+  const seeds = results.filter(isSeed);
   const invalid = seeds.filter(({ isValid }) => !isValid);
   const days = sum(({ serverTime }) => serverTime) / SECOND / 86_400;
   const share = ((100 * exempt.length) / Math.max(1, results.length)).toFixed(1);
@@ -247,16 +268,14 @@ function describeRuns(results: readonly SeedResult[], seconds: number | null): r
 function countExemptions(
   results: readonly SeedResult[],
 ): readonly (readonly [name: string, seeds: number])[] {
-  const counts = countOccurrences(
-    results.flatMap(({ isKept, exemptions = [] }) => (isKept === true ? [] : exemptions)),
-  );
+  const counts = countOccurrences(results.filter(isSeed).flatMap(({ exemptions = [] }) => exemptions));
   return Object.keys(EXEMPTIONS)
     .map((name) => [name, counts[name] ?? 0] as const)
     .toSorted(([, a], [, b]) => b - a);
 }
 
 function describeExemptions(results: readonly SeedResult[]): readonly string[] {
-  const seeds = results.filter(({ isKept }) => isKept !== true).length;
+  const seeds = results.filter(isSeed).length;
   const counts = countExemptions(results);
   const used = counts.filter(([, count]) => count > 0);
   const unused = counts.flatMap(([name, count]) => (count === 0 ? [name] : []));
@@ -271,16 +290,16 @@ function describeExemptions(results: readonly SeedResult[]): readonly string[] {
 }
 
 function countLargeWorlds(results: readonly SeedResult[]): number {
-  return results.filter(({ isLarge, isKept }) => isLarge === true && isKept !== true).length;
+  return results.filter((each) => isSeed(each) && each.isLarge === true).length;
 }
 
 function describeCpuTime(cpuTime: HuntCpuTime | null): readonly string[] {
   if (cpuTime === null || cpuTime.kept + cpuTime.fastCheck === 0) return [];
-  const { seeds, kept, fastCheck } = cpuTime;
+  const { seeds, kept, fastCheck, variations } = cpuTime;
   const part = (seconds: number): string =>
-    `${seconds.toFixed(1)} s (${Math.round((100 * seconds) / (seeds + kept + fastCheck))} %)`;
+    `${seconds.toFixed(1)} s (${Math.round((100 * seconds) / (seeds + kept + fastCheck + variations))} %)`;
   return [
-    `CPU time: ${part(seeds)} for new seeds, ${part(kept)} for regression scripts, ${part(fastCheck)} for fast-check`,
+    `CPU time: ${part(seeds)} for new seeds, ${part(kept)} for regression scripts, ${part(fastCheck)} for fast-check${variations > 0 ? `, ${part(variations)} for variations` : ""}`,
   ];
 }
 

@@ -2,6 +2,7 @@
 import type { RunReport } from "../../runner/checking/check-script.ts";
 import { isLargeWorld } from "../../scenarios/generators/world-plan.ts";
 import { parseScript } from "../../scenarios/script/parse-script.ts";
+import type { ExtraKind } from "../commands/hunt-schedule.ts";
 import { failureCodeOf } from "./failure-code.ts";
 import { type ScriptLineCounts, countLineKinds } from "../coverage/script-line-coverage.ts";
 
@@ -32,6 +33,8 @@ export type SeedResult = CopiedFields & {
   readonly exemptions?: readonly string[];
   /** True if the run was a regression script rather than a generated scenario. */
   readonly isKept?: true;
+  /** Set for a generated script that the hunt ran in addition to its seeds. */
+  readonly extra?: ExtraKind;
   /** True if the script has many servers and many lines. */
   readonly isLarge?: true;
 };

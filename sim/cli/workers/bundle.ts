@@ -92,24 +92,21 @@ function sourceMapOptions(): BuildOptions {
 export async function createCoverageBundle(
   entry: URL,
   mutant: MutantSelection,
+  own: PlugIns = {},
 ): Promise<BundleFile & { readonly text: string; readonly map: string }> {
   const files = (await readdir(KERNEL_DIR, { recursive: true })).filter((file) => file.endsWith(".ts"));
   const sorted = files.toSorted((a, b) => (a < b ? -1 : 1)).map((file) => join(KERNEL_DIR, file));
   const contents = [fileURLToPath(entry), ...sorted]
     .map((file) => `import ${JSON.stringify(file)};`)
     .join("\n");
-  const [map = "", text = ""] = await runEsbuild(
-    mutant,
-    {},
-    {
-      ...NODE_BUILD_OPTIONS,
-      stdin: { contents, resolveDir: PROJECT_ROOT },
-      treeShaking: false,
-      sourcemap: "external",
-      // Nothing is written to `outfile`. Setting it only makes the source map's paths relative to the project root.
-      outfile: join(PROJECT_ROOT, "program.mjs"),
-    },
-  );
+  const [map = "", text = ""] = await runEsbuild(mutant, own, {
+    ...NODE_BUILD_OPTIONS,
+    stdin: { contents, resolveDir: PROJECT_ROOT },
+    treeShaking: false,
+    sourcemap: "external",
+    // Nothing is written to `outfile`. Setting it only makes the source map's paths relative to the project root.
+    outfile: join(PROJECT_ROOT, "program.mjs"),
+  });
   return { ...writeBundle(text), text, map };
 }
 

@@ -2,10 +2,12 @@
  * Distributes simulation tasks to worker processes, which run the kernel with or without mutants. Reports are returned
  * in task order.
  */
+import { writeFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
 import type { RunReport, ShrinkProgress } from "../../runner/checking/check-script.ts";
 import { type MutantSwitches, createMutantSwitches } from "../mutation/mutant-switching.ts";
 import { EXIT, SimUsageError } from "../command-spec.ts";
-import { COVERAGE_FLAGS } from "../coverage/worker-protocol.ts";
+import { COVERAGE_FLAGS, type ProbeHits, PROBES_FILE } from "../coverage/worker-protocol.ts";
 import { type SourceChange, readMutant } from "../mutation/mutant-file.ts";
 import { createBundle, createCoverageBundle } from "./bundle.ts";
 import { createSimWorkerPool, PlugInError, type SimWorkerPool, WorkerExitedError } from "./pool.ts";
@@ -47,6 +49,15 @@ export type RunTasksOptions = {
   readonly reached?: (reach: KernelCoverage) => void;
   /** Also collects branch coverage, which slows down the runs. */
   readonly branches?: boolean;
+  /** Collects coverage for each run instead of `reached`. */
+  readonly probes?: ProbeListener;
+};
+
+export type ProbeListener = {
+  /** Called once with the bundle and its source map. Returns the offsets of the probes in ascending order. */
+  place(text: string, map: string): readonly number[];
+  /** Called after each run. */
+  record(at: number, report: RunReport, seconds: number, hits: ProbeHits): void;
 };
 
 const WORKER_ENTRY = new URL("./worker.ts", import.meta.url);
@@ -140,7 +151,7 @@ export async function runSearch(
   }
   try {
     const work = forEachInParallel(numbered(), workerOptions.jobs ?? null, async ([at, task]) => {
-      const { finding, seconds } = await pool.run({ ...task, versions: versions ?? [] }, (shrunk) =>
+      const { finding, seconds, hits } = await pool.run({ ...task, versions: versions ?? [] }, (shrunk) =>
         onShrinkRun(at, shrunk),
       );
       runs.push({ at, report: finding });
@@ -151,6 +162,7 @@ export async function runSearch(
       }
       progress?.count(runs.length, failures);
       options.spent?.(seconds, at);
+      if (hits !== null) options.probes?.record(at, finding, seconds, hits);
     });
     return resultOf((await Promise.race([work.then(finish), signalled])) === "interrupted");
   } catch (error) {
@@ -192,6 +204,10 @@ export async function runTask(
   return report;
 }
 
+export function selectedMutants(mutant: WorkerOptions["mutant"]): readonly SourceChange[] {
+  return typeof mutant === "string" ? mutant.split(",").map(readMutant) : (mutant ?? []);
+}
+
 type AcquiredPool = {
   readonly pool: SimWorkerPool;
   readonly versions?: readonly number[];
@@ -202,9 +218,16 @@ type AcquiredPool = {
 
 async function acquirePool(
   { mutant, cast = null, invariant = null, kernel = null }: WorkerOptions,
-  { reached, branches }: RunTasksOptions,
+  { reached, branches, probes }: RunTasksOptions,
 ): Promise<AcquiredPool> {
-  const bugs = typeof mutant === "string" ? mutant.split(",").map(readMutant) : (mutant ?? []);
+  const bugs = selectedMutants(mutant);
+  if (probes !== undefined) {
+    const bundle = await createCoverageBundle(WORKER_ENTRY, bugs, { invariant });
+    const offsets = probes.place(bundle.text, bundle.map);
+    writeFileSync(`${fileURLToPath(bundle.program)}${PROBES_FILE}`, JSON.stringify(offsets));
+    const pool = createSimWorkerPool(bundle, [COVERAGE_FLAGS.probes]);
+    return { pool, end: () => pool.end() };
+  }
   // Collect coverage and reuse idle workers only when testing this checkout's kernel without a plug-in.
   const hasPlugIn = (cast ?? invariant) !== null;
   const isOwnKernel = !hasPlugIn && kernel === null;

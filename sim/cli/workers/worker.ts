@@ -1,10 +1,10 @@
 /** The worker process: runs and checks one script at a time on behalf of its parent. */
 // Keep this import first, because coverage is collected only for code that loads after it.
-import { takeCoverage } from "../coverage/v8-collector.ts";
+import { takeCoverage, watchProbes } from "../coverage/v8-collector.ts";
 import { checkScript, type RunReport } from "../../runner/checking/check-script.ts";
 import type { Limits } from "../../../kernel/boundary/config.ts";
 import { setActiveMutants } from "../mutation/active-mutants.ts";
-import { COVERAGE_REQUEST } from "../coverage/worker-protocol.ts";
+import { COVERAGE_REQUEST, type ProbeHits } from "../coverage/worker-protocol.ts";
 import { createCrypto } from "../../world/determinism/cached-crypto.ts";
 import { type ConsoleTarget, printLineBlocking, redirectConsole } from "./blocking-output.ts";
 import { createFastCrypto } from "./fast-crypto.ts";
@@ -50,7 +50,12 @@ export type SimTask = {
 };
 export type SimTaskResponse =
   /** The task completed, using `seconds` of CPU time. */
-  | { readonly ok: true; readonly finding: RunReport; readonly seconds: number }
+  | {
+      readonly ok: true;
+      readonly finding: RunReport;
+      readonly seconds: number;
+      readonly hits: ProbeHits | null;
+    }
   /**
    * The task failed with an error in the simulator itself. If `isMistake` is set, the error is instead a misuse of the
    * API by the `--cast` file.
@@ -78,6 +83,7 @@ async function handleTask({
   versions = [],
   ...checkOptions
 }: SimTask): Promise<SimTaskResponse> {
+  const takeHits = watchProbes();
   const before = process.cpuUsage();
   // Discard the crypto cache, because the previous mutant may have modified its shared buffers.
   if (setActiveMutants(versions)) crypto = crypto.afresh();
@@ -108,8 +114,9 @@ async function handleTask({
         ? {}
         : { recording: recordRun(script, cast, { crypto, states: selectRecordedHosts(record, finding) }) }),
     };
+    const hits = takeHits();
     const { user, system } = process.cpuUsage(before);
-    return { ok: true, finding: { ...finding, ...extras }, seconds: (user + system) / 1e6 };
+    return { ok: true, finding: { ...finding, ...extras }, seconds: (user + system) / 1e6, hits };
   } catch (error) {
     const apiError = describeApiMisuse(error, cast);
     if (apiError !== null) return { ok: false, error: apiError, isMistake: true };

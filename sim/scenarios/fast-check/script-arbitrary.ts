@@ -37,16 +37,19 @@ export type ScriptBounds = {
 
 const DEFAULT_BOUNDS: ScriptBounds = { nodesMax: 4, linesMax: 12, lengthMs: 12_000 };
 const WAVE_MS = 3_000;
+/**
+ * The model of a `commands` line describes a cluster of its own, so `command-sequences.ts` draws those. A `sync` line
+ * measures cost, and is too expensive for random scripts.
+ */
+const DRAWN_VERBS = (Object.keys(VERBS) as VerbKind[]).filter(
+  (verb) => verb !== "commands" && verb !== "sync",
+);
 
 type TimedTemplate = { readonly at: number; readonly template: LineTemplate };
 
 export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbitrary<Script> {
   const { nodesMin = 1, nodesMax, linesMax, lengthMs, including = [] } = bounds;
-  // The model of a `commands` line describes a cluster of its own, so `command-sequences.ts` draws those.
-  // A `sync` line measures cost, and is too expensive for random scripts.
-  const {
-    verbs = (Object.keys(VERBS) as VerbKind[]).filter((verb) => verb !== "commands" && verb !== "sync"),
-  } = bounds;
+  const { verbs = DRAWN_VERBS } = bounds;
   const time = fc
     .tuple(fc.nat(Math.floor(lengthMs / WAVE_MS)), fc.oneof(fc.nat(100), fc.nat(500), fc.nat(WAVE_MS)))
     .map(([wave, delayMs]) => (FIRST_UPLOAD_MS + wave * WAVE_MS + delayMs) * MILLISECOND);
@@ -137,4 +140,16 @@ export function drawScript(seed: number, nodeCount: number | null = null): Scrip
     unbiased: true,
   });
   return { ...(script as Script), seed };
+}
+
+let anyLine: fc.Arbitrary<LineTemplate> | undefined;
+
+/** Adds a line that fast-check draws at the time `at`. The line refers only to hosts and paths that exist by then. */
+export function withDrawnLine(script: Script, at: number, seed: number): Script {
+  // A server that joins would need a name that no later line uses.
+  anyLine ??= arbitraryLine(DRAWN_VERBS.filter((verb) => verb !== "join"));
+  const [template] = fc.sample(anyLine, { seed, numRuns: 1, unbiased: true });
+  const past = { ...script, lines: script.lines.filter((line) => line.at <= at) };
+  const { lines } = withLine(past, { at, template: template as LineTemplate });
+  return { ...script, lines: [...lines, ...script.lines.filter((line) => line.at > at)] };
 }

@@ -119,6 +119,7 @@ test.each([
   "run a.sim --trace ndjson --diagram",
   "run a.sim --html",
   "hunt --minutes x",
+  "hunt --since HEAD --seeds 1..9",
   "hunt --minutes 1 --seeds 1..9",
   "keep --seed 1",
   "why",

@@ -74,5 +74,5 @@ test.each([
   }
   expect(await once(child, "close")).toEqual([130, null]);
   expect(out).toMatch(/^\d+ seeds in \d+ s, [1-9]\d* failed/);
-  expect(out).toMatch(/\ninterrupted after \d+ of 100000 runs: [1-9]\d* failed\n$/);
+  expect(out).toMatch(/\ninterrupted after \d+ of 110000 runs: [1-9]\d* failed\n$/);
 });

@@ -74,3 +74,39 @@ test("`hunt` runs no regression scripts when it is given an explicit seed range"
     [false, { seed: 6 }],
   ]);
 });
+
+test("`hunt` adds the same scripts of fast-check to a seed range, however it is sharded", async () => {
+  const namesOf = async (shard) => {
+    const work = await scheduleSeeds({ kind: "seeds", from: 5, to: 24 }, shard);
+    return Array.from({ length: work.count }, (_, at) => `${work.nameOf(at)} ${work.extraKindOf(at)}`);
+  };
+  const whole = await namesOf(SINGLE_SHARD);
+  expect(whole.filter((name) => name.endsWith("null"))).toHaveLength(20);
+  expect(whole.filter((name) => !name.endsWith("null"))).toEqual([
+    "seed 67000000010 fastCheck",
+    "seed 67000000020 fastCheck",
+  ]);
+  const parts = await Promise.all([0, 1, 2].map((at) => namesOf({ at, of: 3 })));
+  expect(parts.flat().toSorted()).toEqual(whole.toSorted());
+});
+
+test("an aimed hunt runs each fixed script once, and variations only when there is a script to vary", async () => {
+  let isReady = false;
+  const variations = {
+    of: () => ({ script: "" }),
+    nameOf: String,
+    argumentsOf: String,
+    isReady: () => isReady,
+  };
+  const work = await scheduleSeedsAndScripts(SEEDS, SINGLE_SHARD, variations);
+  const runs = Array.from({ length: 8_000 }, (_, at) => {
+    isReady = at >= 100;
+    work.spent(1, at);
+    return { name: work.nameOf(at), isKept: work.isKept(at), extra: work.extraKindOf(at) };
+  });
+  const kept = runs.filter(({ isKept }) => isKept).map(({ name }) => name.split(",")[0]);
+  expect(new Set(kept).size).toBe(kept.length);
+  expect(kept.length).toBeGreaterThan((await regressionScriptTexts()).length);
+  expect(runs.findIndex(({ extra }) => extra === "variations")).toBeGreaterThanOrEqual(100);
+  expect(work.shares().variations).toBeGreaterThan(work.shares().seeds);
+});

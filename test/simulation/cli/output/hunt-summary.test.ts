@@ -81,7 +81,9 @@ test("the `hunt` summary reports the percentage of runs in which some path was e
 });
 
 test("reports how CPU time was split between new seeds, regression scripts and fast-check", () => {
-  expect(describeHunt([PASSING_RESULT], 10, null, { seeds: 6, kept: 3, fastCheck: 1 })).toContain(
+  expect(
+    describeHunt([PASSING_RESULT], 10, null, { seeds: 6, kept: 3, fastCheck: 1, variations: 0 }),
+  ).toContain(
     "CPU time: 6.0 s (60 %) for new seeds, 3.0 s (30 %) for regression scripts, 1.0 s (10 %) for fast-check",
   );
 });
