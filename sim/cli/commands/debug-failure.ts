@@ -123,7 +123,8 @@ export const why = defineCommand({
   examples: ["--seed 1 --mutant reported_early"],
   about: `Explains a failure by listing the events that led to it. The last event is the violated invariant, and a failure
 to converge adds a row for each server. Lines with * come from the script, lines with + are changes on a disk, and lines
-with ! are messages or disk calls that failed. Repeated lines are folded.`,
+with ! are failed messages or disk calls, calls that a power cut discarded, or wrong blocks with their origin. Repeated
+lines are folded.`,
   words: FILE_ARGUMENT,
   options: { ...SINGLE_RUN_OPTIONS, ...PROTOCOL_OPTIONS, ...HTML_OPTION },
   derive: (values) => ({ what: parseRunTarget(values) }),

@@ -103,6 +103,7 @@ export function createCausalTracer(isKernelProtocol = true): CausalTracer {
     },
     onNetworkFault: (fault, cause) => void networkFaults.push({ fault, time: now, cause }),
     explain(failure) {
+      history.explainNamedFile(failure);
       const ending = isKernelProtocol ? history.endingOf(failure) : null;
       const host = ending === null ? failure.host : null;
       const past = causalPastOf(host, lastAt, itemsById, previousAtHost);

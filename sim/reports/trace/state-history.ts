@@ -1,20 +1,24 @@
 /**
- * Records what happened below the events of a run: each change of a tree or a state file, and each failed disk call.
+ * Records what happened below the events of a run: each change of a tree or a state file, each clone, each failed or
+ * discarded disk call, and the origin of wrong content.
  *
  * A server logs only what it believes. These lines come from its disk, so they also show the changes that it has missed.
  */
 import type { DiskRequest } from "../../../kernel/storage/disk-requests.ts";
 import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts";
 import type { CheckedRun, InvariantFactory } from "../../invariants/invariant.ts";
-import { locationKey } from "../../invariants/tables.ts";
+import { getOrCreate, locationKey } from "../../invariants/tables.ts";
 import { type Fact, isSame, isSameTree, type Records } from "../../model/facts.ts";
+import { subtreeAt } from "../../runner/observation/inspect-server.ts";
 import type { RunFailure } from "../../runner/run.ts";
 import type { Host, HostObserver } from "../../world/hosts/host-types.ts";
 import { DB_ROOT } from "../../world/network/addresses.ts";
 import type { CausalTraceLine } from "./trace-line.ts";
 import { abbreviateIds } from "../recording/flatten-state.ts";
 import { describeFact, describeTree } from "./describe-fact.ts";
+import { createDiskHistory, type DiskHistory } from "./disk-history.ts";
 import { formatServerTable } from "./server-table.ts";
+import { describeWrongBlock, findWrongFiles, findWrongFilesNamed, type WrongFile } from "./wrong-blocks.ts";
 
 export type StateLine = CausalTraceLine & { readonly host: string };
 /** The final state of the servers, and the change since which they have differed. */
@@ -24,6 +28,8 @@ export type StateHistory = {
   readonly observer: Pick<HostObserver, "performed">;
   readonly witness: InvariantFactory;
   readonly lines: readonly StateLine[];
+  /** Adds the lines for a file that the failure names as wrong, unless the change of a live tree has just added them. */
+  explainNamedFile(failure: RunFailure): void;
   /** Returns null unless the failure comes from the checks at the end of the run. */
   endingOf(failure: RunFailure): Ending | null;
 };
@@ -58,6 +64,9 @@ const CAUSES: Readonly<Record<Exclude<Fact<"tree_changed">["by"], "server">, str
   recovery: "after recovery",
 };
 
+/** The wrong files of a tree usually have one cause. */
+const WRONG_FILES_SHOWN = 2;
+
 export function createStateHistory(): StateHistory {
   const lines: StateLine[] = [];
   const records = new Map<string, Records>();
@@ -67,13 +76,55 @@ export function createStateHistory(): StateHistory {
   const probes = new Map<string, string>();
   /** By path, the change since which the servers have differed. */
   const divergences = new Map<string, StateLine>();
+  const disks = new Map<string, DiskHistory>();
+  /** By host and inode, the last explanation of a wrong file. */
+  const explained = new Map<string, string>();
+  let lastWrongFileAt = -1;
   let run: CheckedRun | null = null;
   let lastPoll: { readonly time: number; readonly step: number } | null = null;
 
-  function add({ world: { timeline } }: CheckedRun, host: string, text: string): StateLine {
-    const line = { host, text, time: timeline.now(), id: timeline.cause(), hit: false };
+  function add({ world: { timeline } }: CheckedRun, host: string, text: string, topic = text): StateLine {
+    const line = { host, text, topic, time: timeline.now(), id: timeline.cause(), hit: false };
     lines.push(line);
     return line;
+  }
+
+  function diskHistoryOf(of: CheckedRun, { name, disk }: Host): DiskHistory {
+    return getOrCreate(disks, name, () => {
+      const history = createDiskHistory(disk, () => of.world.timeline.now());
+      disk.onPowerCut((loss) => {
+        const lost = history.powerCut(loss);
+        if (lost.length === 0) add(of, name, `${name} loses none of its disk calls in the power cut`);
+        for (const { text, topic } of lost)
+          add(of, name, `! ${name} disk: the power cut discards ${text}`, `${name} ${topic}`);
+      });
+      return history;
+    });
+  }
+
+  function explainWrongFiles(of: CheckedRun, host: Host, files: readonly WrongFile[]): void {
+    for (const wrong of files.slice(0, WRONG_FILES_SHOWN)) {
+      lastWrongFileAt = of.world.timeline.now();
+      const [finding, origin] = describeWrongBlock(of.model, diskHistoryOf(of, host), wrong);
+      const key = `${host.name} ${wrong.file.inode}`;
+      if (explained.get(key) === origin) continue;
+      explained.set(key, origin);
+      for (const text of [finding, origin]) add(of, host.name, `! ${host.name} ${text}`);
+    }
+  }
+
+  function explainWrongTree(of: CheckedRun, { host, path, tree }: Fact<"tree_changed">): void {
+    if (tree.kind !== "mixed" && (tree.kind !== "image" || !tree.isDamaged)) return;
+    const server = of.world.host(host);
+    const subtree = server === undefined ? null : subtreeAt(server, path);
+    if (server === undefined || subtree === null) return;
+    const signatures = of.model.signatures.get(path) ?? [];
+    const compared = signatures.filter(({ image }) =>
+      tree.kind === "image"
+        ? image === tree.image
+        : tree.difference.startsWith(`compared with ${of.model.describe(path, image)},`),
+    );
+    explainWrongFiles(of, server, findWrongFiles(path, subtree, [...compared, ...signatures]));
   }
 
   function noteChange(
@@ -113,6 +164,7 @@ export function createStateHistory(): StateHistory {
       const [was, is] = [before, tree].map((each) => describeTree(of.model, path, each));
       noteChange(of, path, add(of, host, `+ ${host} tree, ${path}: ${was} -> ${is} (${cause})`), fact);
     }
+    explainWrongTree(of, fact);
     if (by !== "server") reviewRecords(of, host, cause);
   }
 
@@ -120,6 +172,8 @@ export function createStateHistory(): StateHistory {
     if (run === null) return;
     const { name, disk } = host;
     requests.set(name, request);
+    const clone = diskHistoryOf(run, host).performed(call, request, error !== null);
+    if (clone !== null) add(run, name, `+ ${name} disk: ${clone.text}`, `${name} ${clone.topic}`);
     if (error !== null) {
       const failed = `${call.call} of ${fileOf(host, call)}`;
       if (EXPECTED_ERRORS.includes(error)) probes.set(`${name} ${request}`, `${failed}: ${error}`);
@@ -142,6 +196,9 @@ export function createStateHistory(): StateHistory {
     return {
       onFact(fact) {
         if (fact.kind === "tree_changed") return onTreeChanged(of, fact);
+        if (fact.kind === "file_damaged") disks.get(fact.host)?.damaged(fact.inode);
+        // Another disk uses the same inode numbers for other files.
+        if (fact.kind === "disk_replaced") disks.delete(fact.host);
         const described = describeFact(of.model, fact);
         if (described !== null) add(of, ...described);
       },
@@ -175,6 +232,12 @@ export function createStateHistory(): StateHistory {
     observer: { performed },
     witness,
     lines,
+    explainNamedFile({ detail, host, time }) {
+      const [, quoted] = /("(?:[^"\\]|\\.)*") has the wrong content/.exec(detail) ?? [];
+      if (run === null || quoted === undefined || time === lastWrongFileAt) return;
+      for (const each of run.world.hosts().filter(({ name }) => name === (host ?? name)))
+        explainWrongFiles(run, each, findWrongFilesNamed(run.model, each.disk, JSON.parse(quoted) as string));
+    },
     endingOf({ time, step, detail }) {
       if (run === null || time !== lastPoll?.time || step !== lastPoll.step) return null;
       const all = [...run.model.signatures.keys()];

@@ -11,7 +11,13 @@
 import type { FileName, FileSystem, Handle, RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { createCrypto, type Crypto } from "../determinism/cached-crypto.ts";
 import { createDiskCalls, type DiskCalls } from "./calls/file-system-calls.ts";
-import { type CrashModel, type DiskImage, imageAfterPowerCut } from "./crash/power-loss.ts";
+import {
+  type CrashModel,
+  type DirectoryOperation,
+  type DiskImage,
+  imageAfterPowerCut,
+  type PowerCutLoss,
+} from "./crash/power-loss.ts";
 import { NO_WRITEBACK_ERRORS } from "./state/writeback-errors.ts";
 import { type EntryDurability, listEntryDurability } from "./crash/durability.ts";
 import { createDiskLog } from "./state/write-log.ts";
@@ -44,6 +50,14 @@ export type SimDisk = FileSystem &
     rootOf(handle: Handle): RootName | null;
     /** Returns a present path of an open file or directory, or null if it has none. This searches the whole disk. */
     pathOf(handle: Handle): string | null;
+    /** The same for an inode. */
+    pathOfNode(node: Inode): string | null;
+    /** Returns the inode of an open file or directory, which callers must not modify. */
+    nodeOf(handle: Handle): Inode | null;
+    /** Returns the directory operations since the oldest unsynced one. */
+    directoryLog(): readonly DirectoryOperation[];
+    /** Calls `listener` after each power cut. */
+    onPowerCut(listener: (loss: PowerCutLoss) => void): void;
     /** Returns the inode number of an open file. */
     inodeOf(handle: Handle): number | null;
     /** Returns the hard link count of an open file, or 0 if the handle is not a regular file. */
@@ -128,6 +142,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
   const extents = createSharedExtents();
   const { handles, closeAllHandles, ...calls } = createDiskCalls(roots, log, crypto, mounts, extents);
   const subtreeAt = createSubtreeCache();
+  let powerCutListener: ((loss: PowerCutLoss) => void) | null = null;
 
   const imageAfterCrash: SimDisk["imageAfterCrash"] = (below, how, settle) =>
     imageAfterPowerCut({ roots, operations: log.operations(), how, below, settle });
@@ -160,9 +175,28 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
   function crash(below: RandomBelow, how = model): void {
     closeAllHandles();
     mounts.clear();
-    const survivingImage = imageAfterCrash(below, how, fileAfterPowerCut);
+    const loss = powerCutListener === null ? undefined : { operations: [], files: [] };
+    const operations = log.operations();
+    const survivingImage = imageAfterPowerCut({
+      roots,
+      operations,
+      how,
+      below,
+      settle: fileAfterPowerCut,
+      loss,
+    });
     log.clear(0);
     for (const [root, dir] of survivingImage) roots.set(root, dir);
+    if (loss !== undefined) powerCutListener?.(loss);
+  }
+
+  function pathOfNode(wanted: Inode | undefined): string | null {
+    for (const [root, dir] of roots) if (dir === wanted) return root;
+    for (const [root, dir] of roots) {
+      const found = descendants(dir).find(({ node }) => node === wanted);
+      if (found !== undefined) return `${root}/${found.path}`;
+    }
+    return null;
   }
 
   function restore(image: DiskImage | null): Inode[] {
@@ -188,14 +222,11 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
             Object.assign(file, { bytes: file.durable, errors: NO_WRITEBACK_ERRORS });
     },
     rootOf: (handle) => handles.get(handle)?.under ?? null,
-    pathOf(handle) {
-      const open = handles.get(handle)?.node;
-      for (const [root, dir] of roots) {
-        const found = dir === open ? "" : descendants(dir).find(({ node }) => node === open)?.path;
-        if (found !== undefined) return found === "" ? root : `${root}/${found}`;
-      }
-      return null;
-    },
+    pathOf: (handle) => pathOfNode(handles.get(handle)?.node),
+    pathOfNode,
+    nodeOf: (handle) => handles.get(handle)?.node ?? null,
+    directoryLog: log.operations,
+    onPowerCut: (listener) => void (powerCutListener = listener),
     inodeOf: (handle) => handles.get(handle)?.node.id ?? null,
     linksOf(handle) {
       const node = handles.get(handle)?.node;

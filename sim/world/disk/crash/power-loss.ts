@@ -31,6 +31,12 @@ export type DirectoryOperation = {
 /** The contents of a disk: the directory tree of each root. */
 export type DiskImage = ReadonlyMap<RootName, DirectoryNode>;
 
+/** The directory operations that a power cut has discarded, and the state of each surviving file before and after it. */
+export type PowerCutLoss = {
+  readonly operations: DirectoryOperation[];
+  readonly files: { readonly before: FileNode; readonly after: FileNode }[];
+};
+
 export type PowerCutOptions = {
   readonly roots: DiskImage;
   /** The logged directory operations that are not yet part of their directories' durable entries (`base`). */
@@ -40,13 +46,24 @@ export type PowerCutOptions = {
   readonly below: RandomBelow;
   /** Returns the state of one file after the power cut. */
   readonly settle: (node: FileNode, below: RandomBelow) => FileNode;
+  /** If given, it is filled in. */
+  readonly loss?: PowerCutLoss | undefined;
 };
 
 /** Returns the contents of the disk after the power cut, as a copy. The original disk is not modified. */
-export function imageAfterPowerCut({ roots, operations, how, below, settle }: PowerCutOptions): DiskImage {
+export function imageAfterPowerCut({
+  roots,
+  operations,
+  how,
+  below,
+  settle,
+  loss,
+}: PowerCutOptions): DiskImage {
   const changed = new Map<DirectoryNode, Map<FileName, Inode>>();
-  for (const { edits } of how === "weak" ? randomSubset(operations, below) : randomPrefix(operations, below))
+  const surviving = new Set((how === "weak" ? randomSubset : randomPrefix)(operations, below));
+  for (const { edits } of surviving)
     for (const edit of edits) applyDirectoryEdit(entriesIn(changed, edit.dir), edit);
+  loss?.operations.push(...operations.filter((each) => !surviving.has(each)));
   const copies = new Map<Inode, Inode>();
   const out = new Map<RootName, DirectoryNode>();
   const walk: { readonly from: DirectoryNode; readonly to: DirectoryNode }[] = [];
@@ -61,6 +78,7 @@ export function imageAfterPowerCut({ roots, operations, how, below, settle }: Po
     const copy = copies.get(from);
     if (copy !== undefined) return copy;
     const to: Inode = from.kind === "file" ? settle(from, below) : { ...from };
+    if (from.kind === "file" && to.kind === "file") loss?.files.push({ before: from, after: to });
     to.links = 0;
     copies.set(from, to);
     return to;
