@@ -155,11 +155,12 @@ test("the example server in own-protocol.md persists its start count across cras
     cast,
     crypto,
   );
-  expect(causalTrace.slice(0, 7).map((line) => line.slice(10))).toEqual([
+  expect(causalTrace.slice(0, 8).map((line) => line.slice(10))).toEqual([
     "* start n1",
     "+ n1 database: writes /var/db/starts (in save)",
     "n1 stored starts=1",
     "* crash n1 disk=weak",
+    "n1 loses none of its disk calls in the power cut",
     "* start n1",
     "+ n1 database: writes /var/db/starts (in save)",
     "n1 stored starts=2",
