@@ -92,6 +92,8 @@ export type Catalog = {
   committed: number;
   pendingUploads: number;
   readonly sparse: SparseMetadataTable;
+  /** The paths whose tree is `unidentified` in `sparse`, which may be too large to search for each probe. */
+  readonly unverified: Set<VPath>;
   /** Reference count of each image: the number of committed versions and pending uploads that use it. */
   readonly refCounts: Map<ImageId, number>;
 };
@@ -109,6 +111,7 @@ export function createCatalog(): Catalog {
     committed: 0,
     pendingUploads: 0,
     sparse: new Map(),
+    unverified: new Set(),
     refCounts: new Map(),
   };
 }
@@ -188,8 +191,13 @@ export function commitPendingUpload(
   if (published !== null && compareVersions(pending, published) >= 0)
     updateSparseMetadata(catalog.sparse, path, { published: null });
   store(catalog, path, { committed, pending: null, work: "none" });
-  setTreeState(catalog, path, "as_recorded");
+  forgetTree(catalog, path);
   return true;
+}
+
+function forgetTree(catalog: Catalog, path: VPath): void {
+  setTreeState(catalog, path, "as_recorded");
+  if (catalog.sparse.has(path)) updateSparseMetadata(catalog.sparse, path, { foundRootMs: null });
 }
 
 /** Discards the pending upload with this stage tag. Returns false and does nothing if it has been superseded. */
@@ -255,8 +263,11 @@ export function setHidden(catalog: Catalog, path: VPath, isHidden: boolean): voi
   markChanged(catalog, baseOf(path), nameOf(path));
 }
 
-export function setTreeState({ sparse }: Catalog, path: VPath, tree: TreeState): void {
-  if (sparseMetadataAt(sparse, path).tree !== tree) updateSparseMetadata(sparse, path, { tree });
+export function setTreeState({ sparse, unverified }: Catalog, path: VPath, tree: TreeState): void {
+  if (sparseMetadataAt(sparse, path).tree === tree) return;
+  updateSparseMetadata(sparse, path, { tree });
+  if (tree === "unidentified") unverified.add(path);
+  else unverified.delete(path);
 }
 
 /** Records whether the files of the committed version are missing. Returns false if nothing has changed. */
@@ -425,7 +436,7 @@ function store(catalog: Catalog, path: VPath, entry: CatalogEntry): void {
   };
   const before = found.entries.get(name);
   if (entry.committed === null) setMissing(catalog, path, false);
-  if (entry.committed?.image !== before?.committed?.image) setTreeState(catalog, path, "as_recorded");
+  if (entry.committed?.image !== before?.committed?.image) forgetTree(catalog, path);
   if (
     !sparseMetadataAt(catalog.sparse, path).isHidden &&
     isRegression(headOf(entry), headOf(before ?? EMPTY_CATALOG_ENTRY))

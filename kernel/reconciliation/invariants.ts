@@ -57,4 +57,9 @@ export function assertInvariants(catalog: Catalog): void {
     ),
     "only a committed version is hidden or missing",
   );
+  assert(
+    catalog.unverified.size === sum(sparse.values(), ({ tree }) => tree === "unidentified") &&
+      all(catalog.unverified, (path) => sparse.get(path)?.tree === "unidentified"),
+    "the catalog lists its unidentified trees",
+  );
 }

@@ -11,6 +11,8 @@ export type TreeState =
 
 export type SparseMetadata = {
   readonly tree: TreeState;
+  /** The modification time of a directory that start-up found with another time than its commit recorded. */
+  readonly foundRootMs: number | null;
   /** When the committed image was first signed (Unix time in ms), or null if it has not been re-signed since. */
   readonly firstSigned: number | null;
   /** True if the committed image is about to be removed and is therefore left out of listings. */
@@ -33,6 +35,7 @@ export type SparseMetadataTable = Map<VPath, SparseMetadata>;
 
 const DEFAULT_METADATA: SparseMetadata = {
   tree: "as_recorded",
+  foundRootMs: null,
   firstSigned: null,
   isHidden: false,
   isMissing: false,
@@ -50,17 +53,18 @@ export function updateSparseMetadata(
   path: VPath,
   changes: Partial<SparseMetadata>,
 ): void {
-  const { tree, firstSigned, isHidden, isMissing, floor, published } = {
+  const { tree, foundRootMs, firstSigned, isHidden, isMissing, floor, published } = {
     ...sparseMetadataAt(table, path),
     ...changes,
   };
   const isDefault =
     tree === "as_recorded" &&
+    foundRootMs === null &&
     firstSigned === null &&
     !isHidden &&
     !isMissing &&
     floor === null &&
     published === null;
   if (isDefault) table.delete(path);
-  else table.set(path, { tree, firstSigned, isHidden, isMissing, floor, published });
+  else table.set(path, { tree, foundRootMs, firstSigned, isHidden, isMissing, floor, published });
 }

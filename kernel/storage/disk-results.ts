@@ -139,9 +139,10 @@ export type DiskValue =
       /** Set if the tree differs, and has a file that other users cannot read. */
       readonly privateFile?: string;
       readonly wrong: string | null;
+      readonly otherRoot?: OtherRoot;
       readonly index: PackedIndex;
     }
-  | { readonly kind: "scrubbed"; readonly wrong: string | null }
+  | { readonly kind: "scrubbed"; readonly wrong: string | null; readonly otherRoot?: OtherRoot }
   | { readonly kind: "deleted"; readonly paths: readonly VPath[] }
   /** Weak checksums (`SUM_BYTES` per block), or the section checksums of an index. */
   | { readonly kind: "sums"; readonly sums: Uint8Array }
@@ -270,6 +271,8 @@ export type FoundImage = {
    * another image.
    */
   readonly isOther: boolean;
+  /** With `isOther`: the modification time of the tree's directory (Unix time in ms). */
+  readonly rootMs?: number;
   /** Set if an error has kept recovery from finding out whether the pending upload was switched in. */
   readonly isUnrecovered?: true;
   readonly promised: Omit<DiskRequest<"put_promise">, "kind" | "place"> | null;
@@ -282,4 +285,10 @@ export type FoundImage = {
   readonly floor: Tombstone | null;
   /** The high-water mark: the newest version ever committed here, or null if no floor file records one. */
   readonly published: VersionRef | null;
+};
+
+/** The directory of a tree that differs from its index, if it does not have the modification time that its commit recorded. */
+export type OtherRoot = {
+  /** Its modification time (Unix time in ms), or null if it has gone. */
+  readonly modifiedMs: number | null;
 };

@@ -283,12 +283,7 @@ const REQUESTS: { readonly [Kind in DiskRequestKind]: RequestSpec<DiskRequest<Ki
   summarise_blocks: row(SHARED_PATH, SERVES, (_, request) => summariseBlocks(request), sums),
   list_times: row(SHARED_PATH, READS, listTimes, bytes, ownImageOnly),
   scrub_shape: row(SHARED_PATH, READS, scrubMetadata, tagged("shape"), ownImageOnly),
-  scrub_blocks: row(
-    SHARED_PATH,
-    READS,
-    (_, request) => scrubBlocks(request),
-    (wrong) => ({ kind: "scrubbed", wrong }),
-  ),
+  scrub_blocks: row(SHARED_PATH, READS, scrubBlocks, tagged("scrubbed")),
   find_deleted: row(null, READS, findDeletedTrees, (paths) => ({ kind: "deleted", paths })),
   // The server's own database files.
   save_transfer: row(OWN_FILES, WRITES, saveTransfer, done),

@@ -57,6 +57,13 @@ const planted: readonly (readonly [rule: string, path: string, text: string])[] 
   ["import direction", "sim/reports/html/x.ts", 'import { a } from "node:fs";'],
   ["import direction", "sim/world/x.ts", 'import { a } from "../../kernel/core/wire/messages/message.ts";'],
   ["import direction", "sim/world/x.ts", 'import { a } from "../../adapters/net/udp/socket.ts";'],
+  [
+    "import direction",
+    "kernel/server/monitoring/status/x.ts",
+    'import { a } from "../../../reconciliation/catalog.ts";',
+  ],
+  ["reports come from the path state", "kernel/server/releases/hooks/x.ts", "node.catalog.bases.get(base);"],
+  ["reports come from the path state", "kernel/server/monitoring/x.ts", 'versionFor(node, path, "hold");'],
   ["no Date", "kernel/x.ts", "const now = Date.now();"],
   ["no Math.random", "kernel/x.ts", "const roll = Math.random();"],
   ["no async", "kernel/x.ts", "export async function f() {}"],

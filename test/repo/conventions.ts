@@ -4,7 +4,7 @@
  *
  * The checks are functions of a list of source files, so that the test can show that each one detects a violation.
  */
-import { mayImportFile, mayImportPackage } from "./layers.ts";
+import { mayImportFile, mayImportPackage, reportsToOutside } from "./layers.ts";
 
 export type Source = { readonly path: string; readonly text: string };
 export type Violation = { readonly path: string; readonly rule: string; readonly what: string };
@@ -27,6 +27,7 @@ export function violations(tree: readonly Source[], pages: readonly string[] = [
     ...tree.flatMap(findForbiddenImports),
     ...tree.flatMap(findBannedConstructs),
     ...tree.flatMap(findForeignWrites),
+    ...tree.flatMap(findCatalogReads),
     ...findBrokenCitations(tree, pages),
     ...findCycles(tree),
     ...findSharedSubnets(tree),
@@ -116,6 +117,13 @@ function findForeignWrites({ path, text }: Source): readonly Violation[] {
   return Array.from(codeOf(text).matchAll(WRITE))
     .filter(([, field = ""]) => !directories.includes(OWNERS[field] ?? ""))
     .map(([what]) => ({ path, rule: "a module modifies only its own state", what }));
+}
+
+/** The catalog is a field of the server's state, so reading it needs no import. The use `hold` ignores which files a tree has. */
+function findCatalogReads({ path, text }: Source): readonly Violation[] {
+  if (!reportsToOutside(path)) return [];
+  const what = /\bcatalog\b/.exec(codeOf(text))?.[0] ?? /"hold"/.exec(text)?.[0];
+  return what === undefined ? [] : [{ path, rule: "reports come from the path state", what }];
 }
 
 /** Matches a citation that a reader can look up: a standard, a manual, a paper or a file of the repository. */

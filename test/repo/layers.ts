@@ -75,6 +75,29 @@ const SERVER_MODULES = [
 
 const SERVER = "kernel/server/";
 
+/**
+ * The server's code that reports to the outside: probes, pages, metrics, watches, receipts and hooks. It learns what a path
+ * has from `state/path-state.ts`, because the catalog names a version even if the disk has another.
+ */
+const OUTWARD_CODE = [
+  "monitoring/",
+  "records/log-endpoint.ts",
+  "releases/hooks/",
+  "releases/services/",
+  "replication/anti-entropy/catch-up.ts",
+  "replication/anti-entropy/join.ts",
+  "replication/anti-entropy/verified-copies.ts",
+  "replication/receipts/",
+  "replication/serving/confirmation.ts",
+  "replication/serving/push-versions.ts",
+  "state/releases/hook-record.ts",
+].map((prefix) => SERVER + prefix);
+const CATALOG_FILES = ["kernel/reconciliation/catalog.ts", "kernel/reconciliation/sparse-metadata.ts"];
+
+export function reportsToOutside(path: string): boolean {
+  return startsWithAny(path, OUTWARD_CODE);
+}
+
 /** Imports from a server module of a higher one: each imported file with the files that may import it. */
 const UPWARD: Readonly<Record<string, readonly string[]>> = {
   "dispatch/domain-events.ts": [
@@ -228,6 +251,7 @@ export function mayImportFile(from: string, to: string): boolean {
 function mayImportWithinKernel(from: string, to: string): boolean {
   // This keeps the self-checks out of the executables.
   if (to.endsWith("invariants.ts") && !from.endsWith("invariants.ts")) return false;
+  if (reportsToOutside(from) && CATALOG_FILES.includes(to)) return false;
   if (from.startsWith(SERVER) && to.startsWith(SERVER))
     return (
       followsServerOrder(from, to) || UPWARD_IMPORTS.some((each) => each.from === from && each.to === to)

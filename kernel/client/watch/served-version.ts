@@ -26,7 +26,13 @@ export type ServedVersion = {
 const latestTime = transform(listOf(object({ timestamp: time })), (signatures) =>
   signatures.reduce((latest, { timestamp }) => Math.max(latest, timestamp), 0),
 );
-const parseVersionEntry = orNull(object({ image: imageId, signed: at("signatures", latestTime) }));
+const parseVersion = orNull(object({ image: imageId, signed: at("signatures", latestTime) }));
+
+/** An entry may name a version whose files the server has lost, or has not verified. */
+function parseVersionEntry(entry: unknown): ServedVersion | null {
+  const { missing, verifying } = asObject(entry);
+  return missing === true || verifying === true ? null : parseVersion(entry);
+}
 
 /**
  * Returns the served version, given the path's entries in the two pages, or null if there is none. Returns undefined if

@@ -47,7 +47,7 @@ import {
 } from "../../core/model/ids.ts";
 import { recordPresence } from "../cluster/membership/departures.ts";
 import { recordPeerConfig } from "../cluster/membership/missed-config.ts";
-import { imageFor } from "../state/copy-status.ts";
+import { imageFor } from "../state/path-state.ts";
 import { hookReportOf } from "../state/releases/hooks.ts";
 import { mayBeAwaited, clientsServing } from "../state/replication/receipts.ts";
 import { isInBulkMode } from "../state/replication/bulk-mode.ts";

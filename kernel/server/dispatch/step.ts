@@ -38,6 +38,7 @@ import { reloadSettings } from "../releases/hooks/settings-reload.ts";
 import { handleChangesListed, handleTreeLocated, handleHookExit, runHooks } from "../releases/hooks/queue.ts";
 import { createAdmissionState } from "../state/replication/admission.ts";
 import { refreshDigests, setOwnDigest } from "../replication/anti-entropy/digests.ts";
+import { handlePeerCopies } from "../replication/anti-entropy/verified-copies.ts";
 import { handlePeerKeys } from "../replication/anti-entropy/revoked-versions.ts";
 import { admitOffers } from "../replication/anti-entropy/download-queue.ts";
 import { createAntiEntropyState } from "../state/replication/anti-entropy.ts";
@@ -311,6 +312,7 @@ function handle(node: NodeState, event: Event): void {
       if (waiting?.kind === "page" && event.body !== null)
         readBaseDirsPage(node, waiting.address, event.body);
       if (waiting?.kind === "peer_keys") handlePeerKeys(node, waiting.address, event.body);
+      if (waiting?.kind === "peer_copies") handlePeerCopies(node, waiting.address, event.body);
       if (waiting?.kind === "peer_history") handlePeerHistory(waiting.refusal, event.body);
       if (waiting?.kind === "identity") handleIdentityPage(node, waiting.address, event.body);
       if (waiting?.kind === "identity" || waiting?.kind === "silent")

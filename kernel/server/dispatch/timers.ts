@@ -67,6 +67,7 @@ import { isScanning } from "../maintenance/directories/scan.ts";
 import { rescanPartlyRead } from "../maintenance/directories/rescan.ts";
 import { scanDueAt } from "../state/maintenance/directories.ts";
 import { reportDifferences } from "../replication/anti-entropy/differences.ts";
+import { surveyVerifiedCopies } from "../replication/anti-entropy/verified-copies.ts";
 import { updateJoin } from "../replication/anti-entropy/join.ts";
 import { reviewServices } from "../releases/services/scheduler.ts";
 import { servicesWakeAt } from "../state/releases/services.ts";
@@ -159,6 +160,7 @@ function updateClusterView(node: NodeState): void {
   // The catch-up waits for a running reconciliation, but not for a log digest that is still queued for `compareLogs`.
   // In the opposite order it could end while a peer has records, such as a deletion, that we have not applied.
   updateCatchUp(node);
+  surveyVerifiedCopies(node);
   reviewServices(node);
   updateJoin(node);
   checkDuplicateIds(node);

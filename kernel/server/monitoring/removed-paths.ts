@@ -4,7 +4,6 @@
  *
  * The version decides, and not the state of the path: a deployment that fails after a deletion must still be reported.
  */
-import { getEntry, headOf } from "../../reconciliation/catalog.ts";
 import { removalCauseOf } from "../records/removal-rules.ts";
 import { isRejectionObsolete, updateHookProblem } from "../releases/hooks/report-failures.ts";
 import { setProblem } from "../state/monitoring/problems.ts";
@@ -12,12 +11,13 @@ import type { NodeState } from "../state/node-state.ts";
 import { hasVersionProblem } from "./problems/failed-versions.ts";
 import { clearStartupProblem, clearUnsignedOfferProblem } from "./problems/image-problems.ts";
 import { clearDownloadStall } from "./stalls/stalled-downloads.ts";
+import { headVersionAt } from "../state/path-state.ts";
 
 /** Called once per gossip round. */
 export function clearProblemsOfRemovedPaths(node: NodeState): void {
   const { failedVersions, list, expiring } = node.problems;
   for (const [path, version] of failedVersions) {
-    const isEmpty = headOf(getEntry(node.catalog, path)) === null;
+    const isEmpty = headVersionAt(node, path) === null;
     if (isEmpty && removalCauseOf(node, path, version) !== null) {
       setProblem(node, `download ${path}`, null);
       setProblem(node, `hooks of ${path}`, null);

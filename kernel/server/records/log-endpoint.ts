@@ -8,10 +8,9 @@ import { keyOf, type VPath } from "../../core/model/ids.ts";
 import { RECORD_KINDS } from "../../core/model/record.ts";
 import { peersOf, servesPath } from "../../gossip/peer-table.ts";
 import { entriesUntil } from "../../reconciliation/record-log.ts";
-import { sparseMetadataAt } from "../../reconciliation/sparse-metadata.ts";
 import type { NodeState } from "../state/node-state.ts";
 import { incompleteScanAt } from "../state/maintenance/directories.ts";
-import { pathStateAt } from "../state/path-state.ts";
+import { pathStateAt, tombstoneAt } from "../state/path-state.ts";
 import { logAt } from "../state/replication/records.ts";
 import { cancellationTimeOf } from "./cancellations.ts";
 import { policyOf } from "./policy-history.ts";
@@ -78,7 +77,7 @@ export function pathRulesFieldOf(
   const older = peersOf(node.gossip.view)
     .filter((peer) => peer.features !== null && !supportsFeature(peer, "records"))
     .filter(servesPath(path));
-  const { floor } = sparseMetadataAt(node.catalog.sparse, path);
+  const floor = tombstoneAt(node, path);
   const isRemovable = floor !== null || directory.autoClean || logAt(node.records, path).removals.has(path);
   const cancelledAt = cancellationTimeOf(node, path);
   const mayHalt = [...node.canary.running.values()].some((each) => each.path === path);
@@ -119,7 +118,8 @@ export function pathRulesFieldOf(
  * an `unscanned` path. An `unknown` path in a fully scanned directory is usually about to get its first version.
  */
 function mayHaveUnlistedFiles(node: NodeState, path: VPath, isDeleted: boolean): boolean {
-  const state = pathStateAt(node, path);
-  if (state === "unknown") return isDeleted || incompleteScanAt(node.directories, path) !== null;
-  return state === "unrecorded" || (state === "unscanned" && !isDeleted);
+  const { kind, activity } = pathStateAt(node, path);
+  if (kind === "unknown" || activity === "removing" || activity === "recovering")
+    return isDeleted || incompleteScanAt(node.directories, path) !== null;
+  return kind === "unrecorded" || (kind === "unscanned" && !isDeleted);
 }

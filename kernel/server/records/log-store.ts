@@ -30,7 +30,7 @@ import {
   type RecordsOperation,
   type RecordsState,
 } from "../state/replication/records.ts";
-import { noteLoggedPath } from "../state/path-state.ts";
+import { noteLoggedPath } from "../state/maintenance/examinations.ts";
 import { updatePolicy } from "./policy-history.ts";
 import { isRescanning } from "../state/maintenance/directories.ts";
 

@@ -131,7 +131,7 @@ export type PendingOperation =
   | { readonly kind: "draft_record" }
   | { readonly kind: "own_digest"; readonly base: VPath; readonly revision: number }
   | { readonly kind: "listing_digest"; readonly key: string; readonly listing: Listing }
-  | { readonly kind: "page" | "peer_keys"; readonly address: Address }
+  | { readonly kind: "page" | "peer_keys" | "peer_copies"; readonly address: Address }
   | {
       readonly kind: "restore";
       readonly path: VPath;

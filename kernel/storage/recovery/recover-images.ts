@@ -125,6 +125,7 @@ export function* recoverImage(
   // committed image as missing until we know which.
   let missing = record.committed !== null && pending !== null;
   let isOther = false;
+  let rootMs: number | undefined;
   let isRecovered = false;
   try {
     // If the state file is unreadable, we cannot tell whether the replaced tree is our old image or a foreign tree, so
@@ -156,8 +157,9 @@ export function* recoverImage(
       missing = yield* orElse(false, isDeleted(recovery.db, base, { path, image }, null));
       isOther ||= missing;
     }
+    if (isOther) rootMs = status?.modifiedMs;
   } finally {
-    addToInventory(recovery, record, { missing, isOther, isRecovered });
+    addToInventory(recovery, record, { missing, isOther, rootMs, isRecovered });
   }
   yield* checkpoint();
 }
@@ -205,10 +207,14 @@ function* isCommitted(
   return (yield* orElse(false, unlessRefused(isSame))) === true;
 }
 
+type TreeFindings = Readonly<Record<"missing" | "isOther" | "isRecovered", boolean>> & {
+  readonly rootMs?: number | undefined;
+};
+
 function addToInventory(
   recovery: RecoveryContext,
   record: PathRecords,
-  { missing, isOther, isRecovered }: Readonly<Record<"missing" | "isOther" | "isRecovered", boolean>>,
+  { missing, isOther, rootMs, isRecovered }: TreeFindings,
 ): void {
   const { path, committed, pending, floor, published } = record;
   // Leave a path out of the inventory if its records are unreadable. Fetching its image again could bring back a
@@ -228,6 +234,7 @@ function addToInventory(
     committed,
     missing,
     isOther,
+    ...(rootMs !== undefined && { rootMs }),
     ...(pending !== null && !isRecovered && { isUnrecovered: true }),
     promised: pending === null ? null : { ...pending, stage: pending.stage ?? recovery.tag },
     ...(record.canary === null || committed === null ? {} : { canary: record.canary }),

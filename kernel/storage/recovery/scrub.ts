@@ -28,13 +28,15 @@ import {
 } from "../io/syscalls.ts";
 import { digestRange, sameHash } from "../io/hash-blocks.ts";
 import { loadIndex } from "../database/index-file.ts";
+import { hasRecordedTime, readFloor } from "../database/replay-protection.ts";
+import { usingDatabase } from "../io/database-directory.ts";
 import { compareOutsideMounts } from "../io/mount-points.ts";
-import { partsOfPath } from "../io/on-disk-names.ts";
+import { partsOfPath, statePathOf } from "../io/on-disk-names.ts";
 import type { DiskRequest, ImageLocation } from "../disk-requests.ts";
 import { metadataDifference } from "./verify-tree.ts";
-import { liveTree, openTree } from "../io/trees.ts";
+import { liveTree, openTree, statTree } from "../io/trees.ts";
 import type { ByteString } from "../../core/base/text.ts";
-import type { DiskValueFields } from "../disk-results.ts";
+import type { DiskValueFields, OtherRoot } from "../disk-results.ts";
 import {
   entryNames,
   type IndexDirectory,
@@ -44,6 +46,7 @@ import {
 
 /** A description of the first mismatch with the index, or null if none was found. */
 type ScrubMismatch = string | null;
+type ScrubFinding = DiskValueFields<"scrubbed">;
 type ScrubBlocksRequest = DiskRequest<"scrub_blocks">;
 
 const WORLD_READABLE = 0o004;
@@ -67,7 +70,7 @@ export function* scrubMetadata(
   );
   const search = usingTree(place, null, (tree) => findPrivateFile(tree, rootDirectoryOf(index)));
   const privateFile = wrong === null ? null : yield* orElse(null, search);
-  return { wrong, index, ...(privateFile !== null && { privateFile }) };
+  return { ...(yield* findingOf(db, place, wrong)), index, ...(privateFile !== null && { privateFile }) };
 }
 
 /** Returns the path of a file that other users cannot read, which a repair would undo. */
@@ -88,8 +91,23 @@ function* findPrivateFile(dir: Handle, directory: IndexDirectory): StorageRoutin
   return null;
 }
 
-export function scrubBlocks(request: ScrubBlocksRequest): StorageRoutine<ScrubMismatch> {
-  return inImage(request.place, (tree) => differenceOfBlocks(tree, request));
+export function* scrubBlocks(db: RootName, request: ScrubBlocksRequest): StorageRoutine<ScrubFinding> {
+  const wrong = yield* inImage(request.place, (tree) => differenceOfBlocks(tree, request));
+  return yield* findingOf(db, request.place, wrong);
+}
+
+/** Adds the evidence that tells a replaced tree from bit rot to a mismatch. */
+function* findingOf(db: RootName, place: ImageLocation, wrong: ScrubMismatch): StorageRoutine<ScrubFinding> {
+  const otherRoot = wrong === null ? null : yield* orElse(null, findOtherRoot(db, place));
+  return { wrong, ...(otherRoot !== null && { otherRoot }) };
+}
+
+function* findOtherRoot(db: RootName, place: ImageLocation): StorageRoutine<OtherRoot | null> {
+  const name = nameOf(place.path);
+  const status = yield* usingBase(place, (base) => statTree(base, liveTree(name)));
+  if (status?.kind !== "directory") return { modifiedMs: null };
+  const floor = yield* usingDatabase(db, statePathOf(place.path), (states) => readFloor(states, name));
+  return floor.treeTime === null || hasRecordedTime(floor, status) ? null : { modifiedMs: status.modifiedMs };
 }
 
 function* inImage(

@@ -47,7 +47,7 @@ const pathReport = union({
     root: keyed("directory", nullable(text)),
     /** The `IP:PORT` of other servers that are configured for the path. */
     peers: listOf(shortText, WATCH_PEERS_MAX),
-    /** Set while the server cannot take a newer version, because its disk or its `check` hook refuses it. */
+    /** Set while the server cannot take a newer version, because its disk or its `check` hook refuses it, or has an unverified tree. */
     isStuck: keyed("stuck", marker),
   },
   /** None of the user's keys may read the path. */

@@ -16,7 +16,7 @@ import { directoryAt } from "../../../boundary/config.ts";
 import type { LocalGossipState } from "../../../gossip/rounds.ts";
 import { type Peer, peerAt } from "../../../gossip/peer-table.ts";
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { imageFor } from "../../state/path-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import type { LegacyDownload } from "../../state/cluster/membership.ts";
 

@@ -12,7 +12,7 @@
 import { compareVersions, type VersionRank, versionOf } from "../../../reconciliation/version.ts";
 import { type Peer, peerAt } from "../../../gossip/peer-table.ts";
 import { type ConnId, type MonoMs, nameOf, parentOf } from "../../../core/model/ids.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { versionFor } from "../../state/path-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { awaitsResponse } from "../../../rpc/connections.ts";
 import type { Request, Response } from "../../../core/wire/messages/message-types.ts";
@@ -78,7 +78,7 @@ function handleListingResponse(
   response: Response,
 ): void {
   const { path } = tracked;
-  const ours = heldVersionAt(node, path, "offer");
+  const ours = versionFor(node, path, "offer");
   if (response.type !== "GetBaseDir" || ours === null) return;
   const state = response.listing.find(([name]) => name === nameOf(path))?.[1];
   const theirs = state === undefined ? null : versionOf(state);
@@ -103,7 +103,7 @@ function handleListingResponse(
  * since.
  */
 function mayBeBehind(node: NodeState, peer: Peer, { path, image, pushed }: LegacyDownload): boolean {
-  const ours = heldVersionAt(node, path, "offer");
+  const ours = versionFor(node, path, "offer");
   if (ours === null || (pushed !== null && compareVersions(pushed, ours) >= 0)) return false;
   return ours.image !== image || peer.deleted.some((each) => each[0] === path && each[1] === image);
 }

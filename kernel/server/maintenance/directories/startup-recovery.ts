@@ -160,6 +160,8 @@ function loadFoundImage(node: NodeState, found: FoundImage): void {
   if (found.committed !== null && committed !== null) {
     putCommitted(node.catalog, found.path, committed);
     if (found.isOther) setTreeState(node.catalog, found.path, "unidentified");
+    if (found.rootMs !== undefined)
+      updateSparseMetadata(node.catalog.sparse, found.path, { foundRootMs: found.rootMs });
     if (found.canary !== undefined) beginCanary(node, found.path, committed, found.canary);
     for (const { timestamp } of found.committed.signatures)
       putFirstSignedAt(node.catalog, found.path, timestamp);

@@ -11,7 +11,7 @@
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { MonoMs, VPath } from "../../../core/model/ids.ts";
-import { copyStatusAt } from "../../state/copy-status.ts";
+import { expectedVersionAt, imageFor } from "../../state/path-state.ts";
 import { requestDisk, type NodeState } from "../../state/node-state.ts";
 import {
   AGE_MAX,
@@ -80,8 +80,8 @@ function isLarge({ config }: NodeState, { directory, index }: Download): boolean
  * one.
  */
 function isRecyclingUnsafe(node: NodeState, { path, pending, failures }: Download): boolean {
-  const { image, health } = copyStatusAt(node, path);
-  const isLiveTreeKnown = image === null || health === "intact";
+  const image = expectedVersionAt(node, path)?.image ?? null;
+  const isLiveTreeKnown = image === null || imageFor(node, path, "reuse") !== null;
   const isLineageStale = image !== (node.gc.lineages.get(path)?.image ?? null);
   return failures > 0 || !isLiveTreeKnown || image === pending.image || isLineageStale;
 }

@@ -23,7 +23,7 @@ import {
 } from "../../../reconciliation/catalog.ts";
 import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, rankOf } from "../../../reconciliation/version.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { imageFor } from "../../state/path-state.ts";
 import { nextRetryAt } from "../gc/delete-queue.ts";
 import { deferTreeDeletion } from "../gc/deferred-deletion.ts";
 import {

@@ -14,7 +14,7 @@ import { BLOCK_BYTES } from "../../../core/index/packed.ts";
 import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { DiskRequest } from "../../../storage/disk-requests.ts";
 import { PAGE_BYTES } from "../../../storage/staging/stage-size.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { imageFor } from "../../state/path-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 
 /** Extends a download's disk request with the way in which it may use the cache. */

@@ -13,7 +13,7 @@ import type { Listing } from "../../../core/wire/signed-state.ts";
 import { getEntry, removeCommitted, setMissing } from "../../../reconciliation/catalog.ts";
 import { updateSparseMetadata } from "../../../reconciliation/sparse-metadata.ts";
 import { missingImagesSubject, updateDamageProblem } from "../../monitoring/problems/image-problems.ts";
-import { copyStatusAt } from "../../state/copy-status.ts";
+import { pathStateAt, treeHealthOf } from "../../state/path-state.ts";
 import { PRESENCE_INTERVAL_MS } from "../../state/maintenance/presence.ts";
 import { rescheduleScrub, clearScrubState } from "../../state/maintenance/scrub.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
@@ -37,7 +37,7 @@ export function markMissing(node: NodeState, path: VPath, isFromStartup: boolean
 
 /** Records a live tree that the presence check found to be deleted. */
 export function markDeleted(node: NodeState, path: VPath, image: ImageId): void {
-  if (copyStatusAt(node, path).health !== "damaged")
+  if (treeHealthOf(pathStateAt(node, path)) !== "damaged")
     logEvent(node, "image_damaged", { path, image, what: TREE_DELETED, detail: "" });
   markMissing(node, path, false);
   node.presence.untried.add(path);

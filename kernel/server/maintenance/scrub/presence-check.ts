@@ -14,7 +14,7 @@ import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { compareVersions, type Version, type VersionRank } from "../../../reconciliation/version.ts";
 import type { LiveTree } from "../../../storage/disk-requests.ts";
 import type { RootName } from "../../../storage/io/syscall-types.ts";
-import { copyStatusAt } from "../../state/copy-status.ts";
+import { pathStateAt, treeHealthOf } from "../../state/path-state.ts";
 import { PRESENCE_INTERVAL_MS, type PresenceOperation } from "../../state/maintenance/presence.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
 import { SUSPECTS_MAX } from "./scrub-scheduler.ts";
@@ -38,7 +38,7 @@ export function checkPresence(node: NodeState): void {
   const { presence: state, now } = node;
   const due: VPath[] = [];
   for (const [path, at] of state.suspected) {
-    if (expectedVersionAt(node, path) === null) state.suspected.delete(path);
+    if (checkableVersionAt(node, path) === null) state.suspected.delete(path);
     else if (at <= now.mono) due.push(path);
   }
   examine(node, due, true);
@@ -65,7 +65,7 @@ function takeNextPaths({ presence: state, catalog }: NodeState): readonly VPath[
 }
 
 /** Returns the version that should be on the disk at a path, or null if the path must be left alone for now. */
-export function expectedVersionAt(node: NodeState, path: VPath): Version | null {
+export function checkableVersionAt(node: NodeState, path: VPath): Version | null {
   const { committed, pending, work } = getEntry(node.catalog, path);
   // A path that is hidden for removal may have lost its tree to a removal that failed halfway.
   if (sparseMetadataAt(node.catalog.sparse, path).isHidden || isOnUnmountedVolume(node, path)) return null;
@@ -78,7 +78,7 @@ function examine(node: NodeState, paths: readonly VPath[], isSecondLook: boolean
   const { busyRoots } = node.presence;
   const byRoot = new Map<RootName, Map<VPath, VersionRank>>();
   for (const path of paths) {
-    const [version, root] = [expectedVersionAt(node, path), directoryAt(node.config, path)?.root];
+    const [version, root] = [checkableVersionAt(node, path), directoryAt(node.config, path)?.root];
     if (version === null || root === undefined || busyRoots.has(root)) continue;
     byRoot.set(root, (byRoot.get(root) ?? new Map<VPath, VersionRank>()).set(path, version));
   }
@@ -108,7 +108,7 @@ export function handlePresenceResult(
   const found = new Set(result.value.paths);
   const incomplete = new Set<VPath>();
   for (const [path, examined] of versions) {
-    const version = expectedVersionAt(node, path);
+    const version = checkableVersionAt(node, path);
     if (version === null || compareVersions(version, examined) !== 0) continue;
     const isGone = ({ stage }: RetainedVersion): boolean => found.has(treeIdOf(path, stage));
     const isNewlyDeleted = found.has(path) && !state.restores.has(path);
@@ -117,7 +117,7 @@ export function handlePresenceResult(
       if (isNewlyDeleted) markDeleted(node, path, version.image);
     } else if (
       isNewlyDeleted ||
-      (copyStatusAt(node, path).health === "damaged" && !found.has(path)) ||
+      (treeHealthOf(pathStateAt(node, path)) === "damaged" && !found.has(path)) ||
       retainedAt(node.history, path).some(isGone)
     ) {
       if (!state.suspected.has(path) && state.suspected.size < SUSPECTS_MAX)

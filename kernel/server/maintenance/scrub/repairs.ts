@@ -16,9 +16,15 @@ import { type ImageId, type MonoMs, type VPath, keyOf } from "../../../core/mode
 import { fileRangesOf } from "../../../core/index/blocks/file-ranges.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
 import { nextUint32 } from "../../../core/base/prng.ts";
-import { imageFor, copyStatusAt } from "../../state/copy-status.ts";
+import {
+  expectedVersionAt,
+  imageFor,
+  isUnverifiedAt,
+  pathStateAt,
+  treeHealthOf,
+} from "../../state/path-state.ts";
 import { reportIfMissing } from "./missing-paths.ts";
-import { expectedVersionAt } from "./presence-check.ts";
+import { checkableVersionAt } from "./presence-check.ts";
 import {
   markDamaged,
   tryVerifyInline,
@@ -44,7 +50,6 @@ import { isDownloadIdle } from "../../../block-scheduling/download-state.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
-import { pathStateAt } from "../../state/path-state.ts";
 import { isRescanning, scanFieldOf } from "../../state/maintenance/directories.ts";
 import { noteAwaitedRepair } from "../../state/releases/hooks.ts";
 
@@ -73,7 +78,7 @@ type Confirm = (node: NodeState, path: VPath, image: ImageId) => void;
 /** Calls `confirm` if the scrub has identified a tree, because its receipts were withheld until then. */
 export function handleScrubResult(node: NodeState, path: VPath, result: DiskResult, confirm: Confirm): void {
   if (!result.ok && result.code !== "index_missing") logDiskFailure(node, "scrub", result, path);
-  const wasUnidentified = pathStateAt(node, path) === "unidentified";
+  const wasUnidentified = isUnverifiedAt(node, path);
   applyScrubResult(node, scrubResultOf(result));
   const image = wasUnidentified ? imageFor(node, path, "confirm") : null;
   if (image !== null) confirm(node, path, image);
@@ -95,15 +100,16 @@ export function verifyReportedBlock(node: NodeState, report: Extract<Request, { 
 
 export function handleReportedBlock(node: NodeState, path: VPath, image: ImageId, result: DiskResult): void {
   node.scrub.isVerifyingReport = false;
-  const wrong = result.ok && result.value.kind === "scrubbed" ? result.value.wrong : null;
+  if (!result.ok || result.value.kind !== "scrubbed") return;
+  const { wrong } = result.value;
   if (wrong === null || imageFor(node, path, "verify") !== image || isOnUnmountedVolume(node, path)) return;
-  markDamaged(node, path, { wrong });
+  markDamaged(node, path, { ...result.value, wrong });
   runRepairs(node);
 }
 
 function scrubResultOf(result: DiskResult): ScrubReadResult {
   if (result.ok && result.value.kind === "shape") return result.value;
-  if (result.ok && result.value.kind === "scrubbed") return { kind: "blocks", wrong: result.value.wrong };
+  if (result.ok && result.value.kind === "scrubbed") return { ...result.value, kind: "blocks" };
   if (!result.ok && result.code === "index_missing")
     return { kind: "no_index", wrong: "its index is missing", detail: result.detail };
   // An image that is itself a mount point cannot be read, but is not damaged. Its problem is `mount in PATH`.
@@ -121,10 +127,10 @@ function scrubResultOf(result: DiskResult): ScrubReadResult {
  */
 export function runRepairs(node: NodeState, urgent: readonly VPath[] = []): void {
   for (const path of repairCandidates(node, urgent)) {
-    const { image, health, activity } = copyStatusAt(node, path);
-    const isBusy =
-      activity === "changing" || activity === "switching" || isRescanning(node.directories, keyOf(path));
-    if (image !== null && !isBusy && (health === "damaged" || health === "missing")) repair(node, path);
+    const state = pathStateAt(node, path);
+    const isIdle = state.activity === "idle" || state.activity === "admitting";
+    const needsRepair = state.kind === "missing" || treeHealthOf(state) === "damaged";
+    if (isIdle && needsRepair && !isRescanning(node.directories, keyOf(path))) repair(node, path);
   }
 }
 
@@ -139,7 +145,7 @@ function* repairCandidates(node: NodeState, urgent: readonly VPath[]): Generator
     if (restore !== undefined) restore.isQueued = false;
     if (restore?.holder == null) continue;
     untried.delete(path);
-    if (expectedVersionAt(node, path) !== null) yield path;
+    if (checkableVersionAt(node, path) !== null) yield path;
   }
   const mayBeNewerThanRecord = newerThanRecordFilter(node);
   for (const [path, { needsRepair }] of node.scrub.damaged) {
@@ -151,7 +157,7 @@ function* repairCandidates(node: NodeState, urgent: readonly VPath[]): Generator
     if (mayBeNewerThanRecord(path)) continue;
     if (!hasRepairSlot(node, "all")) return;
     untried.delete(path);
-    if (restores.has(path) && expectedVersionAt(node, path) !== null) yield path;
+    if (restores.has(path) && checkableVersionAt(node, path) !== null) yield path;
   }
 }
 
@@ -172,7 +178,7 @@ function newerThanRecordFilter(node: NodeState): (path: VPath) => boolean {
 export function noteFailedDownload(node: NodeState, path: VPath, image: ImageId, hasStarted: boolean): void {
   reportIfMissing(node, path);
   const suspect = node.scrub.damaged.get(path);
-  if (suspect === undefined || copyStatusAt(node, path).image !== image) return;
+  if (suspect === undefined || expectedVersionAt(node, path)?.image !== image) return;
   suspect.needsRepair = false;
   if (!hasStarted) suspect.at = (node.now.mono + REPAIR_RETRY_MS) as MonoMs;
 }
@@ -291,7 +297,7 @@ export function handleRecheckResult(
     return notifyAborted(node, path, image, failure.code);
   }
   if (outcome.wrong === null) {
-    if (pathStateAt(node, path) === "unidentified") setTreeState(node.catalog, path, "as_recorded");
+    if (isUnverifiedAt(node, path)) setTreeState(node.catalog, path, "as_recorded");
     return confirm(node, path, image);
   }
   markDamaged(node, path, { ...outcome, wrong: outcome.wrong });

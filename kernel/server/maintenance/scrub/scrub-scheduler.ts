@@ -19,11 +19,12 @@
  */
 import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { basesOf, getEntry, pathsIn, setTreeState } from "../../../reconciliation/catalog.ts";
+import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import { type ImageId, type MonoMs, parentOf, type VPath } from "../../../core/model/ids.ts";
 import { cachedIndex } from "../../../core/index/cache.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import { updateDamageProblem } from "../../monitoring/problems/image-problems.ts";
-import { imageFor, copyStatusAt } from "../../state/copy-status.ts";
+import { expectedVersionAt, imageFor, isUnverifiedAt } from "../../state/path-state.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { blockAtCursor, scrubCursorAt } from "../../state/maintenance/scrub-cursor.ts";
 import {
@@ -33,9 +34,8 @@ import {
   type SuspectImage,
 } from "../../state/maintenance/scrub.ts";
 import { isOnUnmountedVolume } from "./unmounted-volumes.ts";
-import { pathStateAt } from "../../state/path-state.ts";
 import { reportExpiringProblem } from "../../monitoring/problems/expiring-problems.ts";
-import type { DiskValue } from "../../../storage/disk-results.ts";
+import type { DiskValue, OtherRoot } from "../../../storage/disk-results.ts";
 
 export type ScrubTask =
   | { readonly kind: "shape"; readonly path: VPath; readonly image: ImageId }
@@ -49,7 +49,7 @@ export type ScrubTask =
 
 export type ScrubReadResult =
   | Extract<DiskValue, { kind: "shape" }>
-  | { readonly kind: "blocks"; readonly wrong: string | null }
+  | { readonly kind: "blocks"; readonly wrong: string | null; readonly otherRoot?: OtherRoot }
   | { readonly kind: "no_index"; readonly wrong: string; readonly detail: string }
   /** The read failed, so the image's condition is unknown. */
   | { readonly kind: "failed"; readonly problem: Problem | null };
@@ -205,13 +205,17 @@ type Damage = {
   readonly detail?: string;
   readonly isFromHook?: true;
   readonly privateFile?: string;
+  readonly otherRoot?: OtherRoot;
 };
 
 /** Records damage in the committed copy. The repair loop (`repairs.ts`) then downloads it again. */
 export function markDamaged(node: NodeState, path: VPath, damage: Damage): void {
-  const { wrong, detail = "", isFromHook, privateFile } = damage;
-  const [{ image }, known] = [copyStatusAt(node, path), node.scrub.damaged.get(path)];
-  if (image === null) return;
+  const { wrong, detail = "", isFromHook, privateFile, otherRoot } = damage;
+  const image = expectedVersionAt(node, path)?.image;
+  const known = node.scrub.damaged.get(path);
+  if (image === undefined) return;
+  if (otherRoot !== undefined && hasChangedSinceStart(node, path, otherRoot))
+    setTreeState(node.catalog, path, "unidentified");
   if (!known?.isDamaged) logEvent(node, "image_damaged", { path, image, what: wrong, detail });
   if (privateFile !== undefined) {
     const problem = problemOf("private_file_reset", { detail: privateFile });
@@ -224,6 +228,11 @@ export function markDamaged(node: NodeState, path: VPath, damage: Damage): void 
     needsRepair: true,
     problem: kept ?? problemOf(isFromHook ? "hook_modified_files" : "version_damaged", { detail: wrong }),
   });
+}
+
+/** Start-up has dealt with an earlier change. If the tree has passed its verification since, the damage is bit rot. */
+function hasChangedSinceStart({ catalog }: NodeState, path: VPath, { modifiedMs }: OtherRoot): boolean {
+  return modifiedMs === null || modifiedMs !== sparseMetadataAt(catalog.sparse, path).foundRootMs;
 }
 
 function markSuspect(node: NodeState, path: VPath, problem: Problem | null): void {
@@ -261,7 +270,7 @@ function rescrubSiblings(state: ScrubState, path: VPath): void {
  */
 export function tryVerifyInline(node: NodeState, path: VPath, index: PackedIndex): boolean {
   if (index.blockCount === 0) return false;
-  if (pathStateAt(node, path) === "unidentified") return true; // This happens once, so it needs no budget.
+  if (isUnverifiedAt(node, path)) return true; // This happens once, so it needs no budget.
   const blocks = Math.ceil(
     Math.max(index.totalBytes / index.blockBytes, index.blockCount / SMALL_BLOCKS_PER_BLOCK),
   );

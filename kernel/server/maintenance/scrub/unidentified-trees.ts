@@ -7,10 +7,12 @@ import { type Problem, problemOf } from "../../../boundary/status/problem-codes/
 import { keyOf, type MonoMs } from "../../../core/model/ids.ts";
 import { replaceProblems } from "../../state/monitoring/problems.ts";
 import type { NodeState } from "../../state/node-state.ts";
+import { pathStateAt } from "../../state/path-state.ts";
+import { unverifiedPaths } from "../../state/path-inventory.ts";
 
 const SUBJECT = "verification of ";
 const REPORT_DELAY_MS = 60_000;
-/** Counting visits every path that has sparse metadata. */
+/** Counting visits every unverified path. */
 const RECOUNT_MS = 5_000;
 
 export function noteUnidentifiedTrees({ scrub, now }: NodeState): void {
@@ -19,12 +21,12 @@ export function noteUnidentifiedTrees({ scrub, now }: NodeState): void {
 
 /** Called once per gossip round. */
 export function reportUnidentifiedTrees(node: NodeState): void {
-  const { scrub, catalog, config, now } = node;
+  const { scrub, config, now } = node;
   if (scrub.reportAt === null || now.mono < scrub.reportAt) return;
   const counts = new Map<string, number>();
   // A tree that has failed its verification has a problem of its own.
-  for (const [path, { tree, isMissing }] of catalog.sparse)
-    if (tree === "unidentified" && !isMissing && scrub.damaged.get(path)?.isDamaged !== true)
+  for (const path of unverifiedPaths(node))
+    if (pathStateAt(node, path).kind === "unidentified")
       counts.set(keyOf(path), (counts.get(keyOf(path)) ?? 0) + 1);
   const problems = new Map<ProblemSubject, Problem>();
   for (const { key, root } of config.directories) {

@@ -43,7 +43,7 @@ export function examineUnsettledPaths(node: NodeState): void {
     }
     // A download will replace the tree. After a deletion, its client waits to learn whether there is one.
     const isArriving = pending !== null || admission.queues.has(path) || offered.has(path);
-    const isAwaited = examination.hasNewDeletion && pathStateAt(node, path) === "unknown";
+    const isAwaited = examination.hasNewDeletion && pathStateAt(node, path).kind === "unknown";
     if (
       now.mono < examination.dueAt ||
       isRescanning(node.directories, keyOf(path)) ||

@@ -36,7 +36,7 @@ import {
 } from "../../../storage/staging/stage-size.ts";
 import { usageOf } from "./free-space-monitor.ts";
 import type { DiskResult, DiskValue } from "../../../storage/disk-results.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { versionFor } from "../../state/path-state.ts";
 
 type PreparedStage = Extract<DiskValue, { kind: "stage" }>;
 
@@ -217,7 +217,7 @@ export function reserveSpace(
   };
   const need = sumOf(written, content, copies);
   const { available, urgentLimit, capacity } = availableSpaceIn(node, root);
-  const isRepair = heldVersionAt(node, path)?.image === pending.image;
+  const isRepair = versionFor(node, path, "hold")?.image === pending.image;
   const isUrgent = isRepair || index.totalBytes < (stage.replacedBytes ?? 0);
   // A version that needs space only for directories may use the reserve, so that a full disk does not block it.
   const mayUseReserve = isUrgent || need.bytes === (stage.directoryBytes ?? 0);

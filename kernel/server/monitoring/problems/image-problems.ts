@@ -10,7 +10,6 @@ import {
   withFurtherFaults,
 } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
-import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import {
   type Address,
@@ -40,6 +39,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { setProblem, type StartFinding, replaceProblems } from "../../state/monitoring/problems.ts";
 import type { ImageLocation } from "../../../storage/disk-requests.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
+import { headVersionAt } from "../../state/path-state.ts";
 
 export function missingImagesSubject(key: string): ProblemSubject {
   return `images of ${key}`;
@@ -266,8 +266,8 @@ const BACKOFF_MAX_MS = 120_000;
  * Returns true if the image is already stored or pending, so that only an extra signature was rejected, which is
  * harmless.
  */
-function isStoredOrPending({ catalog }: NodeState, path: VPath, { image }: Upload["version"]): boolean {
-  return headOf(getEntry(catalog, path))?.image === image;
+function isStoredOrPending(node: NodeState, path: VPath, { image }: Upload["version"]): boolean {
+  return headVersionAt(node, path)?.image === image;
 }
 
 /**

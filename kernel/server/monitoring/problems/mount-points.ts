@@ -6,7 +6,6 @@
  */
 import { type Problem, problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import type { ProblemSubject } from "../../../boundary/status/problem-catalog.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { DiskSpace } from "../../../boundary/event.ts";
 import { retainedAt } from "../../state/releases/history.ts";
@@ -21,6 +20,7 @@ import {
 } from "../../../storage/io/on-disk-names.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../../../core/base/text.ts";
 import { replaceProblems } from "../../state/monitoring/problems.ts";
+import { expectedVersionAt } from "../../state/path-state.ts";
 
 const SUBJECT_PREFIX = "mount in ";
 const NAMED_MOUNTS_MAX = 3;
@@ -72,7 +72,7 @@ function imageContaining(
   const text = names.length < numLevels ? null : textOfByteString(names.join("/") as ByteString);
   const path = text === null ? null : parseVPath(`/${key}/${text}`);
   if (path === null) return null;
-  if (version !== null || getEntry(node.catalog, path).committed !== null) return path;
+  if (version !== null || expectedVersionAt(node, path) !== null) return path;
   const tree = byteStringOfText(nameOf(path));
   const isTree = (image: VPath, stage: string): boolean =>
     parentOf(image) === parentOf(path) && stageName(nameOf(image), stage) === tree;

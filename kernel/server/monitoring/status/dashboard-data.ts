@@ -5,26 +5,21 @@
  * `/downloading/`.
  */
 import { newerRejectedVersionAt } from "../outdated-paths.ts";
-import { basesOf, entriesOf, getEntry } from "../../../reconciliation/catalog.ts";
-import { sparseMetadataAt } from "../../../reconciliation/sparse-metadata.ts";
 import type { ConnectivityError } from "../../../boundary/status/connectivity-errors.ts";
 import { rootCausesFirst } from "../../../boundary/status/secondary-problems.ts";
 import { countServers, lastSeenAtAddress } from "../../../gossip/peer-table.ts";
-import {
-  type Address,
-  compareVPath,
-  joinVPath,
-  nameOf,
-  parentOf,
-  parseVPath,
-} from "../../../core/model/ids.ts";
+import { type Address, compareVPath, nameOf, parentOf, parseVPath } from "../../../core/model/ids.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { isOwnPeerEntry } from "../../cluster/membership/roster.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
 import { commitDelayFieldsOf, type Json, problemRows, progressOf, type ProblemRow } from "./status.ts";
+import { verifyingFieldOf } from "./history-endpoint.ts";
+import type { VersionRank } from "../../../reconciliation/version.ts";
 import { recordFieldOf } from "../../../boundary/status/record-pages.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { compareText, utf8Length } from "../../../core/base/text.ts";
+import { expectedVersionAt, pathStateAt, servedVersionAt } from "../../state/path-state.ts";
+import { countStoredPaths, knownBases, knownPathsIn } from "../../state/path-inventory.ts";
 
 const RUNNING_MAX = 20;
 const PROBLEMS_MAX = 50;
@@ -36,9 +31,9 @@ const FREE_BYTES_DIGITS = 3;
 /** Maximum number of virtual paths in one dashboard response, which keeps the response within about two megabytes. */
 export const PATHS_MAX = 10_000;
 
-/** Returns this server's summary, including the version at each of `paths` (null for unknown or invalid paths). */
+/** Returns this server's summary, including the version at each of `paths` (null unless the server is known to serve one). */
 export function overviewOf(node: NodeState, paths: readonly string[]): { readonly [key: string]: Json } {
-  const { config, catalog, gossip, runtime, membership } = node;
+  const { config, gossip, runtime, membership } = node;
   const downloads = node.downloads.running;
   const running = [...downloads.values()].toSorted((a, b) => compareVPath(a.path, b.path));
   return {
@@ -49,7 +44,7 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
     state: runtime.phase,
     zone: config.settings.zone,
     mode: config.security.mode,
-    images: catalog.committed,
+    images: countStoredPaths(node),
     free_bytes: leastFreeBytes(node),
     fetched_bytes: node.gc.transfer.fetched.bytes,
     served_bytes: node.gc.transfer.served.bytes,
@@ -111,7 +106,7 @@ export function lastSeenWallTime(
 function rejectedVersionFields(node: NodeState, text: string): readonly (readonly [string, Json])[] {
   const path = parseVPath(text);
   const rejected = path === null ? null : newerRejectedVersionAt(node, path);
-  return rejected === null ? [] : [[text, { image: rejected.image, timestamp: rfc3339(rejected.timestamp) }]];
+  return rejected === null ? [] : [[text, versionToJson(rejected)]];
 }
 
 /** Returns the addresses in the peer list that belong to this server itself. */
@@ -131,30 +126,27 @@ function connectivityErrorsOf({
 
 function versionAt(node: NodeState, text: string): Json {
   const path = parseVPath(text);
-  if (path === null || sparseMetadataAt(node.catalog.sparse, path).isMissing) return null;
-  const { committed } = getEntry(node.catalog, path);
-  return (
-    committed && {
-      image: committed.image,
-      timestamp: rfc3339(committed.timestamp),
-      ...recordFieldOf(versionAnnotationsOf(node, path, committed)),
-    }
-  );
+  const version = path && servedVersionAt(node, path);
+  if (path === null || version === null) return null;
+  return { ...versionToJson(version), ...recordFieldOf(versionAnnotationsOf(node, path, version)) };
 }
 
-/** Returns one page of committed images, ordered by base directory and name, starting after the path `after`. */
+function versionToJson({ image, timestamp }: VersionRank): { readonly [key: string]: Json } {
+  return { image, timestamp: rfc3339(timestamp) };
+}
+
+/** Returns one page of the stored paths, ordered by base directory and name, starting after the path `after`. */
 export function pathsAfter(node: NodeState, after: string): { readonly [path: string]: Json } {
   const page: [string, Json][] = [];
   const last = parseVPath(after);
   const lastBase = last === null ? null : parentOf(last);
-  for (const base of basesOf(node.catalog)) {
+  for (const base of knownBases(node)) {
     if (lastBase !== null && compareVPath(base, lastBase) < 0) continue;
-    for (const [name, { committed }] of entriesOf(node.catalog, base)) {
-      const path = joinVPath(base, name);
-      if (path === null || committed === null || sparseMetadataAt(node.catalog.sparse, path).isMissing)
-        continue;
+    for (const path of knownPathsIn(node, base)) {
       if (last !== null && base === lastBase && compareText(nameOf(path), nameOf(last)) <= 0) continue;
-      page.push([path, { image: committed.image, timestamp: rfc3339(committed.timestamp) }]);
+      const version = expectedVersionAt(node, path);
+      if (version === null || pathStateAt(node, path).kind === "missing") continue;
+      page.push([path, { ...versionToJson(version), ...verifyingFieldOf(node, path) }]);
       if (page.length === PATHS_MAX) return Object.fromEntries(page);
     }
   }

@@ -10,9 +10,11 @@ import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
 import { pathsServedElsewhere } from "../../maintenance/scrub/missing-paths.ts";
 import { unavailableDirectories } from "../../maintenance/scrub/unmounted-volumes.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { pathStateAt, treeHealthOf } from "../../state/path-state.ts";
 import { joinObstacleOf } from "../../replication/anti-entropy/join.ts";
+import { mayBeVerifiedElsewhere } from "../../replication/anti-entropy/verified-copies.ts";
 import { STARTING_SERVICES } from "../../../boundary/systemd.ts";
+import { countStoredPaths, unverifiedPaths } from "../../state/path-inventory.ts";
 
 export type Health = {
   readonly ok: boolean;
@@ -22,6 +24,12 @@ export type Health = {
 };
 
 const NAMED_PATHS_MAX = 20;
+
+const VERIFIED_ELSEWHERE =
+  "verifying: this server may have the files of another version, so use the other servers";
+/** Doubtful files are better than none, and every server has them after the restore of a whole cluster. */
+const VERIFIED_NOWHERE =
+  "verifying: this server may have the files of another version, but no reachable server has a verified copy";
 
 const REASONS: Readonly<Record<NodeState["runtime"]["phase"], string>> = {
   starting: "the server is starting: scanning its disks",
@@ -58,7 +66,7 @@ export function caughtUpWith(node: NodeState, query: string): Health {
   }
   const health = caughtUp(node, scope);
   const isAbsent = (path: VPath): boolean =>
-    typeof directoryFor(node.config, path) !== "string" && heldVersionAt(node, path) === null;
+    typeof directoryFor(node.config, path) !== "string" && treeHealthOf(pathStateAt(node, path)) === null;
   return health.ok && scope.some(isAbsent)
     ? { ok: false, reason: "missing files: this server has no version of a requested path" }
     : health;
@@ -75,22 +83,35 @@ export function caughtUp(node: NodeState, scope: readonly VPath[] | null = null)
   const lacking = pathsServedElsewhere(node)
     .filter(matters)
     .map((path) => ({ path, cause: "its files are missing" }));
-  const rejected = [...lacking, ...rejectedPathsOf(node).filter(({ path }) => matters(path))];
+  const unverified = unverifiedPaths(node).filter(matters);
+  const rejected = [
+    ...lacking,
+    ...unverified.map((path) => unverifiedRowOf(node, path)),
+    ...rejectedPathsOf(node).filter(({ path }) => matters(path)),
+  ];
   const details = rejected.length === 0 ? {} : { rejected };
   const { isDone, awaited } = node.antiEntropy.catchUp;
   if (isDone || (scope !== null && awaited !== null && ![...awaited].some(matters))) {
     const reason = "missing files: other servers have paths that this server has lost";
     if (lacking.length > 0) return { ok: false, reason, ...details };
+    if (unverified.some((path) => mayBeVerifiedElsewhere(node, path)))
+      return { ok: false, reason: VERIFIED_ELSEWHERE, ...details };
     const obstacle = joinObstacleOf(node, scope && matters);
-    return {
-      ...(obstacle === null ? ready : { ok: false, reason: STARTING_SERVICES + obstacle }),
-      ...details,
-    };
+    if (obstacle !== null) return { ok: false, reason: STARTING_SERVICES + obstacle, ...details };
+    return { ok: true, reason: unverified.length === 0 ? ready.reason : VERIFIED_NOWHERE, ...details };
   }
   return {
     ok: false,
     reason: `catching up: ${catchUpObstacleOf(node) ?? "comparing with the other servers"}`,
     ...details,
+  };
+}
+
+function unverifiedRowOf(node: NodeState, path: VPath): RejectedPath {
+  const isReplaced = pathStateAt(node, path).kind === "replaced";
+  return {
+    path,
+    cause: isReplaced ? "its files are not those of its version" : "its files are being verified",
   };
 }
 
@@ -109,9 +130,12 @@ function printable(path: string): string {
 }
 
 /** Formats a one-line summary of the server's state for `systemctl status`. */
-export function formatHealthSummary({ runtime: { phase }, catalog, downloads, problems }: NodeState): string {
+export function formatHealthSummary(node: NodeState): string {
+  const { downloads, problems } = node;
+  const { phase } = node.runtime;
   if (phase !== "running") return REASONS[phase].replace(/^the server is /, "");
   const downloadsText = downloads.running.size === 0 ? "" : `, downloading ${downloads.running.size}`;
   const problemsText = problems.list.size === 0 ? "" : `; problems: ${problems.list.size}, see /status/`;
-  return `${catalog.committed} ${catalog.committed === 1 ? "path" : "paths"}${downloadsText}${problemsText}`;
+  const paths = countStoredPaths(node);
+  return `${paths} ${paths === 1 ? "path" : "paths"}${downloadsText}${problemsText}`;
 }

@@ -6,7 +6,6 @@ import { roleAt, originAt, stepAt } from "../../../reconciliation/logged-version
 import type { VersionRole } from "../../../reconciliation/version-role.ts";
 import { hasAfterHookFailed } from "../../state/releases/hooks.ts";
 import { newerRejectedVersionAt } from "../outdated-paths.ts";
-import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
 import { settingsOf } from "../../../boundary/config.ts";
 import { keyOf, levelOf, parseImageId, type VPath } from "../../../core/model/ids.ts";
@@ -28,7 +27,7 @@ import type { Version, VersionRank } from "../../../reconciliation/version.ts";
 import { lastAcceptedFieldOf, pathRulesFieldOf, type PathRulesJson } from "../../records/log-endpoint.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { retainedAt, type RetainedVersion, unchangedSince } from "../../state/releases/history.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { expectedVersionAt, headVersionAt, isUnverifiedAt, pathStateAt } from "../../state/path-state.ts";
 import type { StepBuilds } from "../../../core/model/origin.ts";
 import { type HookRecord, liveHookRecordOf, retainedHookRecordOf } from "../../state/releases/hook-record.ts";
 
@@ -50,6 +49,8 @@ export type HistoryPage = {
 export type HistoryRow = {
   readonly image: string;
   readonly state: "present" | "kept";
+  /** Set while the files of the present version may be those of another. */
+  readonly verifying?: true;
   /** True if the version was rolled back, by a user or by a failed canary release. */
   readonly taken_back: boolean;
   /** True if this server's `after` hook failed for the version. */
@@ -89,9 +90,9 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const path = paths.find((each) => isKnown(node, each)) ?? paths.at(-1);
   const directory = node.config.directories.find(({ key }) => path !== undefined && key === keyOf(path));
   if (path === undefined || directory?.numLevels !== levelOf(path)) return null;
-  const { committed } = getEntry(node.catalog, path);
+  const committed = expectedVersionAt(node, path);
   const refused = newerRejectedVersionAt(node, path);
-  const isOnDisk = committed !== null && heldVersionAt(node, path) !== null;
+  const isOnDisk = committed !== null && pathStateAt(node, path).kind !== "missing";
   const ageOf = (time = node.runtime.startedAt): number => Math.max(0, Math.floor(node.now.mono - time));
   const log = logAt(node.records, path);
   const recordOf = (version: VersionRank): Pick<HistoryRow, "record" | "role" | "origin" | "step"> => {
@@ -121,7 +122,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
     path,
     keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,
     versions: [
-      ...(isOnDisk ? [currentRowOf(committed)] : []),
+      ...(isOnDisk ? [{ ...currentRowOf(committed), ...verifyingFieldOf(node, path) }] : []),
       ...retainedAt(node.history, path).map((each) => ({
         ...rowOf(each, "kept", each.hasFailed === true),
         ...recordOf(each.version),
@@ -137,12 +138,17 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   };
 }
 
+/** Marks an expected version whose tree may hold other files, so that no client vouches for it. */
+export function verifyingFieldOf(node: NodeState, path: VPath): { readonly verifying?: true } {
+  return isUnverifiedAt(node, path) ? { verifying: true } : {};
+}
+
 function passedFieldOf(record: HookRecord | null): Pick<HistoryRow, "after_passed"> {
   return record?.passed === undefined ? {} : { after_passed: record.passed };
 }
 
 function isKnown(node: NodeState, path: VPath): boolean {
-  const hasImage = headOf(getEntry(node.catalog, path)) !== null;
+  const hasImage = headVersionAt(node, path) !== null;
   return hasImage || retainedAt(node.history, path).length > 0 || newerRejectedVersionAt(node, path) !== null;
 }
 

@@ -11,13 +11,13 @@ import { countSockets } from "../../../rpc/stream-acceptor.ts";
 import { countByKind } from "../../../boundary/status/problem-catalog.ts";
 import { tallyVoters } from "../../replication/votes/majority-health.ts";
 import { outdatedPaths } from "../outdated-paths.ts";
-import type { Catalog } from "../../../reconciliation/catalog.ts";
 import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
 import { countServers } from "../../../gossip/peer-table.ts";
 import { keyOf } from "../../../core/model/ids.ts";
 import { silentPeerEntries } from "../../cluster/membership/roster.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { isStalled } from "../stalls/stalled-downloads.ts";
+import { countStoredPaths, newestSigningTimes } from "../../state/path-inventory.ts";
 
 export type MetricSample = { readonly labels: Readonly<Record<string, string>>; readonly value: number };
 export type Metric = {
@@ -28,7 +28,7 @@ export type Metric = {
 };
 
 export function metricsOf(node: NodeState): readonly Metric[] {
-  const { catalog, receipts } = node;
+  const { receipts } = node;
   const { view } = node.gossip;
   const { transfer, transferAtStart: before } = node.gc;
   const downloads = [...node.downloads.running.values()];
@@ -46,7 +46,7 @@ export function metricsOf(node: NodeState): readonly Metric[] {
     ...tallyVoters(node, key),
   }));
   return [
-    gauge("ciruela_images", "Complete versions on this server, one per path.", catalog.committed),
+    gauge("ciruela_images", "Complete versions on this server, one per path.", countStoredPaths(node)),
     gauge("ciruela_downloads", "Versions that this server is downloading.", downloads.length),
     gauge(
       "ciruela_stalled_downloads",
@@ -133,9 +133,9 @@ export function counter(name: string, help: string, value: MetricValue): Metric 
 /**
  * Returns each directory's newest signing time in seconds. Servers that have the same images report the same values.
  */
-function lastChangeSamples({ config, catalog }: NodeState): readonly MetricSample[] {
-  const newest = newestByKey(catalog);
-  return config.directories.map(({ key }) => ({
+function lastChangeSamples(node: NodeState): readonly MetricSample[] {
+  const newest = newestSigningTimes(node);
+  return node.config.directories.map(({ key }) => ({
     labels: { directory: `/${key}` },
     value: (newest.get(key) ?? 0) / 1_000,
   }));
@@ -148,19 +148,6 @@ function outdatedPathSamples(node: NodeState): readonly MetricSample[] {
     labels: { directory: `/${key}` },
     value: counts.get(key) ?? 0,
   }));
-}
-
-/** Returns the signing time (Unix time in ms) of the newest committed version in each configured directory. */
-function newestByKey({ bases }: Catalog): ReadonlyMap<string, number> {
-  const out = new Map<string, number>();
-  for (const [base, { entries }] of bases) {
-    const key = keyOf(base);
-    let newest = out.get(key) ?? 0;
-    for (const { committed } of entries.values())
-      if (committed !== null && committed.timestamp > newest) newest = committed.timestamp;
-    out.set(key, newest);
-  }
-  return out;
 }
 
 /** Formats metrics in the Prometheus text exposition format. */

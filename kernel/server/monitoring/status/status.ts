@@ -8,7 +8,6 @@
 import type { Problem } from "../../../boundary/status/problem-codes/catalog.ts";
 import { countSockets } from "../../../rpc/stream-acceptor.ts";
 import { rfc3339 } from "../../../core/base/rfc3339.ts";
-import { entriesOf, getEntry, headOf, advertisedHeadAt } from "../../../reconciliation/catalog.ts";
 import { awaitedServers, canaryOf, canaryStepOf } from "../../releases/canary/commit-gate.ts";
 import { countSlots } from "../../../block-scheduling/blocks/block-states.ts";
 import { DIAGNOSTICS_ROUTE } from "../../../boundary/status/diagnostics-page.ts";
@@ -18,8 +17,15 @@ import { metricsOf } from "./metrics.ts";
 import { type Download, progressMask, incomingVersionOf } from "../../../block-scheduling/download-state.ts";
 import { recentUnlistedSenders } from "../../../gossip/address-aliases.ts";
 import { countServers, lastSeenAtAddress, peersOf } from "../../../gossip/peer-table.ts";
-import { historyPage, signaturesOf } from "./history-endpoint.ts";
-import { type Address, type VPath, compareVPath, keyOf, parseVPath } from "../../../core/model/ids.ts";
+import { historyPage, signaturesOf, verifyingFieldOf } from "./history-endpoint.ts";
+import {
+  type Address,
+  type VPath,
+  compareVPath,
+  keyOf,
+  nameOf,
+  parseVPath,
+} from "../../../core/model/ids.ts";
 import { deletedImages } from "../../cluster/membership/legacy-downloads.ts";
 import { formatWallTime } from "../../cluster/membership/failure-detector.ts";
 import { silentPeerEntries } from "../../cluster/membership/roster.ts";
@@ -44,8 +50,15 @@ import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";
 import { CONFIRMATION_ROUTE } from "../../../boundary/status/relay.ts";
 import { confirmationPage } from "../../replication/serving/confirmation.ts";
 import type { Version } from "../../../reconciliation/version.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
-import { pathStateAt } from "../../state/path-state.ts";
+import {
+  expectedVersionAt,
+  headVersionAt,
+  listedVersionAt,
+  pathStateAt,
+  pendingVersionAt,
+  servedVersionAt,
+} from "../../state/path-state.ts";
+import { countPathsIn, countStoredPaths, knownPaths, knownPathsIn } from "../../state/path-inventory.ts";
 
 export { keysAcceptedFromPeers } from "./diagnostics.ts";
 export { type Health, formatHealth, formatHealthSummary } from "./health.ts";
@@ -127,7 +140,7 @@ function indexPage(): Json {
 }
 
 function summaryPage(node: NodeState): Json {
-  const { config, catalog } = node;
+  const { config } = node;
   const { view } = node.gossip;
   return {
     machine_id: config.machine,
@@ -136,7 +149,7 @@ function summaryPage(node: NodeState): Json {
     state: node.runtime.phase,
     features: config.features,
     zone: config.settings.zone,
-    images: catalog.committed,
+    images: countStoredPaths(node),
     downloads: node.downloads.running.size,
     connections: countSockets(node.connections),
     peers: {
@@ -167,12 +180,12 @@ function summaryPage(node: NodeState): Json {
 /**
  * Lists the committed versions whose `after` hook is running or queued. Their receipts are delayed until it finishes.
  */
-function afterPending({ hooks, catalog }: NodeState): Json {
-  return [...hooks.persisted]
+function afterPending(node: NodeState): Json {
+  return [...node.hooks.persisted]
     .flatMap(([path, { owed }]) =>
       Array.from(new Set(owed.map(({ image }) => image)), (image) => ({ path, image })),
     )
-    .filter(({ path, image }) => getEntry(catalog, path).committed?.image === image)
+    .filter(({ path, image }) => expectedVersionAt(node, path)?.image === image)
     .toSorted((a, b) => compareVPath(a.path, b.path))
     .slice(0, AFTER_PENDING_MAX);
 }
@@ -243,7 +256,7 @@ function downloadingPage(node: NodeState): Json {
 }
 
 function downloadToJson(node: NodeState, download: Download): Json {
-  const committed = heldVersionToJson(node, download.path);
+  const committed = storedVersionToJson(node, download.path);
   const fields = { ...progressOf(node, download), committed, has_source: download.sourceLostSince === null };
   const { release } = incomingVersionOf(download);
   return { ...fields, ...commitDelayFieldsOf(node, download), ...(release && { release: release.id }) };
@@ -253,7 +266,7 @@ function downloadToJson(node: NodeState, download: Download): Json {
 function pathPage(node: NodeState, text: string): Json {
   const page = historyPage(node, text);
   if (page === null) return null;
-  const head = advertisedHeadAt(node.catalog, page.path);
+  const head = listedVersionAt(node, page.path);
   const running = [...node.downloads.running.values()].findLast(({ path }) => path === page.path);
   const download = running === undefined ? null : downloadToJson(node, running);
   return { ...page, head: head && headToJson(node, page.path, head), download };
@@ -282,21 +295,17 @@ function versionToJson(version: Version): { readonly [name: string]: Json } {
   return { image: version.image, signatures: signaturesOf(version) };
 }
 
-function heldVersionToJson(node: NodeState, path: VPath): Json {
-  const held = heldVersionAt(node, path);
-  return held === null ? null : { ...versionToJson(held), ...verifyingFieldOf(node, path) };
-}
-
-/** Marks a committed version whose tree may hold other files, so that no client vouches for it. */
-function verifyingFieldOf(node: NodeState, path: VPath): { readonly verifying?: true } {
-  return pathStateAt(node, path) === "unidentified" ? { verifying: true } : {};
+function storedVersionToJson(node: NodeState, path: VPath): Json {
+  const version = pathStateAt(node, path).kind === "missing" ? null : expectedVersionAt(node, path);
+  return version && { ...versionToJson(version), ...verifyingFieldOf(node, path) };
 }
 
 /** A pending version may never be served, so its listing entry also has the version that is. */
 function headToJson(node: NodeState, path: VPath, head: Version): { readonly [name: string]: Json } {
-  const isPending = getEntry(node.catalog, path).pending !== null;
-  const served = isPending ? { committed: heldVersionToJson(node, path) } : verifyingFieldOf(node, path);
-  return { ...versionToJson(head), ...served };
+  if (pendingVersionAt(node, path) !== null)
+    return { ...versionToJson(head), committed: storedVersionToJson(node, path) };
+  const isMissing = pathStateAt(node, path).kind === "missing";
+  return { ...versionToJson(head), ...(isMissing ? { missing: true } : verifyingFieldOf(node, path)) };
 }
 
 function baseDirsPage(node: NodeState): Json {
@@ -304,10 +313,8 @@ function baseDirsPage(node: NodeState): Json {
   for (const [base, { digest, at }] of [...node.antiEntropy.digests].toSorted(([a], [b]) =>
     compareVPath(a, b),
   )) {
-    const entries = node.catalog.bases.get(base)?.entries;
-    let running = 0;
-    for (const { pending } of entries?.values() ?? []) if (pending !== null) running += 1;
-    const scan = { hash: digest, num_subdirs: entries?.size ?? 0, num_downloading: running, last_scan: at };
+    const { known, pending } = countPathsIn(node, base);
+    const scan = { hash: digest, num_subdirs: known, num_downloading: pending, last_scan: at };
     pages.push([base, scan]);
   }
   return Object.fromEntries(pages);
@@ -331,13 +338,11 @@ function watchingPage(node: NodeState): Json {
   return [...node.receipts.paths.keys()].toSorted(compareVPath);
 }
 
-/** Lists the paths that other servers are watching, each with our committed image or "absent". */
+/** Lists the paths that other servers are watching, each with the image that we serve or "absent". */
 function watchedPage(node: NodeState): Json {
   const paths = new Set(peersOf(node.gossip.view).flatMap((peer) => [...peer.watching]));
   return Object.fromEntries(
-    [...paths]
-      .toSorted(compareVPath)
-      .map((path) => [path, getEntry(node.catalog, path).committed?.image ?? "absent"]),
+    [...paths].toSorted(compareVPath).map((path) => [path, servedVersionAt(node, path)?.image ?? "absent"]),
   );
 }
 
@@ -368,23 +373,22 @@ function listDirPage(node: NodeState, text: string): Json | null {
   const trimmed = text.endsWith("/") && text.length > 1 ? text.slice(0, -1) : text;
   const path = [trimmed, percentDecode(trimmed)]
     .map(parseVPath)
-    .find((each) => each !== null && node.catalog.bases.has(each));
+    .find((each) => each !== null && countPathsIn(node, each).known > 0);
   if (path === undefined || path === null) return null;
   const page: [string, Json][] = [];
-  for (const [name] of entriesOf(node.catalog, path)) {
-    const child = `${path}/${name}` as VPath;
-    const head = advertisedHeadAt(node.catalog, child);
-    if (head !== null) page.push([name, headToJson(node, child, head)]);
+  for (const child of knownPathsIn(node, path)) {
+    const head = listedVersionAt(node, child);
+    if (head !== null) page.push([nameOf(child), headToJson(node, child, head)]);
   }
   return Object.fromEntries(page);
 }
 
 /** Returns the same data as `/list-dir/`, but only for the given paths, with their records and any later reserved timestamp. */
 function newestPage(node: NodeState, paths: readonly VPath[]): Json {
-  const { catalog, votes } = node;
+  const { votes } = node;
   return Object.fromEntries(
     paths.flatMap((path): [VPath, Json][] => {
-      const head = headOf(getEntry(catalog, path));
+      const head = headVersionAt(node, path);
       // A deployment must be later than a deletion or an expired version too, whatever its client's clock shows.
       const removedAt = logAt(node.records, path)
         .removals.get(path)
@@ -395,7 +399,7 @@ function newestPage(node: NodeState, paths: readonly VPath[]): Json {
         removedAt ?? 0,
       );
       const reservation = reserved > head.timestamp ? { reserved: rfc3339(reserved) } : {};
-      const retention = getEntry(catalog, path).committed?.release && { retains: true };
+      const retention = expectedVersionAt(node, path)?.release && { retains: true };
       const record = recordFieldOf(versionAnnotationsOf(node, path, head));
       return [[path, { ...headToJson(node, path, head), ...reservation, ...retention, ...record }]];
     }),
@@ -406,17 +410,13 @@ function newestPage(node: NodeState, paths: readonly VPath[]): Json {
 function inventoryPage(node: NodeState, ids: readonly string[]): Json {
   const ends = new Set(ids.flatMap((id) => [id.slice(0, 8), id.slice(-8)]));
   const page = new Map<string, { paths: number; live: { path: VPath; image: string }[] }>();
-  for (const [base, { entries }] of node.catalog.bases) {
-    const row = page.get(keyOf(base)) ?? { paths: 0, live: [] };
-    page.set(keyOf(base), row);
-    for (const name of entries.keys()) {
-      const path = `${base}/${name}` as VPath;
-      if (advertisedHeadAt(node.catalog, path) !== null) row.paths += 1;
-      const image = heldVersionAt(node, path)?.image ?? "";
-      if (!ends.has(image.slice(0, 8)) && !ends.has(image.slice(-8))) continue;
-      if (row.live.filter((each) => each.image === image).length < MATCHES_MAX)
-        row.live.push({ path, image });
-    }
+  for (const path of knownPaths(node)) {
+    const row = page.get(keyOf(path)) ?? { paths: 0, live: [] };
+    page.set(keyOf(path), row);
+    if (listedVersionAt(node, path) !== null) row.paths += 1;
+    const image = servedVersionAt(node, path)?.image ?? "";
+    if (!ends.has(image.slice(0, 8)) && !ends.has(image.slice(-8))) continue;
+    if (row.live.filter((each) => each.image === image).length < MATCHES_MAX) row.live.push({ path, image });
   }
   return Object.fromEntries(page);
 }

@@ -48,9 +48,8 @@ import {
 import type { DiskResult, OldTreeFate } from "../../../storage/disk-results.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import { findLostRelease } from "../../records/lost-releases.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { servedVersionAt, versionFor } from "../../state/path-state.ts";
 import { hookRecordOf, liveHookRecordOf, runningHookRecordOf } from "../../state/releases/hook-record.ts";
-import { identifiedVersionAt } from "../../state/path-state.ts";
 import { evictLockedTrees } from "../../maintenance/gc/locked-trees.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
@@ -63,11 +62,11 @@ export function retainReplaced(node: NodeState, download: Download, oldTree: Old
     scrubFirst(node.scrub, [path]); // its files may have been linked without being read
     dropRetainedVersions(node, path, isSameImage);
   }
-  const committed = heldVersionAt(node, path);
+  const committed = versionFor(node, path, "hold");
   if (pending.release === undefined) node.history.switchedAt.delete(path);
   else if (committed?.image !== pending.image) node.history.switchedAt.set(path, node.now.mono);
   // The replaced tree may not hold the image that the catalog names, if it was restored from a backup.
-  const isTreeKnown = oldTree === "hidden" && identifiedVersionAt(node, path) !== null;
+  const isTreeKnown = oldTree === "hidden" && servedVersionAt(node, path) !== null;
   if (committed !== null && isTreeKnown && committed.image !== pending.image) {
     // A failed canary version counts as rolled back even if a newer upload, and not the pre-signed rollback, replaces
     // it.
@@ -137,7 +136,7 @@ export function retainDeleted(
 ): boolean {
   const { path, directory, version } = removal;
   if (!outlivesRemoval(node, removal, { version, isTakenBack: false })) return false;
-  if (oldTree !== "hidden" || identifiedVersionAt(node, path) === null) return false;
+  if (oldTree !== "hidden" || servedVersionAt(node, path) === null) return false;
   retain(node, path, { version, directory, stage, isTakenBack: false });
   return isRetainedStage(node.history, path, stage);
 }

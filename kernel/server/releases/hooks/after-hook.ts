@@ -6,7 +6,6 @@
  * Only `failed` counts against a version. A failure after a repair is stored in `stale`, which no rollout or rollback reads.
  */
 import { assert } from "../../../core/base/assert.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import { directoryAt } from "../../../boundary/config.ts";
 import { HOOK_SUCCESS, type HookOutcome, EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
@@ -22,7 +21,12 @@ import {
 import { type HookJob, hookReportOf } from "../../state/releases/hooks.ts";
 import { announceHookResults } from "./report-results.ts";
 import { updateHookProblem, describeHookOutcome } from "./report-failures.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import {
+  expectedVersionAt,
+  isUnverifiedAt,
+  pendingVersionAt,
+  servedVersionAt,
+} from "../../state/path-state.ts";
 import { hookRecordOf } from "../../state/releases/hook-record.ts";
 import { recordLateResult } from "../history/retained-versions.ts";
 import { noteEndedHook } from "../../state/releases/services.ts";
@@ -31,12 +35,13 @@ import { repairRecordsOf } from "./repair-hooks.ts";
 export const AFTER_HOOK_HANDLER: HookHandler<"after"> = {
   // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.
   targetOf: (node, job) =>
-    isSameOrResigned(heldVersionAt(node, job.path), job)
+    isSameOrResigned(servedVersionAt(node, job.path), job)
       ? { image: job.image, old: job.old, stage: null }
       : null,
-  /** After a restart, the repair that this hook follows may still have to switch the tree. */
+  /** After a restart, the tree may be another version, or the repair that this hook follows may still have to switch it. */
   mustWait: (node, job) =>
-    job.repair !== undefined && getEntry(node.catalog, job.path).pending?.image === job.image,
+    isUnverifiedAt(node, job.path) ||
+    (job.repair !== undefined && pendingVersionAt(node, job.path)?.image === job.image),
   onFinish: finishAfterHook,
 };
 
@@ -46,7 +51,7 @@ function finishAfterHook(node: NodeState, job: HookJob<"after">, outcome: HookOu
   const failure = succeeded ? null : { timestamp, image, why: describeHookOutcome(outcome) };
   const isRepair = job.repair !== undefined;
   const before = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
-  const { committed } = getEntry(node.catalog, path);
+  const committed = expectedVersionAt(node, path);
   // A rollback's services may fail before the hook of the replaced version ends.
   const isLaterFailure =
     isSameOrResigned(committed, before.failed ?? job) && (before.failed?.timestamp ?? 0) > timestamp;

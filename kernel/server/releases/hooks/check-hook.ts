@@ -5,7 +5,6 @@
  *                                 \-> rejection persisted -> download aborted
  */
 import { canaryAllowsCommit } from "../canary/commit-gate.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import {
   CHECK_FAILED,
@@ -29,11 +28,12 @@ import { gossipRejections } from "./report-results.ts";
 import { describeHookOutcome, updateHookProblem } from "./report-failures.ts";
 import { commitHeldDownload } from "../../../block-scheduling/stage-lifecycle.ts";
 import { runScheduler } from "../../replication/downloads/downloads.ts";
+import { expectedVersionAt } from "../../state/path-state.ts";
 
 export const CHECK_HOOK_HANDLER: HookHandler<"check"> = {
   targetOf(node, job) {
     const image = downloadAwaitingCheck(node, job)?.pending.image;
-    const old = getEntry(node.catalog, job.path).committed?.image ?? null;
+    const old = expectedVersionAt(node, job.path)?.image ?? null;
     return image === undefined ? null : { image, old, stage: job.stage };
   },
   /** In a canary release, the `check` hook waits until the servers in earlier steps have succeeded. */
@@ -65,8 +65,8 @@ export const CHECK_HOOK_HANDLER: HookHandler<"check"> = {
 };
 
 /** A repair is held only until the directory's hook state has been read. */
-function isRepair({ catalog }: NodeState, { path, pending }: Download): boolean {
-  return getEntry(catalog, path).committed?.image === pending.image;
+function isRepair(node: NodeState, { path, pending }: Download): boolean {
+  return expectedVersionAt(node, path)?.image === pending.image;
 }
 
 /** Returns the download that is waiting for this `check` hook, or null if it has ended. */

@@ -7,7 +7,6 @@
  */
 import { hasHookStarted, hookSettingsAt, isHookStateLoaded } from "../../state/releases/hooks.ts";
 import { canaryOf } from "../canary/commit-gate.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import { type DirectoryConfig, directoryAt } from "../../../boundary/config.ts";
 import {
@@ -32,7 +31,7 @@ import {
 } from "../../../core/model/hook-report.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import { buildHookRecordOf, hookRecordOf } from "../../state/releases/hook-record.ts";
-import { identifiedVersionAt } from "../../state/path-state.ts";
+import { expectedVersionAt, servedVersionAt } from "../../state/path-state.ts";
 import { isRollbackAt } from "./rollbacks.ts";
 import { hookStateForRepair, repairRecordsOf, withRepairHook } from "./repair-hooks.ts";
 import type { OldTreeFate } from "../../../storage/disk-results.ts";
@@ -51,7 +50,7 @@ export function hookStateForCommit(
   const { path } = download;
   const pending = incomingVersionOf(download);
   const before = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
-  const { committed } = getEntry(node.catalog, path);
+  const committed = expectedVersionAt(node, path);
   const { timestamp, image } = pending;
   const stillPending = before.owed.filter((each) => isSameOrResigned(committed, each));
   const isSameImage = committed?.image === image;
@@ -65,7 +64,7 @@ export function hookStateForCommit(
     before.failed === null &&
     before.stale === undefined &&
     oldTree === "hidden" &&
-    identifiedVersionAt(node, path) !== null;
+    servedVersionAt(node, path) !== null;
   const needsHook = isNew && hasHook && !(isSameRelease && isSettled);
   const lastRun = before.notified === undefined || before.notified === image ? replaced : before.notified;
   // If the previous version's `after` hook has not started, it is skipped. The new version's hook must then also be
@@ -151,7 +150,7 @@ function hasStarted({ hooks }: NodeState, path: VPath, pendingHook: PendingAfter
 export function mustHoldBeforeCommit(node: NodeState, { path, pending }: Download): boolean {
   // Wait until the stored hook state has been read, because this version's commit would overwrite it.
   if (!isHookStateLoaded(node, path)) return true;
-  if (getEntry(node.catalog, path).committed?.image === pending.image) return false;
+  if (expectedVersionAt(node, path)?.image === pending.image) return false;
   return hookSettingsAt(node, path).check !== null || canaryOf(node, path, pending) !== null;
 }
 

@@ -6,7 +6,6 @@
  * Pending hooks and rejections are persisted, so that a restart reruns interrupted hooks but not finished ones.
  * Receipts for a version are sent only after its hooks have finished.
  */
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import { DEFAULT_SETTLE_MS, directoryAt, type UnitAction } from "../../../boundary/config.ts";
 import type { HookEvent } from "../../../core/model/hook-events.ts";
 import { HOOK_SUCCESS, type HookOutcome } from "../../../core/model/hook-report.ts";
@@ -37,6 +36,7 @@ import {
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { noteEndedHook } from "../../state/releases/services.ts";
 import { finishServiceChecks } from "./service-checks.ts";
+import { expectedVersionAt, pathStateAt } from "../../state/path-state.ts";
 
 const HANDLERS: { readonly [Event in HookEvent]: HookHandler<Event> } = {
   check: CHECK_HOOK_HANDLER,
@@ -53,7 +53,7 @@ export function runHooks(node: NodeState): void {
   for (const running of hooks.running) {
     const outcome = running.phase === "services" ? (running.request?.outcome ?? null) : null;
     // A running commit may already have switched the tree, and only its result tells whether it has overtaken the hook.
-    if (outcome === null || getEntry(node.catalog, running.job.path).work === "committing") continue;
+    if (outcome === null || pathStateAt(node, running.job.path).activity === "committing") continue;
     running.hasActed = true;
     if (outcome.kind === "ok") proceed(node, running);
     else if (running.wasRepaired && !running.isOvertaken) {
@@ -191,7 +191,7 @@ function hookSubjectOf(node: NodeState, job: HookJob): HookSubject | null {
   const target = handlerOf(job).targetOf(node, job);
   if (root === undefined || target === null) return null;
   const download = target.stage === null ? undefined : node.downloads.running.get(path);
-  const version = download?.pending ?? getEntry(node.catalog, path).committed;
+  const version = download?.pending ?? expectedVersionAt(node, path);
   const annotations = version && versionAnnotationsOf(node, path, version);
   return { place: { path, root }, ...target, ...(annotations && { annotations }) };
 }

@@ -7,7 +7,6 @@ import {
   problemOf,
   withFurtherFaults,
 } from "../../../boundary/status/problem-codes/catalog.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import type { HookOutcome } from "../../../core/model/hook-report.ts";
 import { parentOf, type VPath } from "../../../core/model/ids.ts";
@@ -18,6 +17,7 @@ import { reportExpiringProblem } from "../../monitoring/problems/expiring-proble
 import { deletionTimeOf } from "../../records/removal-rules.ts";
 import { invalidateReconciledBase } from "../../state/replication/anti-entropy.ts";
 import { logAt } from "../../state/replication/records.ts";
+import { expectedVersionAt } from "../../state/path-state.ts";
 
 /** Maximum number of lines of hook output quoted in a problem message. The log and clients receive more lines. */
 const OUTPUT_LINES_MAX = 2;
@@ -26,7 +26,7 @@ const OUTPUT_CHARACTERS_MAX = 300;
 /** Derives the hook problem of a path from the persisted hook state, and a rejection that has not been persisted. */
 export function updateHookProblem(node: NodeState, path: VPath, unsaved?: HookFailureRecord): void {
   const { refused, failed, stale } = node.hooks.persisted.get(path) ?? EMPTY_HOOK_STATE;
-  const { committed } = getEntry(node.catalog, path);
+  const committed = expectedVersionAt(node, path);
   const isNewer = refused !== null && (committed === null || compareVersions(refused, committed) > 0);
   const isObsolete = isNewer && isRejectionObsolete(node, path, refused);
   const isLive = failed !== null && failed.image === committed?.image;
@@ -48,7 +48,7 @@ export function updateHookProblem(node: NodeState, path: VPath, unsaved?: HookFa
  */
 export function isRejectionObsolete(node: NodeState, path: VPath, { timestamp }: VersionRank): boolean {
   const removals = logAt(node.records, path).removals.get(path);
-  if (removals === undefined || getEntry(node.catalog, path).committed !== null) return false;
+  if (removals === undefined || expectedVersionAt(node, path) !== null) return false;
   return (
     timestamp <= (deletionTimeOf(node, path) ?? -1) ||
     removals.some(({ statement: { expires = Infinity } }) => timestamp <= expires && expires <= node.now.wall)

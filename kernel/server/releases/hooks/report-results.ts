@@ -1,12 +1,11 @@
 /** Sends hook results to clients that wait for an image on this server, and to peers on which clients are waiting. */
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import { supportsFeature } from "../../../core/features/feature.ts";
 import { watchersOf } from "../../../gossip/peer-activity.ts";
 import { type ImageId, keyOf, type VPath } from "../../../core/model/ids.ts";
 import { isRollbackAt } from "./rollbacks.ts";
 import { canaryOf } from "../canary/commit-gate.ts";
 import { isHalted } from "../../state/releases/halted-rollouts.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { expectedVersionAt, imageFor, pendingVersionAt } from "../../state/path-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { delayFieldOf, notifyAborted, sendReceipts } from "../../replication/receipts/receipts.ts";
 import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
@@ -39,7 +38,8 @@ export function resumeReceipts(node: NodeState, key: string): void {
 
 /** Returns true if the live version was stopped during its `after` hook. The receipt of a failed hook reports that failure instead. */
 function isCancelledByUser(node: NodeState, path: VPath): boolean {
-  const { committed, pending } = getEntry(node.catalog, path);
+  const committed = expectedVersionAt(node, path);
+  const pending = pendingVersionAt(node, path);
   if (committed === null || hasAfterHookFailed(node, path, committed)) return false;
   if (isHalted(node, path, committed)) return true;
   const hasRolloutFailed = (canaryOf(node, path, committed)?.failed ?? null) !== null;
@@ -48,7 +48,7 @@ function isCancelledByUser(node: NodeState, path: VPath): boolean {
 
 export function completeMessageOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {
   const report = hookReportOf(node, path, image);
-  const { committed } = getEntry(node.catalog, path);
+  const committed = expectedVersionAt(node, path);
   const hooks = report && { hooks: truncateReport(report) };
   const version = committed && { timestamp: committed.timestamp, ...delayFieldOf(node, path) };
   const { addedFiles } = removedFieldsOf(node, path);
@@ -89,7 +89,8 @@ function failureReasonOf(
   path: VPath,
   { image, report, rejectionReason }: VersionHookReport,
 ): string | null {
-  const { committed, pending } = getEntry(node.catalog, path);
+  const committed = expectedVersionAt(node, path);
+  const pending = pendingVersionAt(node, path);
   if (committed?.image === image || pending?.image === image) return null;
   return report.after === "failed" ? AFTER_FAILED : rejectionReason;
 }

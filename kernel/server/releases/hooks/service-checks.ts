@@ -7,12 +7,12 @@
 import { DEFAULT_SETTLE_MS } from "../../../boundary/config.ts";
 import { EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
 import type { VPath } from "../../../core/model/ids.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { hookReportOf, hookSettingsAt } from "../../state/releases/hooks.ts";
 import { requestUnitAction } from "../services/scheduler.ts";
 import { storeHookReport } from "./persistent-state.ts";
 import { announceHookResults } from "./report-results.ts";
+import { expectedVersionAt, pathStateAt } from "../../state/path-state.ts";
 
 export function beginServiceCheck(node: NodeState, path: VPath): void {
   const { hooks } = node;
@@ -26,16 +26,17 @@ export function beginServiceCheck(node: NodeState, path: VPath): void {
 }
 
 /** Returns true if the receipt has to report a pending or failed run of the hook instead. */
-function hasOwnResult({ hooks, catalog }: NodeState, path: VPath): boolean {
-  const { owed = [], failed, stale } = hooks.persisted.get(path) ?? {};
-  const { committed } = getEntry(catalog, path);
+function hasOwnResult(node: NodeState, path: VPath): boolean {
+  const { owed = [], failed, stale } = node.hooks.persisted.get(path) ?? {};
+  const committed = expectedVersionAt(node, path);
   return [...owed, failed, stale].some((each) => each && each.image === committed?.image);
 }
 
 export function finishServiceChecks(node: NodeState): void {
   for (const [path, requests] of node.hooks.serviceChecks) {
-    const { committed, work } = getEntry(node.catalog, path);
-    if (work === "committing" || requests.some(({ outcome }) => outcome === null)) continue;
+    const committed = expectedVersionAt(node, path);
+    const { activity } = pathStateAt(node, path);
+    if (activity === "committing" || requests.some(({ outcome }) => outcome === null)) continue;
     node.hooks.serviceChecks.delete(path);
     if (committed === null) continue;
     const failure = requests.find(({ outcome }) => outcome?.kind !== "ok")?.outcome;

@@ -2,7 +2,6 @@
 import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { EMPTY_HOOK_REPORT } from "../../../core/model/hook-report.ts";
 import { compareVPath, keyOf } from "../../../core/model/ids.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { noteFailedVersion } from "../../monitoring/problems/failed-versions.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
@@ -23,6 +22,7 @@ import {
 } from "./persistent-state.ts";
 import { updateHookProblem } from "./report-failures.ts";
 import { announceHookResults } from "./report-results.ts";
+import { expectedVersionAt } from "../../state/path-state.ts";
 
 /** Loads the persisted hook state of directories for which it is not yet known. Called once per gossip round. */
 export function loadHookStates(node: NodeState): void {
@@ -49,7 +49,7 @@ export function handleHookStatesLoaded(
   node.hooks.loadStatus.set(key, "known");
   for (const { path, mark } of result.value.marks) {
     if (node.hooks.persisted.has(path)) continue; // newer state was written since the read
-    const { committed } = getEntry(node.catalog, path);
+    const committed = expectedVersionAt(node, path);
     const hookState = withoutReplacedFailure(mark, committed);
     cacheHookState(node, path, hookState);
     updateHookProblem(node, path);
@@ -66,13 +66,13 @@ export function handleHookStatesLoaded(
 /** Queues the pending `after` hooks of the images that a rescan has found, which an earlier scan could not read. */
 export function resumeAfterHooks(node: NodeState, key: string): void {
   for (const path of [...node.hooks.persisted.keys()].toSorted(compareVPath))
-    if (keyOf(path) === key) queuePendingHooks(node, path, getEntry(node.catalog, path).committed);
+    if (keyOf(path) === key) queuePendingHooks(node, path, expectedVersionAt(node, path));
 }
 
 /** Sends the receipts that were withheld from clients while the directory's hook state was loading. */
 function sendWithheldReceipts(node: NodeState, key: string): void {
   for (const path of [...node.receipts.paths.keys()].toSorted(compareVPath)) {
-    const { committed } = getEntry(node.catalog, path);
+    const committed = expectedVersionAt(node, path);
     if (keyOf(path) === key && committed !== null) announceHookResults(node, path, committed.image);
   }
 }

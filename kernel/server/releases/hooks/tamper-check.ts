@@ -3,7 +3,6 @@
  * retried. Its unchanged files are hard-linked to live images, so those images are verified immediately and repaired if
  * damaged.
  */
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { HookOutcome } from "../../../core/model/hook-report.ts";
 import { runRepairs } from "../../maintenance/scrub/repairs.ts";
@@ -19,6 +18,7 @@ import { formatFileList } from "../../../storage/io/error-messages.ts";
 import type { ByteString } from "../../../core/base/text.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { finishCheckHook, downloadAwaitingCheck } from "./check-hook.ts";
+import { expectedVersionAt } from "../../state/path-state.ts";
 
 export function handleStageScan(
   node: NodeState,
@@ -53,7 +53,7 @@ function scanLinkedImages(node: NodeState, download: Download, since: number): v
   const { path, pending, reuse, directory } = download;
   const first = Math.min(since, pending.timestamp);
   for (const each of new Set([path, ...reuse.map((source) => source.path)])) {
-    const image = getEntry(node.catalog, each).committed?.image;
+    const image = expectedVersionAt(node, each)?.image;
     if (image === undefined) continue;
     const place = { path: each, root: directory.root };
     const request = { kind: "find_written", place, image, stage: null, since: first } as const;
@@ -72,7 +72,7 @@ export function handleLinkedImageScan(
     return scrubFirst(node.scrub, [path]);
   }
   const files = result.value.kind === "written" ? result.value.files : [];
-  if (files.length === 0 || getEntry(node.catalog, path).committed?.image !== image) return;
+  if (files.length === 0 || expectedVersionAt(node, path)?.image !== image) return;
   const wrong = `the \`check\` hook modified ${formatFileList(files)}`;
   markDamaged(node, path, { wrong, isFromHook: true });
   runRepairs(node);

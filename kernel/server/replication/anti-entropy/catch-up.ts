@@ -25,8 +25,7 @@ import {
   type VPath,
 } from "../../../core/model/ids.ts";
 import type { PeerListEntry } from "../../../gossip/peer-table.ts";
-import { advertisedHeadAt } from "../../../reconciliation/catalog.ts";
-import { compareVersions } from "../../../reconciliation/version.ts";
+import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import { addressesOfServers, isOwnPeerEntry } from "../../cluster/membership/roster.ts";
 import { awaitsDeletionOfTree } from "../../maintenance/scrub/unrecorded-trees.ts";
 import { awaitedServers, canaryOf } from "../../releases/canary/commit-gate.ts";
@@ -44,8 +43,9 @@ import { ownDigest } from "./digests.ts";
 import { isBaseOf } from "./download-queue.ts";
 import { isRevoked, requestPeerKeys } from "./revoked-versions.ts";
 import { requestPage } from "../../state/network-effects.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { expectedVersionAt, listedVersionAt, pathStateAt } from "../../state/path-state.ts";
 import { beginJoinIfEmpty } from "./join.ts";
+import { countStoredPaths } from "../../state/path-inventory.ts";
 
 /** Number of peers to compare with. In a larger cluster, the first to report stand for those with the same directories. */
 const COMPARED_PEERS_MAX = 8;
@@ -164,7 +164,7 @@ export function updateCatchUp(node: NodeState): void {
     if ([...addressesOfServers(node)].every(({ isDelisted }) => isDelisted))
       catchUp.comparedAt = node.now.mono;
   // A package starts the server before the operator has listed its peers, so an empty server starts again when they appear.
-  if (catchUp.isDone && node.catalog.committed === 0 && listed.size > catchUp.listedCount) {
+  if (catchUp.isDone && countStoredPaths(node) === 0 && listed.size > catchUp.listedCount) {
     catchUp.isDone = false;
     catchUp.awaited = null;
     catchUp.waitingSince = null;
@@ -181,7 +181,7 @@ export function updateCatchUp(node: NodeState): void {
       const missing = missingVersionsIn(node, base, digest);
       if (missing?.some((each) => isUnsigned(catchUp, each))) requestPeerKeys(node, address, report);
       const blocking = missing?.filter(
-        (each) => heldVersionAt(node, each.path) === null || !isRevoked(node, report, each),
+        (each) => storedVersionAt(node, each.path) === null || !isRevoked(node, report, each),
       );
       for (const { path } of blocking ?? [{ path: base }]) awaited.add(path);
       if (blocking?.length !== 0 || incomplete.has(base)) continue;
@@ -216,13 +216,14 @@ function intersect(a: ReadonlySet<VPath>, b: ReadonlySet<VPath>): ReadonlySet<VP
   return new Set([...a, ...b].filter(isInBoth));
 }
 
-/** Returns the paths that our digests count as present, although they are still downloading. */
+/** Returns the paths that our digests count as present, although they are still downloading. A repair delays nothing. */
 function downloadingPaths(node: NodeState): readonly VPath[] {
   return [...node.downloads.running.values()].flatMap(({ path, pending }) => {
     const canary = canaryOf(node, path, pending);
     const isHeldBack = canary !== null && awaitedServers(node, canary).length > 0;
-    const isServed = isHeldBack && heldVersionAt(node, path) !== null;
-    return isServed || advertisedHeadAt(node.catalog, path) === null ? [] : [path];
+    const stored = storedVersionAt(node, path);
+    const isServed = stored !== null && (isHeldBack || stored.image === pending.image);
+    return isServed || listedVersionAt(node, path) === null ? [] : [path];
   });
 }
 
@@ -266,9 +267,14 @@ function causeOf(node: NodeState, report: PeerReport, missing: MissingVersion): 
   return node.problems.list.has(`download ${path}`) ? "its download is failing: see `ciruela status`" : null;
 }
 
+/** The catch-up compares records. Whether an unverified tree fails the probe is decided in `verified-copies.ts`. */
+function storedVersionAt(node: NodeState, path: VPath): VersionRank | null {
+  return pathStateAt(node, path).kind === "missing" ? null : expectedVersionAt(node, path);
+}
+
 function hasCommitted(node: NodeState, { path, version }: MissingVersion): boolean {
   if (removalCauseOf(node, path, version) !== null) return true; // There is nothing to wait for.
-  const committed = heldVersionAt(node, path);
+  const committed = storedVersionAt(node, path);
   return committed !== null && (committed.image === version.image || compareVersions(committed, version) > 0);
 }
 
@@ -279,7 +285,7 @@ export function catchUpObstacleOf(node: NodeState, needsAllPaths = true): string
   if (needsAllPaths && [...reports.values()].some(({ unmatched }) => unmatched.size > 0))
     return "other servers have versions that this server does not have yet";
   const isDeleted = (path: VPath): boolean => {
-    const held = heldVersionAt(node, path);
+    const held = storedVersionAt(node, path);
     return held !== null && removalCauseOf(node, path, held) === "path_deleted";
   };
   if (
@@ -306,7 +312,7 @@ export function catchUpObstacleOf(node: NodeState, needsAllPaths = true): string
   if (reported >= expected || hasFullSample) return null;
   const hasMajority = 2 * (reported + 1) > expected + 1;
   const waitedMs = node.runtime.clock.mono - (waitingSince ?? node.runtime.clock.mono);
-  const hasData = node.catalog.committed > 0 && (!needsAllPaths || downloadingPaths(node).length === 0);
+  const hasData = countStoredPaths(node) > 0 && (!needsAllPaths || downloadingPaths(node).length === 0);
   if (hasData && waitedMs >= (hasMajority ? MINORITY_TIMEOUT_MS : MAJORITY_TIMEOUT_MS)) return null;
   return `${expected - reported} of the other servers have not reported their versions yet`;
 }

@@ -9,15 +9,18 @@
 import { settingsOf } from "../../../boundary/config.ts";
 import { keyOf, type VPath } from "../../../core/model/ids.ts";
 import { isUnitDown } from "../../releases/services/scheduler.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { pathStateAt, servedVersionAt } from "../../state/path-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { hasPendingHook, isHookStateLoaded } from "../../state/releases/hooks.ts";
 import { type Join, markServicesChanged, unitsOfDirectory } from "../../state/releases/services.ts";
+import { countStoredPaths } from "../../state/path-inventory.ts";
 
 /** Called when the server has scanned its disks, and whenever an empty server begins to catch up again. */
-export function beginJoinIfEmpty({ services, catalog, config, presence, directories }: NodeState): void {
+export function beginJoinIfEmpty(node: NodeState): void {
+  const { services, config, presence, directories } = node;
   // A server whose trees are missing or unreadable has had data.
-  services.isNew = catalog.committed === 0 && presence.restores.size === 0 && directories.states.size === 0;
+  services.isNew =
+    countStoredPaths(node) === 0 && presence.restores.size === 0 && directories.states.size === 0;
   if (services.join !== null || !services.isNew) return;
   if (config.directories.every(({ key }) => settingsOf(config.settings, key).after === null)) return;
   services.join = { ended: new Set(), awaited: null };
@@ -59,10 +62,12 @@ function covers(paths: ReadonlySet<string>, path: string): boolean {
 }
 
 function pathsWithFirstHook(node: NodeState, { ended }: Join): readonly VPath[] {
-  const unread = node.catalog.committed === 0 ? [] : [...node.directories.paths];
+  const unread = countStoredPaths(node) === 0 ? [] : [...node.directories.paths];
   const isPending = (path: VPath): boolean => {
-    const held = heldVersionAt(node, path);
-    return held !== null && !ended.has(path) && hasPendingHook(node, path, held.image);
+    const state = pathStateAt(node, path);
+    // The hook of a missing or replaced tree waits for a repair, which may never find a source.
+    const version = state.kind === "unidentified" ? state.expected : servedVersionAt(node, path);
+    return version !== null && !ended.has(path) && hasPendingHook(node, path, version.image);
   };
   return [
     ...unread.filter((path) => !isHookStateLoaded(node, path)),

@@ -74,7 +74,7 @@ import { logAddedFiles, trackRemovedFiles } from "../receipts/removed-files.ts";
 import { trackCommitDelay, withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
 import { markDamaged } from "../../maintenance/scrub/scrub-scheduler.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { versionFor } from "../../state/path-state.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { probePeerVersions, nonUtf8NameProblem } from "../../cluster/membership/version-detection.ts";
@@ -318,7 +318,7 @@ export function dispatchDownloadDiskResult(
 
 /** Handles a tree that is neither the committed nor the pending image, as if another program has changed it meanwhile. */
 function distrustTree(node: NodeState, path: VPath): void {
-  if (heldVersionAt(node, path) === null) return;
+  if (versionFor(node, path, "hold") === null) return;
   setTreeState(node.catalog, path, "unidentified");
   markDamaged(node, path, { wrong: "its directory changed during a failed switch" });
 }

@@ -17,7 +17,7 @@ import type { Download, DownloadDiskPurpose } from "../../../block-scheduling/do
 import type { FsCode } from "../../../storage/io/syscall-types.ts";
 import { handleFailedWrite } from "../../maintenance/space/space-reservations.ts";
 import { failCanaryOnAbort } from "../../releases/canary/commit-gate.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { imageFor } from "../../state/path-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { notifyAborted } from "../receipts/receipts.ts";
 import { sendGossip } from "../../state/network-effects.ts";

@@ -25,7 +25,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import { recordsFieldOf } from "../../records/version-records.ts";
 import { announceEpoch } from "../../state/replication/epoch-announcements.ts";
 import { peerAddressOf, sendNotification } from "../../state/network-effects.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { versionFor } from "../../state/path-state.ts";
 
 /** Maximum number of images that one connection may subscribe to. */
 const SUBSCRIPTIONS_MAX = 64;
@@ -130,7 +130,7 @@ export function handleFollow(
   const { incoming } = node.downloads.subscriptions;
   const count = [...incoming.values()].filter((each) => each.has(conn)).length;
   if (count >= SUBSCRIPTIONS_MAX) return;
-  const isComplete = heldVersionAt(node, path)?.image === image;
+  const isComplete = versionFor(node, path, "hold")?.image === image;
   if (isComplete) return sendHave(node, conn, number, image, { kind: "whole" });
   const subscribers = incoming.get(image) ?? new Map<ConnId, number>();
   subscribers.set(conn, number);

@@ -38,7 +38,7 @@ import { MASK_WHOLE } from "../../../core/wire/packets/packet-codec.ts";
 import { remainingSourceOf, sourceClientsOf } from "./orphaned-downloads.ts";
 import { probeSource } from "../../../block-scheduling/scheduler.ts";
 import { scrubSoon } from "../../maintenance/scrub/scrub-scheduler.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { imageFor } from "../../state/path-state.ts";
 
 /** How long a download may receive no data before the missing blocks are reported as a problem. */
 const REPORT_AFTER_MS = 2_000;

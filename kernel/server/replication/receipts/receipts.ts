@@ -1,6 +1,5 @@
 /** Sends receipts to clients: notifications that an image was committed or aborted, on this server or on a peer. */
 import type { ReceiptCount } from "../../../core/wire/messages/vote-types.ts";
-import { getEntry, headOf } from "../../../reconciliation/catalog.ts";
 import { type Peer, exceedsGossipFanout, mayServePath, peersOf } from "../../../gossip/peer-table.ts";
 import type { Feature } from "../../../core/features/feature.ts";
 import { HOOK_EVENTS } from "../../../core/model/hook-events.ts";
@@ -21,6 +20,7 @@ import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { sendNotification } from "../../state/network-effects.ts";
 import type { ImageRemoval } from "../../state/maintenance/retention.ts";
 import { removedFieldsOf } from "./removed-files.ts";
+import { expectedVersionAt, headVersionAt } from "../../state/path-state.ts";
 
 type ReceiptNotification = Extract<Notification, { type: "ReceivedImage" | "AbortedImage" }>;
 
@@ -92,9 +92,11 @@ export function notifyRemoved(node: NodeState, { path, version, cause }: ImageRe
 }
 
 /** Returns the field that marks the receipts of a live version whose commit `mtime-step` has delayed. */
-export function delayFieldOf({ catalog, downloads }: NodeState, path: VPath): { readonly isDelayed?: true } {
-  const { committed } = getEntry(catalog, path);
-  return committed !== null && downloads.delayed.get(path) === committed.timestamp ? { isDelayed: true } : {};
+export function delayFieldOf(node: NodeState, path: VPath): { readonly isDelayed?: true } {
+  const committed = expectedVersionAt(node, path);
+  return committed !== null && node.downloads.delayed.get(path) === committed.timestamp
+    ? { isDelayed: true }
+    : {};
 }
 
 /** The facts that only the receipt of a commit has. `isConfirmed` saves a client with `--confirm` a round trip. */
@@ -138,13 +140,9 @@ const CHEAP_WATCHES_MAX = 8;
  * Returns the watched paths to gossip. Peers repeat their receipts for these in every round, so a client with many uploads
  * would keep them busy with the finished ones. A path is left out once its clients have the receipts of all live peers.
  */
-export function gossipedWatchesOf({
-  receipts,
-  catalog,
-  gossip: { view },
-  now,
-  config,
-}: NodeState): readonly VPath[] {
+export function gossipedWatchesOf(node: NodeState): readonly VPath[] {
+  const { receipts, now, config } = node;
+  const { view } = node.gossip;
   const paths = [...receipts.paths.keys()];
   if (paths.length <= CHEAP_WATCHES_MAX) return paths;
   // In a large cluster, a live peer may send us nothing for minutes.
@@ -153,7 +151,7 @@ export function gossipedWatchesOf({
   );
   const isAwaited = (path: VPath, conn: ConnId): boolean => {
     const sent = receipts.byConn.get(conn)?.notified.get(path);
-    if (sent === undefined || sent.image !== headOf(getEntry(catalog, path))?.image) return true;
+    if (sent === undefined || sent.image !== headVersionAt(node, path)?.image) return true;
     return live.some((peer) => !sent.machines.has(peer.machine) && mayServePath(path)(peer));
   };
   return paths.filter((path) => [...(receipts.paths.get(path) ?? [])].some((conn) => isAwaited(path, conn)));
@@ -212,7 +210,7 @@ export function forwardRejection(
   peer: Peer,
   { path, image, timestamp, reason, hooks }: Extract<GossipMessage, { type: "Refused" }>,
 ): void {
-  const head = headOf(getEntry(node.catalog, path));
+  const head = headVersionAt(node, path);
   if (timestamp !== null && head?.image === image && head.timestamp > timestamp) return;
   const { machine, name: hostname } = peer;
   const hasRunHooks = HOOK_EVENTS.some((event) => hooks[event] !== null);

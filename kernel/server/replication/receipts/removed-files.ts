@@ -8,10 +8,10 @@ import { setNewest } from "../../../core/base/bounded-map.ts";
 import type { ByteString } from "../../../core/base/text.ts";
 import type { VPath } from "../../../core/model/ids.ts";
 import { type AddedFilesReport, ADDED_FILE_LENGTH_MAX } from "../../../core/wire/added-files.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
 import { describePath } from "../../../storage/io/syscall-types.ts";
 import { logEvent, type NodeState } from "../../state/node-state.ts";
+import { expectedVersionAt } from "../../state/path-state.ts";
 
 const PATHS_MAX = 1_000;
 
@@ -37,11 +37,11 @@ export function logAddedFiles(node: NodeState, { path, pending }: Download): voi
 
 /** Returns the fields for a receipt of the live version. A later signature of the same image removes nothing, unless it causes a repair. */
 export function removedFieldsOf(
-  { catalog, downloads }: NodeState,
+  node: NodeState,
   path: VPath,
 ): { readonly removedFiles?: number; readonly addedFiles?: AddedFilesReport } {
-  const removed = downloads.removedFiles.get(path);
-  if (removed === undefined || removed.timestamp !== getEntry(catalog, path).committed?.timestamp) return {};
+  const removed = node.downloads.removedFiles.get(path);
+  if (removed === undefined || removed.timestamp !== expectedVersionAt(node, path)?.timestamp) return {};
   const { count, added } = removed;
   return { ...(count !== undefined && { removedFiles: count }), ...(added && { addedFiles: added }) };
 }

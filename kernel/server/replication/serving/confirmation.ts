@@ -2,7 +2,7 @@
  * Decides whether a server may confirm an image to a client, either in `GetIndexAt` or at `/confirmation/PATH/`.
  */
 import { type ImageId, levelOf, parseVPath, type VPath } from "../../../core/model/ids.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { imageFor } from "../../state/path-state.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { percentDecode } from "../../../boundary/status/status-page-parser.ts";
 import { digestOfPeers } from "../../../boundary/status/peer-digest.ts";

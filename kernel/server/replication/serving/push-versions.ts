@@ -5,7 +5,8 @@
  * Nothing is sent without a request, and no version is queued: a change only marks its path. A slow client therefore costs one
  * response, and skips to the newest version. Reports are built and authorised when they are sent.
  *
- * Domain events mark a path at once. Each heartbeat marks them all, which covers changes of keys, directories and peers.
+ * Domain events mark a path at once. Each heartbeat marks them all, which covers changes of keys, directories and peers, and
+ * the end of a verification. Until then, an unverified tree has no version and counts as stuck, so the watcher adds other servers.
  */
 import { directoryFor } from "../../../boundary/config.ts";
 import { type ConnId, keyOf, levelOf, type VPath } from "../../../core/model/ids.ts";
@@ -27,7 +28,7 @@ import type { NodeState } from "../../state/node-state.ts";
 import type { WatchSession } from "../../state/releases/watchers.ts";
 import type { Requester } from "../../state/replication/serving.ts";
 import { sendErrorResponse, sendResponse } from "./send-response.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { isUnverifiedAt, servedVersionAt } from "../../state/path-state.ts";
 
 /** The first gossip round after this time sends a heartbeat. */
 const HEARTBEAT_MS = 1_500;
@@ -133,12 +134,13 @@ function flush(node: NodeState, conn: ConnId, session: WatchSession, added: read
     const directory = directories.get(key) ?? directoryReportOf(node, conn, path);
     directories.set(key, directory);
     const { report } = directory;
-    const held = report.kind === "served" ? heldVersionAt(node, path) : null;
+    const held = report.kind === "served" ? servedVersionAt(node, path) : null;
     // Each retry clears the problem for a moment, but not its log entry. A stalled rollout may have cancelled the download
     // of a version that the peers already serve.
     const isStuck =
       report.kind === "served" &&
-      (node.problems.log.logged.has(`download ${path}`) ||
+      (isUnverifiedAt(node, path) ||
+        node.problems.log.logged.has(`download ${path}`) ||
         node.problems.list.has(`versions of ${path}`) ||
         newerRejectedVersionAt(node, path) !== null);
     const fingerprint = `${isStuck} ${held?.image} ${held?.timestamp} ${directory.fingerprint}`;

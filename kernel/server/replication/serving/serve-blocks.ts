@@ -10,7 +10,7 @@ import { findHintedBlock } from "../../../core/index/blocks/location-hint.ts";
 import { readCachedBlocks } from "../../../block-scheduling/blocks/block-cache.ts";
 import { type Download, hasStored } from "../../../block-scheduling/download-state.ts";
 import { noteFailedRead } from "../../maintenance/scrub/scrub-scheduler.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { imageFor } from "../../state/path-state.ts";
 import { isRetainedStage, retainedAt } from "../../state/releases/history.ts";
 import { type ImageId, type VPath, levelOf } from "../../../core/model/ids.ts";
 import { cacheIndex, cachedIndex } from "../../../core/index/cache.ts";

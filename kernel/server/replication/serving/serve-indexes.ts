@@ -20,7 +20,7 @@ import type {
 } from "../../state/replication/serving.ts";
 import { peerSupportsNonUtf8 } from "../../cluster/membership/version-detection.ts";
 import type { DiskResult } from "../../../storage/disk-results.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { versionFor } from "../../state/path-state.ts";
 import { NOT_ON_DISK } from "../../../core/wire/messages/message-types.ts";
 import { sendFailedReceipt } from "../receipts/receipts.ts";
 
@@ -67,7 +67,7 @@ export function serveIndex(node: NodeState, requester: Requester, query: IndexQu
   // the image, and returning null would claim that the path is empty.
   if (isMissingAt(node.catalog, path) && getEntry(node.catalog, path).pending !== null)
     return sendErrorResponse(node, requester, NOT_ON_DISK);
-  const committed = heldVersionAt(node, path);
+  const committed = versionFor(node, path, "hold");
   if (committed !== null)
     return readIndex(node, { kind: "serve_index", requester, image: committed.image, query }, false);
   const hosts = hostListFor(node, requester.conn, path, { withAddresses: false });

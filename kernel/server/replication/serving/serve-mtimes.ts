@@ -1,7 +1,7 @@
 /** Serves the modification times that a version's files have on this server, for clients that display them. */
 import { directoryAt } from "../../../boundary/config.ts";
 import type { Request } from "../../../core/wire/messages/message-types.ts";
-import { imageFor } from "../../state/copy-status.ts";
+import { imageFor } from "../../state/path-state.ts";
 import { sendResponse } from "./send-response.ts";
 import { isReadFromImage } from "./serve-blocks.ts";
 import type { Requester } from "../../state/replication/serving.ts";

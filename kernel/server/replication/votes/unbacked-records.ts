@@ -17,7 +17,7 @@ import { deleteRecord, type LoadedVotes, updateVoterState } from "./persistence.
 import { isMajority, type PollSummary } from "./poll-summary.ts";
 import { isAmong } from "./lineage.ts";
 import { isActiveVoter } from "./register.ts";
-import { heldVersionAt } from "../../state/copy-status.ts";
+import { versionFor } from "../../state/path-state.ts";
 
 /** A record is kept for this long after its last reservation, whose client may still request the outcome. */
 const RECORD_AGE_MS_MIN = 60_000;
@@ -27,13 +27,13 @@ function covers(version: VersionId | null, base: VersionId | null): boolean {
 }
 
 export function holdsVersion(node: NodeState, { path, version }: PathVersion): boolean {
-  const held = heldVersionAt(node, path);
+  const held = versionFor(node, path, "hold");
   return held !== null && covers(held, version);
 }
 
 function isImageMissing(node: NodeState, { path, base }: VoteRecord): boolean {
   return (
-    !covers(heldVersionAt(node, path), base) &&
+    !covers(versionFor(node, path, "hold"), base) &&
     !covers(sparseMetadataAt(node.catalog.sparse, path).floor, base)
   );
 }

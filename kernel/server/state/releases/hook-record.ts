@@ -6,10 +6,10 @@
  */
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
-import { getEntry } from "../../../reconciliation/catalog.ts";
 import type { NodeState } from "../node-state.ts";
 import { retainedAt, type RetainedVersion } from "./history.ts";
 import { hasHookStarted } from "./hooks.ts";
+import { expectedVersionAt } from "../path-state.ts";
 
 /** `passed` is absent if it is unknown, because an older release has stored the failure. */
 export type HookRecord = { readonly passed?: boolean };
@@ -57,7 +57,7 @@ export function retainedHookRecordOf(
 
 /** Combines the records of the stored images of a build. A cancelled image does not count. */
 export function buildHookRecordOf(node: NodeState, path: VPath, build: ImageId): HookRecord {
-  const { committed } = getEntry(node.catalog, path);
+  const committed = expectedVersionAt(node, path);
   const records = [
     ...(committed !== null && releaseIdOf(committed) === build
       ? [liveHookRecordOf(node, path, committed.image)]

@@ -14,6 +14,7 @@ import {
   type VPath,
 } from "../../../core/model/ids.ts";
 import { type CatchUpState, createCatchUpState } from "./catch-up.ts";
+import { type CopySurvey, createCopySurvey } from "./copy-survey.ts";
 import type { PartialListings } from "./partial-listing.ts";
 
 /** Identifies one listing, as the string "DIGEST BASE_DIRECTORY". */
@@ -83,6 +84,7 @@ export type AntiEntropyState = {
   readonly reconciled: Map<ListingKey, ReconciledDigest>;
   readonly partialListings: PartialListings;
   readonly catchUp: CatchUpState;
+  readonly copySurvey: CopySurvey;
   /** Offers that are waiting for a download slot, newest first. */
   backlog: PeerOffer[];
   /** Paths in append-only directories where a peer has a different image. They are shown to the operator. */
@@ -117,6 +119,7 @@ export function createAntiEntropyState(): AntiEntropyState {
     reconciled: new Map(),
     partialListings: new Map(),
     catchUp: createCatchUpState(),
+    copySurvey: createCopySurvey(),
     backlog: [],
     conflicts: new Map(),
     differences: new Map(),

@@ -55,7 +55,12 @@ type DiskRefusal = {
   readonly until: MonoMs;
 };
 
-type RetryBackoff = { readonly path: VPath; readonly timestamp: number; readonly until: MonoMs };
+type RetryBackoff = {
+  readonly path: VPath;
+  readonly image: ImageId;
+  readonly timestamp: number;
+  readonly until: MonoMs;
+};
 
 /** State of the download bandwidth limiter. */
 type DownloadPacing = {

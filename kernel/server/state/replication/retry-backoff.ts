@@ -42,7 +42,7 @@ export function setRetryBackoff(
   { image, timestamp }: VersionRank,
   until: MonoMs,
 ): void {
-  backoffs.set(`${path} ${image}`, { path, timestamp, until });
+  backoffs.set(`${path} ${image}`, { path, image, timestamp, until });
 }
 
 export function isInRetryBackoff(

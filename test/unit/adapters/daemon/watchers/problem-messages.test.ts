@@ -29,7 +29,7 @@ import type { ByteString } from "../../../../../kernel/core/base/text.ts";
 import { encodeFrame } from "../../../../../kernel/core/wire/messages/frame-codec.ts";
 import { getEntry, setTreeState } from "../../../../../kernel/reconciliation/catalog.ts";
 import { setRetainedVersions } from "../../../../../kernel/server/state/releases/history.ts";
-import { noteLoggedPath } from "../../../../../kernel/server/state/path-state.ts";
+import { noteLoggedPath } from "../../../../../kernel/server/state/maintenance/examinations.ts";
 import { addRecord } from "../../../../../kernel/reconciliation/record-log.ts";
 import { noteRefusedRecord } from "../../../../../kernel/server/records/refused-removals.ts";
 import { EMPTY_HOOK_STATE } from "../../../../../kernel/core/wire/files/hook-file.ts";

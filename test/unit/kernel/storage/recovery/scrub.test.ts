@@ -93,6 +93,18 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(scrub()).toBe(null);
   });
 
+  test("a scrub that finds a difference reports whether the tree's directory is another one", () => {
+    const other = mustRun(world, "scrubbed", {
+      kind: "scrub_blocks",
+      place: locationAt(world),
+      ...fileRangesOf(index, 0, 1),
+      hashes: new Uint8Array(32),
+    });
+    expect(other).toEqual({ kind: "scrubbed", wrong: "/large has different content" });
+    replaceTreeWith({ ...TREE_SPEC, empty: "x" });
+    expect(scrubMetadata().otherRoot).toEqual({ modifiedMs: expect.any(Number) });
+  });
+
   const { link: _, ...unlinked } = TREE_SPEC;
   test.each<readonly [what: string, garden: TreeSpec, says: string]>([
     ["a changed byte", { ...TREE_SPEC, "sub/small": "smalL" }, "/sub/small has different content"],

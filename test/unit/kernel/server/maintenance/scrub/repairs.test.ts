@@ -4,7 +4,7 @@ import { getEntry } from "../../../../../../kernel/reconciliation/catalog.ts";
 import * as missing from "../../../../../../kernel/server/maintenance/scrub/missing-paths.ts";
 import * as repairs from "../../../../../../kernel/server/maintenance/scrub/repairs.ts";
 import * as scrub from "../../../../../../kernel/server/maintenance/scrub/scrub-scheduler.ts";
-import { copyStatusAt } from "../../../../../../kernel/server/state/copy-status.ts";
+import { pathStateAt, treeHealthOf } from "../../../../../../kernel/server/state/path-state.ts";
 import { addressOf, indexOf, pathOf, stateOf } from "../../../node-rig.ts";
 import { A, B, failureOf, PATH, serverWith } from "../path-conditions.ts";
 
@@ -128,7 +128,7 @@ test.each([
     missing.markReturned(node, PATH);
     repairs.runRepairs(node);
     repairs.runScrub(node);
-    expect([copyStatusAt(node, PATH).health, takeNames()]).toEqual([health, requests]);
+    expect([treeHealthOf(pathStateAt(node, PATH)) ?? "missing", takeNames()]).toEqual([health, requests]);
   },
 );
 
@@ -215,6 +215,6 @@ test.each([
     const { node } = serverWith(LIVE);
     for (let nth = 0; nth < count; nth++) node.scrub[table].set(pathOf(`p${nth}`), 1);
     scrub.noteFailedRead(node, PATH, A);
-    expect(copyStatusAt(node, PATH).health).toBe(health);
+    expect(treeHealthOf(pathStateAt(node, PATH))).toBe(health);
   }
 });

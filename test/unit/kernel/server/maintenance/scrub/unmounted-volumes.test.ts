@@ -4,7 +4,7 @@ import type { DiskSpace } from "../../../../../../kernel/boundary/event.ts";
 import type { VPath } from "../../../../../../kernel/core/model/ids.ts";
 import { isOnUnmountedVolume } from "../../../../../../kernel/server/maintenance/scrub/unmounted-volumes.ts";
 import { diagnosticsPage } from "../../../../../../kernel/server/monitoring/status/diagnostics.ts";
-import { heldVersionAt } from "../../../../../../kernel/server/state/copy-status.ts";
+import { versionFor } from "../../../../../../kernel/server/state/path-state.ts";
 import { createStory } from "../../../../../support/story/interpreter.ts";
 import { pathOf } from "../../../node-rig.ts";
 
@@ -52,5 +52,5 @@ test.each<[string, object[], string[], string?]>([
     );
   else
     for (const path of ["/site/x/a", "/site/y/a", "/other/x/a"] as VPath[])
-      expect(heldVersionAt(node, path) === null).toBe(unavailable.some((each) => path.startsWith(each)));
+      expect(versionFor(node, path, "hold") === null).toBe(unavailable.some((each) => path.startsWith(each)));
 });

@@ -34,3 +34,12 @@ lost; done read_marks; switch; done list_changes; watch problems=what put_mark=m
 has a A@0; start after=test; wait 1s; watch problems=what; done read_marks stale={image=A timestamp=@0 why=timeout}
 ----
   problem: hooks of /site/a: the services or the `after` hook failed after a repair of 00000000: timeout; fix the cause, and deploy the same build again, which runs them
+
+# resumes a pending hook only once the tree has been identified
+has a A@0 isOther=true; start after=test; wait 1s; watching; done read_marks owed=[A@0{old=null}]; open list_changes
+----
+  open: nothing
+always scrub_blocks: done scrub_blocks
+done scrub_shape; wait 1s; done list_changes
+----
+  run after /site/a A old=null (no isRepair)

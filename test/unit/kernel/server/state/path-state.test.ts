@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { imageFor } from "../../../../../kernel/server/state/copy-status.ts";
+import { markDamaged } from "../../../../../kernel/server/maintenance/scrub/scrub-scheduler.ts";
+import { imageFor, pathStateAt, servedVersionAt } from "../../../../../kernel/server/state/path-state.ts";
 import { A, PATH, serverAfter } from "../replication/replication-rig.ts";
 
 const USES = ["hold", "serve", "offer", "scrub", "verify", "count", "confirm", "supply", "reuse"];
@@ -20,4 +21,22 @@ test.each([
   const { node } = serverAfter("has a A@0; start", commands);
   Object.assign(node.scrub, scrub);
   expect(USES.filter((use) => imageFor(node, PATH, use) === null).join(" ")).toBe(forbidden);
+});
+
+test.each([
+  ["start", null, "absent", null],
+  ["has a A@0; start", null, "live", A],
+  [`has a A@0; start; ${COMMITTING}`, null, "live", A],
+  [`has a A@0; start; ${COMMITTING}; fail commit`, null, "unsettled", A],
+  [`start; ${COMMITTING}; fail commit`, null, "unknown", null],
+  ["has a A@0 missing=true; start", null, "missing", null],
+  ["has a A@0 isOther=true; start", null, "unidentified", null],
+  ["has a A@0 isOther=true; start", {}, "replaced", null],
+  ["has a A@0; start", {}, "live", A],
+  ["has a A@0; start", { otherRoot: { modifiedMs: null } }, "replaced", null],
+  ["has a A@0; start", { otherRoot: { modifiedMs: 5 } }, "replaced", null],
+])("after `%s` and the damage %j, a path is %s", (commands, damage, kind, served) => {
+  const { node } = serverAfter(commands);
+  if (damage !== null) markDamaged(node, PATH, { wrong: "differs", ...damage });
+  expect([pathStateAt(node, PATH).kind, servedVersionAt(node, PATH)?.image ?? null]).toEqual([kind, served]);
 });
