@@ -107,7 +107,11 @@ export const INVARIANTS = {
   index_lost: "an index is kept while an image or a pending upload needs it",
   problem_untold: "damage and failed writes are reported, and each problem is logged once",
   drift_misreported: "a server reports a missed configuration if a peer has one, and only then",
-  wrong_page: "every status endpoint renders, agrees with the others and lists only signed images",
+  wrong_page:
+    "every status endpoint renders, agrees with the others, lists only signed images, and names as served only what the disk has",
+  wrong_probe:
+    "`/caught-up` passes for outdated files only with `verifying` and without a better server, and does not fail without a lost tree",
+  wrong_metric: "`ciruela_paths_behind` counts the paths that a server knows to be outdated, and no others",
   deceived:
     "a server with a cluster key trusts only authenticated datagrams sent since it started, and each only once",
   spoke_plainly: "nothing is sent unencrypted by a closed server, or to an authenticated peer",

@@ -75,6 +75,7 @@ export class Replica {
   readonly forbidden: Set<string> = new Set();
   /** True if the running process has reported that the tree is damaged or missing. */
   isDamageKnown = false;
+  damageReportedAt = -1;
 
   hasServed(image: string): boolean {
     return this.history.some(({ tree }) => imageOf(tree) === image);
@@ -304,6 +305,7 @@ export class Model {
         return;
       case "damage_reported":
         replica.isDamageKnown = true;
+        replica.damageReportedAt = at;
         return;
       case "removing":
         replica.removing = fact.version;

@@ -1,6 +1,7 @@
 /** The invariants of the wire protocol, the disk format and the kernel's own state. They hold under every fault. */
 import type { InvariantFactory } from "../invariant.ts";
 import { accountedPaths } from "./accounted-paths.ts";
+import { truthfulBehindMetric } from "./behind-metric.ts";
 import { balancedBooks } from "./books.ts";
 import { currentClientKeys } from "./client-keys.ts";
 import { durableDatabase } from "./database.ts";
@@ -10,7 +11,9 @@ import { correctMessages } from "./messages.ts";
 import { reportedDrift } from "./missed-config.ts";
 import { adoptedTimes } from "./peer-times.ts";
 import { watchModifiedFiles } from "./preconditions.ts";
+import { truthfulProbes } from "./probe-results.ts";
 import { immutableFiles } from "./published-files.ts";
+import { truthfulVersions } from "./reported-versions.ts";
 import { limitedTraffic } from "./traffic-limits.ts";
 import { minimalTransfers } from "./transfers.ts";
 import { consistentReports } from "./upload-reports.ts";
@@ -33,6 +36,9 @@ export const PROTOCOL_INVARIANTS: readonly InvariantFactory[] = [
   truthfulOutput,
   durableVotes,
   faithfulWatchers,
+  truthfulVersions,
+  truthfulProbes,
+  truthfulBehindMetric,
   currentClientKeys,
   reportedDrift,
   balancedBooks,

@@ -65,6 +65,7 @@ const EXTRA_ENDPOINTS: ReadonlyMap<string, (state: NodeState) => Json> = new Map
 /** Returns the content of an endpoint, or null if it does not exist. */
 export function renderEndpoint(state: NodeState, path: string): Json {
   if (path.startsWith("/overview/?")) return overviewOf(state, parsePathParameters(path));
+  if (path.startsWith("/caught-up?")) return healthOf(state, path);
   const other = EXTRA_ENDPOINTS.get(path);
   return other === undefined ? statusPage(state, path) : other(state);
 }
