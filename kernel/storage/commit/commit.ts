@@ -64,6 +64,7 @@ import {
   openTree,
   statPresentTree,
   syncBase,
+  type Tree,
   treeOf,
 } from "../io/trees.ts";
 
@@ -305,19 +306,14 @@ function* switchIntoPlace(
     // The image may have outlived its database, or an operator may have copied it.
     if (yield* isDurableImage(present.dir, present.entry, index)) return false;
     if (mode === "append") refuse("already_exists", `${name} exists without an upload record`);
+    if (yield* differsFromImage(base, live, index)) {
+      yield* switchAndPreserve(base, name, stage, yield* unusedForeignName(base, name, stage));
+      return false;
+    }
   }
   const swapped = yield* unless("unsupported", moveTree(base, staged, live, "exchange"));
   if (swapped === null) refuse("exchange_unsupported", name);
-  if (hasStateFile) return true;
-  try {
-    yield* preserveUnlessImage(base, name, stage, index);
-    return false;
-  } catch (failure) {
-    // The replaced foreign tree could not be preserved, so swap it back into place. If it stayed under the stage's
-    // name, it would be deleted as soon as a newer upload replaces this one.
-    yield* orElse(undefined, moveTree(base, staged, live, "exchange"));
-    throw failure;
-  }
+  return hasStateFile;
 }
 
 /** The stage takes the foreign name before the exchange, so the replaced tree never has a name that recovery deletes. */
@@ -340,24 +336,34 @@ function* switchAndPreserve(
 }
 
 /**
- * A replaced copy of the image itself, such as one that an earlier attempt could not sync, holds nothing to preserve. The
- * comparison must not skip mount points, because they may hide an operator's files.
+ * A copy of the image itself, such as one that an earlier attempt could not sync, holds nothing to preserve. The comparison
+ * must not skip mount points, because they may hide an operator's files.
  */
+function* differsFromImage(base: Base, tree: Tree, index: PackedIndex): StorageRoutine<boolean> {
+  const comparison = using(openTree(base, tree), (dir) => firstDifference(dir, index));
+  return (yield* orElse("unreadable", comparison)) !== null;
+}
+
+/** Returns the stage to its own name if a commit was interrupted between the two renames of `switchAndPreserve`. */
+export function* reclaimStage(
+  base: Base,
+  name: string,
+  stage: string,
+  index: PackedIndex,
+): StorageRoutine<void> {
+  const [staged, preserved] = [treeOf(name, stage), hiddenTree(name, foreignName(name, stage))];
+  if ((yield* statIfPresent(base.hidden, staged.entry)) !== null) return;
+  if (!(yield* differsFromImage(base, preserved, index))) yield* moveTree(base, preserved, staged, "keep");
+}
+
+/** Earlier releases preserve a tree without a state file only after the exchange, so recovery may find it under the stage's name. */
 export function* preserveUnlessImage(
   base: Base,
   name: string,
   stage: string,
   index: PackedIndex,
 ): StorageRoutine<void> {
-  const comparison = using(openTree(base, treeOf(name, stage)), (tree) => firstDifference(tree, index));
-  if ((yield* orElse("unreadable", comparison)) !== null) yield* preserveForeignTree(base, name, stage);
-}
-
-/**
- * Renames a replaced tree that had no state file from the stage's name to a foreign name, so that its owner can recover
- * it. The rename becomes durable before the state file does; until then, recovery repeats it.
- */
-function* preserveForeignTree(base: Base, name: string, stage: string): StorageRoutine<void> {
+  if (!(yield* differsFromImage(base, treeOf(name, stage), index))) return;
   const foreign = yield* unusedForeignName(base, name, stage);
   yield* unless("missing", moveTree(base, treeOf(name, stage), hiddenTree(name, foreign), "keep"));
 }

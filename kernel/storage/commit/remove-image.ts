@@ -23,10 +23,19 @@ import { rejectIfContainsImages } from "../database/num-levels-conflicts.ts";
 import { refuse } from "../io/storage-error.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { type DiskValue, NO_OLD_TREE } from "../disk-results.ts";
-import { foreignNameFor } from "./foreign-content.ts";
+import { foreignNameFor, unusedForeignName } from "./foreign-content.ts";
 import { usingDatabase } from "../io/database-directory.ts";
 import { deletePins } from "../io/claim-tree.ts";
-import { type Base, hiddenTree, liveTree, locateTree, moveTree, syncBase, treeOf } from "../io/trees.ts";
+import {
+  type Base,
+  hiddenTree,
+  liveTree,
+  locateTree,
+  moveTree,
+  statTree,
+  syncBase,
+  treeOf,
+} from "../io/trees.ts";
 
 /**
  * Removes the image at a path, and leaves its tree under the name of `stage`.
@@ -99,10 +108,29 @@ function isSameVersion(stored: VersionRef | null, { image, timestamp }: VersionR
 }
 
 /**
- * Hides the tree and deletes the state file. Recovery also calls this when it finds both a tombstone and the state
- * file. Returns false if there was no tree.
+ * Completes a removal of which recovery has found both the tombstone and the state file. The path may have been free since
+ * the interruption, so a tree there can be another program's.
  */
-export function* finishRemoval(
+export function* completeRemoval(
+  db: RootName,
+  base: Base,
+  states: Handle,
+  name: string,
+  floor: VersionRef,
+  stage: string,
+): StorageRoutine<void> {
+  if ((yield* statTree(base, liveTree(name))) !== null) {
+    const isHidden = (yield* statIfPresent(base.hidden, treeOf(name, stage).entry)) !== null;
+    const preserved = yield* isHidden
+      ? unusedForeignName(base, name, stage)
+      : foreignNameFor(db, base, states, name, stage, null);
+    if (preserved !== null) yield* moveTree(base, liveTree(name), hiddenTree(name, preserved), "keep");
+  }
+  yield* finishRemoval(base, states, name, floor, stage);
+}
+
+/** Hides the tree and deletes the state file. Returns false if there was no tree. */
+function* finishRemoval(
   base: Base,
   states: Handle,
   name: string,

@@ -9,12 +9,12 @@ import type { Tombstone } from "../../core/wire/files/floor-file.ts";
 import { unlessRefused } from "../io/storage-error.ts";
 import type { FileName, FileStat, Handle, StorageRoutine } from "../io/syscall-types.ts";
 import { barrier, statIfPresent, unlessMounted, checkpoint, sync, unless, orElse } from "../io/syscalls.ts";
-import { recordCommit, preserveUnlessImage } from "../commit/commit.ts";
+import { recordCommit, preserveUnlessImage, reclaimStage } from "../commit/commit.ts";
 import { hasRecordedTime } from "../database/replay-protection.ts";
 import { usingIndex } from "../database/index-file.ts";
 import type { StoredUploadRecord } from "../database/state-files.ts";
-import { directoriesBelowRoot, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
-import { finishRemoval } from "../commit/remove-image.ts";
+import { directoriesBelowRoot, foreignName, stageName, stateFile, statePathOf } from "../io/on-disk-names.ts";
+import { completeRemoval } from "../commit/remove-image.ts";
 import type { DirectoryLocation, ImageLocation } from "../disk-requests.ts";
 import { isDurableImage } from "../commit/sync-tree.ts";
 import { treeMatchesImage } from "./verify-tree.ts";
@@ -140,11 +140,17 @@ export function* recoverImage(
       record.canary = pending.canary ?? null;
       record.pending = null;
       record.treeTime = null; // The tree was verified just now, so skip the mtime comparison.
+    } else if (pending !== null && record.committed === null) {
+      const stage = pending.stage ?? recovery.tag;
+      if ((yield* statIfPresent(base.hidden, foreignName(name, stage))) !== null)
+        yield* unlessRefused(
+          usingIndex(recovery.db, pending.state.image, (index) => reclaimStage(base, name, stage, index)),
+        );
     }
     isRecovered = !record.stateUnread;
     const { floor } = record;
     if (floor !== null && isBeingRemoved(record, floor)) {
-      yield* finishRemoval(base, states, name, floor, recovery.tag);
+      yield* completeRemoval(recovery.db, base, states, name, floor, recovery.tag);
       record.committed = null;
     }
     const status = yield* statTree(base, liveTree(name));

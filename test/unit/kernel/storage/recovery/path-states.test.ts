@@ -42,7 +42,7 @@ test("reports the operator's tree that a failed first commit has displaced", () 
   const world = createSimWorld("weak");
   const commit = stageTree(world, { added: "new" });
   putPath(world, `${LIVE}/mine`, "text");
-  expect(runForCode(failAt(world, `sync ${BASE}`), commit)).toBe("io");
+  expect(runForCode(failAt(world, `rename ${STATES}/app.new.state`), commit)).toBe("io");
   expect(listPath(world, `${BASE}/${resultOf(world, recoveryOf(commit)).foreign}`)).toEqual(["mine"]);
 });
 
