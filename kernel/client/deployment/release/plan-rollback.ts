@@ -81,10 +81,12 @@ export function planRollbackFrom(
     // The first step of an older client does not name its build.
     if (isFull && interim !== null && interim.coming === undefined && history.refused === null && current)
       return planInterimStop(history, interim, current, now);
+    // A version without an origin may be a change to a build that has left the history and the log.
+    const hasOrigin = current !== undefined && lineage.origins.has(releaseIdOf(current));
     const mayBeLive =
       current !== undefined &&
       (containment(current.image) !== "no" ||
-        (name.length < IMAGE_ID_DIGITS && listedRootOf(current)?.commit === undefined));
+        ((name.length < IMAGE_ID_DIGITS || !hasOrigin) && listedRootOf(current)?.commit === undefined));
     if (!isFull || mayBeLive) return { kind: "faulty_unknown", name, history };
     // With `auto`, the server that is down may have confirmed this version alone, and would spread it when it returns.
     if (request.confirm === "auto" && responding.length === 1 && silent.length === 1)
