@@ -252,6 +252,12 @@ export const EXEMPTIONS = {
     page: "versions.md",
     sentence: "A crash, a disk error or a moved directory during the switch loses that server's copy.",
   },
+  kept_version_unverified: {
+    ground: "rule",
+    page: "versions.md",
+    sentence:
+      "A server also does not keep a restored tree that is replaced before the server has verified it.",
+  },
   kept_version_deleted: {
     ground: "unnoticed",
     page: "reference/server.md",

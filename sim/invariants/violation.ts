@@ -91,6 +91,10 @@ export const INVARIANTS = {
     "with `retain`, a build's assets stay for the period after its page has left the live version",
   command_unexpected:
     "each command of a sequence has the exit status and the effect that the manual describes",
+  wrong_undo_target: "an automatic undo returns to the last build that succeeded",
+  build_not_gone: "a build that is reported as not live or rolled back is gone",
+  wrong_build_undone:
+    "an undo or `rollback --from` acts only on its build, and keeps later builds and changes",
   asset_kept: "with `retain`, a deployment after the period removes the expired assets",
   version_skipped:
     "a rollback changes the version, and skips no healthy version that a responding server keeps",

@@ -84,6 +84,17 @@ export type Deployment = Pick<Change, "client" | "path" | "to" | "startedAt"> & 
   readonly warnings: readonly string[];
 };
 
+/** The results of an undo that the invariants check. With any `other` one, the command warns that its build stays live. */
+export const UNDO_ENDINGS = ["undone", "not_live", "no_target", "not_rejected", "other"] as const;
+type UndoEnding = (typeof UNDO_ENDINGS)[number];
+
+/** The responses to a command's latest survey, which the servers sent at `startedAt` or later. */
+export type Survey = {
+  readonly startedAt: number;
+  readonly responding: readonly string[];
+  readonly kept: readonly (Version & { readonly holder: string })[];
+};
+
 /** A seat in a list of voters. The token identifies a database. */
 export type Member = { readonly machine: string | null; readonly token: string | null };
 
@@ -166,6 +177,14 @@ type FactFields = {
     target: Version;
     kept: readonly (Version & { readonly holder: string })[];
   };
+  /** `--rollback-on-failure` signs a cancellation of `build`, or reports its result. */
+  undo_signed: AtPath & { build: Content; cancellation: Version; survey: Survey };
+  undo_ended: AtPath & { build: Content; ending: UndoEnding; survey: Survey };
+  /** `rollback --from`, which names `build`, replaces one image by another, or exits with status 0. */
+  recall_planned: AtPath & { build: Content; from: string; target: string };
+  recall_succeeded: AtPath & { build: Content; survey: Survey };
+  /** The command is that of an older client, and states neither an origin nor a commit. */
+  origin_omitted: AtPath;
   watch_started: AtPath & { from: readonly string[]; polls: boolean };
   watch_status: AtPath & { condition: "live" | "outage" | "behind" };
   watch_reported: AtPath & { version: Version };
@@ -231,6 +250,8 @@ type FactFields = {
   configured: AtHost & { config: NodeSpec };
   /** `text` is null if the file is unreadable. */
   keep_list_read: AtHost & { text: string | null };
+  /** The tree was restored without its modification times. */
+  times_lost: AtPath;
   clock_stepped: AtHost & { ms: number };
   /** The fault can have effects until the time `until`. */
   impaired: AtHost & { impairment: Impairment; until: number };

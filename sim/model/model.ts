@@ -71,6 +71,8 @@ export class Replica {
   isSwitching = false;
   /** When the server last crashed in that state. */
   switchInterruptedAt = -1;
+  /** When the tree was last restored without its modification times. */
+  timesLostAt = -1;
   /** The images that the policy has ever rejected from a peer. */
   readonly forbidden: Set<string> = new Set();
   /** True if the running process has reported that the tree is damaged or missing. */
@@ -303,6 +305,9 @@ export class Model {
         if (fact.result === "ok") replica.passed[fact.hook].add(fact.image);
         else replica.failed.set(fact.image, at);
         return;
+      case "times_lost":
+        replica.timesLostAt = at;
+        return;
       case "damage_reported":
         replica.isDamageKnown = true;
         replica.damageReportedAt = at;
@@ -334,6 +339,11 @@ export class Model {
       case "repair_hook_started":
       case "repair_hook_ended":
       case "rollback_planned":
+      case "origin_omitted":
+      case "undo_signed":
+      case "undo_ended":
+      case "recall_planned":
+      case "recall_succeeded":
       case "watch_started":
       case "watch_status":
       case "watch_reported":

@@ -22,6 +22,7 @@ import { reversible } from "./reversible.ts";
 import { scrubbed } from "./scrubbed.ts";
 import { seamless } from "./seamless.ts";
 import { signed } from "./signed.ts";
+import { undone } from "./undone.ts";
 import { realPaths } from "./real-paths.ts";
 
 export const GUARANTEES: readonly InvariantFactory[] = [
@@ -37,6 +38,7 @@ export const GUARANTEES: readonly InvariantFactory[] = [
   admission,
   repairHooks,
   reversible,
+  undone,
   retained,
   deleted,
   seamless,

@@ -7,7 +7,7 @@ import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { VERSIONS_ROOT } from "../../world/network/addresses.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
-import { getOrCreate } from "../tables.ts";
+import { getOrCreate, locationKey } from "../tables.ts";
 import { Violation } from "../violation.ts";
 
 type Published = { readonly image: string; readonly tree: Subtree };
@@ -19,13 +19,16 @@ export function realPaths({ model, world }: CheckedRun): Invariant {
   /** By server and path, the real paths of the running `after` hook and of the last one that has succeeded. */
   const hooked = new Map<string, Map<string, { running: string; succeeded: string | null }>>();
 
+  /** By server, the real paths whose tree a fault has deleted. Only the server must not make a link dangle. */
+  const deletedByHand = new Set<string>();
+
   function check({ name, disk }: Host): void {
     for (const path of model.signatures.keys()) {
       const [root, real] = disk.realPathOf(...diskPathOf(path));
       const isDeployed = path.split("/").length === real.split("/").length + 2;
       // A longer path leads into a version, which need not have it.
       if (root !== VERSIONS_ROOT || !isDeployed || !/\.[0-9a-f]{12}\.[^/]+$/.test(real)) continue;
-      if (disk.subtree(root, real)?.kind !== "directory")
+      if (disk.subtree(root, real)?.kind !== "directory" && !deletedByHand.has(locationKey(name, real)))
         throw new Violation("link_dangles", `${name} has a link at ${path} to ${real}, which is missing`);
     }
     for (const [path, { succeeded }] of hooked.get(name) ?? [])
@@ -63,6 +66,7 @@ export function realPaths({ model, world }: CheckedRun): Invariant {
       if (fact.by === "fault") seen.clear();
       const [root, real] = host.disk.realPathOf(...diskPathOf(fact.path));
       const tree = root === VERSIONS_ROOT ? host.disk.subtree(root, real) : null;
+      if (tree === null && fact.by === "fault") deletedByHand.add(locationKey(fact.host, real));
       if (tree === null || fact.tree.kind !== "image") return;
       const { image } = fact.tree;
       if (getOrCreate(seen, real, () => ({ image, tree })).image !== image)

@@ -38,7 +38,7 @@ export const noLeftovers: InvariantFactory = (run) => {
 
   /** Returns true if a server may have lost the version that it replaced at `switchedAt`. */
   function mayHaveDropped(host: string, path: string, switchedAt: number): boolean {
-    const { history, switchInterruptedAt } = model.replica(host, path);
+    const { history, switchInterruptedAt, timesLostAt } = model.replica(host, path);
     const previousAt = history.findLast(({ at }) => at < switchedAt)?.at ?? 0;
     // Damage adds an entry to the history, but the server has recorded that version when it went live.
     const recordedAt =
@@ -53,6 +53,7 @@ export const noLeftovers: InvariantFactory = (run) => {
       )?.at ?? 0;
     return (
       model.excuse("replaced_disk", model.host(host).diskReplacedAt >= recordedAt) ||
+      model.excuse("kept_version_unverified", recordedAt <= timesLostAt && timesLostAt <= switchedAt) ||
       model.excuse("kept_version_evicted", model.isImpairedSince(host, previousAt, "disk_full")) ||
       model.excuse(
         "kept_version_cleaned",

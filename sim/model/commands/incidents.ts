@@ -24,7 +24,7 @@ import type {
 const [SECOND_BUILDS, BASELINE_BUILDS, UNRELATED_BUILDS] = [200, 300, 400];
 const SHORT_NAME_DIGITS = 8;
 const OUTAGE_ATTEMPTS = 2;
-const DATA_FILE = "rates.json";
+export const DATA_FILE = "rates.json";
 const OWNER = { path: "site", signer: "owner", options: [] } as const;
 
 export type IncidentContext<Wait> = {

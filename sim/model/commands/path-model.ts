@@ -75,6 +75,12 @@ export function buildOf(number: number): Files {
   return { "index.html": `page ${number}`, number: `${number}`, ...Object.fromEntries(assets) };
 }
 
+const COMMIT_DIGITS = 40;
+
+export function commitOfBuild(number: number): string {
+  return `${number}`.padEnd(COMMIT_DIGITS, "c");
+}
+
 const assetsOf = (files: Files): readonly string[] =>
   Object.keys(files).filter((name) => name.startsWith("assets/"));
 const isSameBuild = (a: Files, b: Files): boolean =>

@@ -10,6 +10,7 @@ import { type CommandOperation, isIncident, printOperation } from "./operations.
 import {
   PathModel,
   buildOf,
+  commitOfBuild,
   type Files,
   type DeploymentPrediction,
   type Prediction,
@@ -29,7 +30,6 @@ import { StatementChecker } from "./statements.ts";
 const ABANDONED_BUILD = 0;
 /** The build of a stuck rollout has this number, plus that of the operation's own build. */
 const STUCK_BUILDS = 100;
-const COMMIT_DIGITS = 40;
 
 type Sequence<Wait> = {
   readonly driver: SequenceDriver<Wait>;
@@ -227,7 +227,7 @@ function withPossibleModifiers<Wait>(
 }
 
 function commitOf<Wait>({ recordsCommits }: Sequence<Wait>, number: number | null): string | undefined {
-  return recordsCommits && number !== null ? `${number}`.padEnd(COMMIT_DIGITS, "c") : undefined;
+  return recordsCommits && number !== null ? commitOfBuild(number) : undefined;
 }
 
 /** With `twice`, both people get the predicted status, except that the later plain rollback may refuse. */

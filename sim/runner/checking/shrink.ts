@@ -188,6 +188,23 @@ function simplerActions(verb: ScriptAction): readonly ScriptAction[] {
           deadline: CHANGE_DEFAULTS.deadline,
         }),
       ];
+    case "command":
+      return [
+        ...withEachItem(verb, "to"),
+        ...withEachField(verb, {
+          skew: 0,
+          key: "known",
+          confirm: undefined,
+          deadline: DEFAULT_DEADLINE_MICROS,
+        }),
+        ...withEachField(verb, { retain: undefined, hasCanary: undefined, omitsCommit: undefined }),
+        ...withEachField(verb, {
+          undoes: undefined,
+          isOlder: undefined,
+          namesId: undefined,
+          isShort: undefined,
+        }),
+      ];
     case "read": {
       const plain = { isSigned: false, key: undefined, asksOthers: true, deadline: DEFAULT_DEADLINE_MICROS };
       return [...withEachItem(verb, "from"), ...withEachField(verb, plain)];

@@ -101,6 +101,10 @@ export type SimulatedCluster = Omit<CheckedRun, "clients"> & {
     } | null;
     failures: readonly HookFailure[];
   };
+  /** By server or `*`, the time until which an `outage` line fails the `after` hook. */
+  readonly outages: Map<string, number>;
+  /** The clients whose deployment has failed, and whose `--rollback-on-failure` has yet to report its result. */
+  readonly undoing: Set<string>;
   /** By server, its services, if the script has any. */
   readonly systemd: Map<string, SimSystemd>;
   readonly readers: ReadingClients;

@@ -135,6 +135,10 @@ export function createCluster(
     const more: WhenPhase[] = host.isHooking() ? ["hooking"] : [];
     if (protocol.speaks && hasHeldDownload(host)) more.push("held");
     if (cluster.systemd.get(name)?.isResetting() === true) more.push("resetting");
+    const requests = host.requests();
+    if (requests.has("scrub_shape") || requests.has("scrub_blocks")) more.push("scrubbing");
+    if (requests.has("recover_path")) more.push("resolving");
+    if (cluster.undoing.size > 0) more.push("undoing");
     return more.length === 0 ? phases : new Set([...phases, ...more]);
   });
   world.network.onFault((fault) => {
@@ -171,6 +175,8 @@ export function createCluster(
     signed: new Map(),
     commandKeys: new Map(),
     hookControl: { hold: null, failures: [] },
+    outages: new Map(),
+    undoing: new Set(),
     systemd: new Map(),
     customChecker,
     coverage,

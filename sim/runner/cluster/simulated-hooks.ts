@@ -46,7 +46,10 @@ export function simulateHook(
   const { hold, failures } = cluster.hookControl;
   const isHeld = hold?.event === run.event && (hold.build === undefined || Number(hold.build) === number);
   if (isHeld) hold.hasStarted = true;
-  const fails = failures.some((each) => each.event === run.event && (each.number ?? number) === number);
+  const isOut = [host, "*"].some((name) => world.timeline.now() < (cluster.outages.get(name) ?? 0));
+  const fails =
+    (isOut && run.event === "after" && !healed) ||
+    failures.some((each) => each.event === run.event && (each.number ?? number) === number);
   const failing = fails ? { ...rules, [run.event]: [number] } : rules;
   return {
     micros: isHeld ? hold.micros : timesOut ? limit : micros,

@@ -28,6 +28,8 @@ export type FaultCoverage = {
   performed(host: string, call: FsCall, request: DiskRequest["kind"], op: OpId): void;
   /** Returns the amount of traffic before the first fault, or null if there has been no fault. */
   trafficBeforeFault(): number | null;
+  /** Returns how many faults have hit so far. */
+  injected(): number;
   faults(): CoverageCounts;
   /** Returns the fault counts, keyed by `kind phase`. */
   faultsByPhase(): CoverageCounts;
@@ -57,6 +59,9 @@ export const RARE_EVENTS = [
   "upload_replaced_in_flight",
   "lagging_server_awaited",
   "rollback_redeployed",
+  "undo_ran",
+  "undo_signed",
+  "undo_met_fault",
 ] as const;
 export type RareEvent = (typeof RARE_EVENTS)[number];
 
@@ -177,6 +182,11 @@ export function createFaultCoverage(
         else running.set(op, 2);
       }
     },
+    injected: () =>
+      Object.entries(faults).reduce(
+        (sum, [kind, count]) => sum + (NON_FAULT_VERBS.includes(kind) ? 0 : count),
+        0,
+      ),
     faults: () => faults,
     faultsByPhase: () =>
       Object.fromEntries(

@@ -14,6 +14,7 @@ import { changeSecurity } from "./security-changes.ts";
 import { startRecordCommand } from "../clients/record-commands.ts";
 import { startSync } from "../clients/syncing-client.ts";
 import { startDeployment } from "../clients/deploying-clients.ts";
+import { startTimedCommand } from "../sequences/timed-command.ts";
 import { startUpload } from "../clients/uploading-clients.ts";
 import { startWatcher } from "../clients/watching-client.ts";
 import { startVotersCommand } from "../clients/voters-command.ts";
@@ -48,6 +49,12 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
     case "deploy":
       if (protocol.speaks) startDeployment(cluster, verb, secretOf(cluster.script, "known"));
       return protocol.speaks;
+    case "command":
+      if (protocol.speaks) startTimedCommand(cluster, verb);
+      return protocol.speaks;
+    case "outage":
+      cluster.outages.set(verb.host, world.timeline.now() + verb.lasting);
+      return (cluster.script.cluster.hooks?.after ?? null) !== null;
     case "sync":
       if (protocol.speaks) startSync(cluster, verb, secretOf(cluster.script, "known"));
       return protocol.speaks;
@@ -219,7 +226,11 @@ export function performAction(cluster: SimulatedCluster, verb: Exclude<Verb, Whe
       return release !== null;
     }
     case "remove":
-      return deleteImage(cluster, host, verb.path);
+      return deleteImage(cluster, host, verb);
+    case "touch":
+      if (host.requests().has("commit") || !host.disk.touchTree(...diskPathOf(verb.path))) return false;
+      cluster.monitor.record({ kind: "times_lost", host: host.name, path: verb.path });
+      return true;
     case "betray":
       recordHit();
       cluster.monitor.impair(host.name, "byzantine");
@@ -299,7 +310,8 @@ function split({ world, coverage, nodes }: SimulatedCluster, { from, to }: VerbO
   const done = network.cut(from.flatMap((a) => to.flatMap((b) => bothDirections(a, b)))) > 0;
   const named = new Set([...from, ...to]);
   const whole = [...nodes.keys()].every((name) => named.has(name));
-  for (const name of done ? from : []) coverage.hit(whole ? "split" : "partial", world.host(name) ?? null);
+  for (const name of done ? from.filter((each) => nodes.has(each)) : [])
+    coverage.hit(whole ? "split" : "partial", world.host(name) ?? null);
   return done;
 }
 
@@ -423,12 +435,12 @@ function addStrayFile({ world }: SimulatedCluster, host: Host, nth: number): boo
   return path !== null;
 }
 
-function deleteImage(cluster: SimulatedCluster, host: Host, path: string): boolean {
+function deleteImage(cluster: SimulatedCluster, host: Host, { path, keepsLink }: VerbOf<"remove">): boolean {
   const inside = byteStringOfText(path.slice(SITE_KEY.length + 2));
   if (
     !cluster.nodes.has(host.name) ||
     host.requests().has("commit") ||
-    !host.disk.deleteTree(IMAGES_ROOT, inside)
+    !host.disk.deleteTree(IMAGES_ROOT, inside, keepsLink)
   )
     return false;
   cluster.coverage.hit("remove", host);

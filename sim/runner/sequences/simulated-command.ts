@@ -5,6 +5,7 @@ import { runDeployment } from "../../../kernel/client/deployment/run.ts";
 import { approveImages, deletePath } from "../../../kernel/client/records/commands.ts";
 import { applyChange } from "../../../kernel/client/update/change.ts";
 import type { UpdateRoutine } from "../../../kernel/client/update/routine.ts";
+import type { UploadJob } from "../../../kernel/client/upload/uploader.ts";
 import { okResult } from "../../../kernel/core/base/result.ts";
 import { utf8Encode } from "../../../kernel/core/base/text.ts";
 import type { ConfirmRequirement } from "../../../kernel/core/model/confirm-requirement.ts";
@@ -21,6 +22,7 @@ import { type SigningKey, SIGNING_KEYS } from "../../scenarios/script/operator-v
 import type { Content, ContentEntry } from "../../world/disk/content/content-types.ts";
 import { fileOf } from "../../world/disk/content/generated-trees.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
+import { sealedTreeOf } from "../clients/change-process.ts";
 import { startUpdateClient } from "../clients/changing-clients.ts";
 import { type CommandTools, commandProcess } from "../clients/deploy-process.ts";
 import { requestOptionsOf } from "../clients/deployment-host.ts";
@@ -28,6 +30,7 @@ import { recordSettingsOf } from "../clients/record-commands.ts";
 import { immediately } from "../clients/routine-machine.ts";
 import type { UpdateClient } from "../clients/update-process.ts";
 import { type SimulatedCluster, secretOf } from "../cluster/cluster-state.ts";
+import { CommandFacts } from "./command-facts.ts";
 import { CommandReports } from "./command-reports.ts";
 
 export const SEQUENCE_PATHS = { site: "/site/app" as VPath, staging: "/site/staging" as VPath };
@@ -48,6 +51,17 @@ export type CommandSettings = {
   readonly periodMs: number;
   readonly confirm: ConfirmRequirement | null;
   readonly dryRun?: boolean;
+  /** A `command` line has its own path, deadline and clock error, which is in microseconds. */
+  readonly path?: VPath;
+  readonly deadlineMs?: number;
+  readonly skew?: number;
+  readonly isOlderClient?: boolean;
+  /** Returns the arguments of `--from` and `--to`, instead of the invocation. */
+  namesOf?(idOf: (build: Files) => string): Readonly<Record<"faulty" | "to", string | null>>;
+  /** The build that `--from` names. */
+  readonly faulty?: Files;
+  /** True for a `rollback` that chooses its own target, and that no model of a sequence predicts. */
+  readonly isPlainRollback?: boolean;
 };
 /** `target` is the image that a dry run has chosen. */
 export type SimulatedResult = {
@@ -68,13 +82,22 @@ export function startCommand(
   settings: CommandSettings,
 ): SimulatedResult {
   const result: SimulatedResult = { status: -1, warnings: [], unapproved: [], output: "" };
-  const [key, path] = [SEQUENCE_KEYS[invocation.signer], SEQUENCE_PATHS[invocation.path]];
-  const line = { ...settings, path, content: 0, skew: 0, deadline: DEADLINE_MS * MILLISECOND };
-  const { confirm } = settings;
+  const key = SEQUENCE_KEYS[invocation.signer];
+  const { confirm, path = SEQUENCE_PATHS[invocation.path], deadlineMs = DEADLINE_MS, skew = 0 } = settings;
+  const line = {
+    client: settings.client,
+    to: settings.to,
+    path,
+    content: 0,
+    skew,
+    deadline: deadlineMs * MILLISECOND,
+  };
+  const has = (option: CommandOption): boolean => invocation.options.includes(option);
+  const isExcluded = (name: string): boolean => has("exclude") && name.endsWith(".map");
   const reports = new CommandReports();
   let nextImage: ImageId | undefined;
 
-  function* run(client: UpdateClient, tools: CommandTools): UpdateRoutine<number> {
+  function* run(client: UpdateClient, tools: CommandTools, facts: CommandFacts): UpdateRoutine<number> {
     const { command } = invocation;
     const records = recordSettingsOf(cluster, client, key);
     if (command === "approve")
@@ -108,8 +131,10 @@ export function startCommand(
           ? 0
           : 75;
     }
-    const has = (option: CommandOption): boolean => invocation.options.includes(option);
-    const isExcluded = (name: string): boolean => has("exclude") && name.endsWith(".map");
+    const names = settings.namesOf?.((build) => sealedTreeOf(client, contentOf(build)).image) ?? {
+      to: invocation.to ?? null,
+      faulty: invocation.commit ?? null,
+    };
     const from = { path: SEQUENCE_PATHS.staging, cluster: { name: "staging", entryPoints: settings.to } };
     const content: DeploymentContent =
       command === "sync"
@@ -126,7 +151,7 @@ export function startCommand(
           }
         : command === "promote"
           ? { intent: command, path, mode: "replace", from, version: null }
-          : { intent: command, path, to: invocation.to ?? null, faulty: invocation.commit ?? null };
+          : { intent: command, path, ...names };
     const { periodMs, dryRun = false } = settings;
     const outcome = yield* runDeployment(
       {
@@ -134,7 +159,7 @@ export function startCommand(
         ...content,
         confirm,
         dryRun,
-        deadlineMs: invocation.missesDeadline ? MISSED_DEADLINE_MS : DEADLINE_MS,
+        deadlineMs: invocation.missesDeadline ? MISSED_DEADLINE_MS : deadlineMs,
         allowEmpty: "allowEmpty" in invocation,
         rollbackOnFailure: has("undo"),
         refusesAmbiguity: invocation.refusesAmbiguity === true,
@@ -151,6 +176,7 @@ export function startCommand(
         inheritRecord: ({ annotations }) => immediately(okResult(annotationsOf({ meta: annotations?.meta }))),
         notify(_, notice) {
           reports.notify(notice);
+          facts.notify(notice);
           result.warnings.push(WARNING_CODES[notice.kind] ?? notice.kind);
           if (notice.kind === "steps_ended") result.output += ` ${notice.ended.kind}`;
           if (notice.kind === "undo_ended") recordUndo(result, notice.result);
@@ -162,49 +188,76 @@ export function startCommand(
       result.output = outcome.refusal.kind === "guard" ? outcome.refusal.finding.guard : outcome.refusal.kind;
     if (outcome.kind === "refused" && outcome.refusal.kind === "faulty_changed" && outcome.refusal.target)
       result.advisedTarget = releaseIdOf(outcome.refusal.target);
+    if (outcome.kind === "not_live" && outcome.holders.length === 0) facts.recalled();
+    else if (
+      (outcome.kind === "unchanged" || (outcome.kind === "uploaded" && outcome.succeeded)) &&
+      confirm === null
+    )
+      facts.recalled();
     return deploymentExitStatusOf(content.intent, outcome);
   }
 
-  // The model predicts the retained files exactly, so the invariants need only the client's hosts.
-  const unchecked = { build: new Map(), periodMs: null, drops: true, responding: [], warnings: [] };
-  cluster.monitor.record({
-    kind: "deployment_updated",
-    deployment: { ...line, ...unchecked, startedAt: cluster.model.env.now() },
-  });
-  startUpdateClient(
-    cluster,
-    line,
-    secretOf(cluster.script, key),
-    () => (client) =>
+  function observe(host: string): CommandFacts {
+    // `deploy` lines and the model of a sequence check the retained files, so the invariants need only the client's hosts.
+    const unchecked = { build: new Map(), periodMs: null, drops: true, responding: [], warnings: [] };
+    cluster.monitor.record({
+      kind: "deployment_updated",
+      deployment: { ...line, ...unchecked, client: host, startedAt: cluster.model.env.now() },
+    });
+    const { faulty, isPlainRollback = false } = settings;
+    if (settings.isOlderClient === true && invocation.commit === undefined)
+      cluster.monitor.record({ kind: "origin_omitted", host, path });
+    return new CommandFacts(cluster, {
+      host,
+      path,
+      undoable: invocation.command === "sync" && has("undo") ? contentOf(invocation.files, isExcluded) : null,
+      faulty: faulty === undefined ? null : contentOf(faulty),
+      isPlainRollback,
+    });
+  }
+
+  startUpdateClient(cluster, line, secretOf(cluster.script, key), (host) => {
+    const facts = observe(host);
+    return (client) =>
       commandProcess(cluster, client, {
         key,
         confirm,
         isRetry: invocation.command === "retry",
         rewrite(job) {
           ({ nextImage } = job);
-          return job;
+          facts.uploading(job);
+          return settings.isOlderClient === true ? withoutOrigin(job) : job;
         },
         noticed: (kind) => void result.warnings.push(kind),
         indexed: (index) => recordIndex(reports.builds, index),
-        surveyed: (servers) => recordSurvey(reports.builds, servers),
+        surveyed(servers) {
+          recordSurvey(reports.builds, servers);
+          facts.surveyed(servers);
+        },
         reported(report, isSilent) {
           if (!isSilent) reports.report(report);
+          facts.reported(report);
           if (report.type === "rejected" && needsApproval(report.reason))
             result.unapproved = [report.image, nextImage ?? report.image];
           if (report.type === "rejected" || report.type === "aborted") result.output += ` ${report.reason}`;
           if (report.type === "finished") result.output += ` ${report.why}`;
         },
         *routineOf(tools) {
-          const status = yield* run(client, tools);
+          const status = yield* run(client, tools, facts);
           const told = yield* reports.conclude(status === 0, settings.to);
           result.statement = told === null ? undefined : { ...told, invocation, succeeded: status === 0 };
           result.image = told?.id;
           result.status = status;
           return result.status === 0 ? "made" : "unknown";
         },
-      }),
-  );
+      });
+  });
   return result;
+}
+
+function withoutOrigin(job: UploadJob): UploadJob {
+  const { step: _, ...record } = job.record ?? {};
+  return { ...job, origin: undefined, ...(job.record && { record }) };
 }
 
 function recordUndo(result: SimulatedResult, undo: UndoResult): void {

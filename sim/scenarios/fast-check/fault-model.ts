@@ -39,6 +39,8 @@ function fitAction(verb: Verb, { cluster }: Script, { servers, earlier }: Scene)
       const kinds = cluster.hooks?.units?.kinds ?? [];
       return kinds.includes(verb.unit) ? verb : { ...verb, unit: kinds[0] ?? verb.unit };
     }
+    case "command":
+      return verb;
     case "leave":
       return servers.length > 2 ? verb : null;
     default:

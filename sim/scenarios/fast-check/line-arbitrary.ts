@@ -34,6 +34,9 @@ const CONTENTS = fc.oneof(between(1, 6), between(1, 1_100));
 export const FIELD_RANGES: Readonly<Record<string, fc.Arbitrary<number>>> = {
   content: CONTENTS,
   other: CONTENTS,
+  "command.content": between(1, 6),
+  from: between(1, 6),
+  target: between(1, 6),
   bytes: among(200, 200, 2_000, 20_000, 100_000),
   levels: between(1, 2),
   versions: between(0, 3),
@@ -88,6 +91,7 @@ export const FIELD_HOSTS: Readonly<Record<string, (scene: Scene) => readonly str
   "upload.old": uploaders,
   "upload.back": (scene) => uploaders(scene).flatMap((client) => [client, "previous"]),
   "upload.stop": uploaders,
+  "split.to": serversAndUploader,
   "cut.to": serversAndUploader,
   "link.to": serversAndUploader,
   "reset.to": serversAndUploader,
@@ -174,7 +178,14 @@ function arbitraryOf(syntax: Syntax, position: Position, options = 1): fc.Arbitr
 }
 
 /** The relative frequency of verbs. Any other verb has the weight 1. */
-const VERB_WEIGHTS: Partial<Record<VerbKind, number>> = { upload: 12, when: 6, crash: 3, start: 3, cut: 2 };
+const VERB_WEIGHTS: Partial<Record<VerbKind, number>> = {
+  upload: 12,
+  command: 4,
+  when: 6,
+  crash: 3,
+  start: 3,
+  cut: 2,
+};
 
 export function arbitraryLine(kinds: readonly VerbKind[]): fc.Arbitrary<LineTemplate> {
   return fc.oneof(

@@ -25,7 +25,7 @@ import { CLUSTER_GRAMMAR } from "../script/cluster-grammar.ts";
 export type ScriptBounds = {
   readonly nodesMin?: number;
   readonly nodesMax: number;
-  /** Maximum number of lines, not counting the first upload and the lines for `including`. */
+  /** Maximum number of lines, not counting the first upload and the lines for `including` and `GROWTH_VERBS`. */
   readonly linesMax: number;
   /** Latest time at which a wave of lines may start, in milliseconds after the first upload. */
   readonly lengthMs: number;
@@ -44,6 +44,8 @@ const WAVE_MS = 3_000;
 const DRAWN_VERBS = (Object.keys(VERBS) as VerbKind[]).filter(
   (verb) => verb !== "commands" && verb !== "sync",
 );
+/** A third of the scripts get a further line with each of these verbs. */
+const GROWTH_VERBS: readonly VerbKind[] = ["split", "join"];
 
 type TimedTemplate = { readonly at: number; readonly template: LineTemplate };
 
@@ -55,6 +57,14 @@ export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbit
     .map(([wave, delayMs]) => (FIRST_UPLOAD_MS + wave * WAVE_MS + delayMs) * MILLISECOND);
   const timed = (kinds: readonly VerbKind[], at = time): fc.Arbitrary<TimedTemplate> =>
     fc.record({ at, template: arbitraryLine(kinds) });
+  // Independent lines would combine a partition with a join in only one script in 40.
+  const growth = GROWTH_VERBS.every((kind) => verbs.includes(kind) && !including.includes(kind))
+    ? fc.oneof(
+        { withCrossShrink: true },
+        { weight: 2, arbitrary: fc.constant([]) },
+        { weight: 1, arbitrary: fc.tuple(...GROWTH_VERBS.map((kind) => timed([kind]))) },
+      )
+    : fc.constant([]);
   return fc
     .record({
       lines: fc.array(timed(verbs), { maxLength: linesMax, size: "max" }),
@@ -70,12 +80,13 @@ export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbit
         fc.integer({ min: 1, max: CONTENT_VARIANTS.max }),
       ),
       seed: fc.noShrink(fc.nat()),
+      growth,
     })
-    .map(({ seed, nodes, variant, options, required, lines }) => {
+    .map(({ seed, nodes, variant, options, required, lines, growth: added }) => {
       const servers = serverNames(nodes);
       const words = new WordCursor(`${nodes}${options({ servers, paths: [], earlier: [] })}`);
       const cluster = unlessInvalid(() => CLUSTER_GRAMMAR.parse(words));
-      const templates = [...required, ...lines].toSorted((a, b) => a.at - b.at);
+      const templates = [...required, ...lines, ...added].toSorted((a, b) => a.at - b.at);
       if (cluster === null || !isMeaningfulCluster(cluster)) return null;
       return withContentVariant(templates.reduce(withLine, { seed, cluster, lines: [] }), variant);
     })

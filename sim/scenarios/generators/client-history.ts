@@ -22,7 +22,7 @@ export class ClientHistory {
   readonly versions: Version[] = [];
   /** The content numbers for which the `after` hook must fail. */
   readonly broken: number[] = [];
-  /** The content numbers of the `deploy` lines. */
+  /** The content numbers of the builds of `deploy` and `command` lines. */
   readonly builds: number[] = [];
   #period: string | undefined;
   readonly #trees: TreeFamily;
@@ -81,6 +81,14 @@ export class ClientHistory {
         this.#period ??= pick("2s", "5s", "20s", "3600s");
         return `deploy ${newClient()} ${stepPath} #${content} period=${this.#period} ${options} to ${to}`;
       },
+      command: (action, options = "", { to = server, isBroken = false, isRepeated = false } = {}) => {
+        const client = newClient();
+        if (action === "sync") this.builds.push((this.builds.at(-1) ?? BUILDS_FROM) + Number(!isRepeated));
+        const content = (action === "sync" ? this.builds.at(-1) : undefined) ?? this.#clients;
+        if (isBroken) this.broken.push(content);
+        return `command ${client} ${action} ${stepPath} #${content} ${mergeOptions(options)} to ${to}`;
+      },
+      build: (age) => `#${(this.builds.at(-1) ?? BUILDS_FROM) - age}`,
       voters: (command, to = server) => `voters ${newClient()} ${command} to ${to}`,
       sign: (verb, options = "", { path = stepPath, to = server } = {}) =>
         `${verb} ${newClient()} ${path} ${options} to ${to}`,

@@ -1,15 +1,15 @@
 /** Gives every tree of a script the random names, link targets and files of one variant. */
 import { byHookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { CONTENT_VARIANTS } from "../../world/disk/content/generated-trees.ts";
-import { actionOfVerb, type DeployVerb, type Script, type UploadVerb } from "../script/script.ts";
+import { actionOfVerb, type Script, type VerbOf } from "../script/script.ts";
 
-function mapUploads(
-  script: Script,
-  change: (verb: UploadVerb | DeployVerb) => UploadVerb | DeployVerb,
-): Script {
+type ContentVerb = VerbOf<"upload" | "deploy" | "command">;
+
+function mapUploads(script: Script, change: (verb: ContentVerb) => ContentVerb): Script {
   const lines = script.lines.map(({ at, verb }) => {
     const action = actionOfVerb(verb);
-    if (action.kind !== "upload" && action.kind !== "deploy") return { at, verb };
+    if (action.kind !== "upload" && action.kind !== "deploy" && action.kind !== "command")
+      return { at, verb };
     return { at, verb: verb.kind === "when" ? { ...verb, deed: change(action) } : change(action) };
   });
   return { ...script, lines };
@@ -33,6 +33,8 @@ export function withContentVariant(script: Script, variant: number): Script {
   return mapUploads({ ...script, cluster }, (verb) => ({
     ...verb,
     content: moved(verb.content),
-    ...(verb.kind === "deploy" || verb.other === undefined ? {} : { other: moved(verb.other) }),
+    ...(verb.kind === "upload" && verb.other !== undefined && { other: moved(verb.other) }),
+    ...(verb.kind === "command" && verb.from !== undefined && { from: moved(verb.from) }),
+    ...(verb.kind === "command" && verb.target !== undefined && { target: moved(verb.target) }),
   }));
 }

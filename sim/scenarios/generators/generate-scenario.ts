@@ -14,6 +14,7 @@ import { WordCursor } from "../script/word-parsers.ts";
 import { ClientHistory } from "./client-history.ts";
 import { withContentVariant } from "./content-variants.ts";
 import { aimFaults } from "./faults/aim-faults.ts";
+import { withClientSides } from "./faults/client-sides.ts";
 import {
   FIRST_UPLOAD_MS,
   type Operation,
@@ -160,9 +161,9 @@ function writeScript(seed: number, plan: WorldPlan): Script {
       ...hooksOf(cluster, history, randomFor("hooks")),
     },
     // The sort is stable, so lines with equal times keep their order. `run` has an effect only as the last line.
-    lines: lines
+    lines: (plan.hasClientSides === true ? withClientSides(lines, randomFor("sides")) : lines)
       .toSorted((a, b) => a.at - b.at)
-      .filter(({ verb }, at) => verb.kind !== "run" || at === lines.length - 1),
+      .filter(({ verb }, at, all) => verb.kind !== "run" || at === all.length - 1),
   };
 }
 

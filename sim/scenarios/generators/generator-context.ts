@@ -1,7 +1,7 @@
 /** The vocabulary of the generator's two tables, of features and of faults. Their entries return lines of script text. */
 import { randomBelow, chance, type Prng, shuffle } from "../../../kernel/core/base/prng.ts";
 import { WordCursor } from "../script/word-parsers.ts";
-import { parseVerb, type Verb, VERBS, type WhenPhase } from "../script/script.ts";
+import { parseVerb, type Verb, type VerbOf, VERBS, type WhenPhase } from "../script/script.ts";
 
 /** Time of the first upload. Faults start no earlier, so that the servers can first discover each other. */
 export const FIRST_UPLOAD_MS = 1_500;
@@ -27,6 +27,13 @@ export type UploadTarget = {
   readonly client?: string;
 };
 
+/** Returns a `command` line. A `sync` deploys a new build, for which the `after` hook may fail, or the latest one again. */
+export type CommandLine = (
+  action: VerbOf<"command">["action"],
+  options?: string,
+  target?: { readonly to?: string; readonly isBroken?: boolean; readonly isRepeated?: boolean },
+) => string;
+
 /** The functions that start clients. They remember each line that they return, so every line must be used. */
 export type ClientLines = {
   /** Uploads a new version. */
@@ -44,6 +51,9 @@ export type ClientLines = {
     options?: string,
     target?: { readonly to?: string; readonly isBroken?: boolean; readonly isRepeated?: boolean },
   ) => string;
+  readonly command: CommandLine;
+  /** Returns the content number, such as `#201`, of the build that is this many builds older than the latest. */
+  readonly build: (age: number) => string;
   readonly voters: (command: string, to?: string) => string;
   /** Returns a `delete` or an `approve` line. */
   readonly sign: (verb: "delete" | "approve", options?: string, target?: UploadTarget) => string;

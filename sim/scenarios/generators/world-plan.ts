@@ -12,9 +12,11 @@ import type { Script } from "../script/script.ts";
 import { FAULTS, TRANSIENT_FAULTS } from "./faults/fault-table.ts";
 import { CLIENT_FEATURES } from "./features/clients.ts";
 import { CLUSTER_FEATURES } from "./features/cluster.ts";
+import { COMMAND_FEATURES } from "./features/commands.ts";
 import { DEPLOYMENT_FEATURES } from "./features/deployments.ts";
 import { OVERRIDE_VALUES } from "./features/limit-overrides.ts";
 import { RECORD_FEATURES } from "./features/records.ts";
+import { RECOVERY_FEATURES } from "./features/recovery.ts";
 import { RELEASE_FEATURES } from "./features/releases.ts";
 import { SERVICE_FEATURES } from "./features/services.ts";
 import { STORAGE_FEATURES } from "./features/storage.ts";
@@ -38,6 +40,8 @@ export type WorldPlan = {
   readonly isStarved?: boolean;
   /** True if `ciruela setup` applies configurations. */
   readonly isSetUp?: boolean;
+  /** True if every client is on one side of a `split`. */
+  readonly hasClientSides?: boolean;
   readonly isWatched?: boolean;
   /** True if the watcher must outlive one of the `WATCHER_INCIDENTS`. */
   readonly hasWatcherIncident?: boolean;
@@ -65,6 +69,8 @@ export const WORLD_FEATURES: FeatureTable = {
   ...DEPLOYMENT_FEATURES,
   ...RECORD_FEATURES,
   ...SERVICE_FEATURES,
+  ...COMMAND_FEATURES,
+  ...RECOVERY_FEATURES,
 };
 
 /** One in this many seeds is a large world. The number is prime, so that every shard of a range gets its share. */
@@ -75,8 +81,15 @@ const STARVED_WORLD_INTERVAL = 23;
 const SET_UP_WORLD_INTERVAL = 47;
 /** One in this many seeds has a watching client. The number is prime too. */
 const WATCHED_WORLD_INTERVAL = 7;
-/** One in this many seeds focuses on services. The number is prime too. */
-const SERVICE_WORLD_INTERVAL = 37;
+/**
+ * These features have no weight, so that adding one changes no other seed. Each is the focus of every seed in its range, and
+ * of one in `interval` ordinary seeds. The intervals are prime too.
+ */
+const PERIODIC_FEATURES = [
+  { name: "services", interval: 37, from: 95_000_000, count: 100_000 },
+  { name: "commands", interval: 11, from: 96_000_000, count: 100_000 },
+  { name: "recovery", interval: 13, from: 97_000_000, count: 100_000 },
+];
 const LARGE_WORLD_MIN = { nodes: 5, lines: 30 };
 /** More servers than one server tracks or considers as block sources. */
 const CROWDED_NODES = 18;
@@ -92,8 +105,6 @@ const RECORD_SEEDS = { from: 92_000_000, count: 100_000 };
 const WATCHER_SEEDS = { from: 93_000_000, count: 100_000 };
 /** Every seed in this range focuses on large files that change in place. */
 const LARGE_FILE_SEEDS = { from: 94_000_000, count: 100_000 };
-/** Every seed in this range focuses on services. */
-const SERVICE_SEEDS = { from: 95_000_000, count: 100_000 };
 /** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
 const GOLDEN_RATIO = 0x9e3779b9;
 /** These settings make small trees take the code paths of large ones. */
@@ -146,6 +157,7 @@ export function planWorld(seed: number): WorldPlan {
     nodes,
     features,
     faults,
+    hasClientSides: !randomOf(keyedPrng(seed, "sides")).oneIn(3),
     hasWatcherIncident: isWatcherSeed || seed % 2 === 0,
     isWatched: isWatcherSeed || seed % WATCHED_WORLD_INTERVAL === WATCHED_WORLD_INTERVAL - 1,
     isStarved: seed % STARVED_WORLD_INTERVAL === STARVED_WORLD_INTERVAL - 1,
@@ -203,11 +215,10 @@ function focusOf(seed: number): string {
     return Object.keys(RECORD_FEATURES)[seed % Object.keys(RECORD_FEATURES).length] as string;
   if (seed >= LARGE_FILE_SEEDS.from && seed < LARGE_FILE_SEEDS.from + LARGE_FILE_SEEDS.count)
     return "largeFiles";
-  if (
-    (seed >= SERVICE_SEEDS.from && seed < SERVICE_SEEDS.from + SERVICE_SEEDS.count) ||
-    seed % SERVICE_WORLD_INTERVAL === SERVICE_WORLD_INTERVAL - 1
-  )
-    return "services";
+  const periodic =
+    PERIODIC_FEATURES.find(({ from, count }) => seed >= from && seed < from + count) ??
+    PERIODIC_FEATURES.find(({ interval }) => seed % interval === interval - 1);
+  if (periodic !== undefined) return periodic.name;
   const spread = (Math.imul(seed - 1, GOLDEN_RATIO) >>> 0) / 2 ** 32;
   return FEATURES_BY_WEIGHT[Math.floor(spread * FEATURES_BY_WEIGHT.length)] as string;
 }

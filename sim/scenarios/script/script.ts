@@ -51,9 +51,20 @@ export type WhenVerb = VerbOf<"when">;
 
 /**
  * The phases that `when` accepts. In `hooking`, a hook or `systemctl` is running. In `held`, a complete version awaits its check hook
- * or other servers. In `resetting`, the server has reset a service, and has yet to start it.
+ * or other servers. In `resetting`, the server has reset a service, and has yet to start it. In `scrubbing`, it verifies a
+ * tree, and in `resolving`, it recovers a path whose commit or removal has failed. Every server is in `undoing` while a client
+ * runs the undo of `--rollback-on-failure`.
  */
-export const WHEN_PHASES = [...PHASES, "running", "hooking", "held", "resetting"] as const;
+export const WHEN_PHASES = [
+  ...PHASES,
+  "running",
+  "hooking",
+  "held",
+  "resetting",
+  "scrubbing",
+  "resolving",
+  "undoing",
+] as const;
 export type WhenPhase = (typeof WHEN_PHASES)[number];
 
 type Trigger = {

@@ -123,7 +123,9 @@ export type SimDisk = FileSystem &
       onDamaged?: (inode: number) => void,
     ): string | null;
     /** Durably deletes a path, as another process would. Returns false if the path does not exist. */
-    deleteTree(root: RootName, path: string): boolean;
+    deleteTree(root: RootName, path: string, keepsLink?: boolean): boolean;
+    /** Sets the times of a directory to now. Returns false if there is none at the path. */
+    touchTree(root: RootName, path: string): boolean;
     /** Mounts a new volume at a path (see `state/mounts.ts`). Returns false if there is no file or directory at the path. */
     mount(root: RootName, path: string, options: MountOptions): boolean;
     /** Takes a shared lock on a directory for another program. Returns the function that releases it, or null. */
@@ -301,12 +303,17 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       for (const { id } of new Set([file, ...sharing])) onDamaged(id);
       return found.path;
     },
-    deleteTree(root, path) {
+    deleteTree(root, path, keepsLink = false) {
       const [real, link] = [realPathOf(roots, root, path), lookUp(root, path)];
-      if (link === null || real[0] === root) return deleteEntry(...real);
+      if (link === null || real[0] === root || keepsLink) return deleteEntry(...real);
       // The operator deletes a link, with or without its tree.
       if (link.id % 2 === 0) deleteEntry(...real);
       return deleteEntry(root, path);
+    },
+    touchTree(root, path) {
+      const tree = lookUp(...realPathOf(roots, root, path));
+      if (tree?.kind === "directory") log.touch(tree, true);
+      return tree?.kind === "directory";
     },
     mount(root, path, options) {
       const [dir, name] = lookUpParent(...realPathOf(roots, root, path));

@@ -51,6 +51,11 @@ test("shrinks a script with a partition and a join to those two lines and the fi
   expect(kinds?.toSorted()).toEqual(["join", "split", "upload"]);
 });
 
+test("combines a partition with a join in at least a quarter of its scripts", () => {
+  const combined = scripts.filter((script) => hasAction(script, "split") && hasAction(script, "join"));
+  expect(combined.length).toBeGreaterThan(scripts.length / 4);
+});
+
 test("the tables of ranges and hosts name only fields that exist", () => {
   const fields = GRAMMARS.flatMap(([verb, { syntax }]) =>
     fieldsOf(syntax).flatMap((name) => [name, `${verb}.${name}`]),

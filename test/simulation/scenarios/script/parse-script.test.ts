@@ -154,7 +154,7 @@ test.each([
   ["slow n1", "factor= is missing"],
   [
     "when n1 sleeping crash n1",
-    "sleeping is not one of down, recovering, connecting, reconciling, promising, indexing, preparing, fetching, committing, cleaning, removing, collecting, serving, idle, running, hooking, held, resetting",
+    "sleeping is not one of down, recovering, connecting, reconciling, promising, indexing, preparing, fetching, committing, cleaning, removing, collecting, serving, idle, running, hooking, held, resetting, scrubbing, resolving, undoing",
   ],
   ["when n1 committing call=sync:x crash n1", "x is not a whole number from 1 to 1000000"],
   ["when n1 idle when n1 idle crash n1", "when is not a verb: the command `verbs` lists them"],
@@ -189,10 +189,10 @@ test("generateScript is deterministic for each seed, and uses every script comma
   for (let seed = 0; seed < 1_000; seed++)
     for (const { verb } of generateScript(seed).lines) kinds.add(verb.kind).add(actionOfVerb(verb).kind);
   const all =
-    "applied approve betray change clock config crash cut deceive delete deploy disable dns edit fail flap freeze halve hang heal join keep keys leave link litter lock look lose mount names pause peers put rate read";
+    "applied approve betray change clock command config crash cut deceive delete deploy disable dns edit fail flap freeze halve hang heal join keep keys leave link litter lock look lose mount names outage pause peers put rate read";
   expect([...kinds].toSorted((a, b) => (a < b ? -1 : 1))).toEqual([
     ...all.split(" "),
-    ..."record reload remove reset restart resume rot run save secure slow space speak split stall start starve stop systemctl unmount upload voters watch when".split(
+    ..."record reload remove reset restart resume rot run save secure slow space speak split stall start starve stop systemctl touch unmount upload voters watch when".split(
       " ",
     ),
   ]);
