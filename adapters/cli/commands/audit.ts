@@ -14,7 +14,7 @@ import {
   findImageOfBuild,
 } from "../../../kernel/client/survey/audit.ts";
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
-import { isIsolationProblem } from "../../../kernel/client/survey/survey.ts";
+import { isIsolationProblem } from "../../../kernel/boundary/status/problem-symptoms.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
 import { type ImageId, parseImageId, type VPath } from "../../../kernel/core/model/ids.ts";
 import { entryOf } from "../../../kernel/core/index/accessors.ts";

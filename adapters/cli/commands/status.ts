@@ -2,14 +2,13 @@
 import { existsSync } from "node:fs";
 import { createStatusClient } from "../../client/connection/status-client.ts";
 import { PROJECT_FILE_NAME } from "../../client/project/target.ts";
-import {
-  affectsCurrentVersion,
-  type CommitHold,
-  type SurveyedServer,
-} from "../../../kernel/client/survey/survey.ts";
+import type { CommitHold, SurveyedServer } from "../../../kernel/client/survey/survey.ts";
+import { affectsCurrentVersion, explains } from "../../../kernel/boundary/status/problem-symptoms.ts";
 import { formatConnectivityError } from "../../../kernel/boundary/status/connectivity-errors.ts";
-import { isOfKind, type ProblemKind } from "../../../kernel/boundary/status/problem-catalog.ts";
-import { concernsUnlistedFiles, problemsRelevantTo } from "../../../kernel/boundary/status/server-status.ts";
+import {
+  concernsUnlistedFiles,
+  problemsRelevantTo,
+} from "../../../kernel/boundary/status/problem-symptoms.ts";
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { pluralise } from "../../plural.ts";
@@ -66,14 +65,6 @@ const OPTIONS = {
   all: ALL_PATHS_OPTION,
   plain: PLAIN_OPTION,
 };
-
-/** The plain format prints these problems even for a server that has every version. */
-const DRIFT_PROBLEMS: readonly ProblemKind[] = [
-  "configuration",
-  "applied configuration",
-  "keys",
-  "key of ADDRESS",
-];
 
 export default defineCommand({
   options: OPTIONS,
@@ -194,7 +185,7 @@ function warnAboutDrift(
 ): void {
   const problems = servers.flatMap((server) =>
     server.problems
-      .filter(({ about }) => isOfKind(about, DRIFT_PROBLEMS))
+      .filter((problem) => explains(problem, "drift"))
       .map((problem) => `${formatServerName(server)}: ${formatServerProblems([problem])}`),
   );
   for (const message of problems) printWarning(reporter, { reason: "configuration_problem", message });

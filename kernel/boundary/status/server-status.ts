@@ -3,10 +3,8 @@
  *
  * `docs/reference/server.md` documents the fields of the page.
  */
-import { hasCode, parseProblem, type ReportedProblem } from "./reported-problem.ts";
-import { isOfKind, parseSubject, type ProblemKind } from "./problem-catalog.ts";
+import { parseProblem, type ReportedProblem } from "./reported-problem.ts";
 import type { ConnectivityError } from "./connectivity-errors.ts";
-import { keyOf, type VPath } from "../../core/model/ids.ts";
 import {
   arrayOf,
   asArray,
@@ -135,113 +133,4 @@ export const parseServerSetup = object({
 /** Returns `text` if it is a host name, or null if it is an IP address. Peer lists may contain either. */
 export function asHostname(text: string | null): string | null {
   return text === null || /^[0-9.]+$|:/.test(text) ? null : text;
-}
-
-/** How likely a kind of problem is to explain a missing version, if it concerns that version's path or directory. The default is 1. */
-const RELEVANCE: Readonly<Partial<Record<ProblemKind, number>>> = {
-  "download PATH": 3,
-  "approval of PATH": 3,
-  "conflict at PATH": 3,
-  "damage of PATH": 3,
-  "deletion of PATH": 3,
-  "hooks of PATH": 3,
-  "listing of PATH": 3,
-  "start: PATH": 3,
-  "state of PATH": 3,
-  "versions of PATH": 3,
-  "upload-keys of KEY": 2,
-  "num-levels of KEY": 2,
-  "directory KEY": 2,
-  "images of KEY": 2,
-  "mount in PATH": 1, // a mount rarely blocks an upload
-  "verification of KEY": 1, // an upload verifies its path at once
-  "policy of KEY": 1, // a policy that blocks a version causes a problem of its path
-  "refused connections": 0.5, // peers have reserved connections, so any other cause is more likely
-  "keep list of KEY": 0,
-  "release of PATH": 0.5, // it blocks nothing, but `status` must show it
-  "service NAME": 0.5,
-  "removal of PATH": 0,
-  "cleanup of PATH": 0,
-  "readers of PATH": 0,
-  "permissions of PATH": 0,
-  "voter majority of KEY": 0,
-  "peer ADDRESS": 0,
-  certificate: 0,
-  modes: 0,
-  "page tokens": 0,
-};
-
-/**
- * Returns the problems that could explain why a server is missing an image, with those about the path itself first.
- *
- * @param path an image or a base directory, or null for any path
- */
-export function problemsRelevantTo(
-  problems: readonly ReportedProblem[],
-  path: VPath | null,
-): readonly ReportedProblem[] {
-  const scored = problems.map((problem) => ({ problem, weight: relevanceOf(problem.about, path) }));
-  return scored
-    .filter(({ weight }) => weight > 0)
-    .toSorted((a, b) => b.weight - a.weight)
-    .map(({ problem }) => problem);
-}
-
-/** Returns true if the problem blocks downloads until an operator fixes it. */
-export function blocksDownloads({ about }: ReportedProblem): boolean {
-  return isOfKind(about, [
-    "download PATH",
-    "upload-keys of KEY",
-    "num-levels of KEY",
-    "directory KEY",
-    "space in PLACE",
-    "clocks of peers",
-  ]);
-}
-
-/**
- * Returns true if the server is isolated from its peers, so it will miss the next version even if it is up to date now.
- */
-export function isIsolationProblem({ about }: ReportedProblem): boolean {
-  return about === "network";
-}
-
-/** Returns true if the server still serves a path that others have removed. Those servers are then not behind. */
-export function isRefusedDeletion({ about }: ReportedProblem, path: VPath): boolean {
-  return about === `deletion of ${path}`;
-}
-
-/** Returns true if the server may have files at the problem's path that belong to none of the versions that it lists. */
-export function concernsUnlistedFiles(problem: ReportedProblem): boolean {
-  const isUnread = problem.about.startsWith("start: /") && hasCode(problem, "recovery_failed");
-  return isUnread || isOfKind(problem.about, ["state of PATH"]);
-}
-
-/** Returns true if a problem affects the image at `path` even when the server has the newest version. */
-export function affectsCurrentVersion(problem: ReportedProblem, path: VPath): boolean {
-  return (
-    problem.about === `hooks of ${path}` ||
-    problem.about === `approval of ${path}` ||
-    problem.about === `release of ${path}` ||
-    problem.about === `conflict at ${path}` ||
-    problem.about === `mount in ${path}` ||
-    problem.about === `policy of ${keyOf(path)}` ||
-    problem.about === "refused connections" || // some clients cannot read the version
-    problem.about === "applied configuration" || // a revoked key may replace the version
-    problem.about === "configuration" || // the server may not survive a restart
-    isOfKind(problem.about, ["service NAME"]) ||
-    isRefusedDeletion(problem, path) ||
-    isIsolationProblem(problem)
-  );
-}
-
-/** Scores how relevant a problem is to `path`. Zero means that it is unrelated. */
-function relevanceOf(about: string, path: VPath | null): number {
-  const { kind, name } = parseSubject(about);
-  const weight = kind === null ? undefined : RELEVANCE[kind];
-  if (kind === null || weight === undefined) return 1;
-  if (kind.endsWith("KEY")) return path === null || name === keyOf(path) ? weight : 0;
-  if (!kind.endsWith("PATH") || weight === 0) return weight;
-  if (!name.startsWith("/")) return 1; // a start-up problem of the database or a disk
-  return path === null || `${path}/`.startsWith(`${name}/`) || name.startsWith(`${path}/`) ? weight : 0;
 }

@@ -10,7 +10,7 @@ import { type TreeDifference, differencesBetween } from "../../core/index/trees/
 import type { PackedIndex } from "../../core/index/packed.ts";
 import { parseIndex } from "../../core/index/format/parse.ts";
 import type { ReadResult } from "../read/reader.ts";
-import { blocksDownloads, concernsUnlistedFiles } from "../../boundary/status/server-status.ts";
+import { blocksDownloads, concernsUnlistedFiles } from "../../boundary/status/problem-symptoms.ts";
 import type { ServerHolding, SurveyedServer } from "./survey.ts";
 import { byteString, fromHex } from "../../core/base/text.ts";
 import { isSameTree } from "../../core/index/trees/same-tree.ts";

@@ -20,12 +20,8 @@ import {
 } from "../../boundary/status/status-page-parser.ts";
 import { parseRfc3339, rfc3339 } from "../../core/base/rfc3339.ts";
 import { unseenServers } from "../../core/model/multi-address-hosts.ts";
-import {
-  problemsRelevantTo,
-  isIsolationProblem,
-  type RelayObstacle,
-  type SilenceReport,
-} from "../../boundary/status/server-status.ts";
+import type { RelayObstacle, SilenceReport } from "../../boundary/status/server-status.ts";
+import { problemsRelevantTo, isIsolationProblem } from "../../boundary/status/problem-symptoms.ts";
 import { versionOf } from "../../reconciliation/version.ts";
 import { isIpAndPort } from "../local-addresses.ts";
 import { sightingOf, relaysFor, relayTargetOf } from "./routing.ts";

@@ -71,9 +71,7 @@ export {
   parseListedVersions,
 } from "./history-page.ts";
 export {
-  affectsCurrentVersion,
   asHostname,
-  isIsolationProblem,
   type ReportedProblem,
   type RelayObstacle,
   type SilenceReport,

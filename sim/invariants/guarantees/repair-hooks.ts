@@ -5,7 +5,7 @@
 import { serves } from "../../model/configuration.ts";
 import { type Fact, imageOf } from "../../model/facts.ts";
 import { mustRunHook } from "../../model/rollouts.ts";
-import { reportsHookProblem } from "../../runner/observation/inspect-server.ts";
+import { problemsOf } from "../../runner/observation/inspect-server.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { deleteHost, locationKey } from "../tables.ts";
 import { Violation } from "../violation.ts";
@@ -103,7 +103,11 @@ export function repairHooks({ model }: CheckedRun): Invariant {
       if (mark !== "problem" || repairs.size === 0) return;
       for (const repair of repairs.values())
         if (repair.host === host.name && repair.isRepeated)
-          repair.isSettled ||= reportsHookProblem(host, "repair_without_hooks");
+          repair.isSettled ||= problemsOf(host).some(
+            ({ about, code, fields }) =>
+              about === `hooks of ${repair.path}` &&
+              (code === "repair_without_hooks" || fields.also !== undefined),
+          );
     },
     findPending(healthy) {
       for (const repair of repairs.values()) {

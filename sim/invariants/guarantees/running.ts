@@ -6,13 +6,15 @@
  * A build that crashes only after the settling time is outside the guarantee.
  */
 import type { UploaderReport } from "../../../kernel/boundary/upload-events.ts";
+import { explains, explainsAt } from "../../../kernel/boundary/status/problem-symptoms.ts";
+import type { VPath } from "../../../kernel/core/model/ids.ts";
 import { serves } from "../../model/configuration.ts";
 import { type Fact, imageOf } from "../../model/facts.ts";
 import { isSameRelease } from "../../model/releases.ts";
 import { configsFor, serversWithId } from "../../model/rollouts.ts";
 import { crashesUnits, hasLoaded, hasMissedDeletedTree } from "../../model/services.ts";
 import type { Load } from "../../model/unit-record.ts";
-import { reportsHookProblem } from "../../runner/observation/inspect-server.ts";
+import { problemsOf } from "../../runner/observation/inspect-server.ts";
 import type { ClientSpec } from "../../runner/protocols/protocol-interface.ts";
 import { unitActionsOf, unitNameOf, type UnitRules } from "../../scenarios/script/unit-rules.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -22,12 +24,6 @@ import { Violation } from "../violation.ts";
 
 /** The server measures the settling time in whole milliseconds, on a clock that may drift. */
 const SETTLED_SHARE = 0.99;
-const SERVICE_PROBLEMS = [
-  "after_failed",
-  "service_down",
-  "repair_hook_failed",
-  "repair_without_hooks",
-] as const;
 
 export function running({ model }: CheckedRun): Invariant {
   /** By server and path, when the live release went live. */
@@ -169,8 +165,13 @@ export function running({ model }: CheckedRun): Invariant {
       const since = switchedAt.get(locationKey(host, last?.path ?? "")) ?? 0;
       if (last && live.some(({ path }) => path === last.path) && hasNoObstacle(host, rules, since))
         return ["service_left_down", `${what}, although all live versions are healthy`];
-      if (!reportsHookProblem(server, ...SERVICE_PROBLEMS))
-        return ["service_stale", `${what}, and the server reports no problem`];
+      // A unit loads every path, so the failed hook of any live path explains its state. Another unit's problem does not.
+      const isReported = problemsOf(server).some((problem) =>
+        problem.about === `service ${unit}`
+          ? explains(problem, "stale_service")
+          : live.some(({ path }) => explainsAt(problem, "stale_service", path as VPath)),
+      );
+      if (!isReported) return ["service_stale", `${what}, and the server reports no problem`];
     }
     return null;
   }

@@ -1,15 +1,17 @@
 /**
  * Once the faults have ended, a server's disk, database and catalog agree on every path, and so do servers that list each
- * other, or one of them reports a problem with that path. A fault can prevent a repair, but not its report, so the
- * exemptions of the other invariants do not apply.
+ * other, or one of them reports a problem that explains the difference. A fault can prevent a repair, but not its report,
+ * so the exemptions of the other invariants do not apply.
  */
+import type { Symptom } from "../../../kernel/boundary/status/problem-codes/definition.ts";
+import { explainsAt } from "../../../kernel/boundary/status/problem-symptoms.ts";
 import { nameOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { baseOf, directoryKeyOf, serves } from "../../model/configuration.ts";
 import { imageOf, isOlder } from "../../model/facts.ts";
 import { listEachOther } from "../../model/membership.ts";
 import { isSelectedForCleanup } from "../../model/retention.ts";
-import { runningStateOf } from "../../runner/observation/inspect-server.ts";
+import { problemsOf, runningStateOf } from "../../runner/observation/inspect-server.ts";
 import type { InvariantFactory, Pending } from "../invariant.ts";
 import { keeps, type Offer, verdictOn } from "../../model/verdict.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
@@ -28,7 +30,7 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
     state: NodeState,
     path: string,
     healthy: readonly string[],
-  ): string | null {
+  ): readonly [Symptom, description: string] | null {
     const { tree } = model.replica(host, path);
     const recorded = model.env.records(host, path).committed?.image ?? null;
     const listed =
@@ -41,7 +43,10 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
       model.describe(path, each),
     );
     if (tree.image !== recorded || recorded !== listed)
-      return `${onDisk} on its disk, ${inDatabase} in its database and ${inCatalog} in its catalog`;
+      return [
+        "record_mismatch",
+        `${onDisk} on its disk, ${inDatabase} in its database and ${inCatalog} in its catalog`,
+      ];
     if (!model.config(host).append) return null;
     const rival = healthy.find((peer) => {
       // A peer does not list a version that it is about to remove, so only that peer can see and report the conflict.
@@ -52,7 +57,7 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
         image !== listed && isRecorded && serves(model.config(peer), path) && listEachOther(model, host, peer)
       );
     });
-    return rival === undefined ? null : `${onDisk}, while ${rival} has another version`;
+    return rival === undefined ? null : ["dispute", `${onDisk}, while ${rival} has another version`];
   }
 
   /** Returns true if the peer has a later version, which the server's own settings do not leave out. */
@@ -69,10 +74,8 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
   function findSilentLag(healthy: readonly Host[], path: string): Pending | null {
     const names = new Set(healthy.map(({ name }) => name));
     const silent = healthy.flatMap((host) => {
-      const state = runningStateOf(host);
-      return state === null || !serves(model.config(host.name), path) || hasProblemWith(state, path)
-        ? []
-        : host.name;
+      const isServing = runningStateOf(host) !== null && serves(model.config(host.name), path);
+      return isServing && !reports(host, "difference", path) ? host.name : [];
     });
     if (new Set(silent.map((host) => imageOf(model.replica(host, path).tree))).size < 2) return null;
     for (const peer of silent) {
@@ -82,7 +85,7 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
       if (host !== undefined)
         return [
           "silent_divergence",
-          `at ${path}, ${peer} has ${model.describe(path, version)} and ${host} does not, but neither reports a problem`,
+          `at ${path}, ${peer} has ${model.describe(path, version)} and ${host} does not, but no problem explains that`,
         ];
     }
     return null;
@@ -100,11 +103,11 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
         for (const path of model.signatures.keys()) {
           const state = runningStateOf(host);
           if (state === null || !serves(model.config(host.name), path)) continue;
-          const difference = findDifference(host.name, state, path, names);
-          if (difference !== null && !hasProblemWith(state, path))
+          const [symptom, difference] = findDifference(host.name, state, path, names) ?? [];
+          if (symptom !== undefined && !reports(host, symptom, path))
             return [
               "silent_divergence",
-              `at ${path}, ${host.name} has ${difference}, but reports no problem`,
+              `at ${path}, ${host.name} has ${difference}, but no problem explains that`,
             ];
         }
       return null;
@@ -112,11 +115,6 @@ export const accountedPaths: InvariantFactory = ({ model }) => {
   };
 };
 
-/** A problem of a parent directory counts, because a failed scan cannot name the paths that it has missed. */
-function hasProblemWith({ problems }: NodeState, path: string): boolean {
-  const ofDirectory = ["upload-keys", "images"].map((kind) => `${kind} of ${directoryKeyOf(path)}`);
-  return [...problems.list.keys()].some(
-    (subject) =>
-      ofDirectory.includes(subject) || `${path}/`.startsWith(`${subject.slice(subject.indexOf(" /") + 1)}/`),
-  );
+function reports(host: Host, symptom: Symptom, path: string): boolean {
+  return problemsOf(host).some((problem) => explainsAt(problem, symptom, path as VPath));
 }

@@ -1,6 +1,6 @@
 /** Reads a simulated server's trees, database, status pages and state, without changing any of them. */
 import { byteStringOfText, utf8Decode } from "../../../kernel/core/base/text.ts";
-import type { ProblemCode } from "../../../kernel/boundary/status/problem-codes/catalog.ts";
+import type { ReportedProblem } from "../../../kernel/boundary/status/reported-problem.ts";
 import { nameOf, type VPath } from "../../../kernel/core/model/ids.ts";
 import type { NodeState } from "../../../kernel/server/dispatch/step.ts";
 import { decodeUploadRecord, type StoredUploadRecord } from "../../../kernel/storage/database/state-files.ts";
@@ -89,14 +89,10 @@ export function readStatusPage(host: Host | undefined, path: string): unknown {
   return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");
 }
 
-/** Returns true if a server reports one of these problems. A problem with hooks may list further faults, without their codes. */
-export function reportsHookProblem(host: Host, ...codes: readonly ProblemCode[]): boolean {
-  type Problem = { about: string; code: ProblemCode; fields?: { also?: string } };
-  const status = readStatusPage(host, "/status/") as { problems?: readonly Problem[] } | null;
-  return (status?.problems ?? []).some(
-    ({ about, code, fields }) =>
-      codes.includes(code) || (about.startsWith("hooks of") && fields?.also !== undefined),
-  );
+/** Returns the problems that a running server reports. */
+export function problemsOf(host: Host | undefined): readonly ReportedProblem[] {
+  const list = (host && runningStateOf(host))?.problems.list ?? [];
+  return Array.from(list, ([about, problem]) => ({ about, ...problem }));
 }
 
 /** Returns the server's state, or null unless it has finished recovery and is not stopping. */

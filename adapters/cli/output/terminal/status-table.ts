@@ -5,9 +5,9 @@ import { keyOf, type VPath, levelOf } from "../../../../kernel/core/model/ids.ts
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
 import {
   concernsUnlistedFiles,
-  isRefusedDeletion,
+  explainsAt,
   problemsRelevantTo,
-} from "../../../../kernel/boundary/status/server-status.ts";
+} from "../../../../kernel/boundary/status/problem-symptoms.ts";
 import type { Annotations } from "../../../../kernel/core/model/record.ts";
 import { buildIdOf, type BuildIds, isAddingAssets } from "../../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../../plural.ts";
@@ -243,7 +243,7 @@ function statusOfPath(
     ),
   );
   const isDisputed = [...current].some(({ problems }) =>
-    problems.some((each) => isRefusedDeletion(each, path) || each.about === `conflict at ${path}`),
+    problems.some((each) => explainsAt(each, "dispute", path)),
   );
   // A server that cannot list its files may well serve the newest version. Its problem is printed instead.
   const isOutdated = (server: SurveyedServer): boolean =>

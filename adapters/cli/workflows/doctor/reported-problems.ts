@@ -11,6 +11,7 @@ import {
   type ProblemKind,
   PROBLEMS,
 } from "../../../../kernel/boundary/status/problem-catalog.ts";
+import { explains } from "../../../../kernel/boundary/status/problem-symptoms.ts";
 import type { ReportedProblem } from "../../../../kernel/boundary/status/server-status.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import { unwritableDirectoriesOf } from "../../../client/diagnosis/directory-checks.ts";
@@ -41,26 +42,6 @@ const ASSIGNMENTS: readonly (readonly [readonly ProblemKind[], CheckName, readon
   [["configuration", "applied configuration", "keys", "peers"], "config", []],
   [["upload-keys of KEY", "policy of KEY", "keep list of KEY", "directory KEY"], "config", []],
 ];
-/** Problems that do not stop the next deployment. */
-const HARMLESS_KINDS: readonly ProblemKind[] = [
-  "certificate",
-  "page tokens",
-  "clock",
-  "refused connections",
-  "hooks of PATH",
-  "service NAME",
-  "cleanup of PATH",
-  "removal of PATH",
-  "deletion of PATH",
-  "approval of PATH",
-  "release of PATH",
-  "state of PATH",
-  "versions of PATH",
-  "verification of KEY",
-  "mount in PATH",
-  "readers of PATH",
-  "permissions of PATH",
-];
 /** The start of the subject of a start-up problem that concerns a directory on the disk, and not a virtual path. */
 const START_OF_DISK = "start: directory ";
 
@@ -88,11 +69,7 @@ export function findReportedProblems(
     if (explainedBy.some(hasFailed)) return [];
     const servers = members.map(({ server }) => server);
     const message = `${subjectOf(servers, "reports", "report")} ${printable(`${about}: ${cause}`)}`;
-    const finding = (isOfKind(about, HARMLESS_KINDS) ? warning : failure)(
-      servers,
-      message,
-      printable(remedy),
-    );
+    const finding = (explains(problem, "failure") ? failure : warning)(servers, message, printable(remedy));
     return [[check, { ...finding, problem }] as const];
   });
 }

@@ -3,9 +3,9 @@ import { keyOf, type VPath } from "../../../../kernel/core/model/ids.ts";
 import type { SurveyedServer } from "../../../../kernel/client/survey/survey.ts";
 import {
   concernsUnlistedFiles,
-  isRefusedDeletion,
+  explainsAt,
   problemsRelevantTo,
-} from "../../../../kernel/boundary/status/server-status.ts";
+} from "../../../../kernel/boundary/status/problem-symptoms.ts";
 import { formatBytes } from "../../../format-bytes.ts";
 import { pluralise } from "../../../plural.ts";
 import { describeMissedRemovals } from "../../../client/report/notices/missed-removals.ts";
@@ -114,8 +114,7 @@ export function checkData({
       newest.set(holding.path, holding);
   for (const { survey, status } of readable)
     for (const problem of status?.problems ?? [])
-      for (const { path } of survey.holdings)
-        if (isRefusedDeletion(problem, path) || problem.about === `conflict at ${path}`) newest.delete(path);
+      for (const { path } of survey.holdings) if (explainsAt(problem, "dispute", path)) newest.delete(path);
   for (const { path } of missedRemovals) newest.delete(path);
   const missingOn = (server: ExaminedServer): string | null => {
     const { survey, settings } = server;

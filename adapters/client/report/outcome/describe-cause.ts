@@ -1,5 +1,5 @@
 /** Names the cause of a failed upload in one phrase, without the rejections that are only its consequences. */
-import { blocksDownloads } from "../../../../kernel/boundary/status/server-status.ts";
+import { blocksDownloads } from "../../../../kernel/boundary/status/problem-symptoms.ts";
 import { hookFailuresOf, unexplainedRejectionsOf } from "../../../../kernel/client/outcome/failures.ts";
 import { type Outcome, consequencesOf } from "../../../../kernel/client/outcome/derive-outcome.ts";
 import { isSameServer } from "../../../../kernel/client/outcome/server-identity.ts";

@@ -1,5 +1,5 @@
 /**
- * The catalogue of problem codes. Each entry declares a cause, its fields and its message.
+ * The catalogue of problem codes. Each entry declares a cause, the symptoms that it explains, its fields and its message.
  *
  *   server: code and fields -> message -> `/status/` has all three -> clients decide by code and fields
  *

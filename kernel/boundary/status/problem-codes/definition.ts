@@ -8,18 +8,39 @@ export type Explanation = { readonly what: string; readonly cause: string; reado
 /** For a plain string, `doctor` adds the general remedy of the problem's kind. */
 export type Message = string | Explanation;
 
+/**
+ * Something that a problem can explain, at the path or in the directory that its subject names. `status`, `doctor` and the
+ * simulator's invariants accept a problem as the cause of nothing else.
+ */
+export type Symptom =
+  | "difference" // This server and a peer have different versions.
+  | "dispute" // Neither side of that difference is behind.
+  | "record_mismatch" // The disk, the database and the catalog of this server disagree.
+  | "unlisted_files" // The server may have files that belong to none of the versions that it lists.
+  | "blocked_download" // Downloads do not continue until an operator acts.
+  | "delay" // A version may arrive late. That is only a hint, and accounts for no lasting difference.
+  | "isolation" // The server will miss the next version.
+  | "stale_service" // A listed service does not run the live version.
+  | "current_version" // The newest version is at risk, or not fully in use, although the server has it.
+  | "drift" // The server's configuration is not the intended one.
+  | "failure"; // The cluster needs a repair, so `doctor` fails instead of warning.
+
+/** The kinds of subject under which a code is reported, each with the symptoms that the code then explains. */
+export type SymptomsByKind = Readonly<Partial<Record<ProblemKind, readonly Symptom[]>>>;
+
 export type CodeDefinition<Name extends ProblemField> = {
   readonly kinds: readonly ProblemKind[];
+  readonly explains: SymptomsByKind;
   readonly fields: readonly Name[];
   readonly render: (fields: Pick<ProblemFields, Name>) => Message;
 };
 
 export function define<const Name extends ProblemField = never>(
-  kinds: ProblemKind | readonly ProblemKind[],
+  explains: SymptomsByKind,
   fields: readonly Name[],
   render: (fields: Pick<ProblemFields, NoInfer<Name>>) => Message,
 ): CodeDefinition<Name> {
-  return { kinds: [kinds].flat(), fields, render };
+  return { kinds: Object.keys(explains) as ProblemKind[], explains, fields, render };
 }
 
 export function withRemedy(cause: string, remedy: string, separator = ": "): Explanation {
