@@ -158,7 +158,8 @@ function* attemptRelease(
     },
   );
   if (restore === null || restore === "approval") return yield* resign(restore);
-  if (restore.dropsRetained) host.notify(place, { kind: "current_unusable" });
+  if (restore === "unusable" || restore.dropsRetained) host.notify(place, { kind: "current_unusable" });
+  if (restore === "unusable") return yield* resign(null);
   if (request.dryRun === true) return { kind: "release_planned", plan, trees: [live.index, restore.next] };
   const source = yield* host.open(place, target, kept);
   const ended = yield* deployWithRetention(run, {

@@ -1,4 +1,5 @@
 /** Judges, from a survey, whether and since when the files of the current version can be retained. */
+import { findLeaf } from "../../../core/index/accessors.ts";
 import type { IndexBody } from "../../../core/index/builder.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import { ownTreeOf, readManifest } from "../../../core/index/retain-manifest.ts";
@@ -190,7 +191,8 @@ export type RetainedRollback = ImageSettings & { readonly dropsRetained: boolean
 
 /**
  * Decides how to roll back from `live` to `kept`. Returns null if signing `kept` again neither loses a retained file nor
- * brings back a dropped one, and `approval` if it does, but no other image has been approved.
+ * brings back a dropped one, and `approval` if it does, but no other image has been approved. `unusable` also signs `kept`
+ * again, but loses files of `live`, from which nothing may be retained.
  *
  * `isTrusted` is false if the user must not sign the files of `live`.
  */
@@ -200,16 +202,21 @@ export function planRetainedRollback(
   servers: readonly SurveyedServer[],
   now: number,
   { isTrusted, ...exclusions }: Pick<RetainInput, "isExcluded"> & { readonly isTrusted: boolean },
-): RetainedRollback | "approval" | null {
+): RetainedRollback | "approval" | "unusable" | null {
   const dropsRetained = !isTrusted || findUnusableCause(live.index, kept, servers) !== null;
   const manifest = (dropsRetained ? null : readManifest(live.index)) ?? readManifest(kept);
-  if (manifest === null) return null;
+  const asKept = dropsRetained && losesRetainedFiles(live.index, kept) ? "unusable" : null;
+  if (manifest === null) return asKept;
   const policy = { patterns: manifest.patterns, periodMs: manifest.periodMs };
   const settings = { ...exclusions, policy, isDerived: true };
   const { plan } = planRetainedImages(settings, ownTreeOf(kept), dropsRetained ? null : live, servers, now);
   const needsInterim =
     !dropsRetained && !requiresApproval(servers) && hasLaggingServer(servers, live.index.image, kept.image);
-  if (plan.isSameBuild || (!needsInterim && canStandIn(kept, plan, live.index))) return null;
+  if (plan.isSameBuild || (!needsInterim && canStandIn(kept, plan, live.index))) return asKept;
   if (!requiresApproval(servers)) return { ...settings, dropsRetained, next: plan.next };
-  return !plan.addsAssets && filesOf(kept).join("\0") === filesOf(plan.next).join("\0") ? null : "approval";
+  return !plan.addsAssets && filesOf(kept).join("\0") === filesOf(plan.next).join("\0") ? asKept : "approval";
+}
+
+function losesRetainedFiles(live: PackedIndex, kept: PackedIndex): boolean {
+  return readManifest(live) !== null && filesOf(live).some((path) => findLeaf(kept, path) < 0);
 }

@@ -76,8 +76,11 @@ test.each([
 
 test.each([
   ["/a.js,/b.js", SECOND, indexOf("", "a.js"), true, live()],
-  [null, SECOND, indexOf("", "a.js"), false, live()],
-  [null, SECOND, indexOf("", "a.js"), true, live({ isRevoked: true })],
+  ["unusable", SECOND, indexOf("", "a.js"), false, live()],
+  ["unusable", SECOND, indexOf("", "a.js"), true, live({ isRevoked: true })],
+  ["unusable", SECOND, FIRST, true, live({ isRevoked: true })],
+  ["unusable", SECOND, FIRST, false, live({}, APPROVAL)],
+  [null, SECOND, INTERIM, false, live()],
   [null, SECOND, INTERIM, true, live()],
   ["approval", SECOND, FIRST, true, live({}, APPROVAL)],
   ["/b.js", indexOf("", "c.js"), SECOND, false, live()],
