@@ -6,21 +6,24 @@
  * A condition that only selects what a guarantee is about, such as "the path has a policy", is not an exemption.
  */
 
-/** An exemption may excuse missing progress, but never a false success or a silent divergence. These are its possible grounds. */
+/** No exemption excuses a silent divergence. Only a lie or `dns_hides_partition` excuses a false success, which a test enforces. */
 type Ground =
   | "progress" // Something is refused or does not happen. If servers then differ, `protocol/accounted-paths.ts` requires a problem.
   | "rule" // A documented rule or limit prescribes the outcome, and no command claims another.
-  | "reported" // The guarantee is suspended, and the command or a server says so.
+  | "reported" // The guarantee is suspended, and the command or a server says so. `excuseReported` checks that.
   | "unnoticed" // No server can have noticed the fault yet.
   | "lie"; // A server or the network has supplied false information.
 
 export type Exemption = {
-  readonly ground: Ground;
   /** The page, relative to `docs/`. */
   readonly page: string;
   /** A quotation from the page, without link targets, emphasis and line breaks. */
   readonly sentence: string;
-};
+} & (
+  | { readonly ground: Exclude<Ground, "reported"> }
+  /** `reports` name a client's warnings, or a server's problems and log events. One of them must have been reported. */
+  | { readonly ground: "reported"; readonly reports: readonly string[] }
+);
 
 /** The entries are grouped by the invariant that uses them first. */
 export const EXEMPTIONS = {
@@ -32,6 +35,7 @@ export const EXEMPTIONS = {
   },
   lost_files: {
     ground: "reported",
+    reports: ["image_missing", "image_damaged", "state_missing", "version_outdated"],
     page: "guarantees.md",
     sentence:
       "A server that starts without the files of its version, and cannot fetch them, takes the version that its peers have, even an older one.",
@@ -53,12 +57,12 @@ export const EXEMPTIONS = {
     sentence: "They hold if no server is compromised and the network delivers messages unaltered.",
   },
   rollout_unsupported: {
-    ground: "reported",
+    ground: "rule",
     page: "guarantees.md",
     sentence: "These guarantees hold only if no server runs ciruela 0.6.12.",
   },
   records_unsupported: {
-    ground: "reported",
+    ground: "progress",
     page: "reference/records.md",
     sentence: "Releases without the `records` extension replicate versions, but ignore records and policies.",
   },
@@ -84,6 +88,7 @@ export const EXEMPTIONS = {
   },
   lock_overridden: {
     ground: "reported",
+    reports: ["lock_overridden"],
     page: "reference/versions-directory.md",
     sentence:
       "The server deletes the oldest locked versions if a path has more than 16, or if the disk is full and it has nothing else to delete.",
@@ -101,11 +106,6 @@ export const EXEMPTIONS = {
     page: "reference/behaviour.md",
     sentence:
       "a minority can still report a majority when the partition lasts for more than ten minutes, when its servers restart during it",
-  },
-  reset_forgets_servers: {
-    ground: "rule",
-    page: "reference/behaviour.md",
-    sentence: "You have reset the voters since.",
   },
   legacy_peer_list: {
     ground: "lie",
@@ -192,6 +192,19 @@ export const EXEMPTIONS = {
     ground: "rule",
     page: "reference/behaviour.md",
     sentence: "A restart reruns only unfinished hooks.",
+  },
+
+  // Running
+  deleted_before_load: {
+    ground: "unnoticed",
+    page: "guarantees.md",
+    sentence:
+      "If another program deletes the version before the service loads it, the deployment can succeed, and the repair reloads the service.",
+  },
+  hook_results_unsent: {
+    ground: "rule",
+    page: "guarantees.md",
+    sentence: "a client receives no result of a service or a hook, and only the server reports a failure.",
   },
 
   // Reversible
@@ -287,17 +300,20 @@ export const EXEMPTIONS = {
   },
   not_retained_warning: {
     ground: "reported",
+    reports: ["servers_skipped", "base_unusable", "not_retained"],
     page: "reference/retain.md",
     sentence: "The client warns with `not_retained`.",
   },
   retain_unguarded: {
     ground: "reported",
+    reports: ["unguarded", "unconditional"],
     page: "reference/retain.md",
     sentence:
       "Concurrent deployments, or one on the other side of a partition, can then drop each other's assets.",
   },
   retain_base_damaged: {
     ground: "reported",
+    reports: ["interim_skipped"],
     page: "reference/retain.md",
     sentence: "No server has the current version intact.",
   },
@@ -421,7 +437,7 @@ export const EXEMPTIONS = {
     sentence: "If the clock was set back by over eight minutes, times go back with it.",
   },
   counted_by_machine: {
-    ground: "reported",
+    ground: "rule",
     page: "reference/behaviour.md",
     sentence: "Servers are counted by machine",
   },
@@ -432,6 +448,7 @@ export const EXEMPTIONS = {
   },
   reported_peer_uncounted: {
     ground: "reported",
+    reports: ["udp_blocked", "tcp_blocked", "peer_unreachable", "peer_tcp_only"],
     page: "reference/behaviour.md",
     sentence: "unless the contacted server has never seen it, and reports that as a problem.",
   },
@@ -461,23 +478,27 @@ export const EXEMPTIONS = {
   },
   unconditional_rollback: {
     ground: "reported",
+    reports: ["unconditional"],
     page: "versions.md",
     sentence:
       "Without a majority of the voters, it warns with `unconditional`, and goes live on the reachable servers.",
   },
   unguarded_change_erases: {
     ground: "reported",
+    reports: ["unguarded"],
     page: "reference/voters.md",
     sentence:
       "Even if its command fails, it can erase a concurrent change or deployments that this server has missed.",
   },
   unguarded_change_carries: {
     ground: "reported",
+    reports: ["unguarded", "unconditional"],
     page: "reference/voters.md",
     sentence: "It can also build on a change whose client then reports a failure",
   },
   unguarded_change_fails: {
     ground: "reported",
+    reports: ["unguarded"],
     page: "reference/voters.md",
     sentence: "or succeed on only one of two servers.",
   },
@@ -524,6 +545,7 @@ export const EXEMPTIONS = {
   },
   second_rollback_repeats: {
     ground: "reported",
+    reports: ["rollback_repeated"],
     page: "versions.md",
     sentence:
       "While a server is missing a rollback or does not respond, a second command within 30 minutes is not ambiguous: it repeats the first",
@@ -535,6 +557,7 @@ export const EXEMPTIONS = {
   },
   preview_made_permanent: {
     ground: "reported",
+    reports: ["expiry_cancelled"],
     page: "versions.md",
     sentence:
       "A later signature replaces or cancels the expiry, unless its role inherits it. `rollback` and changes to files warn with `expiry_cancelled`.",
@@ -552,6 +575,7 @@ export const EXEMPTIONS = {
   },
   rollback_as_kept: {
     ground: "reported",
+    reports: ["not_retained"],
     page: "reference/retain.md",
     sentence:
       "It does so if it cannot read the current version and the target, cannot deploy the assets first, finds another deployment running, or would need a new approval.",
@@ -576,6 +600,10 @@ export const EXEMPTIONS = {
 } as const satisfies Record<string, Exemption>;
 
 export type ExemptionName = keyof typeof EXEMPTIONS;
+export type ReportedExemption = {
+  [Name in ExemptionName]: (typeof EXEMPTIONS)[Name]["ground"] extends "reported" ? Name : never;
+}[ExemptionName];
+export type UnreportedExemption = Exclude<ExemptionName, ReportedExemption>;
 
 /** Records which exemptions a run has used. */
 export class ExemptionLog {
@@ -585,9 +613,16 @@ export class ExemptionLog {
    * Returns `applies`, and records the use if it is true. Call it last, when everything else indicates a violation, so
    * that a use means that the run would otherwise have failed.
    */
-  excuse(name: ExemptionName, applies: boolean): boolean {
+  excuse(name: UnreportedExemption, applies: boolean): boolean {
     if (applies) this.used.add(name);
     return applies;
+  }
+
+  /** The same on the ground `reported`, which applies only if the `reported` codes include one of its reports. */
+  excuseReported(name: ReportedExemption, applies: boolean, reported: readonly string[]): boolean {
+    const isExcused = applies && EXEMPTIONS[name].reports.some((code) => reported.includes(code));
+    if (isExcused) this.used.add(name);
+    return isExcused;
   }
 
   /** Returns a function that forgets the uses since this call. */

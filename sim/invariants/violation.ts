@@ -40,6 +40,7 @@ export const INVARIANTS = {
   wrongly_refused: "an upload is rejected only for a valid reason",
   falsely_blamed: "an operation fails, or a peer or disk is reported as faulty, only after a real fault",
   false_success: "a server that confirms a version has that version",
+  server_skipped: "a conditional change waits for every server that is up",
   client_forgotten: "a client makes progress, and learns when every server has the winning version",
   wrong_reading: "a client reads one complete uploaded image that a server had during the read",
   reading_failed: "a read fails only after an error or a timeout, or if a server does not have the version",

@@ -4,6 +4,7 @@
  * The model learns from the databases which voter lists exist. Whether a list may start a cluster of its own depends only
  * on what operators and faults have done.
  */
+import { serves } from "./configuration.ts";
 import type { Epoch, Fact, Founding, Member } from "./facts.ts";
 import type { Model } from "./model.ts";
 
@@ -122,4 +123,15 @@ export function discoverableFrom(model: Model, entries: readonly string[]): Read
   for (const host of found)
     for (const { name } of model.config(host).peers) if (model.servers.has(name)) found.add(name);
   return found;
+}
+
+/** Returns the servers that a client cannot overlook, because every peer file has always listed them. */
+export function permanentMembers(model: Model, path: string): readonly string[] {
+  const configs = [...model.servers.keys()].flatMap((host) => model.configsSince(host, 0));
+  const lists = configs.map(({ name, peers }) => new Set([name, ...peers.map((peer) => peer.name)]));
+  return [...model.servers].flatMap(([host, { machine }]) => {
+    const isUnique = configs.every((each) => (each.name === host) === (each.machine === machine));
+    const isServing = model.configsSince(host, 0).every((config) => serves(config, path));
+    return isUnique && isServing && lists.every((list) => list.has(host)) ? [host] : [];
+  });
 }

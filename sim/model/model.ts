@@ -7,7 +7,7 @@
  */
 import { unreachable } from "../../kernel/core/base/assert.ts";
 import type { HookEvent } from "../../kernel/core/model/hook-events.ts";
-import { ExemptionLog, type ExemptionName } from "../invariants/exemptions.ts";
+import { ExemptionLog, type ReportedExemption, type UnreportedExemption } from "../invariants/exemptions.ts";
 import { getOrCreate } from "../invariants/tables.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import type { Content } from "../world/disk/content/generated-trees.ts";
@@ -30,6 +30,8 @@ import type {
 import { UnitRecord } from "./unit-record.ts";
 import { serves, trusts } from "./configuration.ts";
 
+type FloorExemption = "lost_files" | "replaced_disk";
+
 /** One path on one server. */
 export class Replica {
   tree: Tree = { kind: "absent" };
@@ -51,7 +53,7 @@ export class Replica {
   /** The newest version that was ever confirmed. Unlike `confirmed`, it outlives the files. */
   floor: Version | null = null;
   /** A floor that a fault has voided, with the exemption that permits an older version. */
-  voidedFloor: (Version & { readonly exemption: ExemptionName }) | null = null;
+  voidedFloor: (Version & { readonly exemption: FloorExemption }) | null = null;
   /** The version that auto-clean has started to remove, and the newest that it has removed. */
   removing: Version | null = null;
   removed: Version | null = null;
@@ -214,8 +216,13 @@ export class Model {
   }
 
   /** Returns `applies`, and records that the run has used the exemption if it is true. */
-  excuse(name: ExemptionName, applies: boolean): boolean {
+  excuse(name: UnreportedExemption, applies: boolean): boolean {
     return this.exemptions.excuse(name, applies);
+  }
+
+  /** The same for an exemption that needs one of its reports among the `reported` codes. */
+  excuseReported(name: ReportedExemption, applies: boolean, reported: readonly string[]): boolean {
+    return this.exemptions.excuseReported(name, applies, reported);
   }
 
   /** Names a version or an image in a message. */
@@ -471,7 +478,7 @@ function confirm(replica: Replica, image: string): void {
   replica.floor = newestOf(replica.floor, replica.version);
 }
 
-function forgetFloor(replica: Replica, floor: Version | null, exemption: ExemptionName): void {
+function forgetFloor(replica: Replica, floor: Version | null, exemption: FloorExemption): void {
   if (replica.floor !== null && isOlder(floor, replica.floor))
     replica.voidedFloor = { ...replica.floor, exemption };
   replica.floor = floor;

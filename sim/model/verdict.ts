@@ -10,7 +10,7 @@ import * as rollouts from "./rollouts.ts";
 import type { NodeSpec } from "../runner/protocols/protocol-interface.ts";
 import { hasCollidingNames, hasOnlyUtf8Names } from "../world/disk/content/generated-trees.ts";
 import { FUTURE_SIGNATURE_MAX_MS, serves, trusts } from "./configuration.ts";
-import type { ExemptionName } from "../invariants/exemptions.ts";
+import type { UnreportedExemption } from "../invariants/exemptions.ts";
 import type { Model } from "./model.ts";
 
 export type Verdict =
@@ -19,7 +19,7 @@ export type Verdict =
   | { readonly kind: "unwanted" }
   /** The server is not behind: it has replaced or removed the version, or the rollout has failed. */
   | { readonly kind: "obsolete" }
-  | { readonly kind: "blocked"; readonly exemption: ExemptionName };
+  | { readonly kind: "blocked"; readonly exemption: UnreportedExemption };
 
 export type Offer = { readonly peer: string; readonly path: string; readonly version: Version };
 
@@ -88,7 +88,7 @@ function findPolicyObstacle(
   host: string,
   peer: string,
   signature: Signature,
-): ExemptionName | null {
+): UnreportedExemption | null {
   // A change of policy does not admit what the earlier one has rejected.
   const earlier = rejectingConfigsOf(model, host, signature).filter(
     (config) =>
@@ -156,7 +156,7 @@ function findLocalObstacle(
   host: string,
   signature: Signature,
   healthy: ReadonlySet<string>,
-): ExemptionName | null {
+): UnreportedExemption | null {
   const { path, image, timestamp, content, signedAt } = signature;
   const config = model.config(host);
   const { tree, aborts, failed, download } = model.replica(host, path);

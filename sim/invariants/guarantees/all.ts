@@ -7,8 +7,10 @@ import { running } from "./running.ts";
 import { approved } from "./approved.ts";
 import { atomic } from "./atomic.ts";
 import { available } from "./available.ts";
+import { awaited } from "./awaited.ts";
 import { compareAndSwap } from "./compare-and-swap.ts";
 import { confined } from "./confined.ts";
+import { confirmed } from "./confirmed.ts";
 import { convergent, convergentTrees } from "./convergent.ts";
 import { deleted } from "./deleted.ts";
 import { durable } from "./durable.ts";
@@ -32,6 +34,8 @@ export const GUARANTEES: readonly InvariantFactory[] = [
   realPaths,
   monotonic,
   durable,
+  confirmed,
+  awaited,
   gated,
   running,
   gentleActions,
@@ -58,6 +62,7 @@ export const TREE_GUARANTEES: readonly InvariantFactory[] = [
   (run) => atomic({ ...run, limits: { ...run.limits, oldTreeGraceMs: 0 } }),
   monotonic,
   durable,
+  confirmed,
   confined,
   convergentTrees,
 ];

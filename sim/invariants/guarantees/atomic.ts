@@ -4,7 +4,7 @@
 import type { Fact } from "../../model/facts.ts";
 import { FAST_CLOCK_SHARE } from "../../model/retention.ts";
 import { baseOf, layoutOf } from "../../model/configuration.ts";
-import { diskPathOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
+import { diskPathOf, problemsOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
@@ -31,6 +31,8 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
   const live = new Map<string, Subtree | null>();
   /** By server, the trees that it has replaced. */
   const replaced = new Map<string, ReplacedTree[]>();
+  /** By server, a change of a locked version on a full disk. The report follows the deletion, and ends with the process. */
+  const unreportedBreaches = new Map<string, string>();
 
   function checkChange({ host, path, tree, by }: Fact<"tree_changed">): void {
     const { version, removing } = model.replica(host, path);
@@ -86,17 +88,30 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
     onFact(fact) {
       if (fact.kind === "tree_changed") checkChange(fact);
       if (fact.kind === "exited") for (const tree of replaced.get(fact.host) ?? []) tree.hasRestarted = true;
+      if (fact.kind === "exited") unreportedBreaches.delete(fact.host);
       if (fact.kind !== "committed") return;
       const tree = replaced.get(fact.host)?.findLast(({ path }) => path === fact.path);
       if (tree?.by === fact.version.image) tree.isCommitted = true;
     },
+    onStep(host) {
+      if (!unreportedBreaches.has(host.name)) return;
+      const codes = problemsOf(host).map(({ code }) => code);
+      if (model.excuseReported("lock_overridden", true, codes)) unreportedBreaches.delete(host.name);
+    },
+    findPending(healthy) {
+      const name = healthy.find((host) => unreportedBreaches.has(host.name))?.name;
+      return name === undefined
+        ? null
+        : [
+            "reader_robbed",
+            `${name} has changed a locked version without a report: ${unreportedBreaches.get(name)}`,
+          ];
+    },
     onFsCall(host, { call }) {
       const breach = host.disk.readerLocks.takeBreach();
-      if (
-        breach !== null &&
-        !model.excuse("lock_overridden", model.isImpairedSince(host.name, 0, "disk_full"))
-      )
+      if (breach !== null && !model.isImpaired(host.name, "disk_full"))
         throw new Violation("reader_robbed", `${host.name} has changed a locked version: ${breach}`);
+      if (breach !== null) unreportedBreaches.set(host.name, breach);
       const trees = call === "unlink" ? replaced.get(host.name) : undefined;
       for (const tree of trees ?? []) {
         if (tree.until > model.env.now() && isIntact(host, tree)) continue;

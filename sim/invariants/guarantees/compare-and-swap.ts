@@ -27,6 +27,15 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
 
   const voterLists = new Map<string, Epoch>();
 
+  /** Returns the warnings with which these commands have given up the guarantee. */
+  function warningsOf(commands: readonly { readonly client: string }[]): readonly string[] {
+    return commands.flatMap(({ client }) => [
+      ...(unguarded.has(client) ? ["unconditional"] : []),
+      ...(model.changes.get(client)?.isGuarded === false ? ["unguarded"] : []),
+      ...(model.deployments.get(client)?.warnings ?? []),
+    ]);
+  }
+
   function isAdmitted(signature: Signature, servers: readonly string[] = [...model.servers.keys()]): boolean {
     return servers.some((host) =>
       model.replica(host, signature.path).admitted.some((each) => isSame(each, signature)),
@@ -46,10 +55,7 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
     )
       return;
     if (
-      !model.excuse(
-        "unconditional_rollback",
-        signatures.some(({ client }) => unguarded.has(client)),
-      ) &&
+      !model.excuseReported("unconditional_rollback", true, warningsOf(signatures)) &&
       !model.excuse("unsigned_steps_and_votes", model.isImpaired(host, "corrupt_stream"))
     )
       throw new Violation(
@@ -115,7 +121,8 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
       const unconditional = bases.filter(({ client }) => !model.changes.has(client));
       if (findMissingAbove(unconditional, acknowledged, tree) === undefined) return undefined;
       const missing = findMissingAbove(bases, acknowledged, tree);
-      return model.excuse("unguarded_change_erases", missing === undefined) || isExcused()
+      return model.excuseReported("unguarded_change_erases", missing === undefined, warningsOf(bases)) ||
+        isExcused()
         ? undefined
         : missing;
     }
@@ -154,16 +161,14 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
         const allowed = equal.filter(({ ending }) => ending !== "refused").length;
         const count = countChangeFiles(live.content, number);
         // The voters do not know the base of an unguarded change, which may therefore contain a refused one.
-        const carried = signatures
-          .filter((each) => !isGuarded(each))
-          .map(({ content }) => countChangeFiles(content, number));
+        const carriers = (): readonly Signature[] =>
+          signatures.filter(
+            (each) => !isGuarded(each) && count <= allowed + countChangeFiles(each.content, number),
+          );
         if (
           count <= allowed ||
-          model.excuse("unguarded_change_carries", count <= allowed + Math.max(0, ...carried)) ||
-          model.excuse(
-            "unguarded_change_fails",
-            equal.some((each) => !each.isGuarded),
-          ) ||
+          model.excuseReported("unguarded_change_carries", true, warningsOf(carriers())) ||
+          model.excuseReported("unguarded_change_fails", true, warningsOf(equal)) ||
           isExcused()
         )
           continue;
@@ -190,8 +195,6 @@ export function compareAndSwap({ model }: CheckedRun): Invariant {
 
   return {
     onFact(fact) {
-      if (fact.kind === "deployment_updated" && fact.deployment.warnings.includes("unconditional"))
-        unguarded.add(fact.deployment.client);
       if (fact.kind === "votes_stored" && fact.state.epoch !== null)
         voterLists.set(fact.state.epoch.id, fact.state.epoch);
       if (fact.kind !== "recording") return;

@@ -10,7 +10,6 @@ import { CLOCK_PAUSE_MAX_MICROS, isClockPaused, mayKeepListProtect } from "../..
 import type { NodeSpec } from "../../runner/protocols/protocol-interface.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { CheckedRun, Invariant, Pending } from "../invariant.ts";
-import { hasTrueMessages } from "../protocol/preconditions.ts";
 import { Violation } from "../violation.ts";
 import { diskOriginsOf } from "../../model/verdict.ts";
 
@@ -34,25 +33,6 @@ export function deleted({ model }: CheckedRun): Invariant {
       throw new Violation(
         "resurrected",
         `${host} has deleted ${path}, and then took ${model.describe(path, version)}, which is older`,
-      );
-  }
-
-  function checkConfirmation({ host, path, client, time }: Fact<"deletion_confirmed">): void {
-    const { version, tree } = model.replica(host, path);
-    if (tree.kind !== "image") return;
-    // A tree without a record may be any version of its image.
-    if (((version ?? newestOf(...model.signaturesOf(path, tree.image)))?.timestamp ?? 0) > time) return;
-    // A command that finds the path deleted signs nothing, and confirms the earlier deletion.
-    const deletions = records.statementsOf(model, path, "delete").filter((each) => each.time >= time);
-    const signedAt = (deletions.find((each) => each.client === client) ?? deletions[0])?.signedAt ?? 0;
-    // The disk may have been restored after the server's response.
-    if (ignoresRecords(host) || model.excuse("replaced_disk", model.host(host).diskReplacedAt > signedAt))
-      return;
-    if (hasTrueMessages(model, signedAt))
-      throw new Violation(
-        "false_success",
-        `the deletion of ${path} was confirmed for ${host}, which still serves it`,
-        host,
       );
   }
 
@@ -154,7 +134,6 @@ export function deleted({ model }: CheckedRun): Invariant {
   return {
     onFact(fact) {
       if (fact.kind === "recording") checkAdmission(fact);
-      if (fact.kind === "deletion_confirmed") checkConfirmation(fact);
     },
     findPending: (healthy) => findUnremoved(healthy, (host, peer) => listEachOther(model, host, peer)),
     findDelayed: (healthy) => findUnremoved(healthy, () => true),

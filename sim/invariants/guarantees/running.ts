@@ -47,18 +47,30 @@ export function running({ model }: CheckedRun): Invariant {
     return upMicros >= settle * SETTLED_SHARE;
   }
 
-  function checkSuccess(host: string, path: string, image: string, since: number, claim: string): void {
+  function checkSuccess(
+    host: string,
+    path: string,
+    image: string,
+    since: number,
+    claim: string,
+    isExcused = (): boolean => false,
+  ): void {
     const rules = unitsFor(host, path, image);
     if (rules === undefined) return;
-    // A deleted tree is a damaged copy of its version, which `scrubbed.ts` and `repair-hooks.ts` cover. The unit must still stay up.
-    const isTested = (load: Load): boolean =>
-      hasLoaded(model, load, path, image) || hasMissedDeletedTree(model, host, load, path, image);
     for (const { unit } of unitActionsOf(rules)) {
       // A version that returns may find the unit still running it.
       const loads = model
         .unit(host, unit)
         .loads.filter(({ at }, nth, all) => at >= since || nth === all.length - 1);
-      if (!loads.some((load) => isTested(load) && staysUp(load, rules)))
+      const settled = loads.filter((load) => staysUp(load, rules));
+      if (
+        !settled.some((load) => hasLoaded(model, load, path, image)) &&
+        !model.excuse(
+          "deleted_before_load",
+          settled.some((load) => hasMissedDeletedTree(model, host, load, path, image)),
+        ) &&
+        !isExcused()
+      )
         throw new Violation(
           "service_unverified",
           `${claim}, but ${unit} of ${host} has not stayed up with ${model.describe(path, image)}`,
@@ -124,9 +136,7 @@ export function running({ model }: CheckedRun): Invariant {
   function checkReport({ name: client, features }: ClientSpec, report: UploaderReport): void {
     if (report.type !== "received" || report.hooks?.after === "failed") return;
     const [host, ...clones] = serversWithId(model, report.machine);
-    // A copied disk has its origin's results.
-    if (host === undefined || clones.length > 0 || model.isImpaired(host, "byzantine", "disk_replaced"))
-      return;
+    if (host === undefined || clones.length > 0) return;
     // Without this protocol extension at each hop, a receipt confirms only the files.
     // A client also connects to the peers of its entry points, and does not report which one has forwarded a receipt.
     const hops = report.forwarded ? [...model.servers.keys()] : [host];
@@ -134,8 +144,19 @@ export function running({ model }: CheckedRun): Invariant {
       features,
       ...hops.flatMap((each) => model.configsSince(each, 0).map((config) => config.features)),
     ];
-    if (offers.some((each) => !each.includes("hooks"))) return;
-    checkSuccess(host, report.path, report.image, 0, `${client} reports a confirmation`);
+    const { path, image } = report;
+    // A copied or restored disk has the results for the version that it brings, but for no later one.
+    const isFromDisk = model
+      .replica(host, path)
+      .history.some(({ at, tree }) => at <= model.host(host).diskReplacedAt && imageOf(tree) === image);
+    const isExcused = (): boolean =>
+      model.excuse("compromised_server", model.isImpaired(host, "byzantine")) ||
+      model.excuse("replaced_disk", isFromDisk) ||
+      model.excuse(
+        "hook_results_unsent",
+        offers.some((each) => !each.includes("hooks")),
+      );
+    checkSuccess(host, path, image, 0, `${client} reports a confirmation`, isExcused);
   }
 
   function findStaleUnit(server: Host): Pending | null {

@@ -18,7 +18,6 @@ import { hasManifest, ownFilesOf } from "../../model/releases.ts";
 import { type Content, isSameEntry } from "../../world/disk/content/generated-trees.ts";
 import { ASSET_DIRECTORY, PAGE } from "../../world/disk/content/web-builds.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import type { ExemptionName } from "../exemptions.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { hasIntactDisk } from "../protocol/preconditions.ts";
 import { getOrCreate } from "../tables.ts";
@@ -27,10 +26,6 @@ import { Violation } from "../violation.ts";
 /** The time during which a server served the page of one build. `version` is the last one with that page. */
 type Tenure = { readonly host: string; readonly build: Content; version: Version; until: number };
 
-/** After these warnings, the guarantee does not cover a deployment. */
-const WARNINGS = ["servers_skipped", "base_unusable", "not_retained"];
-/** These warnings matter only if another version competes with the deployment. */
-const RACE_WARNINGS = ["unguarded", "unconditional"];
 /** A manifest rounds its times up to whole seconds. */
 const ROUNDING_MS = 1_000;
 
@@ -67,29 +62,22 @@ export function seamless({ model }: CheckedRun): Invariant {
     return isConfigured && first >= 0 && history.slice(first).every(({ tree }) => tree.kind === "image");
   }
 
-  /** Returns why the guarantee does not cover a signature, or null if it does. */
-  function exemptionOf(signature: Signature): ExemptionName | null {
+  /** Returns true if the guarantee does not cover a signature. */
+  function isExempt(signature: Signature): boolean {
     const { client, path, timestamp } = signature;
     // A rollback has no interim image to restore if it cancels such an upload, and no policy if it replaces a plain one.
     const cancelled = model.signatures.get(path)?.find((each) => each.timestamp === timestamp - 1);
     const originals = cancelled === undefined ? [] : model.signaturesOf(path, cancelled.image);
-    const [inherited] = originals.flatMap((each) =>
-      each.timestamp < timestamp ? (exemptionOf(each) ?? []) : [],
-    );
-    if (inherited !== undefined) return inherited;
+    if (originals.some((each) => each.timestamp < timestamp && isExempt(each))) return true;
     const deployment = model.deployments.get(client);
-    if (deployment === undefined || plainRollbacks.has(client)) return "upload_without_retain";
-    if (deployment.drops) return "retained_files_dropped";
-    if (reachable.get(signature)?.length === 0) return "first_version";
-    const hasWarned = (codes: readonly string[]): boolean =>
-      deployment.warnings.some((each) => codes.includes(each));
-    if (hasWarned(WARNINGS)) return "not_retained_warning";
-    return hasWarned(RACE_WARNINGS) && isContended(deployment) ? "retain_unguarded" : null;
-  }
-
-  function isExempt(signature: Signature): boolean {
-    const exemption = exemptionOf(signature);
-    return exemption !== null && model.excuse(exemption, true);
+    if (deployment === undefined || plainRollbacks.has(client))
+      return model.excuse("upload_without_retain", true);
+    return (
+      model.excuse("retained_files_dropped", deployment.drops) ||
+      model.excuse("first_version", reachable.get(signature)?.length === 0) ||
+      model.excuseReported("not_retained_warning", true, deployment.warnings) ||
+      model.excuseReported("retain_unguarded", isContended(deployment), deployment.warnings)
+    );
   }
 
   /** Returns true if servers disagreed when the deployment started, or another version was in flight before it ended. */
@@ -132,15 +120,13 @@ export function seamless({ model }: CheckedRun): Invariant {
       const missing = findMissingAsset(path, build, tree);
       if (missing === undefined || isExempt(signature)) continue;
       // A damaged version cannot get the new assets first. Its own assets must still be retained.
-      const isDamaged =
-        warnings.includes("interim_skipped") &&
-        [...model.servers.keys()].some((each) => !hasIntactDisk(model, each));
+      const isDamaged = [...model.servers.keys()].some((each) => !hasIntactDisk(model, each));
       // Neither votes nor conditions stop a plain upload or a cancelling rollback from replacing the interim image.
       const isOverwritten = model
         .signaturesOf(path, model.replica(other, path).version ?? "")
         .some((each) => each.client !== client && each.condition === null && each.signedAt > startedAt);
       if (
-        !model.excuse("retain_base_damaged", isDamaged) &&
+        !model.excuseReported("retain_base_damaged", isDamaged, warnings) &&
         !model.excuse("retain_overtaken", isOverwritten) &&
         !model.excuse("compromised_server", model.isImpaired(other, "byzantine")) &&
         !model.excuse("replaced_disk", model.host(other).diskReplacedAt >= startedAt)

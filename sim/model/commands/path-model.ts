@@ -2,7 +2,7 @@
  * A model of one path, as the manual describes it to a user: docs/versions.md, docs/reference/retain.md and
  * docs/reference/records.md. It knows builds and commands, and no timestamps, image IDs or messages.
  */
-import type { ExemptionLog } from "../../invariants/exemptions.ts";
+import type { ExemptionLog, ReportedExemption } from "../../invariants/exemptions.ts";
 import { type CommandOperation, isInterruption } from "./operations.ts";
 
 /** The content of each file, by its name. */
@@ -53,8 +53,8 @@ export type Prediction = {
   readonly warning?: string;
   /** Whether the command warns that it is ambiguous. */
   readonly isAmbiguous?: boolean;
-  /** True if the command makes a preview permanent, and must warn about that. */
-  readonly cancelsExpiry?: boolean;
+  /** The exemptions that the prediction relies on, whose warnings the command must print. */
+  readonly reported?: readonly ReportedExemption[];
 };
 /** `resume` predicts the end of a command that is interrupted. */
 export type DeploymentPrediction = Prediction & { readonly resume?: () => Prediction };
@@ -375,14 +375,13 @@ export class PathModel {
     this.#deployed.push(release);
     this.#switchTo(release, "deployed");
     this.#restartPeriods(release);
-    return { ...OK, cancelsExpiry: this.#exemptions.excuse("preview_made_permanent", live.expires) };
+    return { ...OK, reported: live.expires ? ["preview_made_permanent"] : [] };
   }
 
   rollBack(refusesAmbiguity: boolean): Prediction {
     const target = this.#chooseRollback();
     if (target === null) return FAILED;
-    if (this.#exemptions.excuse("second_rollback_repeats", target === this.#live))
-      return { ...OK, warning: "rollback_repeated", isAmbiguous: false };
+    if (target === this.#live) return { ...OK, reported: ["second_rollback_repeats"], isAmbiguous: false };
     const isAmbiguous = this.#latest !== "deployed" && this.#latest !== "removed";
     return isAmbiguous && refusesAmbiguity ? FAILED : { ...this.#restore(target), isAmbiguous };
   }
@@ -416,10 +415,10 @@ export class PathModel {
   }
 
   #restore(target: Release): Prediction {
-    const warning = this.#restoreAssets(target);
-    const cancelsExpiry = this.#exemptions.excuse("preview_made_permanent", target.expires);
+    const reported = this.#restoreAssets(target);
+    if (target.expires) reported.push("preview_made_permanent");
     this.#switchTo({ ...target, expires: false, health: "healthy" }, "rollback");
-    return { ...OK, ...warning, cancelsExpiry };
+    return { ...OK, reported };
   }
 
   #chooseRollback(): Release | null {
@@ -435,49 +434,46 @@ export class PathModel {
   }
 
   /** Gives a kept version the assets of the live one, unless only its own image has been approved. */
-  #restoreAssets(target: Release): Pick<Prediction, "warning"> {
+  #restoreAssets(target: Release): ReportedExemption[] {
     const [live, own] = [this.#live, [...(target.retained ?? [])]];
-    if (live === null || (live.retained === null && target.retained === null)) return {};
+    if (live === null || (live.retained === null && target.retained === null)) return [];
     const served = this.servedBy(true)?.files ?? {};
     const isUsable = live.health !== "unverified" && !this.#isRevoked(live);
-    if (!isUsable && target.retained === null) return {}; // Nothing is retained, so the target stays a plain version.
+    const isLost = (name: string): boolean => !(name in target.files) && target.retained?.has(name) !== true;
+    const dropsAssets = !isUsable && live.retained !== null && assetsOf(served).some(isLost);
+    const dropped: ReportedExemption[] = dropsAssets ? ["not_retained_warning"] : [];
+    if (!isUsable && target.retained === null) return dropped; // Nothing is retained, so the target stays a plain version.
     const due = assetsOf(isUsable ? served : {}).filter((name) => !(name in target.files));
     if (this.#conditions.needsApproval)
-      return this.#exemptions.excuse(
-        "rollback_as_kept",
-        due.some((name) => !target.retained?.has(name)),
-      )
-        ? { warning: "not_retained" }
-        : {};
+      return due.some((name) => !target.retained?.has(name)) ? ["rollback_as_kept"] : dropped;
     const added = assetsOf(target.files).filter((name) => !(name in served));
     const unexpired = [...(live.retained?.values() ?? [])].filter((state) => state !== "expired");
-    if (target.retained === null && due.length + added.length + unexpired.length === 0) return {};
-    const returning = this.#exemptions.excuse("rollback_as_kept", !isUsable)
-      ? own
-      : [...(live.retained ?? [])];
+    if (target.retained === null && due.length + added.length + unexpired.length === 0) return [];
+    const returning = isUsable ? [...(live.retained ?? [])] : own;
     const others = returning.map(([name, state]) => [name, isUsable ? state : "unspecified"] as const);
     target.retained = new Map(
       [...others, ...due.map((name) => [name, "due"] as const)].filter(([name]) => !(name in target.files)),
     );
+    if (!isUsable) return dropped;
     // The first step has added the target's assets to the version that it replaces.
-    if (added.length === 0 || !isUsable) return {};
+    if (added.length === 0) return [];
     const isSkipped = added.every((name) => live.retained?.has(name) && live.outgoing?.includes(name));
-    if (isSkipped && live.health === "unhealthy") return {};
+    if (isSkipped && live.health === "unhealthy") return [];
     target.withoutColleague = undefined;
     live.health = "healthy";
     live.retained = new Map([...(live.retained ?? []), ...added.map((name) => [name, "due"] as const)]);
-    return {};
+    return [];
   }
 
   retry({ options, variant }: CommandOperation): DeploymentPrediction {
     const [live, isRollout] = [this.#live, options.includes("canary")];
     const target = live !== null && live.health !== "healthy" ? live : this.#failed;
     if (target === null || this.#isRevoked(target) || (isRollout && this.#isRevoked(live))) return FAILED;
-    const warning = target === live ? {} : this.#restoreAssets(target);
+    const reported = target === live ? [] : this.#restoreAssets(target);
     const { statuses, resume } = this.#activate(target, isRollout, target === live ? undefined : variant);
     this.#restartPeriods(target);
     if (target !== live) target.hasRevokedApproval = false;
-    return { statuses, ...(resume ? { resume } : warning) };
+    return { statuses, ...(resume ? { resume } : { reported }) };
   }
 
   stop(): Prediction {

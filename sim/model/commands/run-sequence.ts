@@ -4,6 +4,7 @@
  *   first build -> [a server stops] -> operations -> dry run of a rollback -> [incidents] -> [it returns] -> expiry -> a server joins
  */
 import { unreachable } from "../../../kernel/core/base/assert.ts";
+import { EXEMPTIONS } from "../../invariants/exemptions.ts";
 import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
 import { IncidentRunner } from "./incidents.ts";
 import { type CommandOperation, isIncident, printOperation } from "./operations.ts";
@@ -386,13 +387,16 @@ function* deploy<Wait>(
 function expectResult<Wait>(
   { driver, step, statements }: Sequence<Wait>,
   { status, warnings, output, statement }: CommandResult,
-  { statuses, warning, isAmbiguous, cancelsExpiry }: Prediction,
+  { statuses, warning, isAmbiguous, reported = [] }: Prediction,
 ): void {
   statements.record(statement);
   if (!statuses.includes(status))
     driver.fail(`${step}: exit status ${status} instead of ${statuses.join(" or ")}: ${output}`);
-  for (const each of [warning ?? [], cancelsExpiry ? "expiry_cancelled" : []].flat())
-    if (!warnings.includes(each)) driver.fail(`${step}: no warning ${each}: ${output}`);
+  if (warning !== undefined && !warnings.includes(warning))
+    driver.fail(`${step}: no warning ${warning}: ${output}`);
+  for (const name of reported)
+    if (!driver.exemptions.excuseReported(name, true, warnings))
+      driver.fail(`${step}: no warning ${EXEMPTIONS[name].reports.join(" or ")}: ${output}`);
   if (isAmbiguous !== undefined && warnings.includes("ambiguous_rollback") !== isAmbiguous)
     driver.fail(`${step}: ${isAmbiguous ? "no" : "a needless"} warning ambiguous_rollback: ${output}`);
 }

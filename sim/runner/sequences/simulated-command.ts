@@ -43,6 +43,7 @@ const APPROVAL_MS = 86_400_000;
 const WARNING_CODES: Partial<Record<DeploymentNotice["kind"], string>> = {
   retained_files_removed: "assets_deleted",
   restored_as_kept: "not_retained",
+  current_unusable: "not_retained",
 };
 
 export type CommandSettings = {
