@@ -171,7 +171,8 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
     return null;
   }
 
-  function findWaitingClient({ name, isSecond, upload: { path, to, confirm } }: ClientSpec): Pending | null {
+  function findWaitingClient({ name, isSecond, servers, upload }: ClientSpec): Pending | null {
+    const { path, to, confirm } = upload;
     if (world.host(name)?.state() !== "running") return null;
     const signature = model.signatures
       .get(path)
@@ -182,8 +183,10 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
         (signature !== undefined &&
           serves(model.config(host), path) &&
           trusts(model.config(host), { ...signature, timestamp: model.env.wall(host) }, "client")));
+    // The client was given IP addresses, so it cannot follow an entry server to a new one.
+    if (!to.some((host) => isOpen(host) && servers.includes(model.config(host).address))) return null;
     // A later batch of uploads starts only when every server that the client has reached has answered the one before.
-    if (isSecond === true ? ![...model.servers.keys()].every(isOpen) : !to.some(isOpen)) return null;
+    if (isSecond === true && ![...model.servers.keys()].every(isOpen)) return null;
     const pendingUnlessAltered = (detail: string): Pending | null =>
       model.excuse("altered_message", model.isImpaired(name, "corrupt_message"))
         ? null
