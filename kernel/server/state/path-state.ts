@@ -32,7 +32,7 @@ export type PathState = { readonly activity: Activity } & (
   | { readonly kind: "missing"; readonly expected: Version }
   /** The tree may be another version, as after the restore of a backup. The scrub is verifying it. */
   | { readonly kind: "unidentified"; readonly expected: Version; readonly health: TreeHealth }
-  /** The files differ from the version, and the directory is not the one that its commit left. */
+  /** The directory is not the one that its commit left, and its files differ or have been missing. */
   | { readonly kind: "replaced"; readonly expected: Version; readonly health: "damaged" }
   /** The tree is the one that this server committed, although its files may have decayed since. */
   | { readonly kind: "live"; readonly version: Version; readonly health: TreeHealth }

@@ -124,7 +124,8 @@ export function* recoverImage(
   // If there is also an upload record, the tree on disk may be either the committed or the pending image. Treat the
   // committed image as missing until we know which.
   let missing = record.committed !== null && pending !== null;
-  let isOther = false;
+  // If an error prevents the comparison, the tree may be any version.
+  let isOther = record.committed !== null && !missing;
   let rootMs: number | undefined;
   let isRecovered = false;
   try {

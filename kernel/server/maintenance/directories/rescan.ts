@@ -5,7 +5,7 @@
  *
  * Readers and watchers notice nothing. Uploads, repairs, removals and writes of the log check `isRescanning`, and wait.
  */
-import { basesOf, getEntry, isMissingAt } from "../../../reconciliation/catalog.ts";
+import { basesOf, getEntry, isMissingAt, setTreeState } from "../../../reconciliation/catalog.ts";
 import { discardLineages } from "../gc/tree-recycling.ts";
 import type { Download } from "../../../block-scheduling/download-state.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
@@ -22,6 +22,7 @@ import type { FoundImage, DirectoryInventory } from "../../../storage/disk-resul
 import { resolveMissing } from "../scrub/missing-paths.ts";
 import { compareVersions } from "../../../reconciliation/version.ts";
 import { nextRescanAt } from "./reload.ts";
+import { pathStateAt } from "../../state/path-state.ts";
 
 /** @param unread describes the first part that the directory's scan could not read */
 export function recordCompleteness(
@@ -109,15 +110,17 @@ export function applyRescan(
   evaluateQueuedUploads(node);
 }
 
-/** The earlier scan may have taken an unreadable tree for missing, or overlooked a removal that this one has completed. */
+/** The earlier scan may have taken an unreadable tree for missing or unidentified, or overlooked a removal that this one has completed. */
 function forgetOutdatedVersion(
   node: NodeState,
   directory: DirectoryConfig,
-  { path, committed, floor }: FoundImage,
+  { path, committed, floor, isOther }: FoundImage,
 ): void {
   const version = getEntry(node.catalog, path).committed;
   if (version === null) return;
   if (committed === null && floor !== null && compareVersions(version, floor) <= 0)
     emitDomainEvent(node, { kind: "removed", removal: { path, directory, version } });
   else if (committed !== null && isMissingAt(node.catalog, path)) resolveMissing(node, path);
+  else if (!isOther && pathStateAt(node, path).kind === "unidentified")
+    setTreeState(node.catalog, path, "as_recorded");
 }

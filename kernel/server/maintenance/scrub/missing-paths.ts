@@ -10,7 +10,7 @@ import { TREE_DELETED } from "../../../boundary/status/problem-codes/storage.ts"
 import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { type Address, type ImageId, keyOf, parentOf, type VPath } from "../../../core/model/ids.ts";
 import type { Listing } from "../../../core/wire/signed-state.ts";
-import { getEntry, removeCommitted, setMissing } from "../../../reconciliation/catalog.ts";
+import { getEntry, removeCommitted, setMissing, setTreeState } from "../../../reconciliation/catalog.ts";
 import { updateSparseMetadata } from "../../../reconciliation/sparse-metadata.ts";
 import { missingImagesSubject, updateDamageProblem } from "../../monitoring/problems/image-problems.ts";
 import { pathStateAt, treeHealthOf } from "../../state/path-state.ts";
@@ -52,10 +52,11 @@ export function reportIfMissing(node: NodeState, path: VPath): void {
   clearStartupSummary(node, path);
 }
 
-/** Handles a missing tree that is back. Unless it returned with its volume, only a scrub clears its problem. */
+/** Handles a missing tree that is back. Unless it returned with its volume, it may be any version, and only a scrub clears its problem. */
 export function markReturned(node: NodeState, path: VPath): void {
   if (node.presence.restores.has(path)) {
     if (getEntry(node.catalog, path).pending !== null) return;
+    setTreeState(node.catalog, path, "unidentified");
     setSuspect(node, path, {
       isDamaged: true,
       needsRepair: false,

@@ -111,7 +111,7 @@ function unverifiedRowOf(node: NodeState, path: VPath): RejectedPath {
   const isReplaced = pathStateAt(node, path).kind === "replaced";
   return {
     path,
-    cause: isReplaced ? "its files are not those of its version" : "its files are being verified",
+    cause: isReplaced ? "its files are damaged, or those of another version" : "its files are being verified",
   };
 }
 

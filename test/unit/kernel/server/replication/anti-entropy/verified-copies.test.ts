@@ -77,7 +77,7 @@ test("a single server passes while it verifies a tree, and after that tree has f
   markDamaged(rig.node, pathOf("a"), { wrong: "differs" });
   expect([probe("?path=/site/a"), pathLine()]).toEqual([
     "200 verifying",
-    "/site/a: its files are not those of its version",
+    "/site/a: its files are damaged, or those of another version",
   ]);
   expect(requests()).toEqual([]);
 });
