@@ -104,6 +104,7 @@ type DiskRequestFields = {
      * minutes.
      */
     leftEntriesMin?: number;
+    mtimeStepMs?: number;
   };
   /** Succeeds if the cause of a startup problem is gone. `tag` is a unique tag for temporary names. */
   check_start: { check: StartCheck; tag: string };

@@ -81,12 +81,12 @@ export function* raiseFloor(
 
 /**
  * Returns true if a tree's directory has the modification time that the last commit recorded. A whole second matches any
- * time within it, because `tar` and other backup tools drop the fraction.
+ * time within it, because `tar` and other backup tools drop the fraction, unless `isExact` is set.
  */
-export function hasRecordedTime(recorded: TreeTime, { modifiedMs }: FileStat): boolean {
+export function hasRecordedTime(recorded: TreeTime, { modifiedMs }: FileStat, isExact = false): boolean {
   const { treeTime, treeMillis } = splitTime(modifiedMs);
   if (treeTime !== recorded.treeTime) return false;
-  return treeMillis === 0 || recorded.treeMillis === null || treeMillis === recorded.treeMillis;
+  return (treeMillis === 0 && !isExact) || recorded.treeMillis === null || treeMillis === recorded.treeMillis;
 }
 
 function splitTime(ms: number): TreeTime {

@@ -156,7 +156,7 @@ export function* recoverImage(
     }
     const status = yield* statTree(base, liveTree(name));
     missing = record.committed !== null && status?.kind !== "directory";
-    isOther = isOtherTree(record, status);
+    isOther = isOtherTree(record, status, recovery.needsExactTimes);
     // Loading an index is expensive, so only a modified tree or an interrupted repair is examined.
     const isModified = isOther || (record.treeTime !== null && status !== null && !hasAssignedTime(status));
     const image = record.committed?.image;
@@ -175,10 +175,10 @@ export function* recoverImage(
  * Returns true if the image's directory seems to have been replaced, because its mtime differs from the one that the
  * last commit recorded, or because that commit raised the floor for another image and did not reach the state file.
  */
-function isOtherTree(record: PathRecords, status: FileStat | null): boolean {
+function isOtherTree(record: PathRecords, status: FileStat | null, isExact: boolean): boolean {
   const { committed, published, treeTime } = record;
   if (committed === null || treeTime === null || status === null) return false;
-  if (!hasRecordedTime(record, status)) return true;
+  if (!hasRecordedTime(record, status, isExact)) return true;
   const version = versionOf(committed);
   if (published === null || version === null) return false;
   return published.image !== version.image && compareVersions(published, version) > 0;

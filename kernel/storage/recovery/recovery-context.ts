@@ -14,7 +14,7 @@ import {
 } from "../io/syscall-types.ts";
 import { deleteLeftovers, type UndeletedEntry } from "./leftover-cleanup.ts";
 import { StorageRefusal } from "../io/storage-error.ts";
-import type { RetainedTree } from "../disk-requests.ts";
+import type { DiskRequest, RetainedTree } from "../disk-requests.ts";
 import { type CheckedProblem, type DirectoryPath, type StartCheck } from "./startup-checks.ts";
 import { describeDiskError } from "../io/error-messages.ts";
 import type { FoundImage, DirectoryInventory, LeftoverTree } from "../disk-results.ts";
@@ -26,6 +26,8 @@ export type RecoveryContext = {
   readonly retained: RetainedTree[];
   readonly leftovers: LeftoverTree[];
   readonly leftEntriesMin: number | null;
+  /** True if `mtime-step` lets two versions share a second, so that a time without its fraction identifies neither. */
+  readonly needsExactTimes: boolean;
   readonly problems: string[];
   readonly unread: UnreadPart[];
   readonly checks: CheckedProblem[];
@@ -57,7 +59,7 @@ export function createRecoveryContext(
   db: RootName,
   tag: string,
   failureCheck: StartCheck,
-  leftEntriesMin: number | null = null,
+  { leftEntriesMin, mtimeStepMs }: Pick<DiskRequest<"adopt">, "leftEntriesMin" | "mtimeStepMs"> = {},
 ): RecoveryContext {
   const part = { key: null, records: [], otherDepthImage: null };
   return {
@@ -66,7 +68,8 @@ export function createRecoveryContext(
     found: [],
     retained: [],
     leftovers: [],
-    leftEntriesMin,
+    leftEntriesMin: leftEntriesMin ?? null,
+    needsExactTimes: mtimeStepMs === 1,
     problems: [],
     unread: [],
     checks: [],

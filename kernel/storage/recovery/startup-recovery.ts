@@ -128,12 +128,7 @@ export function* recoverDatabase(
  * directories share.
  */
 export function* recoverDirectory(db: RootName, request: AdoptRequest): StorageRoutine<DirectoryInventory> {
-  const recovery = createRecoveryContext(
-    db,
-    request.tag,
-    { kind: "writable", root: request.root },
-    request.leftEntriesMin,
-  );
+  const recovery = createRecoveryContext(db, request.tag, { kind: "writable", root: request.root }, request);
   if ((yield* attempt(recovery, `directory ${request.root}`, probe(recovery, request.root))) === false)
     refuse("exchange_unsupported", `${request.root}: ${EXCHANGE_UNSUPPORTED_MESSAGE}`);
   const top = yield* root(db);

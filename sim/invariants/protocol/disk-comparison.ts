@@ -26,7 +26,9 @@ export function mayReportAsServed(model: Model, host: string, path: string, imag
   if (imageOf(tree) === image) return true;
   if (hasReportedPresentTree(model, host, path) || (removing?.image === image && !isOlder(removed, removing)))
     return false;
-  const since = Math.max(model.host(host).startedAt + 1, committedAt);
+  // Another program may take a new tree away before its commit has ended.
+  const isRecorded = model.env.records(host, path).committed?.image === image;
+  const since = Math.max(model.host(host).startedAt + 1, isRecorded ? 0 : committedAt);
   return history.some((each, at) => imageOf(each.tree) === image && (history[at + 1]?.at ?? 0) >= since);
 }
 

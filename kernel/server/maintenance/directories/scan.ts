@@ -6,7 +6,7 @@
  * of the directory while it runs.
  */
 import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
-import type { DirectoryConfig } from "../../../boundary/config.ts";
+import { type DirectoryConfig, settingsOf } from "../../../boundary/config.ts";
 import type { VPath } from "../../../core/model/ids.ts";
 import { resumeDirectory } from "./after-scan.ts";
 import { nextScanAt, mergeScans } from "./retry-scan.ts";
@@ -41,10 +41,12 @@ export function scanNextDirectory(node: NodeState): void {
   if (directory.versions === undefined) node.directories.linked.delete(root);
   else node.directories.linked.set(root, directory);
   const tag = nextUint32(node.runtime.prng).toString(16);
+  const { mtimeStepMs } = settingsOf(node.config.settings, key);
+  const step = mtimeStepMs === undefined ? {} : { mtimeStepMs };
   requestDisk(
     node,
     { kind: "adopt", directory },
-    { kind: "adopt", key, root, numLevels, tag, leftEntriesMin: node.config.limits.spareEntriesMin },
+    { kind: "adopt", key, root, numLevels, tag, leftEntriesMin: node.config.limits.spareEntriesMin, ...step },
   );
 }
 
