@@ -418,7 +418,7 @@ const PROBLEM_CASES: Readonly<Record<ProblemKind, ProblemCase>> = {
   ],
   "verification of KEY": [
     () => {
-      const rig = startNode();
+      const rig = startNode({}, [STORED_IMAGE]);
       setTreeState(rig.node.catalog, IMAGE_PATH, "unidentified");
       rig.node.scrub.reportAt = rig.node.now.mono;
       return advance(rig, 2);
