@@ -397,7 +397,12 @@ export type DownloadOutput =
   | LogLine
   /** The tree is complete and ready for its check. It is committed when `commitHeldDownload` is called. */
   | { readonly kind: "check_due"; readonly download: Download }
-  | { readonly kind: "done"; readonly download: Download; readonly oldTree: OldTreeFate }
+  | {
+      readonly kind: "done";
+      readonly download: Download;
+      readonly oldTree: OldTreeFate;
+      readonly isOther?: true;
+    }
   | { readonly kind: "aborted"; readonly download: Download; readonly reason: string };
 
 /** The environment of one call to a download: limits, clocks, randomness, its sources, and the list of its outputs. */

@@ -245,7 +245,13 @@ export function handleCommitResult(download: Download, result: DiskResult, view:
     return true;
   }
   if (pendingCopies !== null) view.out.push({ kind: "moved", amount: { reused: pendingCopies } });
-  view.out.push({ kind: "done", download, oldTree: oldTreeFateOf(result.value) });
+  const isOther = result.value.kind === "done" && result.value.isOther;
+  view.out.push({
+    kind: "done",
+    download,
+    oldTree: oldTreeFateOf(result.value),
+    ...(isOther && { isOther }),
+  });
   return true;
 }
 

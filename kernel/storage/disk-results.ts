@@ -117,7 +117,8 @@ export type DiskValue =
   | { readonly kind: "located"; readonly entry: ByteString | null }
   | { readonly kind: "digests"; readonly hashes: Uint8Array }
   | { readonly kind: "sealed"; readonly index: PackedIndex; readonly text: Uint8Array }
-  | ({ readonly kind: "done" } & OldTreeReport)
+  /** `isOther` is set if the recovery of a commit has found it recorded, but its tree deleted or replaced since. */
+  | ({ readonly kind: "done"; readonly isOther?: true } & OldTreeReport)
   /** A finalised stage. `at` is the file system time, in milliseconds, at which the tree was complete. */
   | { readonly kind: "ready"; readonly at?: number; readonly descent?: FileGenerations }
   | ({ readonly kind: "committed"; readonly descent: FileGenerations } & OldTreeReport)

@@ -30,6 +30,7 @@ import {
 } from "../maintenance/gc/tree-recycling.ts";
 import { usesVerifiedCache } from "../maintenance/scrub/cache-trust.ts";
 import { noteFailedDownload } from "../maintenance/scrub/repairs.ts";
+import { distrustTree } from "../maintenance/scrub/scrub-scheduler.ts";
 import { countStoredIndex, countRemovedImage, pauseIndexGc } from "../state/maintenance/gc.ts";
 import type { DirectoryConfig } from "../../boundary/config.ts";
 import { hasPendingHook } from "../state/releases/hooks.ts";
@@ -101,8 +102,13 @@ export type DomainEvent =
   | { readonly kind: "rescan_started"; readonly directory: DirectoryConfig };
 
 type ChangeEvent =
-  /** A download was committed, and its image is now live. */
-  | { readonly kind: "committed"; readonly download: Download; readonly oldTree: OldTreeFate }
+  /** A download was committed, and its image is now live, unless another program has changed the tree since the switch (`isOther`). */
+  | {
+      readonly kind: "committed";
+      readonly download: Download;
+      readonly oldTree: OldTreeFate;
+      readonly isOther?: true;
+    }
   | { readonly kind: "given_up"; readonly download: Download; readonly reason: string }
   /** A newer version superseded a running download. */
   | { readonly kind: "superseded"; readonly download: Download; readonly by: VersionRank }
@@ -136,6 +142,7 @@ const HANDLERS: { readonly [Kind in DomainEvent["kind"]]: readonly DomainEventHa
     updateProblems,
     updateGc,
     logDomainEvent,
+    distrustChangedTree,
     updateWatchers,
     updateReceipts,
     updateGossip,
@@ -208,6 +215,10 @@ function notifyReplacedClients(
   const { committed } = getEntry(node.catalog, path);
   if (committed !== null && committed.image !== pending.image)
     notifyAborted(node, path, committed.image, replacementReason(node, path, committed, pending));
+}
+
+function distrustChangedTree(node: NodeState, { download, isOther }: EventOfKind<"committed">): void {
+  if (isOther === true) distrustTree(node, download.path);
 }
 
 /** The history and the hooks each read the other's state from before the commit. */

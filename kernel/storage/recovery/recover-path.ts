@@ -36,12 +36,14 @@ export function* recoverPath(
       if (records.committed === null && records.floor?.removing === true)
         yield* writeTombstone(states, name, { ...records.floor, removing: false });
       yield* recoverImage(recovery, base, states, records);
+      const isOther = recovery.found.some((each) => each.isOther || each.missing);
       if (records.pending !== null || (records.committed?.image ?? null) !== image)
-        return { kind: "unswitched", isOther: recovery.found.some((each) => each.isOther || each.missing) };
+        return { kind: "unswitched", isOther };
+      const done = { kind: "done", ...(isOther && { isOther }) } as const;
       const foreign = yield* findForeignTree(base, name, foreignName(name, stage));
-      if (foreign !== null) return { kind: "done", foreign };
+      if (foreign !== null) return { ...done, foreign };
       return {
-        kind: "done",
+        ...done,
         ...((yield* statTree(base, treeOf(name, stage))) === null && NO_OLD_TREE),
       };
     }),

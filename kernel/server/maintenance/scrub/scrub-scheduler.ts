@@ -24,7 +24,7 @@ import { type ImageId, type MonoMs, parentOf, type VPath } from "../../../core/m
 import { cachedIndex } from "../../../core/index/cache.ts";
 import type { PackedIndex } from "../../../core/index/packed.ts";
 import { updateDamageProblem } from "../../monitoring/problems/image-problems.ts";
-import { expectedVersionAt, imageFor, isUnverifiedAt } from "../../state/path-state.ts";
+import { expectedVersionAt, imageFor, isUnverifiedAt, versionFor } from "../../state/path-state.ts";
 import { type NodeState, logEvent } from "../../state/node-state.ts";
 import { blockAtCursor, scrubCursorAt } from "../../state/maintenance/scrub-cursor.ts";
 import {
@@ -228,6 +228,13 @@ export function markDamaged(node: NodeState, path: VPath, damage: Damage): void 
     needsRepair: true,
     problem: kept ?? problemOf(isFromHook ? "hook_modified_files" : "version_damaged", { detail: wrong }),
   });
+}
+
+/** Handles a tree that is neither the committed nor the pending image, as if another program has changed it meanwhile. */
+export function distrustTree(node: NodeState, path: VPath): void {
+  if (versionFor(node, path, "hold") === null) return;
+  setTreeState(node.catalog, path, "unidentified");
+  markDamaged(node, path, { wrong: "its directory changed during a failed switch" });
 }
 
 /** Start-up has dealt with an earlier change. If the tree has passed its verification since, the damage is bit rot. */

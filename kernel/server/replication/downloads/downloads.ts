@@ -7,7 +7,7 @@
  */
 import { problemOf } from "../../../boundary/status/problem-codes/catalog.ts";
 import { assert, unreachable } from "../../../core/base/assert.ts";
-import { getEntry, newestEntriesIn, setPathActivity, setTreeState } from "../../../reconciliation/catalog.ts";
+import { getEntry, newestEntriesIn, setPathActivity } from "../../../reconciliation/catalog.ts";
 import { compareVersions, type VersionRank } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import {
@@ -73,8 +73,7 @@ import { recordRecyclingResult, withSpareTree } from "../../maintenance/gc/tree-
 import { logAddedFiles, trackRemovedFiles } from "../receipts/removed-files.ts";
 import { trackCommitDelay, withMtimeStep } from "./mtime-step.ts";
 import { withVerifiedCache } from "../../maintenance/scrub/cache-trust.ts";
-import { markDamaged } from "../../maintenance/scrub/scrub-scheduler.ts";
-import { versionFor } from "../../state/path-state.ts";
+import { distrustTree } from "../../maintenance/scrub/scrub-scheduler.ts";
 import { countTransfer } from "../../maintenance/gc/transfer-counters.ts";
 import { emitDomainEvent } from "../../dispatch/domain-events.ts";
 import { probePeerVersions, nonUtf8NameProblem } from "../../cluster/membership/version-detection.ts";
@@ -314,13 +313,6 @@ export function dispatchDownloadDiskResult(
   handleDownloadDiskResult(download, purpose, decision === "later" ? NO_SPACE_RESULT : result, view);
   if (isRunning(node, download)) updateActivity(node, download);
   applyDownloadActions(node, view.out);
-}
-
-/** Handles a tree that is neither the committed nor the pending image, as if another program has changed it meanwhile. */
-function distrustTree(node: NodeState, path: VPath): void {
-  if (versionFor(node, path, "hold") === null) return;
-  setTreeState(node.catalog, path, "unidentified");
-  markDamaged(node, path, { wrong: "its directory changed during a failed switch" });
 }
 
 function reportDiskResult(

@@ -20,7 +20,7 @@ import type { GossipMessage } from "../../../core/wire/packets/packet-codec.ts";
 import { sendNotification } from "../../state/network-effects.ts";
 import type { ImageRemoval } from "../../state/maintenance/retention.ts";
 import { removedFieldsOf } from "./removed-files.ts";
-import { expectedVersionAt, headVersionAt } from "../../state/path-state.ts";
+import { expectedVersionAt, headVersionAt, isUnverifiedAt } from "../../state/path-state.ts";
 
 type ReceiptNotification = Extract<Notification, { type: "ReceivedImage" | "AbortedImage" }>;
 
@@ -109,7 +109,8 @@ export function sendReceipts(
   image: ImageId,
   { count, isConfirmed }: CommitFacts = {},
 ): void {
-  if (hasPendingHook(node, path, image)) return;
+  // The scrub or the repair that identifies the tree sends the receipts.
+  if (hasPendingHook(node, path, image) || isUnverifiedAt(node, path)) return;
   const hooks = hookReportOf(node, path, image);
   const receipt = {
     ...receiptOf(node, path, image),
