@@ -181,7 +181,7 @@ type FactFields = {
   undo_signed: AtPath & { build: Content; cancellation: Version; survey: Survey };
   undo_ended: AtPath & { build: Content; ending: UndoEnding; survey: Survey };
   /** `rollback --from`, which names `build`, replaces one image by another, or exits with status 0. */
-  recall_planned: AtPath & { build: Content; from: string; target: string };
+  recall_planned: AtPath & { build: Content; from: string; target: string; survey: Survey };
   recall_succeeded: AtPath & { build: Content; survey: Survey };
   /** The command is that of an older client, and states neither an origin nor a commit. */
   origin_omitted: AtPath;

@@ -52,6 +52,13 @@ export function admission({ model }: CheckedRun): Invariant {
     );
   }
 
+  function forgetIfEmpty(host: string): void {
+    const replicas = [...model.host(host).replicas];
+    const hasRecords = replicas.some(([path]) => model.env.records(host, path).committed !== null);
+    if (!hasData(host) && hasRecords) standing.set(host, "unknown");
+    else if (!hasData(host)) standing.delete(host);
+  }
+
   function checkProbe(server: Host): void {
     const host = server.name;
     const health = readStatusPage(server, "/caught-up") as { ok: boolean; reason: string } | null;
@@ -74,12 +81,11 @@ export function admission({ model }: CheckedRun): Invariant {
     onFact(fact) {
       if (fact.kind === "after_overtaken") overtaken.add(locationKey(fact.host, fact.path));
       if (fact.kind === "disk_replaced") standing.set(fact.host, "unknown");
-      if (fact.kind !== "started" || !model.servers.has(fact.host)) return;
-      const { host } = fact;
-      const replicas = [...model.host(host).replicas];
-      const hasRecords = replicas.some(([path]) => model.env.records(host, path).committed !== null);
-      if (!hasData(host) && hasRecords) standing.set(host, "unknown");
-      else if (!hasData(host)) standing.delete(host);
+      if (fact.kind === "started" && model.servers.has(fact.host)) forgetIfEmpty(fact.host);
+    },
+    onLog({ name }, { mark }) {
+      // Recovery may complete the removal of the last path.
+      if (mark === "recovered") forgetIfEmpty(name);
     },
     onStep(host, { event, effects }) {
       if (!hasHook(model.servers.get(host.name)?.hooks, "after")) return;

@@ -138,7 +138,7 @@ export function undone({ model }: CheckedRun): Invariant {
       ?.findLast((each) => each.client === host && isBuild(each.content, build));
     if (own === undefined) return;
     // A server that is behind gets the version that has replaced the build. An earlier change to the same build is no part of it.
-    const newest = newestOf(...survey.responding.map((each) => model.replica(each, path).version));
+    const newest = newestOf(...survey.responding.map((each) => model.env.records(each, path).committed));
     const isLater = ({ image }: Version): boolean =>
       !isOlder(model.signaturesOf(path, image)[0] ?? null, own);
     if (ending === "not_live")
@@ -172,11 +172,17 @@ export function undone({ model }: CheckedRun): Invariant {
       );
   }
 
-  function checkRecall({ host, path, build, from, target }: Fact<"recall_planned">): void {
+  function checkRecall({ host, path, build, from, target, survey }: Fact<"recall_planned">): void {
+    // A change that is still arriving is cancelled with its build, and its command fails.
+    const wasLive = survey.responding.some((each) =>
+      model
+        .replica(each, path)
+        .history.some(({ at, tree }) => at < survey.startedAt && imageOf(tree) === from),
+    );
     const [replaced, restored] = [model.contentOf(path, from), model.contentOf(path, target)];
     const problem = descendsFrom(path, restored, build)
       ? `returns ${path} to ${model.describe(path, target)}, which has the build that it names`
-      : descendsFrom(path, replaced, build) && !isBuild(replaced, build)
+      : wasLive && descendsFrom(path, replaced, build) && !isBuild(replaced, build)
         ? `discards ${model.describe(path, from)} at ${path}, which is a later change to files`
         : isSameRelease(model, path, from, target) || hasTrace(path, build, from)
           ? null

@@ -88,7 +88,15 @@ export class CommandFacts {
     const { from, target } = notice.plan;
     if (isPlainRollback) recordRollbackPlan(this.#cluster, host, path, notice.plan);
     else if (build !== null)
-      this.#cluster.monitor.record({ kind: "recall_planned", host, path, build, from, target: target.image });
+      this.#cluster.monitor.record({
+        kind: "recall_planned",
+        host,
+        path,
+        build,
+        from,
+        target: target.image,
+        survey: this.#survey,
+      });
   }
 
   /** Call this when `rollback --from` has succeeded, and its `confirm` requires every responding server. */

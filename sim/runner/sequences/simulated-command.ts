@@ -57,6 +57,9 @@ export type CommandSettings = {
   readonly deadlineMs?: number;
   readonly skew?: number;
   readonly isOlderClient?: boolean;
+  /** The source of `promote`. */
+  readonly staging?: VPath | undefined;
+  readonly namesTarget?: boolean;
   /** Returns the arguments of `--from` and `--to`, instead of the invocation. */
   namesOf?(idOf: (build: Files) => string): Readonly<Record<"faulty" | "to", string | null>>;
   /** The build that `--from` names. */
@@ -136,7 +139,10 @@ export function startCommand(
       to: invocation.to ?? null,
       faulty: invocation.commit ?? null,
     };
-    const from = { path: SEQUENCE_PATHS.staging, cluster: { name: "staging", entryPoints: settings.to } };
+    const from = {
+      path: settings.staging ?? SEQUENCE_PATHS.staging,
+      cluster: { name: "staging", entryPoints: settings.to },
+    };
     const content: DeploymentContent =
       command === "sync"
         ? {
@@ -223,7 +229,7 @@ export function startCommand(
       commandProcess(cluster, client, {
         key,
         confirm,
-        isRetry: invocation.command === "retry",
+        isRetry: invocation.command === "retry" || settings.namesTarget === true,
         rewrite(job) {
           ({ nextImage } = job);
           facts.uploading(job);

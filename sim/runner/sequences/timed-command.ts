@@ -2,7 +2,7 @@
 import type { VPath } from "../../../kernel/core/model/ids.ts";
 import type { CommandOption } from "../../model/commands/operations.ts";
 import { DATA_FILE } from "../../model/commands/incidents.ts";
-import { buildOf, commitOfBuild } from "../../model/commands/path-model.ts";
+import { buildOf, commitOfBuild, type Files } from "../../model/commands/path-model.ts";
 import type { Invocation, Signer } from "../../model/commands/sequence-driver.ts";
 import type { VerbOf } from "../../scenarios/script/script.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
@@ -11,8 +11,10 @@ import { SEQUENCE_KEYS, startCommand } from "./simulated-command.ts";
 
 const SHORT_NAME_DIGITS = 8;
 
+const dataOf = (number: number): Files => ({ [DATA_FILE]: `data ${number}` });
+
 export function startTimedCommand(cluster: SimulatedCluster, verb: VerbOf<"command">): void {
-  const { client, to, skew, deadline, from, target } = verb;
+  const { client, to, skew, deadline, from, target, data } = verb;
   startCommand(cluster, invocationOf(verb), {
     client,
     to,
@@ -23,15 +25,20 @@ export function startTimedCommand(cluster: SimulatedCluster, verb: VerbOf<"comma
     confirm: verb.confirm ?? null,
     isOlderClient: verb.isOlder === true,
     isPlainRollback: verb.action === "rollback" && from === undefined && target === undefined,
+    staging: verb.source as VPath | undefined,
+    namesTarget: verb.action === "rollback" && target !== undefined,
     namesOf(idOf) {
       const nameOf = (build: number | undefined): string | null => {
         if (build === undefined || verb.action !== "rollback") return null;
-        const name = verb.namesId === true ? idOf(buildOf(build)) : commitOfBuild(build);
+        const name =
+          verb.namesId === true || data !== undefined
+            ? idOf({ ...buildOf(build), ...(data !== undefined && dataOf(data)) })
+            : commitOfBuild(build);
         return verb.isShort === true ? name.slice(0, SHORT_NAME_DIGITS) : name;
       };
       return { faulty: nameOf(from), to: nameOf(target) };
     },
-    ...(from !== undefined && verb.action === "rollback" && { faulty: buildOf(from) }),
+    ...(from !== undefined && data === undefined && verb.action === "rollback" && { faulty: buildOf(from) }),
   });
 }
 
@@ -40,8 +47,8 @@ function invocationOf(verb: VerbOf<"command">): Invocation {
   const isSync = command === "sync";
   const flags = {
     undo: isSync && verb.undoes,
-    retain: isSync && verb.retain !== undefined,
-    canary: (isSync || command === "retry") && verb.hasCanary,
+    retain: (isSync || command === "promote") && verb.retain !== undefined,
+    canary: (isSync || command === "promote" || command === "retry") && verb.hasCanary,
   } satisfies Partial<Record<CommandOption, unknown>>;
   const common = {
     path: "site",
@@ -50,7 +57,7 @@ function invocationOf(verb: VerbOf<"command">): Invocation {
     options: (Object.keys(flags) as (keyof typeof flags)[]).filter((each) => flags[each] === true),
     refusesAmbiguity: verb.refusesAmbiguity === true,
   } as const;
-  if (command === "patch") return { ...common, command, files: { [DATA_FILE]: `data ${content}` } };
+  if (command === "patch") return { ...common, command, files: dataOf(content) };
   if (command !== "sync") return { ...common, command };
   const commit = verb.omitsCommit === true ? undefined : commitOfBuild(content);
   return { ...common, command, files: buildOf(content), commit };

@@ -81,12 +81,16 @@ export class ClientHistory {
         this.#period ??= pick("2s", "5s", "20s", "3600s");
         return `deploy ${newClient()} ${stepPath} #${content} period=${this.#period} ${options} to ${to}`;
       },
-      command: (action, options = "", { to = server, isBroken = false, isRepeated = false } = {}) => {
+      command: (
+        action,
+        options = "",
+        { path = stepPath, to = server, isBroken = false, isRepeated = false } = {},
+      ) => {
         const client = newClient();
         if (action === "sync") this.builds.push((this.builds.at(-1) ?? BUILDS_FROM) + Number(!isRepeated));
         const content = (action === "sync" ? this.builds.at(-1) : undefined) ?? this.#clients;
         if (isBroken) this.broken.push(content);
-        return `command ${client} ${action} ${stepPath} #${content} ${mergeOptions(options)} to ${to}`;
+        return `command ${client} ${action} ${path} #${content} ${mergeOptions(options)} to ${to}`;
       },
       build: (age) => `#${(this.builds.at(-1) ?? BUILDS_FROM) - age}`,
       voters: (command, to = server) => `voters ${newClient()} ${command} to ${to}`,

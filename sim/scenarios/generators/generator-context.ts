@@ -31,7 +31,7 @@ export type UploadTarget = {
 export type CommandLine = (
   action: VerbOf<"command">["action"],
   options?: string,
-  target?: { readonly to?: string; readonly isBroken?: boolean; readonly isRepeated?: boolean },
+  target?: Pick<UploadTarget, "path" | "to"> & { readonly isBroken?: boolean; readonly isRepeated?: boolean },
 ) => string;
 
 /** The functions that start clients. They remember each line that they return, so every line must be used. */

@@ -54,7 +54,7 @@ function release(step: Step): string {
   const { command, build, pick } = step;
   return pick(
     () => recall(step),
-    () => command("rollback", `${someOf(step, "refuse=yes")} ${usualOptions(step)}`, anywhere(step)),
+    () => command("rollback", `${pick("", "refuse=yes")} ${usualOptions(step)}`, anywhere(step)),
     () => command("rollback", `target=${build(pick(0, 1, 2))} ${someOf(step, "id=yes")}`, anywhere(step)),
     () => command("stop", usualOptions(step), anywhere(step)),
     () => command("retry", `${someOf(step, "canary=yes")} ${usualOptions(step)}`, anywhere(step)),
@@ -104,7 +104,7 @@ export const COMMAND_FEATURES: FeatureTable = {
     phases: ["undoing", "undoing", "hooking"],
     nodes: [1, 2, 2, 3, 3, 3],
     settings: ({ pick }) =>
-      `versions=${pick(1, 1, 2, 3, 5)} after=yes ${pick("", "", "check=yes")} ${pick("", "hook-takes=300ms", "hook-takes=1500ms")} ${pick("", "", "", "log=2")}`,
+      `versions=${pick(1, 1, 2, 3, 5)} after=yes ${pick("", "", "check=yes")} ${pick("", "hook-takes=300ms", "hook-takes=1500ms")} ${pick("", "", "log=1", "log=2")}`,
     opening: (step) =>
       repeated(step.pick(1, 1, 2), () => [
         step.command("sync", someOf(step, "retain=3600s", "commit=no", "older=yes")),
@@ -113,6 +113,8 @@ export const COMMAND_FEATURES: FeatureTable = {
     operations: [
       failUnderFault,
       failUnderFault,
+      failUnderFault,
+      failBesideRival,
       failBesideRival,
       failBesideRival,
       // Changes to files build on a job during its smoke test, whether that fails or not.
@@ -120,6 +122,12 @@ export const COMMAND_FEATURES: FeatureTable = {
         sync(step, "undo=yes", { isBroken: !step.oneIn(3) }),
         ...repeated(step.pick(1, 1, 2), () => [overlapping(step, changeFiles(step))]),
         3_000,
+      ],
+      // Two users roll back, or stop and retry, one after the other or at once.
+      (step) => [
+        sync(step, "", { isBroken: step.oneIn(3) }),
+        ...repeated(step.pick(2, 3), () => [step.pick(moment, pause)(step), release(step)]),
+        1_000,
       ],
       // Failed jobs push the last healthy build out of a short history.
       (step) => repeated(step.pick(2, 3), () => [failingJob(step), pause(step)]),
@@ -164,6 +172,74 @@ export const COMMAND_FEATURES: FeatureTable = {
         ...repeated(step.pick(1, 2, 3), () => [changeFiles(step), 1_000]),
         step.pick<(step: Step) => string>(recall, recall, release, failingJob)(step),
         pause(step),
+      ],
+      // The user names one change of a chain, which has a gap if the history and the log are short.
+      (step) => {
+        const lines = repeated(step.pick(1, 3), () => [step.command("patch"), 700]);
+        const [first, data] = [step.command("patch"), step.client().slice(1)];
+        return [
+          ...lines,
+          first,
+          700,
+          ...step.pick<() => Sequence>(
+            () => [],
+            () => [step.command("rollback"), 700],
+          )(),
+          ...repeated(step.pick(0, 1, 2), () => [step.command("patch"), 700]),
+          step.command("rollback", `from=${step.build(0)} data=${data}`),
+          pause(step),
+        ];
+      },
+      // A promoted change to files has a root, but no parent.
+      (step) => {
+        const path = step.pathOf("staging");
+        return [
+          step.command("sync", "", { path }),
+          1_600,
+          step.pick(
+            () => step.command("patch", "", { path }),
+            () => step.command("patch", "", { path }),
+            () => "",
+          )(),
+          1_600,
+          step.command("promote", `source=${path} ${someOf(step, "retain=3600s", "canary=yes")}`),
+          pause(step),
+          recall(step, step.pick(0, 1)),
+        ];
+      },
+      // The only server that has the failed build stops responding, as the others return.
+      (step) => [
+        ...step.others.slice(0, 2).map((host) => `cut ${host} *`),
+        step.command("sync", "undo=yes confirm=1 deadline=3s", {
+          to: step.servers.slice(0, 3).join(" "),
+          isBroken: true,
+        }),
+        `when ${step.server} undoing heal`,
+        `when ${step.server} undoing ${step.pick(`cut ${step.server} *`, `crash ${step.server} disk=weak`)}`,
+        12_000,
+        "run",
+      ],
+      // Some or all servers reject the job's key, for a new build, the live one or a path's first.
+      (step) => [
+        `keys ${step.pick(step.other, "*")} second=no`,
+        100,
+        sync(step, "undo=yes key=second", step.pick({}, { isRepeated: true }, { path: step.pathOf("b") })),
+        pause(step),
+      ],
+      // A server responds to the undo, but cannot switch back.
+      (step) => [
+        failingJob(step),
+        `when ${step.server} undoing ${step.pick(`freeze ${step.other} for=45s`, `fail ${step.other} ${step.pick("rename", "make_directory")} io count=1000`)}`,
+        step.pick(5_000, 40_000),
+        "run",
+      ],
+      // Further jobs sign the failed build again, which voids a cancellation.
+      (step) => [
+        failingJob(step),
+        ...repeated(step.pick(1, 3), (nth) => [
+          `when ${step.server} undoing +${nth * step.below(400)}ms ${sync(step, step.pick("", "undo=yes"), { isRepeated: true })}`,
+        ]),
+        3_000,
       ],
       // An older client states no origins, so only the order of the versions shows what they were made from.
       (step) => [

@@ -100,6 +100,25 @@ export const RECOVERY_FEATURES: FeatureTable = {
         const path = step.pathOf("p");
         return [`put ${step.server} images ${path}`, failSwitch(step), step.next("", { path }), 3_000];
       },
+      // A server has a tree without a state file, and only the log of its peers names the path.
+      (step) => {
+        const { server, other, path, pick, below } = step;
+        return [
+          pick(`crash ${server} indexes=empty`, `crash ${server} indexes=empty`, ""),
+          100,
+          step.sign("delete", "deadline=8s", { to: other }),
+          500,
+          pick("", `put ${server} images ${path}`),
+          pick(
+            "",
+            `when ${server} running call=rename:${1 + below(6)} fail ${server} sync io count=${pick(1, 3)}`,
+          ),
+          `start ${server}`,
+          3_000,
+          ...pick<Sequence>([], [`restart ${server}`, 5_000]),
+          request(step),
+        ];
+      },
       // A removal fails.
       (step) => {
         const { server, pick, below } = step;
