@@ -9,6 +9,7 @@ import type { Subtree } from "../../world/disk/state/subtree-cache.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
 import { getOrCreate, locationKey } from "../tables.ts";
+import { VERSIONS_ROOT } from "../../world/network/addresses.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
 
@@ -59,9 +60,11 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
 
   function isIntact({ disk }: Host, { path, subtree }: ReplacedTree): boolean {
     const [root, base] = diskPathOf(baseOf(path));
-    const trees = disk
-      .names(root, base)
-      .map((name) => disk.subtree(root, base === "" ? name : `${base}/${name}`));
+    // The versions directory keeps its trees if an operator deletes their base directory.
+    const roots = disk.roots().filter((each) => each === root || each === VERSIONS_ROOT);
+    const trees = roots.flatMap((each) =>
+      disk.names(each, base).map((name) => disk.subtree(each, base === "" ? name : `${base}/${name}`)),
+    );
     const same = trees.find((each) => each?.directories.get("") === subtree.directories.get(""));
     return [...subtree.entries.keys()].every((name) => same?.entries.has(name) === true);
   }

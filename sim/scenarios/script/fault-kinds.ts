@@ -65,7 +65,7 @@ const PHASE_RESTRICTIONS: readonly PhaseRestriction[] = [
     reason: "these faults affect the host, whether or not its process is running",
   },
   {
-    kinds: ["rot", "edit", "remove", "put"],
+    kinds: ["rot", "edit"],
     never: ["committing"],
     reason: "a change between the verification of a stage and the atomic switch is undetectable",
   },
@@ -84,6 +84,7 @@ const PHASE_RESTRICTIONS: readonly PhaseRestriction[] = [
     never: [],
     reason: "an operator or another process can do this at any time",
   },
+  { kinds: ["remove", "put"], never: [], reason: "`committing` includes the recovery of a failed commit" },
   { kinds: ["deceive"], never: [], reason: "an attacker can send datagrams in any phase" },
   { kinds: ["upload"], never: ["down", "recovering"], reason: "a client can only reach a listening server" },
 ];

@@ -46,9 +46,11 @@ export function aimFaults(
   const phase = pick(
     ...pick(usual, usual, usual, OTHER_PHASES, ...(phases.length > 0 ? [phases, phases] : [])),
   );
-  const isPossible = PHASES.every(
-    (each) => each !== phase || kinds.every((kind) => canOccurInPhase(kind, each)),
-  );
+  // A tree cannot be changed by hand during a commit. `features/recovery.ts` aims those faults at its recovery.
+  const changesTree = kinds.includes("remove") || kinds.includes("put");
+  const isPossible =
+    !(phase === "committing" && changesTree) &&
+    PHASES.every((each) => each !== phase || kinds.every((kind) => canOccurInPhase(kind, each)));
   const [isTimed, delayMs] = [oneIn(3) || !isPossible, below(pick(1, 30, 100, 1_000))];
   const calls = DISK_CALLS[phase];
   const trigger = `when ${server} ${phase} ${calls === undefined ? (phase === "hooking" ? pick("", "", "nth=2") : "") : pick("", `call=*:${1 + below(calls)}`)}`;
