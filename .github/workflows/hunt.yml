@@ -35,7 +35,7 @@ jobs:
         run: |
           mkdir hunt
           since=$(git rev-list -1 --first-parent --before='7 days ago' HEAD)
-          npm run --silent sim -- hunt --since "${since:-HEAD}" --first fresh --minutes "$MINUTES" --keep-going --save hunt | tee hunt/summary.txt
+          npm run --silent sim -- hunt --since "${since:-HEAD}" --first fresh --minutes "$MINUTES" --keep-going --verbose --save hunt | tee hunt/summary.txt
       - name: Keep the scripts of the failures
         if: ${{ failure() || cancelled() }}
         uses: actions/upload-artifact@v7
