@@ -50,6 +50,13 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "a job removes a server whose line was restored between two commits": `cluster 2
     alice delist web1; alice setup y; alice list web1; alice commit; alice push; ci 0
     alice delist web1; alice commit; alice push; ci 0`,
+  ...Object.fromEntries(
+    ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
+      `a branch that has adopted a server does not undo its removal: ${ending}`,
+      `cluster 1; bob list web2; bob setup y; alice setup root@web3
+      bob delist web2; bob setup --yes; bob commit; bob merge; alice commit; alice ${ending}`,
+    ]),
+  ),
 };
 
 test.each(Object.entries(SCENARIOS))("%s", (_, scenario) => {

@@ -212,7 +212,10 @@ function readBaseline(file: string): Pick<LocalDirectory, "baseline" | "baseline
 
 /**
  * Returns null if the text is invalid. Of a merge conflict it takes the side with the longer history, and the grants of
- * both sides, so that removing any of them is a revocation. A server must be on both, because the removals may come from either.
+ * both sides, so that removing any of them is a revocation.
+ *
+ * Git merges the servers and the removals separately. If the sides disagree about a server, the result therefore claims to have
+ * seen none of its removals, so that its line neither adds it again nor removes it. Without any, it must be on both sides.
  */
 export function parseMergedBaseline(text: string): Baseline | null {
   const texts = text.includes("<<<<<<<") ? ["$1", "$2"].map((side) => text.replace(CONFLICT, side)) : [text];
@@ -221,8 +224,23 @@ export function parseMergedBaseline(text: string): Baseline | null {
     .filter(({ servers }) => servers.every((each) => findInvalidHost(parseEntry(each)) === null));
   const [newest] = sides.toSorted((one, other) => other.history.length - one.history.length);
   if (newest === undefined) return null;
-  const servers = newest.servers.filter((each) => sides.every((side) => side.servers.includes(each)));
-  return { ...newest, servers, grants: [...new Set([newest, ...sides].flatMap(({ grants }) => grants))] };
+  const unionOf = (field: "servers" | "grants"): readonly string[] => [
+    ...new Set([newest, ...sides].flatMap((side) => side[field])),
+  ];
+  const isSameServer = (one: string, other: string): boolean =>
+    parseEntry(one).address === parseEntry(other).address;
+  const disputed = unionOf("servers").filter((each) => sides.some((side) => !side.servers.includes(each)));
+  const unseen = sides
+    .flatMap(({ removals }) => removals)
+    .filter((removal) => disputed.some((each) => isSameServer(each, removal)));
+  return {
+    ...newest,
+    grants: unionOf("grants"),
+    servers: unionOf("servers").filter(
+      (each) => !disputed.includes(each) || unseen.some((removal) => isSameServer(each, removal)),
+    ),
+    removals: newest.removals.filter((each) => !unseen.includes(each)),
+  };
 }
 
 function adviseOn(name: string): string {

@@ -15,6 +15,7 @@ import { editedFilesOf, type Server } from "../hosts/host.ts";
 import { selectNewest } from "../hosts/membership.ts";
 import type { Roster } from "../hosts/roster.ts";
 import type { Checkout } from "./baseline.ts";
+import { listsRemovedServer } from "./server-list.ts";
 
 /** Returns the files that were edited on a server, and that applying the directory would replace without an import. */
 export function unknownEditsOf(
@@ -56,14 +57,30 @@ export function findStaleness(
 const UNSHALLOW =
   "run `git fetch --unshallow`, or set `fetch-depth: 0` in GitHub Actions or `GIT_DEPTH: 0` in GitLab CI";
 
-/** A shallow clone cannot tell a member whose line a commit has deleted from one that never had a line. */
-export function findUnexplainedMembers(checkout: Checkout, { listed }: Roster): readonly Fault[] {
-  const known = [...checkout.servers, ...checkout.baseline.servers.map(parseEntry)];
-  const unknown = listed.filter((address) => !known.some((each) => each.address === address));
-  const message = `${CLUSTER_FILE} does not list ${unknown.join(", ")}, and this shallow clone does not show whether a commit has deleted that line: ${UNSHALLOW}`;
-  return checkout.history?.isShallow === true && unknown.length > 0
-    ? [faultOf("stale_checkout", null, message)]
-    : [];
+/**
+ * A shallow clone cannot tell a member whose line a commit has deleted from one that never had a line. Nor can it tell a
+ * removed server that a commit has added again from one whose line came from an older branch.
+ */
+export function findUnexplainedMembers(
+  { servers, baseline, history }: Checkout,
+  roster: Roster,
+): readonly Fault[] {
+  if (history?.isShallow !== true) return [];
+  const known = [...servers, ...baseline.servers.map(parseEntry)];
+  const unknown = roster.listed.filter((address) => !known.some((each) => each.address === address));
+  const present = [...roster.listed, ...[...roster.blank, ...roster.added].map(({ address }) => address)];
+  const removed = servers
+    .map(({ address }) => address)
+    .filter((address) => !present.includes(address) && listsRemovedServer(history.commits[0], address));
+  const causes = [
+    unknown.length > 0 &&
+      `does not list ${unknown.join(", ")}, and this shallow clone does not show whether a commit has deleted that line`,
+    removed.length > 0 &&
+      `lists ${removed.join(", ")} after a removal, and this shallow clone does not show whether a commit has added that line again`,
+  ];
+  return causes.flatMap((cause) =>
+    cause === false ? [] : faultOf("stale_checkout", null, `${CLUSTER_FILE} ${cause}: ${UNSHALLOW}`),
+  );
 }
 
 /** Finds the revoked keys and tokens that the checkout would restore, also under the name of another file. */

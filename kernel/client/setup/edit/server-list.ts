@@ -33,10 +33,19 @@ export function ownHistoryOf(
 const isAppliedIn = ({ applied }: Commit, address: string): boolean =>
   applied.some((each) => each.startsWith(`${address} `) && !/ \d+$/.test(each));
 
+/** Returns true if the commit lists a server that its `applied.json` records as removed. */
+export function listsRemovedServer(commit: Commit, address: string): boolean {
+  return (
+    entryIn(commit.servers, address) !== undefined &&
+    !isAppliedIn(commit, address) &&
+    commit.applied.some((each) => each.startsWith(`${address} `))
+  );
+}
+
 /** Returns the commits that have added a server's line, newest first. */
 function additionsOf(address: string, history: GitHistory | null): readonly Commit[] {
   const listing = history?.commits.filter(({ servers }) => entryIn(servers, address) !== undefined) ?? [];
-  const byId = new Map(listing.map((each) => [each.id, each]));
+  const byId = new Map(history?.commits.map((each) => [each.id, each]));
   return listing.filter((commit) => {
     const parents = commit.parents.flatMap((id) => byId.get(id) ?? []);
     // A line that was deleted, applied and restored between two commits shows only as a removal in applied.json.
@@ -44,7 +53,7 @@ function additionsOf(address: string, history: GitHistory | null): readonly Comm
     const isRestored =
       !isAppliedIn(commit, address) &&
       own.some((each) => !parents.some(({ applied }) => applied.includes(each)));
-    return parents.length === 0 || isRestored;
+    return isRestored || parents.every(({ servers }) => entryIn(servers, address) === undefined);
   });
 }
 
@@ -112,6 +121,8 @@ export function resolveServerList(
     return {
       isApplied: entryIn(applied, address) !== undefined,
       isSeen: removals.every((each) => baseline.removals.includes(each)),
+      // A commit that has seen the removal and restores the line is an addition of its own. Otherwise, a merge has joined the two.
+      isSeenInCommit: removals.every((each) => history?.commits[0].applied.includes(each)),
       addition,
       isAddedAgain: earlier.length > 0,
       isSpent:
@@ -120,10 +131,10 @@ export function resolveServerList(
     };
   };
   const isAdded = ({ address }: ServerEntry): boolean => {
-    const { isApplied, isSeen, addition, isAddedAgain, isSpent } = factsOf(address);
+    const { isApplied, isSeen, isSeenInCommit, addition, isAddedAgain, isSpent } = factsOf(address);
     if (entryIn(history?.commits[0].servers, address) === undefined)
       return !isApplied || (addition !== undefined && !isSeen);
-    return isSpent ? !isApplied && isSeen : !isApplied || isAddedAgain;
+    return isSpent ? !isApplied && isSeen && !isSeenInCommit : !isApplied || isAddedAgain;
   };
   const isRemoved = ({ address }: ServerEntry): boolean => {
     const { isApplied, isSeen, addition, isSpent } = factsOf(address);
