@@ -16,6 +16,8 @@ export type Removal = {
   /** The time of the line that had put the item on the servers. */
   readonly line: number | undefined;
   readonly witnesses: readonly string[];
+  /** The commits that the run had, or that the servers had applied. */
+  readonly commits: readonly Commit[];
   /** False for a key that has only moved to another file. */
   readonly isFinal: boolean;
 };
@@ -86,6 +88,23 @@ export function asksToRestore(
   );
 }
 
+/**
+ * Returns true if a commit that a server's removal could not know adds its line. That commit may only bring an older line from another
+ * branch, but it is the very one that a user makes to add the server, unless it is the first to record the join in `applied.json`.
+ */
+export function isAddedByCommit({ removals }: Intent, name: string, { head }: Checkout): boolean {
+  const lists = ({ tree }: Commit): boolean => tree.servers.includes(name);
+  const records = ({ tree }: Commit): boolean =>
+    tree.applied.baseline.servers.some((each) => each.startsWith(`${name} `));
+  return head.log.some(
+    (commit) =>
+      removals.get(name)?.commits.includes(commit) === false &&
+      lists(commit) &&
+      !commit.parents.some(lists) &&
+      (!records(commit) || commit.log.slice(1).some(lists)),
+  );
+}
+
 export function hasJoinedSinceDeletion(
   { joinedAt }: Intent,
   name: string,
@@ -146,6 +165,7 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
   const grants = grantsIn(tree.source);
   const known = knownRemovals(intent, run).map(([item]) => item);
   const asked = hasApplied(run) ? grants.filter((each) => asksToRestore(intent, each, trial)) : [];
+  const seen = [...new Set([checkout, ...[...commits.values()].flat()].flatMap(({ head }) => head.log))];
   const renewed = new Set<Item>();
   const bringBack = (item: Item): void => {
     if ((tree.lines.get(item) ?? -1) <= (removals.get(item)?.line ?? -Infinity)) renewed.add(item);
@@ -159,7 +179,10 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
     const { name, step, before, after } = change;
     for (const item of lostItems(change)) {
       const isFinal = !isGrant(item) || !grants.some((each) => keyOf(each) === keyOf(item));
-      const removal = removals.get(item) ?? { at: now, line: lines.get(item), witnesses: [], isFinal };
+      // A colleague may have added a server's line again after the deletion that this run applies. That line still stands.
+      const isAddedSince = !isGrant(item) && (lines.get(item) ?? 0) > (tree.deletions.get(item) ?? Infinity);
+      const line = isAddedSince ? undefined : lines.get(item);
+      const removal = removals.get(item) ?? { at: now, line, witnesses: [], commits: seen, isFinal };
       // A removed server is no longer consulted.
       removals.set(item, {
         ...removal,

@@ -9,6 +9,7 @@ import {
   deletedItems,
   hasJoinedSinceDeletion,
   type Intent,
+  isAddedByCommit,
   isSuperseded,
   knownRemovals,
   lostItems,
@@ -50,6 +51,7 @@ function removedItems(observation: Observation): readonly Item[] {
   const isAddedAgain = (name: string): boolean =>
     args.includes("--overwrite") ||
     tree.lines.get(name) !== intent.removals.get(name)?.line ||
+    isAddedByCommit(intent, name, checkout) ||
     (!head.tree.lines.has(name) && head.log.some((each) => each.tree.lines.has(name)));
   const isRequested = (item: Item): boolean =>
     isGrant(item)
@@ -164,13 +166,17 @@ const newestJobApplies: Invariant = (observation) => {
   if (run.changes.length > 0) count("a job applies the newest commit");
   if (run.outcome === "failure") return ["it fails"];
   const names = [...intentAfter.members].toSorted();
-  const wanted = tree.servers.filter((name) => tree.lines.get(name) !== intent.removals.get(name)?.line);
+  const wanted = tree.servers.filter(
+    (name) =>
+      tree.lines.get(name) !== intent.removals.get(name)?.line ||
+      (names.includes(name) && isAddedByCommit(intent, name, checkout)),
+  );
   if (names.join() !== wanted.toSorted().join()) return [`the servers are ${names.join(", ")}`];
   return names.flatMap((name) => {
     const { files, peers, isRunning } = run.hosts.get(name)!;
     return isRunning && isSameFiles(files, tree.source) && peers.toSorted().join() === names.join()
       ? []
-      : `${name} differs`;
+      : `${name} differs: it lists ${peers.join(", ")}${isRunning ? "" : ", and is stopped"}`;
   });
 };
 

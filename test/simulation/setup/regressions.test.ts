@@ -50,6 +50,35 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "a job removes a server whose line was restored between two commits": `cluster 2
     alice delist web1; alice setup y; alice list web1; alice commit; alice push; ci 0
     alice delist web1; alice commit; alice push; ci 0`,
+  "a key that a killed run has not revoked can stay": `cluster 1
+    bob remove k1 master.key; bob add k1 keys/team.key; bob setup --yes kill=1:33333; bob commit; bob merge
+    alice rebase; alice add k1 master.key; alice commit; alice squash; ci 0`,
+  "a pull does not undo the removal by a checkout that was missing the server's commit": `cluster 1
+    alice list web5; alice commit; alice squash; ci 0; bob setup; bob delist web5; bob setup y; bob push; bob setup y`,
+  "a join leaves no record for the next run to write": `cluster 1
+    alice add k3 master.key; alice setup --yes kill=1:33333; alice remove k3 master.key; alice setup root@web4 twice`,
+  "a line that was added again after a colleague's deletion brings the server back": `cluster 3
+    alice delist web3; alice commit; alice squash; bob pull; bob list web3; bob setup --yes
+    alice setup y; bob commit; bob setup --yes`,
+  "a branch that never had a server's line does not undo its removal": `cluster 1
+    bob list web5; bob commit; bob setup --yes; bob push; bob delist web5; bob setup y
+    alice add k3 master.key; alice setup --yes; alice commit; alice squash; ci 0`,
+  "a commit removes a server that was named to join again": `cluster 3
+    bob delist web3; bob setup --yes; alice setup root@web3; alice commit
+    alice delist web3; alice commit; alice merge; bob pull; bob setup`,
+  "a rotation does not skip the move of a key that a killed run has begun": `cluster 1
+    alice add k2 master.key; alice setup --yes; alice remove k2 master.key; alice add k2 keys/team.key
+    alice setup --yes kill=1:33333; alice setup --drop-old-key`,
+  "an upgrade from an old commit does not skip the removal of a server": `cluster 4
+    release; stop web4; bob delist web1; bob commit; bob push
+    alice add k3 master.key; alice commit; alice merge; ci 0; bob setup twice`,
+  "removing the last server fails while it is down": `cluster 1
+    alice setup --rotate-key; alice setup --drop-old-key; down web1; alice delist web1; alice setup y twice`,
+  "a job adds a server whose line an uncommitted edit has deleted before it joined": `cluster 1
+    bob list web5; bob commit; bob merge; bob delist web5; bob setup --yes; ci 0`,
+  "a server that returns with its key lists those that have joined since": `cluster 1
+    alice setup root@web2; bob setup; bob delist web2; bob commit; bob merge; ci 0 kill=5:33333; down web2
+    bob setup root@web3 twice; bob commit; bob push; alice rebase theirs; alice commit; alice push; ci 0`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

@@ -35,32 +35,19 @@ export function merge(ours: Commit, theirs: Commit, resolution: Resolution, now:
   return createCommit([ours, theirs], tree, now);
 }
 
-/**
- * Commits a squashed or rebased tree. If the user has discarded the branch's `applied.json`, nothing records that a server's line is
- * an old one. The commit is then the very one that a user makes to add that server, so it asks for that.
- */
-function commitOnto(onto: Commit, tree: Tree, now: number): Commit {
-  const isAdded = (item: string): boolean =>
-    tree.servers.includes(item) && !onto.tree.servers.includes(item) && tree.applied === onto.tree.applied;
-  const lines = new Map(
-    Array.from(tree.lines, ([item, at]) => [item, isAdded(item) && onto.tree.deletions.has(item) ? now : at]),
-  );
-  return isSameTree(tree, onto.tree) ? onto : createCommit([onto], { ...tree, lines }, now);
-}
-
 export function squash(onto: Commit, branch: Commit, resolution: Resolution, now: number): Commit {
-  return commitOnto(onto, merge(onto, branch, resolution, now).tree, now);
+  const { tree } = merge(onto, branch, resolution, now);
+  return isSameTree(tree, onto.tree) ? onto : createCommit([onto], tree, now);
 }
 
 export function rebase(branch: Commit, onto: Commit, resolution: Resolution, now: number): Commit {
   if (branch.log.includes(onto)) return branch;
   return branch.log
     .filter((each) => !onto.log.includes(each) && each.parents.length === 1)
-    .reduceRight(
-      (head, { parents: [parent], tree }) =>
-        commitOnto(head, mergeTrees(parent!.tree, head.tree, tree, resolution), now),
-      onto,
-    );
+    .reduceRight((head, { parents: [parent], tree }) => {
+      const picked = mergeTrees(parent!.tree, head.tree, tree, resolution);
+      return isSameTree(picked, head.tree) ? head : createCommit([head], picked, now);
+    }, onto);
 }
 
 export function revert(

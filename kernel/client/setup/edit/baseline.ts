@@ -17,6 +17,7 @@ import {
   EMPTY_RECORD,
   formatEntry,
   latestOf,
+  parseEntry,
   type Revision,
   revokedGrantsOf,
   type ServerRecord,
@@ -28,7 +29,7 @@ import { byCodeUnit, changedNames, type Files, hashesOf } from "../files/managed
 import { type Commit, type GitHistory, type ServerEntry, shortIdOf } from "../git-history.ts";
 import type { Host } from "../hosts/host.ts";
 import { findMajority } from "../hosts/membership.ts";
-import { ownHistoryOf, resolveServerList } from "./server-list.ts";
+import { findUncommittedDeletions, ownHistoryOf, resolveServerList } from "./server-list.ts";
 
 /** A cluster directory whose `baseline` takes Git and the servers into account. */
 export type Checkout = ClusterDirectory & {
@@ -43,6 +44,8 @@ export type Checkout = ClusterDirectory & {
   readonly restorable: readonly Grant[];
   /** The key files that the checkout is missing only because Git ignores them. */
   readonly hidden: readonly string[];
+  /** The servers whose line is deleted, but that this checkout is too old to remove. */
+  readonly heldRemovals: readonly string[];
 };
 
 export function resolveCheckout(
@@ -84,13 +87,23 @@ export function resolveCheckout(
   const revoked = revokedGrantsOf(records, isCurrent ? [applied] : []).filter(
     (each) => fileOf(each) !== PEERS_NAME,
   );
+  const list = resolveServerList(directory, history, members);
+  const deleted = list.servers
+    .map((each) => parseEntry(each).address)
+    .filter((address) => !servers.some((each) => each.address === address));
+  const heldRemovals = isFrozen
+    ? deleted
+    : overwrites
+      ? []
+      : findUncommittedDeletions(directory, history, members);
+  const before = list.servers.filter((each) => !heldRemovals.includes(parseEntry(each).address));
   return {
     ...directory,
     baseline: {
       ...baseline,
       hashes: Object.fromEntries(Object.entries(baseline.hashes).filter(([name]) => !hidden.includes(name))),
       grants: grants.filter((each) => !hidden.includes(fileOf(each))),
-      ...(isFrozen ? { servers: servers.map(formatEntry) } : resolveServerList(directory, history, members)),
+      ...(isFrozen ? { servers: servers.map(formatEntry) } : { ...list, servers: before }),
     },
     history,
     supersededBy: isCurrent ? null : (later ?? null),
@@ -104,6 +117,7 @@ export function resolveCheckout(
         )
       : [],
     hidden,
+    heldRemovals,
   };
 }
 

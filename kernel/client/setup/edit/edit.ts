@@ -17,6 +17,7 @@ import { findHazards } from "./hazards.ts";
 import {
   findChangedLevels,
   findEditedServers,
+  findHeldRemovals,
   findHiddenKeyFiles,
   findReturningGrants,
   findStaleness,
@@ -77,16 +78,17 @@ export function compareEdit(
   const earlier = baseline.revoked.filter(
     (each) => !isFrozen && fileOf(each) !== PEERS_NAME && !grants.has(each),
   );
+  // A later revision may have restored a key on purpose.
+  const isAhead = ({ state: { record } }: Server): boolean =>
+    descendsFrom(record, baseline) && !descendsFrom(baseline, record);
   const revocations = members.flatMap((server) => {
-    const { record } = server.state;
-    // A later revision may have restored a key on purpose.
-    const isAhead = descendsFrom(record, baseline) && !descendsFrom(baseline, record);
     const own = grantsOf(filesWithPeersOf(server.state), formats);
     // A key that moves to another file must keep working, so it changes together with the settings.
     const moving = [...grants.keys()].filter((each) => !own.has(each) && !isRetired(each)).map(idOf);
     const found = [...own].filter(
       ([each]) =>
-        (removed.includes(each) || (!isAhead && earlier.includes(each))) && !moving.includes(idOf(each)),
+        (removed.includes(each) || (!isAhead(server) && earlier.includes(each))) &&
+        !moving.includes(idOf(each)),
     );
     return found.length === 0 ? [] : [{ server, grants: new Map(found) }];
   });
@@ -119,15 +121,20 @@ export function compareEdit(
     (staleness.length === 0 && members.some((each) => losesKeyFile(each, source, formats))) ||
     revocations.length + roster.leaving.length > 0 ||
     roster.dead.some(({ server }) => server !== null) ||
-    withdrawn.some((each) => held.includes(each));
+    findHeldRemovals(directory, roster).length > 0 ||
+    withdrawn.some((each) => held.includes(each)) ||
+    members.some(
+      (server) => !isAhead(server) && earlier.some((each) => grantsOf(server.state.files, formats).has(each)),
+    );
   const isPending =
     removesAccess ||
     [problems, hidden, roster.added, roster.additionFaults, roster.dead].some(({ length }) => length > 0) ||
     records.some((each) => each.generation !== generation);
   const findDivergence = (): readonly Fault[] => [
-    ...(isRecorded ? [] : findReturningGrants(directory, formats)),
+    ...(isRecorded ? [] : findReturningGrants(directory, roster, formats)),
     ...findEditedServers(directory, members, formats),
     ...findUnexplainedMembers(directory, roster),
+    ...findHeldRemovals(directory, roster),
   ];
   const mistakes = [
     ...problems.map(({ message }) => message),

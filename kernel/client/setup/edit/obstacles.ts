@@ -83,10 +83,31 @@ export function findUnexplainedMembers(
   );
 }
 
+/** Finds the deleted lines that `resolveServerList` holds back, because a commit of a colleague may have them. */
+export function findHeldRemovals({ heldRemovals }: Checkout, { listed }: Roster): readonly Fault[] {
+  return heldRemovals
+    .filter((address) => listed.includes(address))
+    .map((address) =>
+      faultOf(
+        "stale_checkout",
+        null,
+        `the servers have a commit that this checkout is missing, and that may add ${address}: run \`git pull\`, and delete its line again; to discard that commit, add --overwrite`,
+      ),
+    );
+}
+
 /** Finds the revoked keys and tokens that the checkout would restore, also under the name of another file. */
-export function findReturningGrants(checkout: Checkout, formats: Formats): readonly Fault[] {
+export function findReturningGrants(
+  checkout: Checkout,
+  { members, listed }: Roster,
+  formats: Formats,
+): readonly Fault[] {
   const { path, source, baseline, restorable } = checkout;
-  const revoked = [...checkout.revoked, ...baseline.revoked];
+  // A run that is killed after it has written applied.json may have reached no server.
+  const isEverywhere = (grant: Grant): boolean =>
+    members.length >= listed.length &&
+    members.every(({ state }) => grantsOf(state.files, formats).has(grant));
+  const revoked = [...checkout.revoked, ...baseline.revoked.filter((each) => !isEverywhere(each))];
   const activeIdsOf = (grants: readonly Grant[]): readonly string[] =>
     grants.filter((each) => !isRetired(each)).map(idOf);
   const [revokedIds, liveIds] = [

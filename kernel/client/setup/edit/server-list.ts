@@ -10,6 +10,7 @@ import { type Baseline, type ClusterDirectory, formatEntry, parseEntry } from ".
 import { byCodeUnit } from "../files/managed-files.ts";
 import { type Commit, type GitHistory, type ServerEntry, shortIdOf, withOwnServers } from "../git-history.ts";
 import { type Host, lineageOf } from "../hosts/host.ts";
+import { selectNewest } from "../hosts/membership.ts";
 
 const UNCOMMITTED = "-";
 
@@ -93,6 +94,28 @@ export function findUnfinishedRemovals(members: readonly Host[]): readonly strin
   );
 }
 
+/**
+ * Returns the servers whose line the checkout has deleted without ever committing it, if the servers have a commit that it is
+ * missing. A removal could not name the line that such a commit has added, which would then bring the server back.
+ */
+export function findUncommittedDeletions(
+  { servers: wanted, baseline }: ClusterDirectory,
+  history: GitHistory | null,
+  members: readonly Host[],
+): readonly string[] {
+  const [applied] = selectNewest(members)[0]?.state.record.commits ?? [];
+  if (
+    history === null ||
+    applied === undefined ||
+    history.commits.some((each) => shortIdOf(each) === applied)
+  )
+    return [];
+  const leaving = findUnfinishedRemovals(members);
+  return formerServersOf(wanted, baseline.servers.map(parseEntry))
+    .map(({ address }) => address)
+    .filter((address) => !leaving.includes(address) && additionsOf(address, history).length === 0);
+}
+
 /** Returns the servers of `cluster.yaml` before its pending edit, and the removals that this list takes into account. */
 export function resolveServerList(
   { servers: wanted, baseline }: ClusterDirectory,
@@ -123,6 +146,15 @@ export function resolveServerList(
       isSeen: removals.every((each) => baseline.removals.includes(each)),
       // A commit that has seen the removal and restores the line is an addition of its own. Otherwise, a merge has joined the two.
       isSeenInCommit: removals.every((each) => history?.commits[0].applied.includes(each)),
+      // A server that was named to join again has kept its line, so only a commit's applied.json shows that.
+      isRejoinCommitted:
+        removals.length > 0 &&
+        history?.commits.some(
+          (commit) =>
+            entryIn(commit.servers, address) !== undefined &&
+            isAppliedIn(commit, address) &&
+            removals.every((each) => commit.applied.includes(each)),
+        ) === true,
       addition,
       isAddedAgain: earlier.length > 0,
       isSpent:
@@ -137,8 +169,8 @@ export function resolveServerList(
     return isSpent ? !isApplied && isSeen && !isSeenInCommit : !isApplied || isAddedAgain;
   };
   const isRemoved = ({ address }: ServerEntry): boolean => {
-    const { isApplied, isSeen, addition, isSpent } = factsOf(address);
-    if (unfinished.includes(address) || (isApplied && isSeen)) return true;
+    const { isApplied, isSeen, isRejoinCommitted, addition, isSpent } = factsOf(address);
+    if (unfinished.includes(address) || (isApplied && isSeen) || isRejoinCommitted) return true;
     // A server whose join was interrupted is not listed, but may have the cluster key.
     return (
       addition !== undefined && !isSpent && (listed.has(address) || appliedCommits.has(shortIdOf(addition)))
@@ -153,7 +185,8 @@ export function resolveServerList(
   // A server that was removed by hand or by an earlier release must be able to join again.
   const unrecorded = former.filter((each) => {
     const { addition, isSpent } = factsOf(each.address);
-    return addition !== undefined && !isSpent && !isRemoved(each);
+    const isCommitted = entryIn(history?.commits[0].servers, each.address) === undefined;
+    return addition !== undefined && isCommitted && !isSpent && !isRemoved(each);
   });
   return {
     servers: [...kept, ...former.filter(isRemoved)].map(formatEntry).toSorted(byCodeUnit),
@@ -165,6 +198,24 @@ export function resolveServerList(
       ]),
     ].toSorted(byCodeUnit),
   };
+}
+
+/**
+ * Returns the removals that `applied.json` may list. It omits those of servers that the checkout has never had, because together with a
+ * line from another branch, they would look like a deliberate return.
+ */
+export function selectOwnRemovals(
+  { servers, baseline, history }: ClusterDirectory & { readonly history: GitHistory | null },
+  applied: Baseline,
+  members: readonly string[],
+): readonly string[] {
+  const own = [
+    ...servers,
+    ...[...baseline.servers, ...applied.servers, ...applied.removals].map(parseEntry),
+    ...(history?.commits.flatMap((each) => each.servers ?? []) ?? []),
+  ];
+  const addresses = new Set([...members, ...own.map(({ address }) => address)]);
+  return baseline.removals.filter((each) => addresses.has(parseEntry(each).address));
 }
 
 /** Returns the first entry of each address that is not wanted. */

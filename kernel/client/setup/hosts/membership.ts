@@ -6,7 +6,7 @@ export function isMember({ state }: Host): boolean {
   return state.fingerprints.length > 0;
 }
 
-function lists(one: Host, other: Host): boolean {
+export function lists(one: Host, other: Host): boolean {
   return other.names.some((name) => one.state.peers.includes(name));
 }
 

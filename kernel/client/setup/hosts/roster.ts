@@ -146,7 +146,8 @@ export function takeRoster(
         };
         roster.dead.push({
           address,
-          faults: isListed ? [fault] : [],
+          // If the edit removes every server, and none responds, nothing would record that they still run.
+          faults: isListed ? [fault] : machines.length + wanted.length === 0 ? faults : [],
           server: member,
           isReached: server !== null,
         });

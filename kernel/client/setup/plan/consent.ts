@@ -52,7 +52,12 @@ export function planConsent(draft: Draft, edit: Edit | null, own: Edit | null): 
   const isPending = edit?.isPending === true || isStranded;
   const removesAccess = edit?.removesAccess === true;
   const isShown = removesAccess || isStranded || (own !== null && isVisible(own, draft));
-  const applies = isRequested || removesAccess || (isPending && !hasOtherWork(draft));
+  // An edit that changes only the servers' records needs no run of its own.
+  const isBookkeeping =
+    !isShown &&
+    obstacles.length + roster.dead.length === 0 &&
+    roster.members.some(({ state }) => state.record.history.length > 0);
+  const applies = isRequested || removesAccess || (isPending && (isBookkeeping || !hasOtherWork(draft)));
   if (applies && edit !== null) {
     if (obstacles.length > 0 && edit.revocations.length === 0)
       return [...obstacles, ...findMissedServers(roster)];

@@ -10,7 +10,7 @@ import { PEERS_NAME, withPeers } from "../files/grants.ts";
 import { withFile } from "../files/managed-files.ts";
 import { findUnsuitableHosts } from "../hosts/host-checks.ts";
 import { filesWithPeersOf, POLKIT_RULE_FILE, type Server } from "../hosts/host.ts";
-import { isMember, selectNewest } from "../hosts/membership.ts";
+import { isMember, selectNewest, lists } from "../hosts/membership.ts";
 import { findMissedServers } from "../hosts/roster.ts";
 import { mergeConfiguration } from "../install/configuration.ts";
 import { findNeededFiles, inheritConfiguration } from "../install/inherit-configuration.ts";
@@ -169,8 +169,15 @@ export function planJoins(draft: Draft, servers: readonly Server[]): void {
   if (scheduled(draft, "save_target").length === 0) steps.push({ kind: "save_target", servers, isFounding });
   const writes = servers.filter(isMember).flatMap((server) => {
     // Only a named server is added: another one that some members do not list may be in the middle of its retirement.
+    // A named member may be returning after a removal, so it also gets the servers that all others list.
+    const others = servers.filter((each) => isMember(each) && each !== server);
+    const isMissed = (peer: Server): boolean =>
+      server.isNamed &&
+      !draft.roster.leaving.some(({ label }) => label === peer.label) &&
+      others.length > 0 &&
+      others.every((each) => lists(each, peer));
     const peers = servers
-      .filter(({ isNamed, names }) => isNamed && !names.some((name) => server.state.peers.includes(name)))
+      .filter((peer) => (peer.isNamed || isMissed(peer)) && !lists(server, peer))
       .map(({ address }) => address);
     const before = filesWithPeersOf(server.state);
     const after = withFile(before, PEERS_NAME, withPeers(before.get(PEERS_NAME) ?? "", peers, formats));

@@ -1,5 +1,5 @@
 /** Plans the removal of servers: delist the running ones, wait until the others no longer need them, and uninstall Ciruela. */
-import { findUnfinishedRemovals, isSameListing, removalOf } from "../edit/server-list.ts";
+import { findUnfinishedRemovals, isSameListing, removalOf, selectOwnRemovals } from "../edit/server-list.ts";
 import { type ClusterDirectory, formatEntry, parseEntry, type ServerRecord } from "../files/applied-state.ts";
 import { peerGrantOf, withoutGrants } from "../files/grants.ts";
 import { byCodeUnit } from "../files/managed-files.ts";
@@ -89,11 +89,12 @@ export function planServerList(draft: Draft, addresses: readonly string[], serve
   )
     return;
   const unreached = draft.roster.dead.filter(({ isReached }) => !isReached).map(({ address }) => address);
-  const { servers: before, removals } = draft.checkout.baseline;
+  const { baseline } = draft.checkout;
+  const removals = selectOwnRemovals(draft.checkout, draft.directory?.baseline ?? baseline, addresses);
   draft.steps.push({
     kind: "save_servers",
     servers,
-    before: { servers: before, removals },
+    before: { servers: baseline.servers, removals },
     addresses,
     unreached,
   });
