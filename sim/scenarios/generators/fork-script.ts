@@ -6,7 +6,7 @@ import type { Line, Script } from "../script/script.ts";
  * Verbs that define the workload and the servers' configuration. A forked script never takes them from the seed that
  * supplies its new faults.
  */
-const FIXED_VERBS: ReadonlySet<Line["verb"]["kind"]> = new Set(["upload", "config"]);
+const FIXED_VERBS: ReadonlySet<Line["verb"]["kind"]> = new Set(["upload", "command", "config"]);
 
 /** Returns the script's lines before `at` (in virtual microseconds), followed by `lines`. */
 export function withContinuation(script: Script, at: number, lines: readonly Line[]): Script {
@@ -21,12 +21,14 @@ export function withContinuation(script: Script, at: number, lines: readonly Lin
 }
 
 /**
- * Returns the script's lines before `at`, its later uploads, and the faults of another seed shifted by `at`.
+ * Returns the script's lines before `at`, its later uploads and commands, and the faults of another seed shifted by `at`.
  *
  * The run is identical up to `at`, because its random decisions still use the original seed.
  */
 export function withGeneratedContinuation(script: Script, at: number, seed: number): Script {
-  const uploads = script.lines.filter((line) => line.at >= at && line.verb.kind === "upload");
+  const uploads = script.lines.filter(
+    (line) => line.at >= at && FIXED_VERBS.has(line.verb.kind) && line.verb.kind !== "config",
+  );
   const generated = generateScript(seed, script.cluster.nodes).lines.filter(
     ({ verb }) => !FIXED_VERBS.has(verb.kind),
   );
