@@ -30,6 +30,8 @@ export type Intent = {
   readonly lines: Map<Item, number>;
   /** The items that a run has removed, and that no user has asked for since. */
   readonly removals: Map<Item, Removal>;
+  /** The lines of servers that a run has applied, and whose deletion another one has applied before they had joined. */
+  readonly cancellations: Map<string, number>;
   /** The lines of revoked keys that a user has asked to restore. */
   readonly restorations: Map<Item, number>;
   /** The checkouts that have configured each host since the last `--overwrite`. */
@@ -196,7 +198,7 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
       for (const each of tree.servers)
         if (lines.has(each)) lines.set(each, Math.max(lines.get(each)!, tree.lines.get(each)!));
       for (const grant of grants.filter(
-        (each) => !removals.has(each) || asked.includes(each) || !known.includes(each),
+        (each) => asked.includes(each) || (removals.get(each)?.witnesses.length ?? 0) === 0,
       ))
         bringBack(grant);
       for (const [item, removal] of removals)
@@ -219,6 +221,10 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
       bringBack(each);
     }
   }
+  for (const each of hasApplied(run) ? intent.applied : [])
+    for (const name of each.servers)
+      if (!members.has(name) && !tree.lines.has(name) && tree.deletions.has(name))
+        intent.cancellations.set(name, each.lines.get(name)!);
   if (run.outcome === "success" && hasApplied(run)) {
     for (const name of members) remember(name);
     intent.applied = [{ ...tree, servers: [...members] }];

@@ -64,9 +64,19 @@ function removedItems(observation: Observation): readonly Item[] {
   ].filter((item) => !isRequested(item));
 }
 
+/** A checkout that lists no server, and never had a line for a present one, cannot tell a cluster that has moved from one that has ended. */
+function knowsMember({ checkout: { head, tree }, intent, run }: Observation): boolean {
+  const lines = [tree.applied.lines, ...head.log.map((each) => each.tree.lines)];
+  return (
+    tree.servers.length > 0 ||
+    [...intent.members].some((name) => run.reached.includes(name) || lines.some((each) => each.has(name)))
+  );
+}
+
 const successRemoves: Invariant = (observation) => {
   const { run, args, hosts, intent, intentAfter, count } = observation;
   if (run.outcome !== "success" || args.includes("--dry-run") || args.includes("--import")) return [];
+  if (!knowsMember(observation)) return [];
   const removed = removedItems(observation);
   for (const each of removed)
     if (findHolders([each], hosts, intent).length > 0)
@@ -166,10 +176,10 @@ const newestJobApplies: Invariant = (observation) => {
   if (run.changes.length > 0) count("a job applies the newest commit");
   if (run.outcome === "failure") return ["it fails"];
   const names = [...intentAfter.members].toSorted();
-  const wanted = tree.servers.filter(
-    (name) =>
-      tree.lines.get(name) !== intent.removals.get(name)?.line ||
-      (names.includes(name) && isAddedByCommit(intent, name, checkout)),
+  const wanted = tree.servers.filter((name) =>
+    tree.lines.get(name) === intent.removals.get(name)?.line
+      ? names.includes(name) && isAddedByCommit(intent, name, checkout)
+      : names.includes(name) || tree.lines.get(name) !== intent.cancellations.get(name),
   );
   if (names.join() !== wanted.toSorted().join()) return [`the servers are ${names.join(", ")}`];
   return names.flatMap((name) => {

@@ -79,6 +79,23 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "a server that returns with its key lists those that have joined since": `cluster 1
     alice setup root@web2; bob setup; bob delist web2; bob commit; bob merge; ci 0 kill=5:33333; down web2
     bob setup root@web3 twice; bob commit; bob push; alice rebase theirs; alice commit; alice push; ci 0`,
+  "reverting a removal together with applied.json adds the server": `cluster 2
+    bob delist web1; bob commit; bob push; ci 0 shallow; alice commit; bob setup; bob commit; bob push
+    alice pull; alice revert 0; alice merge; ci 0`,
+  "deleting a line cancels a join that a killed job has begun": `cluster 1
+    alice list web2; alice commit; alice push; ci 0 kill=4:13210; alice delist web2; alice setup; ci 0`,
+  "a run that is killed during a colleague's removal does not repeat it later": `cluster 5
+    alice delist web5; alice setup --yes kill=5:01122; alice commit; alice squash; bob pull
+    bob setup --yes kill=1:03002; ci 0; alice setup root@web5; bob setup --yes`,
+  "a checkout without servers cannot find a cluster that has moved": `cluster 1
+    alice delist web1; alice commit; alice push; bob push; bob list web3; bob setup y
+    alice remove k1 master.key; alice commit; alice squash; ci 0`,
+  "a key stays revoked although an old checkout has reached only servers that missed that": `cluster 3
+    down web2; bob remove k1 master.key; bob commit; bob merge; ci 0; wipe web3; bob revert 1; bob squash
+    bob setup twice; down web1; alice setup --yes twice; ci 0`,
+  "a rotation gives no key to a half-removed server whose return it does not apply": `cluster 2
+    alice set 2; alice commit; alice squash; alice list web5; alice setup --yes; alice commit; alice squash
+    bob rebase; bob revert 3; bob merge; ci 0 kill=4:30132; alice push; alice revert 1; alice setup --rotate-key`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

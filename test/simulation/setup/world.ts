@@ -75,6 +75,7 @@ export function createWorld(size: number, options: Pick<World, "hasGit" | "count
     joinedAt: new Map(),
     lines: new Map(lines),
     removals: new Map(),
+    cancellations: new Map(),
     restorations: new Map(),
     commits: new Map(),
     applied: [tree],

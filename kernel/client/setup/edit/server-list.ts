@@ -14,6 +14,8 @@ import { selectNewest } from "../hosts/membership.ts";
 
 const UNCOMMITTED = "-";
 
+const countOf = (removal: string): number => Number(removal.split(" ")[2]);
+
 const entryIn = (
   servers: readonly ServerEntry[] | null | undefined,
   address: string,
@@ -78,6 +80,12 @@ function recordsJoin(commit: Commit, address: string, history: GitHistory | null
   );
 }
 
+/** A revert also restores an `applied.json` that has not seen the removal, so the ancestors count too. */
+function hasSeen(commit: Commit, removal: string, history: GitHistory | null): boolean {
+  const seeing = history?.commits.filter(({ applied }) => applied.includes(removal)) ?? [];
+  return seeing.includes(commit) || selectAncestors(seeing, commit, history).length > 0;
+}
+
 /** Returns the record of the next removal of a server. */
 export function removalOf(address: string, history: GitHistory | null, removals: readonly string[]): string {
   const [addition] = additionsOf(address, history);
@@ -139,7 +147,7 @@ export function resolveServerList(
     // A commit may only record an earlier join, which a removal from another checkout has already ended.
     const isOvertaken = (removal: string, commit: Commit): boolean =>
       recordsJoin(commit, address, history) &&
-      !commit.applied.includes(removal) &&
+      !hasSeen(commit, removal, history) &&
       !earlier.some((each) => ends(removal, each));
     return {
       isApplied: entryIn(applied, address) !== undefined,
@@ -202,12 +210,16 @@ export function resolveServerList(
 
 /**
  * Returns the removals that `applied.json` may list. It omits those of servers that the checkout has never had, because together with a
- * line from another branch, they would look like a deliberate return.
+ * line from another branch, they would look like a deliberate return. It also omits the running removal of a server that it still
+ * lists, which would otherwise look like a second deletion.
+ *
+ * @param leaving the servers whose removal has begun, and that `applied.json` keeps as a pending edit
  */
 export function selectOwnRemovals(
   { servers, baseline, history }: ClusterDirectory & { readonly history: GitHistory | null },
   applied: Baseline,
   members: readonly string[],
+  leaving: readonly string[],
 ): readonly string[] {
   const own = [
     ...servers,
@@ -215,7 +227,15 @@ export function selectOwnRemovals(
     ...(history?.commits.flatMap((each) => each.servers ?? []) ?? []),
   ];
   const addresses = new Set([...members, ...own.map(({ address }) => address)]);
-  return baseline.removals.filter((each) => addresses.has(parseEntry(each).address));
+  const isRunning = (removal: string): boolean => {
+    const { address } = parseEntry(removal);
+    return (
+      leaving.includes(address) &&
+      entryIn(servers, address) === undefined &&
+      !baseline.removals.some((each) => each.startsWith(`${address} `) && countOf(each) > countOf(removal))
+    );
+  };
+  return baseline.removals.filter((each) => addresses.has(parseEntry(each).address) && !isRunning(each));
 }
 
 /** Returns the first entry of each address that is not wanted. */

@@ -1,4 +1,5 @@
 /** Checks what status 0 promises: no listed server accepts a removed grant, or lists a removed server. */
+import { findUnfinishedRemovals } from "../edit/server-list.ts";
 import { faultOf } from "../fault.ts";
 import { type ClusterDirectory, contentOf, formatEntry, revokedGrantsOf } from "../files/applied-state.ts";
 import type { Formats } from "../files/formats.ts";
@@ -17,11 +18,15 @@ import { findSteps, type Step, type Warning } from "../steps.ts";
 import type { Draft, Outcome, SetupState } from "./draft.ts";
 
 /** Finds the revocations that have reached only some servers. A run that applies no edit would leave them so. */
-export function findUnfinishedRevocations({ roster: { members, gone }, formats }: Draft): Outcome {
+export function findUnfinishedRevocations({ roster: { members, blank, gone }, formats }: Draft): Outcome {
   const revoked = revokedGrantsOf(members.map(({ state }) => state.record)).filter(
     (each) => fileOf(each) !== PEERS_NAME,
   );
-  const removed = [...revoked, ...gone.map(peerGrantOf)];
+  // The checkout may add such a server again, but that edit is not applied either.
+  const delisted = findUnfinishedRemovals(members).filter(
+    (address) => ![...members, ...blank].some(({ isNamed, names }) => isNamed && names.includes(address)),
+  );
+  const removed = [...revoked, ...[...gone, ...delisted].map(peerGrantOf)];
   return members.flatMap(({ label, state }) =>
     [...grantsOf(filesWithPeersOf(state), formats)]
       .filter(([grant]) => removed.includes(grant))

@@ -8,7 +8,7 @@
  */
 import type { Edit } from "../edit/edit.ts";
 import { unknownEditsOf } from "../edit/obstacles.ts";
-import { selectOwnRemovals } from "../edit/server-list.ts";
+import { findUnfinishedRemovals, selectOwnRemovals } from "../edit/server-list.ts";
 import type { ServerRecord } from "../files/applied-state.ts";
 import { type Formats, renderFiles, withGeneratedFiles } from "../files/formats.ts";
 import { fileOf, grantsOf, idOf, PEERS_NAME, withoutGrants } from "../files/grants.ts";
@@ -129,7 +129,12 @@ export function planConfiguration(draft: Draft, edit: Edit): void {
   const baseline = {
     ...directory.baseline,
     ...revision,
-    removals: selectOwnRemovals(directory, draft.directory?.baseline ?? directory.baseline, []),
+    removals: selectOwnRemovals(
+      directory,
+      draft.directory?.baseline ?? directory.baseline,
+      [],
+      findUnfinishedRemovals(roster.members),
+    ),
     hashes: hashesOf(directory.source),
     grants: [...grantsOf(directory.source, formats).keys()].toSorted(byCodeUnit),
   };

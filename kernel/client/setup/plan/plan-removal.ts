@@ -90,7 +90,13 @@ export function planServerList(draft: Draft, addresses: readonly string[], serve
     return;
   const unreached = draft.roster.dead.filter(({ isReached }) => !isReached).map(({ address }) => address);
   const { baseline } = draft.checkout;
-  const removals = selectOwnRemovals(draft.checkout, draft.directory?.baseline ?? baseline, addresses);
+  const leaving = findUnfinishedRemovals(draft.roster.members).filter((each) => addresses.includes(each));
+  const removals = selectOwnRemovals(
+    draft.checkout,
+    draft.directory?.baseline ?? baseline,
+    addresses,
+    leaving,
+  );
   draft.steps.push({
     kind: "save_servers",
     servers,
