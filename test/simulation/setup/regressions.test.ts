@@ -96,6 +96,9 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "a rotation gives no key to a half-removed server whose return it does not apply": `cluster 2
     alice set 2; alice commit; alice squash; alice list web5; alice setup --yes; alice commit; alice squash
     bob rebase; bob revert 3; bob merge; ci 0 kill=4:30132; alice push; alice revert 1; alice setup --rotate-key`,
+  "removing every listed server fails while the only member among them is down": `cluster 2
+    alice delist web1; alice commit; alice merge; alice setup --yes root@web3; down web2; bob delist web2
+    bob commit; bob push; ci 0`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

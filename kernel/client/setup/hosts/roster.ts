@@ -146,8 +146,8 @@ export function takeRoster(
         };
         roster.dead.push({
           address,
-          // If the edit removes every server, and none responds, nothing would record that they still run.
-          faults: isListed ? [fault] : machines.length + wanted.length === 0 ? faults : [],
+          // If the edit removes every server, and no member responds, nothing would record that they still run.
+          faults: isListed ? [fault] : ours.length + wanted.length === 0 ? faults : [],
           server: member,
           isReached: server !== null,
         });
