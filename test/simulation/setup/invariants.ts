@@ -15,7 +15,7 @@ import {
   lostItems,
   type Trial,
 } from "./intent.ts";
-import type { Commit } from "./repository.ts";
+import type { Checkout, Commit } from "./repository.ts";
 import { hasSameContent, isSameTree } from "./tree.ts";
 
 export type Observation = Trial & {
@@ -152,6 +152,11 @@ const newestJobApplies: Invariant = (observation) => {
   const logs = [...intent.commits.values()].flat().flatMap((each) => each.head.log);
   // A branch that was applied after this commit supersedes it.
   if (logs.includes(lastChange) && logs.some(isNews)) return [];
+  // So does an old job that was applied after it, because its shallow clone of a merge could not show its age.
+  const hasLastChange = (each: Checkout): boolean => each.head.log.includes(lastChange);
+  const isLate = (each: Checkout, at: number, all: readonly Checkout[]): boolean =>
+    each.isShallow && !hasLastChange(each) && all.slice(0, at).some(hasLastChange);
+  if ([...intent.commits.values()].some((applied) => applied.some(isLate))) return [];
   const isCommitted = (name: string): boolean =>
     head.log.some((each) => each.tree.lines.get(name) === intent.lines.get(name)) &&
     !hasJoinedSinceDeletion(intent, name, tree);

@@ -99,6 +99,30 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "removing every listed server fails while the only member among them is down": `cluster 2
     alice delist web1; alice commit; alice merge; alice setup --yes root@web3; down web2; bob delist web2
     bob commit; bob push; ci 0`,
+  "a new server does not list a half-removed one": `cluster 2
+    ci 0; alice delist web2; alice setup --yes kill=3:33333; alice list web3; alice setup y`,
+  "a wiped server does not list a half-removed one": `cluster 3
+    alice delist web3; alice setup y kill=4:22003; alice commit; alice merge; wipe web1; bob pull
+    bob setup y`,
+  "a shallow clone of an old merge supersedes the newest commit": `cluster 1
+    bob add k2 master.key; bob commit; bob merge; alice rebase; alice revert 3; alice push; alice commit
+    alice push; ci 0; ci 2 shallow; ci 4`,
+  "a killed restoration of a half-revoked key changes nothing when it is repeated": `cluster 1 no-git
+    alice remove k1 master.key; alice setup y kill=2:21010; alice add k1 master.key
+    alice setup y kill=1:03000 twice`,
+  "a revert revokes a key although a server that is behind has its files": `cluster 3
+    bob add k3 master.key; bob commit; bob merge; down web3; bob set 2; bob setup --yes; ci 0 twice
+    alice rebase; alice remove k3 master.key; alice commit; alice setup --drop-old-key`,
+  "committing an earlier removal does not restore a later line": `cluster 3
+    bob delist web3; bob commit; bob squash; alice push; alice setup --yes; bob list web3; bob setup y
+    bob commit partial; bob merge; bob delist web3; bob setup y; alice rebase; alice commit; alice push
+    ci 0`,
+  "reverting the record of a removal does not repeat it": `cluster 2
+    alice delist web2; alice commit; alice merge; ci 0; bob setup; bob rebase; bob commit; alice commit
+    alice merge; bob setup; bob commit; bob push; alice setup root@web2; bob revert 3; bob push; ci 0`,
+  "a half-removed server that has missed a rotation does not block a join": `cluster 1
+    bob setup root@web4; bob delist web4; bob commit; bob push; ci 0 kill=4:13220; bob list web3
+    bob commit; bob squash; alice setup --rotate-key; ci 0`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

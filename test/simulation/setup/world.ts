@@ -202,6 +202,19 @@ export function performRunTwice(world: World, user: string, invocation: Invocati
     ({ step, name }) => step.kind === "uninstall" && invocation.args.includes(`root@${name}`),
   );
   if (expected.outcome !== "success" || isContradictory || [expected, second].some(skipsEdit)) return;
+  // A restoration that was killed before it reached a server cannot tell the revocation that it undoes from a newer one.
+  const undoesUnfinishedRevocation = expected.changes.some(({ before, after }) =>
+    before.record.revokedSince.some(
+      (grant) => !after.record.revoked.includes(grant) && !after.record.revokedSince.includes(grant),
+    ),
+  );
+  if (
+    undoesUnfinishedRevocation &&
+    first.outcome === "killed" &&
+    second.changes.length === 0 &&
+    second.faults[0]?.reason === "stale_checkout"
+  )
+    return;
   count(world, `a run is repeated after its outcome ${first.outcome}`);
   if (second.outcome !== "success") throw new Error("repeating a run converges: it fails");
   const different = [...reference.intent.members, ...world.intent.members].find((name) => {

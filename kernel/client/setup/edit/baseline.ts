@@ -103,7 +103,8 @@ export function resolveCheckout(
       ...baseline,
       hashes: Object.fromEntries(Object.entries(baseline.hashes).filter(([name]) => !hidden.includes(name))),
       grants: grants.filter((each) => !hidden.includes(fileOf(each))),
-      ...(isFrozen ? { servers: servers.map(formatEntry) } : { ...list, servers: before }),
+      ...list,
+      servers: isFrozen ? servers.map(formatEntry) : before,
     },
     history,
     supersededBy: isCurrent ? null : (later ?? null),
@@ -164,13 +165,16 @@ function findFork(
   records: readonly ServerRecord[],
   grantsIn: (files: Files) => readonly Grant[],
 ): Baseline {
-  const [ids, contents] = [
-    new Set(records.flatMap((each) => each.commits)),
-    new Set(records.map(({ content }) => content)),
-  ];
-  const at = commits.findIndex((each) => ids.has(shortIdOf(each)) || contents.has(contentOf(each.source)));
+  const findNewestKnownTo = (some: readonly ServerRecord[]): number => {
+    const ids = new Set(some.flatMap((each) => each.commits));
+    const contents = new Set(some.map(({ content }) => content));
+    return commits.findIndex((each) => ids.has(shortIdOf(each)) || contents.has(contentOf(each.source)));
+  };
+  const at = findNewestKnownTo(records);
   const fork = commits[at];
-  const since = commits.slice(0, Math.max(at, 0) + 1).flatMap(({ source }) => grantsIn(source));
+  // A revert can have the files of a server that is behind, while the others have applied the commit that it reverts.
+  const oldest = Math.max(0, at, ...latestOf(records).map((each) => findNewestKnownTo([each])));
+  const since = commits.slice(0, oldest + 1).flatMap(({ source }) => grantsIn(source));
   return fork !== undefined && (fork.revision === applied.history.at(-1) || applied.history.length === 0)
     ? { ...applied, hashes: hashesOf(fork.source), grants: [...new Set(since)] }
     : { ...applied, grants: [...new Set([...applied.grants, ...since])] };

@@ -49,15 +49,28 @@ export function listsRemovedServer(commit: Commit, address: string): boolean {
 function additionsOf(address: string, history: GitHistory | null): readonly Commit[] {
   const listing = history?.commits.filter(({ servers }) => entryIn(servers, address) !== undefined) ?? [];
   const byId = new Map(history?.commits.map((each) => [each.id, each]));
-  return listing.filter((commit) => {
+  const additions: Commit[] = [];
+  for (const commit of listing.toReversed()) {
     const parents = commit.parents.flatMap((id) => byId.get(id) ?? []);
     // A line that was deleted, applied and restored between two commits shows only as a removal in applied.json.
-    const own = commit.applied.filter((each) => each.startsWith(`${address} `));
-    const isRestored =
-      !isAppliedIn(commit, address) &&
-      own.some((each) => !parents.some(({ applied }) => applied.includes(each)));
-    return isRestored || parents.every(({ servers }) => entryIn(servers, address) === undefined);
-  });
+    const isRestoredAfter = (removal: string): boolean =>
+      removal.startsWith(`${address} `) &&
+      !parents.some(({ applied }) => applied.includes(removal)) &&
+      !endsEarlierLine(removal, selectAncestors(additions, commit, history), history);
+    const isRestored = !isAppliedIn(commit, address) && commit.applied.some(isRestoredAfter);
+    if (isRestored || parents.every(({ servers }) => entryIn(servers, address) === undefined))
+      additions.unshift(commit);
+  }
+  return additions;
+}
+
+/** Returns true if a removal has ended the line that this commit added. */
+const ends = (removal: string, commit: Commit): boolean => removal.split(" ")[1] === shortIdOf(commit);
+
+/** Returns true if one of the additions has already brought the line back after this removal. */
+function endsEarlierLine(removal: string, additions: readonly Commit[], history: GitHistory | null): boolean {
+  const ended = additions.filter((each) => ends(removal, each));
+  return additions.some((each) => selectAncestors(ended, each, history).length > 0);
 }
 
 /** Two branches can add the same line, and then neither has added it again. */
@@ -142,8 +155,6 @@ export function resolveServerList(
     const earlier = addition === undefined ? [] : selectAncestors(others, addition, history);
     // A shallow clone cannot tell which commit has added a line that its oldest commit has.
     const isCut = history?.isShallow === true && addition?.parents.length === 0;
-    const ends = (removal: string, commit: Commit): boolean =>
-      removal.startsWith(`${address} ${shortIdOf(commit)} `);
     // A commit may only record an earlier join, which a removal from another checkout has already ended.
     const isOvertaken = (removal: string, commit: Commit): boolean =>
       recordsJoin(commit, address, history) &&

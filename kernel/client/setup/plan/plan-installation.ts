@@ -5,6 +5,7 @@
  *
  * A server is marked as pending from its first change until it has caught up, so that the next setup finishes it first.
  */
+import { findUnfinishedRemovals } from "../edit/server-list.ts";
 import { type Fault, faultOf } from "../fault.ts";
 import { PEERS_NAME, withPeers } from "../files/grants.ts";
 import { withFile } from "../files/managed-files.ts";
@@ -102,16 +103,20 @@ function installationOf(server: Server, { request }: Draft): Installation {
 }
 
 function prepareJoins(
-  { founding, formats }: Draft,
+  { founding, formats, roster }: Draft,
   servers: readonly Server[],
 ): { readonly joins: readonly Join[]; readonly faults: readonly Fault[] } {
-  const addresses = servers.map(({ address }) => address);
+  // A new server that listed a half-removed one would make its removal look cancelled.
+  const unfinished = findUnfinishedRemovals(roster.members);
+  const delisted = roster.leaving.map(({ address }) => address).filter((each) => unfinished.includes(each));
+  const listed = servers.filter(({ address }) => !delisted.includes(address));
+  const addresses = listed.map(({ address }) => address);
   const [joins, faults]: [Join[], Fault[]] = [[], []];
   for (const server of servers.filter((each) => !isMember(each))) {
     const { state, label, address } = server;
     const wanted =
       founding === null
-        ? inheritConfiguration(servers.filter(isMember), address, formats)
+        ? inheritConfiguration(listed.filter(isMember), address, formats)
         : { ...founding, copied: [], skipped: [], unverified: [] };
     if ("reason" in wanted) return { joins, faults: [wanted] };
     const { conflicts, entries } = mergeConfiguration(
