@@ -43,6 +43,8 @@ const SETTLE_POLL_MS = 2_000;
 const SLOW_LOOP_MS = 60_000;
 /** `show` and `reset-failed` wait for no job, so only an unresponsive systemd reaches this limit. */
 const QUERY_TIMEOUT_MS = 30_000;
+/** The response of systemd to a reload of a unit that is not running. */
+const NOT_ACTIVE = "is not active, cannot reload";
 
 type StepOf<Kind extends ActionStep["kind"]> = Extract<ActionStep, { kind: Kind }>;
 type Context = { readonly node: NodeState; readonly unit: Unit; readonly action: RunningAction };
@@ -126,6 +128,8 @@ export function handleActionResult(
       if (result.isDenied === true) action.denied.push(step.command);
       const { invocation, restartsMax } = step;
       if (result.kind === "ok") return beginSettling(context, { invocation, restartsMax });
+      // The process has died between our query and the reload, so it has never loaded the new build.
+      if (step.command === "reload" && result.output.includes(NOT_ACTIVE)) action.mayRecover = true;
       action.step = { kind: "explain", failure: result, invocation, restartsMax };
       return runSystemctl(node, unit, "show");
     }
