@@ -51,8 +51,7 @@ export type IncomingRelease = VersionRank & { readonly servers: readonly Surveye
  */
 export function mergeReleaseHistories(servers: readonly SurveyedServer[]): ClusterReleases {
   const all = mergeVersions(servers);
-  const expired = servers.map(({ rules }) => (rules?.expiredAt ? (rules.removedUntil ?? -1) : -1));
-  const removedUntil = Math.max(latestDeletionOf(servers), ...expired);
+  const removedUntil = latestRemovalOf(servers);
   // A lagging server serves an older version, or one that the servers which have removed the path would never take back.
   const current = all.find(({ isPresent, timestamp }) => isPresent && timestamp > removedUntil);
   const versions = all.map((each) => {
@@ -117,12 +116,21 @@ export function hasSucceeded(servers: readonly SurveyedServer[], image: ImageId)
   // An older server keeps only the last result. For a restored version, that is not the result of its deployment.
   const hasPassed = ({ afterPassed, afterFailed, isAfterPending, role }: ListedVersion): boolean =>
     afterPassed ?? (role === "cancel" || role === "restore" || (!afterFailed && isAfterPending !== true));
-  return reports.some((each) => releaseIdOf(each) === build && !each.isTakenBack && hasPassed(each));
+  const own = reports.filter((each) => releaseIdOf(each) === build && !each.isTakenBack);
+  // A server without the hook reports no failure for any build, so it counts only if no other has tested this one.
+  const tested = own.filter(({ hasAfterHook }) => hasAfterHook);
+  return (tested.length > 0 ? tested : own).some(hasPassed);
 }
 
 /** Returns the time of the latest deletion that any server has applied to the path, or -1. */
 export function latestDeletionOf(servers: readonly Pick<SurveyedServer, "rules">[]): number {
   return Math.max(-1, ...servers.map(({ rules }) => rules?.deletedAt ?? -1));
+}
+
+/** Returns the timestamp up to which a deletion or an expiry has removed the path's versions, or -1. */
+export function latestRemovalOf(servers: readonly Pick<SurveyedServer, "rules">[]): number {
+  const expired = servers.map(({ rules }) => (rules?.expiredAt ? (rules.removedUntil ?? -1) : -1));
+  return Math.max(latestDeletionOf(servers), ...expired);
 }
 
 /** Returns the time of the latest cancellation, or 0. It supersedes every command that started earlier. */

@@ -23,6 +23,7 @@ import {
   findPredecessor,
   latestCancellationOf,
   latestDeletionOf,
+  latestRemovalOf,
   mergeReleaseHistories,
   newestReleaseIn,
   type ReleaseView,
@@ -113,6 +114,16 @@ function removalBoundaryOf(
   cause: ReturnCause,
   from: VersionRank,
 ): number {
+  if (cause === "undo") {
+    // Retention is local. If it has spared the path on a server, the failed deployment has replaced a version there.
+    const holders = responding.filter((server) =>
+      server.versions?.some(({ timestamp }) => timestamp < from.timestamp),
+    );
+    return Math.max(
+      latestRemovalOf(responding),
+      Math.min(...holders.map(({ rules }) => rules?.removedUntil ?? -1)),
+    );
+  }
   if (cause !== "rollback")
     return Math.max(
       latestDeletionOf(responding),

@@ -35,6 +35,8 @@ export type HistoryPage = {
   readonly path: VPath;
   /** Number of replaced versions that this server is configured to retain. */
   readonly keep_versions: number;
+  /** Set if this server has an `after` hook. Without one, a version that has not failed has not been tested either. */
+  readonly after_hook?: true;
   readonly versions: readonly HistoryRow[];
   /** The current version while some or all of its files are missing. It is then not among `versions`. */
   readonly missing?: HistoryRow;
@@ -118,9 +120,11 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
       after_pending: true,
     }),
   });
+  const { keepVersions, after } = settingsOf(node.config.settings, directory.key);
   return {
     path,
-    keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,
+    keep_versions: keepVersions,
+    ...(after !== null && { after_hook: true }),
     versions: [
       ...(isOnDisk ? [{ ...currentRowOf(committed), ...verifyingFieldOf(node, path) }] : []),
       ...retainedAt(node.history, path).map((each) => ({
