@@ -32,6 +32,8 @@ export type Intent = {
   readonly removals: Map<Item, Removal>;
   /** The lines of servers that a run has applied, and whose deletion another one has applied before they had joined. */
   readonly cancellations: Map<string, number>;
+  /** The grants that a run has begun to apply, without changing a server. No later run can rule out that one has them. */
+  readonly attempts: Set<Item>;
   /** The lines of revoked keys that a user has asked to restore. */
   readonly restorations: Map<Item, number>;
   /** The checkouts that have configured each host since the last `--overwrite`. */
@@ -180,7 +182,8 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
   for (const change of run.changes) {
     const { name, step, before, after } = change;
     for (const item of lostItems(change)) {
-      const isFinal = !isGrant(item) || !grants.some((each) => keyOf(each) === keyOf(item));
+      const isFinal =
+        !isGrant(item) || ![...grants, ...grantsIn(after.files)].some((each) => keyOf(each) === keyOf(item));
       // A colleague may have added a server's line again after the deletion that this run applies. That line still stands.
       const isAddedSince = !isGrant(item) && (lines.get(item) ?? 0) > (tree.deletions.get(item) ?? Infinity);
       const line = isAddedSince ? undefined : lines.get(item);
@@ -221,6 +224,9 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
       bringBack(each);
     }
   }
+  for (const grant of hasApplied(run) ? grants : [])
+    if (lines.has(grant)) intent.attempts.delete(grant);
+    else intent.attempts.add(grant);
   for (const each of hasApplied(run) ? intent.applied : [])
     for (const name of each.servers)
       if (!members.has(name) && !tree.lines.has(name) && tree.deletions.has(name))

@@ -65,11 +65,13 @@ function removedItems(observation: Observation): readonly Item[] {
 }
 
 /** A checkout that lists no server, and never had a line for a present one, cannot tell a cluster that has moved from one that has ended. */
-function knowsMember({ checkout: { head, tree }, intent, run }: Observation): boolean {
+function knowsMember({ checkout: { head, tree }, hosts, intent, run }: Observation): boolean {
   const lines = [tree.applied.lines, ...head.log.map((each) => each.tree.lines)];
   return (
     tree.servers.length > 0 ||
-    [...intent.members].some((name) => run.reached.includes(name) || lines.some((each) => each.has(name)))
+    [...intent.members]
+      .filter((name) => hasKey(hosts.get(name)!))
+      .some((name) => run.reached.includes(name) || lines.some((each) => each.has(name)))
   );
 }
 
@@ -178,6 +180,8 @@ const newestJobApplies: Invariant = (observation) => {
     )
   )
     return [];
+  const withdrawn = [...intent.attempts].filter((each) => tree.deletions.has(each)).map(keyOf);
+  if (grantsIn(tree.source).some((grant) => withdrawn.includes(keyOf(grant)))) return [];
   if (run.changes.length > 0) count("a job applies the newest commit");
   if (run.outcome === "failure") return ["it fails"];
   const names = [...intentAfter.members].toSorted();

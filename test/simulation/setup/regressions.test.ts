@@ -123,6 +123,20 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "a half-removed server that has missed a rotation does not block a join": `cluster 1
     bob setup root@web4; bob delist web4; bob commit; bob push; ci 0 kill=4:13220; bob list web3
     bob commit; bob squash; alice setup --rotate-key; ci 0`,
+  "a run without an edit leaves the line of a half-removed server": `cluster 2 no-git
+    alice delist web1; alice setup --yes kill=3:33333; alice rebase; alice setup twice`,
+  "a revert of a rotation and of every server finds the cluster": `cluster 1
+    alice setup --rotate-key; alice setup --drop-old-key; alice delist web1; alice list web5; alice commit
+    alice squash; alice setup --yes; alice commit partial; alice revert 1; alice squash; ci 0`,
+  "a checkout whose only server was wiped cannot find the others": `cluster 1 no-git
+    bob setup root@web3; bob rebase; bob delist web1; wipe web1; bob setup`,
+  "a new server gets a key that another file still has": `cluster 1
+    alice add k2 master.key; alice commit; alice push; bob pull; bob list web2; alice add k2 keys/team.key
+    alice commit; alice setup --yes; alice squash; bob remove k2 master.key; bob setup --yes; bob commit
+    bob push; ci 0`,
+  "deleting a key that a killed run may have applied revokes it": `cluster 1
+    bob add k3 master.key; bob setup --yes kill=1:20201; bob remove k3 master.key; bob commit; bob merge
+    ci 0; alice add k3 keys/team.key; alice commit; alice push; ci 0`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

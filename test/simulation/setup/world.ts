@@ -76,6 +76,7 @@ export function createWorld(size: number, options: Pick<World, "hasGit" | "count
     lines: new Map(lines),
     removals: new Map(),
     cancellations: new Map(),
+    attempts: new Set<string>(),
     restorations: new Map(),
     commits: new Map(),
     applied: [tree],

@@ -270,8 +270,10 @@ export function findServersToVisit(
   const { servers: wanted } = directory;
   const history = ownHistoryOf(directory, wholeHistory, members);
   const before = resolveServerList(directory, history, members).servers.map(parseEntry);
+  // A revert may have restored the fingerprint of an earlier key, which only a member can link to the present one.
   const previous =
-    history?.commits.find(({ servers }) => formerServersOf(wanted, servers ?? []).length > 0)?.servers ?? [];
+    wholeHistory?.commits.find(({ servers }) => formerServersOf(wanted, servers ?? []).length > 0)?.servers ??
+    [];
   return [...wanted, ...formerServersOf(wanted, members.length > 0 ? before : [...before, ...previous])];
 }
 

@@ -12,7 +12,9 @@
  */
 import { resolveCheckout } from "../edit/baseline.ts";
 import { compareEdit, type Edit } from "../edit/edit.ts";
+import { findUnfinishedRemovals } from "../edit/server-list.ts";
 import { type Fault, faultOf } from "../fault.ts";
+import { parseEntry } from "../files/applied-state.ts";
 import type { Files } from "../files/managed-files.ts";
 import { planRepair } from "../hosts/cluster-keys.ts";
 import type { Server } from "../hosts/host.ts";
@@ -101,7 +103,8 @@ const isLeaving = ({ label }: Server, { leaving }: Roster): boolean =>
 /** Returns the servers to upgrade, join or keep, in the order of the command line. `isNamed` marks those that every member must list. */
 function clusterOf(draft: Draft, applies: boolean): readonly Server[] {
   const { roster, request } = draft;
-  const added = applies ? roster.added : [];
+  // If no host is a member, the added ones must show that, because the run would otherwise succeed without a server.
+  const added = applies || (roster.members.length === 0 && draft.target !== null) ? roster.added : [];
   const rankOf = ({ label }: Server): number =>
     request.destinations.includes(label) ? request.destinations.indexOf(label) : request.destinations.length;
   // A removed server may still have the cluster key, but returns only with the edit that adds it.
@@ -163,9 +166,15 @@ function planChanges(draft: Draft, edit: Edit | null, hosts: readonly Server[]):
   const skipped = members.filter(
     (one) => !one.isNamed && roster.added.some(({ label }) => label === one.label),
   );
+  // So does the line of a half-removed server, whose deletion would require the next run to finish the removal.
+  const halfRemoved = (edit === null ? findUnfinishedRemovals(roster.members) : []).filter(
+    (address) =>
+      !listed.includes(address) &&
+      draft.checkout?.baseline.servers.some((each) => parseEntry(each).address === address),
+  );
   planServerList(
     draft,
-    listed.filter((address) => !skipped.some((each) => each.address === address)),
+    [...listed.filter((address) => !skipped.some((each) => each.address === address)), ...halfRemoved],
     members,
   );
   if (edit !== null) planRemovalEnd(draft, members);
