@@ -12,7 +12,7 @@ import { type VPath, nameOf } from "../../core/model/ids.ts";
 import { versionOf } from "../../reconciliation/version.ts";
 import type { VersionRef, FloorFile } from "../../core/wire/files/floor-file.ts";
 import { decodeState } from "../../core/wire/files/state-file.ts";
-import { usingBase } from "../io/base-directory.ts";
+import { usingBase, usingCreatedBase } from "../io/base-directory.ts";
 import { readBoundedFile } from "../io/atomic-file.ts";
 import { FsFailure, type Handle, type RootName, type StorageRoutine } from "../io/syscall-types.ts";
 import { orElse, statIfPresent, statName, sync, unless, unlink } from "../io/syscalls.ts";
@@ -41,11 +41,12 @@ import {
  * Removes the image at a path, and leaves its tree under the name of `stage`.
  *
  * Fails with `state_changed`, `images_of_other_levels` or `removal_begun`. Also fails with `missing` if the base
- * directory does not exist, because its disk may not be mounted.
+ * directory does not exist, unless the request can verify that its disk is mounted.
  */
 export function* removeImage(db: RootName, request: DiskRequest<"remove">): StorageRoutine<DiskValue> {
+  const open = request.place.volume === undefined ? usingBase : usingCreatedBase;
   return yield* usingDatabase(db, statePathOf(request.place.path), (states) =>
-    usingBase(request.place, (base) => removeFrom(db, base, states, request)),
+    open(request.place, (base) => removeFrom(db, base, states, request)),
   );
 }
 

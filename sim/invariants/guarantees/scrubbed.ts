@@ -6,7 +6,7 @@ import { imageOf, type Version } from "../../model/facts.ts";
 import { serves } from "../../model/configuration.ts";
 import type { CheckedRun, Invariant } from "../invariant.ts";
 import { Violation } from "../violation.ts";
-import { subtreeAt } from "../../runner/observation/inspect-server.ts";
+import { problemsOf, subtreeAt } from "../../runner/observation/inspect-server.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 
 /** Scrubs that are further apart than this, such as the weekly default, do not fall within a run. */
@@ -24,7 +24,11 @@ export function scrubbed({ model, world, limits }: CheckedRun): Invariant {
     if (isDamageKnown || download !== null || (tree.kind === "image" && version !== null && !tree.isDamaged))
       return false;
     if (model.env.records(host, path).committed === null || !serves(model.config(host), path)) return false;
-    return isScrubDue || tree.kind !== "image";
+    // Without a mount table, a server cannot tell a deleted base directory from an unmounted one, and reports both.
+    const isReported = problemsOf(world.host(host) as Host).some(
+      ({ about, fields }) => about === `removal of ${path}` && fields["error"] === "missing",
+    );
+    return !isReported && (isScrubDue || tree.kind !== "image");
   }
 
   function mayBeDamaged(host: string, path: string): boolean {

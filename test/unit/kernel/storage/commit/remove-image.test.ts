@@ -110,6 +110,14 @@ describe.each(STORAGE_WORLDS)("$world", ({ make }) => {
     expect(resultCodeOf(runDiskRequest(world, request))).toBe("missing");
     expect(world.tree(world.roots.db)).toEqual(before);
   });
+
+  test("removing an image succeeds when its base directory was deleted from a volume that is still mounted", () => {
+    const { floor, place, request } = setUpRemoval(world);
+    populateTree(world, world.roots.images, {});
+    const volume = { identity: null, outer: "/", isStacked: false, inner: null };
+    mustRun(world, "done", { ...request, place: { ...place, volume } });
+    expect(restartAndRecover(world).found).toMatchObject([{ path: PATH, committed: null, floor }]);
+  });
 });
 
 describe.each(STORAGE_WORLDS)("$world with failing calls", ({ make }) => {
