@@ -73,11 +73,17 @@ export function convergent({ model, world, clients }: CheckedRun): Invariant {
       return !isSame(version, signature) && aborts.get(image) !== "check_refused";
     };
     const isCanary = rollouts.canariesOf(model, signature).includes(host);
+    // A canary's listing does not show whether its hooks have passed.
+    const listsOnlyCanaries = model
+      .config(host)
+      .peers.every(
+        ({ name }) => name === host || rollouts.canariesOf(model, signature).some((each) => each === name),
+      );
     return (
       model.excuse(
         "canary_unavailable",
         rollouts.canariesBefore(signature, model.config(host).machine).some(isBlocking) ||
-          (isCanary && isUnlisted(host)),
+          ((isCanary || listsOnlyCanaries) && isUnlisted(host)),
       ) ||
       model.excuse(
         "unlisted_misses_failure",

@@ -132,9 +132,11 @@ export const noLeftovers: InvariantFactory = (run) => {
         );
       // It cannot rule that out while its log is missing the version that a later change was based on.
       const logged = state.records.directories.get(directoryKeyOf(path))?.log.paths.get(path) ?? [];
-      const isLogged = (image: string): boolean =>
-        logged.some(({ records }) =>
-          records.some(({ statement }) => statement.kind === "version" && statement.image === image),
+      const isLogged = (image: string, before = Infinity): boolean =>
+        logged.some(
+          ({ time, records }) =>
+            time < before &&
+            records.some(({ statement }) => statement.kind === "version" && statement.image === image),
         );
       const mayBeBypassed = ({ version }: (typeof versions)[number]): boolean =>
         (model.signatures.get(path) ?? []).some(
@@ -143,7 +145,7 @@ export const noLeftovers: InvariantFactory = (run) => {
             condition !== null &&
             condition !== version.image &&
             isLogged(image) &&
-            !isLogged(condition),
+            !isLogged(condition, timestamp),
         );
       const hasLost =
         (state.problems.list.has(`release of ${path}`) && versions.some(isBypassed)) ||
