@@ -18,6 +18,7 @@ export type Removal = {
   readonly witnesses: readonly string[];
   /** The commits that the run had, or that the servers had applied. */
   readonly commits: readonly Commit[];
+  readonly head: Commit;
   /** False for a key that has only moved to another file. */
   readonly isFinal: boolean;
 };
@@ -100,12 +101,25 @@ export function isAddedByCommit({ removals }: Intent, name: string, { head }: Ch
   const lists = ({ tree }: Commit): boolean => tree.servers.includes(name);
   const records = ({ tree }: Commit): boolean =>
     tree.applied.baseline.servers.some((each) => each.startsWith(`${name} `));
+  const removal = removals.get(name);
+  // The servers know only the IDs of their commits, so a checkout that is missing one cannot see that it restores the line.
+  const isUnknown = (commit: Commit): boolean =>
+    commit.log.slice(1).some(lists)
+      ? removal?.head.log.includes(commit) === false
+      : removal?.commits.includes(commit) === false && !records(commit);
+  return head.log.some((commit) => lists(commit) && !commit.parents.some(lists) && isUnknown(commit));
+}
+
+/** Returns true if a merge has united the removed line of a server with one that a branch has added without knowing of it. */
+export function isAddedTwice({ removals }: Intent, name: string, { head, tree }: Checkout): boolean {
+  const hasRemoved = (commit: Commit): boolean =>
+    commit.tree.lines.get(name) === (removals.get(name)?.line ?? -1);
   return head.log.some(
-    (commit) =>
-      removals.get(name)?.commits.includes(commit) === false &&
-      lists(commit) &&
-      !commit.parents.some(lists) &&
-      (!records(commit) || commit.log.slice(1).some(lists)),
+    ({ parents }) =>
+      parents.some(hasRemoved) &&
+      parents.some(
+        (each) => each.tree.lines.get(name) === tree.lines.get(name) && !each.log.some(hasRemoved),
+      ),
   );
 }
 
@@ -187,7 +201,14 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
       // A colleague may have added a server's line again after the deletion that this run applies. That line still stands.
       const isAddedSince = !isGrant(item) && (lines.get(item) ?? 0) > (tree.deletions.get(item) ?? Infinity);
       const line = isAddedSince ? undefined : lines.get(item);
-      const removal = removals.get(item) ?? { at: now, line, witnesses: [], commits: seen, isFinal };
+      const removal = removals.get(item) ?? {
+        at: now,
+        line,
+        witnesses: [],
+        commits: seen,
+        head: checkout.head,
+        isFinal,
+      };
       // A removed server is no longer consulted.
       removals.set(item, {
         ...removal,

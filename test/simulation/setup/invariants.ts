@@ -10,6 +10,7 @@ import {
   hasJoinedSinceDeletion,
   type Intent,
   isAddedByCommit,
+  isAddedTwice,
   isSuperseded,
   knownRemovals,
   lostItems,
@@ -188,7 +189,8 @@ const newestJobApplies: Invariant = (observation) => {
   const wanted = tree.servers.filter((name) =>
     tree.lines.get(name) === intent.removals.get(name)?.line
       ? names.includes(name) && isAddedByCommit(intent, name, checkout)
-      : names.includes(name) || tree.lines.get(name) !== intent.cancellations.get(name),
+      : names.includes(name) ||
+        (tree.lines.get(name) !== intent.cancellations.get(name) && !isAddedTwice(intent, name, checkout)),
   );
   if (names.join() !== wanted.toSorted().join()) return [`the servers are ${names.join(", ")}`];
   return names.flatMap((name) => {

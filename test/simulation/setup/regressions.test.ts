@@ -137,6 +137,19 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "deleting a key that a killed run may have applied revokes it": `cluster 1
     bob add k3 master.key; bob setup --yes kill=1:20201; bob remove k3 master.key; bob commit; bob merge
     ci 0; alice add k3 keys/team.key; alice commit; alice push; ci 0`,
+  "an ancestor does not supersede a commit that a shallow clone has applied": `cluster 1
+    bob add k3 keys/team.key; bob commit; bob squash; alice pull; alice revert 0; alice squash
+    ci 0 shallow; bob setup --yes; ci 3`,
+  "a line that two branches have added need not undo a removal": `cluster 1
+    bob list web5; bob setup --yes; bob commit; bob delist web5; bob setup --yes; bob push
+    alice list web5; alice commit; alice merge; ci 0`,
+  "a commit restores a line that a checkout without it has removed": `cluster 1
+    bob setup --rotate-key; alice list web4; alice commit; alice push; ci 0; bob setup; alice delist web4
+    alice commit; alice setup; alice merge; alice commit; bob rebase; bob add k2 keys/team.key; bob commit
+    bob merge; ci 0; alice add k2 keys/team.key; alice setup --yes; bob setup --yes`,
+  "a killed run does not take a removed server for one that has joined again": `cluster 4
+    alice delist web4; alice commit; alice setup y; alice squash; bob set 3; bob setup --yes kill=1:33333
+    bob commit; bob push; alice setup root@web4; ci 0`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

@@ -59,9 +59,12 @@ export function resolveCheckout(
   const records = members.map(({ state }) => state.record);
   const history = ownHistoryOf(directory, wholeHistory, members);
   const tip = history?.commits[0];
+  // After a shallow clone has applied a commit, the servers cannot recognise its ancestors, and may list it behind one.
+  const isAncestor = (id: string | undefined): boolean =>
+    history?.commits.some((each) => shortIdOf(each) === id) === true;
   const later =
     tip && !overwrites
-      ? latestOf(records).find(({ commits }) => commits.indexOf(shortIdOf(tip)) > 0)
+      ? latestOf(records).find(({ commits }) => commits.includes(shortIdOf(tip)) && !isAncestor(commits[0]))
       : undefined;
   const grantsIn = (files: Files): readonly Grant[] => [...grantsOf(files, formats).keys()];
   // An edit may also delete a line that was applied, but never committed.
@@ -189,7 +192,8 @@ export function commitsToRecord(
 ): readonly string[] {
   const own = history?.commits.map(shortIdOf) ?? [];
   if (overwrites) return own;
-  if (own[0] === undefined || newest.commits.indexOf(own[0]) > 0) return newest.commits;
+  if (own[0] === undefined || (newest.commits.includes(own[0]) && !own.includes(newest.commits[0] ?? "")))
+    return newest.commits;
   // A commit with the same files, such as the original of a squashed one, is not superseded.
   return [...new Set([...own, ...newest.commits.slice(digestOf(newest) === digestOf(revision) ? 1 : 0)])];
 }

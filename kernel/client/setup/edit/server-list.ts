@@ -14,8 +14,6 @@ import { selectNewest } from "../hosts/membership.ts";
 
 const UNCOMMITTED = "-";
 
-const countOf = (removal: string): number => Number(removal.split(" ")[2]);
-
 const entryIn = (
   servers: readonly ServerEntry[] | null | undefined,
   address: string,
@@ -221,16 +219,16 @@ export function resolveServerList(
 
 /**
  * Returns the removals that `applied.json` may list. It omits those of servers that the checkout has never had, because together with a
- * line from another branch, they would look like a deliberate return. It also omits the running removal of a server that it still
- * lists, which would otherwise look like a second deletion.
+ * line from another branch, they would look like a deliberate return. It also omits the new removals of a server that it still
+ * lists, because that server would look as if it had joined again.
  *
- * @param leaving the servers whose removal has begun, and that `applied.json` keeps as a pending edit
+ * @param outdated the servers that `applied.json` keeps, although they have left or are leaving
  */
 export function selectOwnRemovals(
   { servers, baseline, history }: ClusterDirectory & { readonly history: GitHistory | null },
   applied: Baseline,
   members: readonly string[],
-  leaving: readonly string[],
+  outdated: readonly string[],
 ): readonly string[] {
   const own = [
     ...servers,
@@ -238,15 +236,10 @@ export function selectOwnRemovals(
     ...(history?.commits.flatMap((each) => each.servers ?? []) ?? []),
   ];
   const addresses = new Set([...members, ...own.map(({ address }) => address)]);
-  const isRunning = (removal: string): boolean => {
-    const { address } = parseEntry(removal);
-    return (
-      leaving.includes(address) &&
-      entryIn(servers, address) === undefined &&
-      !baseline.removals.some((each) => each.startsWith(`${address} `) && countOf(each) > countOf(removal))
-    );
-  };
-  return baseline.removals.filter((each) => addresses.has(parseEntry(each).address) && !isRunning(each));
+  return baseline.removals.filter((each) => {
+    const { address } = parseEntry(each);
+    return addresses.has(address) && (!outdated.includes(address) || applied.removals.includes(each));
+  });
 }
 
 /** Returns the first entry of each address that is not wanted. */

@@ -9,7 +9,7 @@
 import type { Edit } from "../edit/edit.ts";
 import { unknownEditsOf } from "../edit/obstacles.ts";
 import { findUnfinishedRemovals, selectOwnRemovals } from "../edit/server-list.ts";
-import type { ServerRecord } from "../files/applied-state.ts";
+import { parseEntry, type ServerRecord } from "../files/applied-state.ts";
 import { type Formats, renderFiles, withGeneratedFiles } from "../files/formats.ts";
 import { fileOf, grantsOf, idOf, PEERS_NAME, withoutGrants } from "../files/grants.ts";
 import { byCodeUnit, changedNames, hashesOf, hashOf, isHook } from "../files/managed-files.ts";
@@ -126,15 +126,14 @@ export function planConfiguration(draft: Draft, edit: Edit): void {
   const { directory, revision } = edit;
   const servers = roster.members.filter(({ isLocked }) => isLocked);
   const updates = updatesOf(draft, edit);
+  const unfinished = findUnfinishedRemovals(roster.members);
+  const outdated = directory.baseline.servers
+    .map((each) => parseEntry(each).address)
+    .filter((address) => !roster.listed.includes(address) || unfinished.includes(address));
   const baseline = {
     ...directory.baseline,
     ...revision,
-    removals: selectOwnRemovals(
-      directory,
-      draft.directory?.baseline ?? directory.baseline,
-      [],
-      findUnfinishedRemovals(roster.members),
-    ),
+    removals: selectOwnRemovals(directory, draft.directory?.baseline ?? directory.baseline, [], outdated),
     hashes: hashesOf(directory.source),
     grants: [...grantsOf(directory.source, formats).keys()].toSorted(byCodeUnit),
   };
