@@ -69,7 +69,12 @@ function pathsWithFirstHook(node: NodeState, { ended }: Join): readonly VPath[] 
     const version = state.kind === "unidentified" ? state.expected : servedVersionAt(node, path);
     return version !== null && !ended.has(path) && hasPendingHook(node, path, version.image);
   };
+  // A directory that a reload has restored may have versions whose hooks were interrupted.
+  const unscanned = [...node.directories.states.keys()].filter(
+    (key) => settingsOf(node.config.settings, key).after !== null,
+  );
   return [
+    ...unscanned.map((key) => `/${key}` as VPath),
     ...unread.filter((path) => !isHookStateLoaded(node, path)),
     ...[...node.hooks.persisted.keys()].filter(isPending),
   ];
