@@ -54,7 +54,7 @@ export function planUndo(history: VersionHistory, lineage: Lineage, failed: Fail
   const verdict = failed.wasRejected ? "failed" : findHookVerdict(responding, failed.build, failed.timestamp);
   if (verdict === "pending") return { step: { kind: "hook_running" }, wait: "hook" };
   if (verdict === "none" && live && !isOurs(live)) return { step: { kind: "built_upon" } };
-  if (verdict === "none") return { step: { kind: live || isHidden ? "not_rejected" : "not_live" } };
+  if (verdict === "none") return { step: { kind: "not_rejected" } };
   const isReplacedSince = (time: number): boolean =>
     versions.some(
       (each) => !isOurs(each) && each.timestamp > time && !each.isTakenBack && !each.isUnverified,
