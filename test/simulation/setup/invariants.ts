@@ -205,9 +205,10 @@ const newestJobApplies: Invariant = (observation) => {
 const majoritySharesKey: Invariant = ({ run, hosts, intent, intentAfter }) => {
   if (!run.changes.some(({ before, after, step }) => before.keys !== after.keys || step.kind === "add_peers"))
     return [];
-  const names = [...intentAfter.members].filter(
-    (name) => intent.members.has(name) && hasKey(hosts.get(name)!),
-  );
+  // A server that leaves after the keys have changed still belongs to the majority meanwhile.
+  const lastWrite = run.changes.findLastIndex(({ step }) => step.kind === "write_keys");
+  const departed = run.changes.slice(0, Math.max(0, lastWrite)).flatMap(lostItems);
+  const names = [...intent.members].filter((name) => !departed.includes(name) && hasKey(hosts.get(name)!));
   const possible = new Map(names.map((name) => [name, [hosts.get(name)!.fingerprints]]));
   const accepts = (a: string, b: string): boolean =>
     a === b || possible.get(a)!.every((own) => possible.get(b)!.every(([active]) => own.includes(active!)));
@@ -223,7 +224,7 @@ const majoritySharesKey: Invariant = ({ run, hosts, intent, intentAfter }) => {
     for (const name of step.kind === "await_keys" ? step.servers.map(nameOf) : [])
       possible.get(name)?.splice(1);
     for (const { name, before, after } of run.changes.filter(
-      (each) => each.step === step && each.before.keys !== each.after.keys,
+      (each) => each.step === step && step.kind !== "uninstall" && each.before.keys !== each.after.keys,
     )) {
       possible.get(name)?.splice(0, before.isRunning ? 0 : Infinity, after.fingerprints);
       if (had && !hasMajority([], names)) return [`${step.kind} on ${name} splits the cluster`];

@@ -150,6 +150,15 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "a killed run does not take a removed server for one that has joined again": `cluster 4
     alice delist web4; alice commit; alice setup y; alice squash; bob set 3; bob setup --yes kill=1:33333
     bob commit; bob push; alice setup root@web4; ci 0`,
+  "servers that are about to leave keep the majority during a repair": `cluster 5
+    down web3; down web1; bob setup --rotate-key; bob delist web2; bob delist web4; bob commit; bob push
+    ci 0 twice`,
+  "an import from a server that is behind revokes the keys that it discards": `cluster 2
+    alice add k2 master.key; alice remove k1 master.key; alice setup --yes kill=3:10200; alice commit
+    alice merge; down web1; bob pull; bob setup --import; bob setup --rotate-key twice`,
+  "a pull does not restore a line that a colleague has committed and removed": `cluster 1
+    bob setup root@web5; alice setup; alice commit; alice push; alice delist web5; alice setup --yes
+    bob setup; bob pull ours; bob setup --yes`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

@@ -109,7 +109,10 @@ export function importSource(
     content: forks.length === 0 ? newest.content : "",
     revoked: [...revoked].toSorted(byCodeUnit),
     hashes: hashesOf(theirs),
-    grants: [...grants.keys()].toSorted(byCodeUnit),
+    // A server that is down may have the grants of the checkout's newer revision, which the import discards.
+    grants: [...new Set([...grants.keys(), ...(isLocalNewer ? local.baseline.grants : [])])].toSorted(
+      byCodeUnit,
+    ),
     imported: [
       ...new Set(
         members.flatMap(({ state }) =>

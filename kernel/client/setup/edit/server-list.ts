@@ -236,9 +236,15 @@ export function selectOwnRemovals(
     ...(history?.commits.flatMap((each) => each.servers ?? []) ?? []),
   ];
   const addresses = new Set([...members, ...own.map(({ address }) => address)]);
+  const present = members.length > 0 ? members : servers.map(({ address }) => address);
+  // A pull may still bring the line that such a removal has ended.
+  const endsMissingCommit = (removal: string): boolean =>
+    removal.split(" ")[1] !== UNCOMMITTED && history?.commits.some((each) => ends(removal, each)) === false;
   return baseline.removals.filter((each) => {
     const { address } = parseEntry(each);
-    return addresses.has(address) && (!outdated.includes(address) || applied.removals.includes(each));
+    const isMisleading =
+      outdated.includes(address) || (!present.includes(address) && endsMissingCommit(each));
+    return applied.removals.includes(each) || (addresses.has(address) && !isMisleading);
   });
 }
 
