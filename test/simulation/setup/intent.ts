@@ -191,8 +191,11 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
     lines.set(item, renewed.has(item) ? now : (tree.lines.get(item) ?? now));
   };
   for (const grant of asked) restorations.set(grant, tree.lines.get(grant)!);
-  if (args.includes("--overwrite") && run.changes.some(({ step }) => step.kind === "configure"))
-    commits.clear();
+  // Without a new revision, nothing outranks the commits of a host that the run has missed.
+  for (const { name, step, before, after } of args.includes("--overwrite") ? run.changes : [])
+    if (step.kind === "configure" && before.record.history.join() !== after.record.history.join())
+      commits.clear();
+    else if (step.kind === "configure") commits.delete(name);
   for (const change of run.changes) {
     const { name, step, before, after } = change;
     for (const item of lostItems(change)) {

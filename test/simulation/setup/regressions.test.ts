@@ -159,6 +159,11 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "a pull does not restore a line that a colleague has committed and removed": `cluster 1
     bob setup root@web5; alice setup; alice commit; alice push; alice delist web5; alice setup --yes
     bob setup; bob pull ours; bob setup --yes`,
+  "an old commit does not adopt a server that has joined again": `cluster 2
+    bob delist web1; bob commit; bob setup y root@web1 twice; bob push; alice setup; alice pull
+    alice setup y`,
+  "a server that has missed --overwrite still knows its later commit": `cluster 3
+    bob setup --rotate-key; bob commit; bob setup --yes; down web3; alice setup --overwrite; ci 0 twice`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

@@ -100,14 +100,19 @@ export function resolveCheckout(
       ? []
       : findUncommittedDeletions(directory, history, members);
   const before = list.servers.filter((each) => !heldRemovals.includes(parseEntry(each).address));
+  // The line in an old commit is the one that was removed, so it must not stand for the server that has joined since.
+  const hasReturned = (removal: string): boolean =>
+    members.some(({ state }) => state.peers.includes(parseEntry(removal).address));
   return {
     ...directory,
     baseline: {
       ...baseline,
       hashes: Object.fromEntries(Object.entries(baseline.hashes).filter(([name]) => !hidden.includes(name))),
       grants: grants.filter((each) => !hidden.includes(fileOf(each))),
-      ...list,
       servers: isFrozen ? servers.map(formatEntry) : before,
+      removals: list.removals.filter(
+        (each) => !isFrozen || applied.removals.includes(each) || !hasReturned(each),
+      ),
     },
     history,
     supersededBy: isCurrent ? null : (later ?? null),
