@@ -25,7 +25,7 @@ export function scrubbed({ model, world, limits }: CheckedRun): Invariant {
       return false;
     if (model.env.records(host, path).committed === null || !serves(model.config(host), path)) return false;
     // Without a mount table, a server cannot tell a deleted base directory from an unmounted one, and reports both.
-    const isReported = problemsOf(world.host(host) as Host).some(
+    const isReported = problemsOf(world.host(host)).some(
       ({ about, fields }) => about === `removal of ${path}` && fields["error"] === "missing",
     );
     return !isReported && (isScrubDue || tree.kind !== "image");
