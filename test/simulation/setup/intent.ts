@@ -27,6 +27,8 @@ export type Intent = {
   /** The servers that have joined, and whose removal has not begun. */
   readonly members: Set<string>;
   readonly joinedAt: Map<string, number>;
+  /** The time of the line with which each server has last joined. Another branch may have added a later line for it. */
+  readonly joinLines: Map<string, number>;
   /** The time of the line that has put each item on the servers. */
   readonly lines: Map<Item, number>;
   /** The items that a run has removed, and that no user has asked for since. */
@@ -244,8 +246,11 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
           : [];
     for (const each of joined) {
       if (step.kind === "add_peers" || step.isFounding) members.add(each);
-      if (step.kind === "initialise" || removals.has(each)) joinedAt.set(each, now);
+      const isJoin = step.kind === "initialise" || removals.has(each);
       bringBack(each);
+      if (!isJoin) continue;
+      joinedAt.set(each, now);
+      intent.joinLines.set(each, lines.get(each)!);
     }
   }
   for (const grant of hasApplied(run) ? grants : [])

@@ -186,8 +186,11 @@ const newestJobApplies: Invariant = (observation) => {
   if (run.changes.length > 0) count("a job applies the newest commit");
   if (run.outcome === "failure") return ["it fails"];
   const names = [...intentAfter.members].toSorted();
+  const isRemovedLine = (name: string): boolean =>
+    intent.removals.get(name)?.line !== undefined &&
+    [intent.removals.get(name)?.line, intent.joinLines.get(name)].includes(tree.lines.get(name));
   const wanted = tree.servers.filter((name) =>
-    tree.lines.get(name) === intent.removals.get(name)?.line
+    isRemovedLine(name)
       ? names.includes(name) && isAddedByCommit(intent, name, checkout)
       : names.includes(name) ||
         (tree.lines.get(name) !== intent.cancellations.get(name) && !isAddedTwice(intent, name, checkout)),

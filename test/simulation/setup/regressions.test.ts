@@ -164,6 +164,14 @@ const SCENARIOS: Readonly<Record<string, string>> = {
     alice setup y`,
   "a server that has missed --overwrite still knows its later commit": `cluster 3
     bob setup --rotate-key; bob commit; bob setup --yes; down web3; alice setup --overwrite; ci 0 twice`,
+  "a new line adds a server that a colleague has added and removed meanwhile": `cluster 1
+    bob list web4; bob setup --yes; bob delist web4; bob commit; bob push; ci 0; alice list web4
+    alice commit; alice push; ci 0`,
+  "a late commit of a join does not undo a removal from another branch": `cluster 1
+    bob setup root@web5; alice list web5; alice commit; alice push; ci 0; alice revert 0; alice merge
+    alice setup y; bob commit; bob merge; ci 0`,
+  "the withdrawal of a line that no server has used converges at once": `cluster 1
+    bob list web4; bob commit; bob delist web4; bob setup --overwrite kill=2:01303 twice`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

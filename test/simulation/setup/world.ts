@@ -73,6 +73,7 @@ export function createWorld(size: number, options: Pick<World, "hasGit" | "count
   const intent = {
     members: new Set(names),
     joinedAt: new Map(),
+    joinLines: new Map(),
     lines: new Map(lines),
     removals: new Map(),
     cancellations: new Map(),

@@ -183,7 +183,10 @@ export function resolveServerList(
     const { isApplied, isSeen, isSeenInCommit, addition, isAddedAgain, isSpent } = factsOf(address);
     if (entryIn(history?.commits[0].servers, address) === undefined)
       return !isApplied || (addition !== undefined && !isSeen);
-    return isSpent ? !isApplied && isSeen && !isSeenInCommit : !isApplied || isAddedAgain;
+    if (isSpent) return !isApplied && isSeen && !isSeenInCommit;
+    // A merge can combine a new line with the applied.json of an earlier one, which has been removed since.
+    const isNewLine = !isSeen && addition !== undefined && !isAppliedIn(addition, address);
+    return !isApplied || isAddedAgain || isNewLine;
   };
   const isRemoved = ({ address }: ServerEntry): boolean => {
     const { isApplied, isSeen, isRejoinCommitted, addition, isSpent } = factsOf(address);

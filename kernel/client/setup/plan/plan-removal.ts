@@ -41,9 +41,14 @@ export function planRemovalEnd(draft: Draft, members: readonly Server[]): void {
   );
   const isPending = (address: string): boolean =>
     unfinished.includes(address) && !dead.includes(address) && !uninstalled.includes(address);
+  // An edit that withdraws a committed line before any server has used it may still be discarded.
+  const isWithdrawn = (address: string): boolean =>
+    history?.commits[0].servers?.some((each) => each.address === address) === true &&
+    draft.directory?.baseline.servers.some((each) => parseEntry(each).address === address) === false;
   // No member has delisted a server that never finished its join.
-  const unrecorded = dead
-    .map((address) => removalOf(address, history, known))
+  const unrecorded = roster.dead
+    .filter(({ address, server }) => server !== null || !isWithdrawn(address))
+    .map(({ address }) => removalOf(address, history, known))
     .filter((each) => !known.some((other) => isSameListing(each, other)));
   const writes = members.flatMap((server) => {
     const { record } = server.state;
