@@ -6,7 +6,7 @@ import { nameOf } from "../../core/model/ids.ts";
 import { writeTombstone } from "../database/replay-protection.ts";
 import type { DiskRequest } from "../disk-requests.ts";
 import { type DiskValue, NO_OLD_TREE } from "../disk-results.ts";
-import { usingBase, usingBaseIfPresent } from "../io/base-directory.ts";
+import { usingBase, usingBaseIfPresent, usingCreatedBase } from "../io/base-directory.ts";
 import { usingDatabase } from "../io/database-directory.ts";
 import { foreignName, statePathOf } from "../io/on-disk-names.ts";
 import type { RootName, StorageRoutine } from "../io/syscall-types.ts";
@@ -22,13 +22,14 @@ export function* recoverPath(
   db: RootName,
   { place, image, stage }: DiskRequest<"recover_path">,
 ): StorageRoutine<DiskValue> {
-  // A removal must wait for a missing directory, because its disk may only be unmounted.
   if (image !== null && (yield* usingBaseIfPresent(place, ({ live }) => stat(live))) === null)
     return { kind: "unswitched", isOther: true };
   const name = nameOf(place.path);
   const recovery = createRecoveryContext(db, stage, { kind: "database" });
+  // A removal that has begun blocks its path, so it must end even if the base directory has been deleted since.
+  const open = image === null ? usingCreatedBase : usingBase;
   return yield* usingDatabase(db, statePathOf(place.path), (states) =>
-    usingBase(place, function* (base, parents): StorageRoutine<DiskValue> {
+    open(place, function* (base, parents): StorageRoutine<DiskValue> {
       // The request may have failed between a rename and its flush.
       yield* barrier([base.live, ...parents]);
       yield* sync(states);
