@@ -263,7 +263,8 @@ export const EXEMPTIONS = {
   kept_version_interrupted: {
     ground: "rule",
     page: "versions.md",
-    sentence: "A crash, a disk error or a moved directory during the switch loses that server's copy.",
+    sentence:
+      "A crash, a disk error or a moved directory during the switch loses that server's copy, as does a disk error that hides the old version from the server's scan.",
   },
   kept_version_unverified: {
     ground: "rule",

@@ -63,7 +63,7 @@ export const noLeftovers: InvariantFactory = (run) => {
         "kept_version_interrupted",
         switchInterruptedAt >= switchedAt ||
           new Set(model.configsSince(host, previousAt).map(layoutOf)).size > 1 ||
-          model.isImpairedSince(host, previousAt, "disk_error"),
+          model.isImpairedSince(host, recordedAt, "disk_error"),
       ) ||
       model.excuse(
         "kept_version_deleted",
