@@ -69,15 +69,18 @@ function pathsWithFirstHook(node: NodeState, { ended }: Join): readonly VPath[] 
     const version = state.kind === "unidentified" ? state.expected : servedVersionAt(node, path);
     return version !== null && !ended.has(path) && hasPendingHook(node, path, version.image);
   };
-  // A directory that a reload has restored may have versions whose hooks were interrupted.
-  const unscanned = [...node.directories.states.keys()].filter(
-    (key) => settingsOf(node.config.settings, key).after !== null,
-  );
   return [
-    ...unscanned.map((key) => `/${key}` as VPath),
+    ...unscannedWithHook(node),
     ...unread.filter((path) => !isHookStateLoaded(node, path)),
     ...[...node.hooks.persisted.keys()].filter(isPending),
   ];
+}
+
+/** A directory that a reload has restored may have versions whose hooks were interrupted. */
+function unscannedWithHook({ directories, config }: NodeState): readonly VPath[] {
+  return [...directories.states.keys()]
+    .filter((key) => settingsOf(config.settings, key).after !== null)
+    .map((key) => `/${key}` as VPath);
 }
 
 /** A unit counts as down until its first query. An action changes the answer only once it has ended. */
@@ -99,7 +102,8 @@ export function joinObstacleOf(node: NodeState, matters: ((path: string) => bool
   const isDown = [...node.services.units.values()].some(
     (unit) => unit.action?.wasDown ?? isUnitDown(node, unit),
   );
-  return isDown
-    ? "a listed service has failed: see `ciruela status`"
+  if (isDown) return "a listed service has failed: see `ciruela status`";
+  return unscannedWithHook(node).length > 0
+    ? "a directory with an `after` hook has not been read completely: see `ciruela status`"
     : "the first `after` hooks have not ended yet";
 }
