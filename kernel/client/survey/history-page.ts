@@ -25,8 +25,8 @@ export type ListedVersion = ListedSigning & {
   readonly isTakenBack: boolean;
   /** True if the `after` hook failed for this version. */
   readonly afterFailed: boolean;
-  /** Set if the server has an `after` hook. Absent on older servers. */
-  readonly hasAfterHook?: true;
+  /** Set if the server has no `after` hook. Older servers do not report that. */
+  readonly isUntested?: true;
   /** Set if the `after` hook has not finished. Older servers report that only on their status page. */
   readonly isAfterPending?: true;
   /** If that hook has not succeeded, whether it has for the same build before. Absent on older servers. */
@@ -115,7 +115,7 @@ export function parseListedVersions(page: JsonPage, path: VPath): readonly Liste
         isPresent,
         isTakenBack: taken_back === true,
         afterFailed: after_failed === true,
-        ...(page["after_hook"] === true && { hasAfterHook: true }),
+        ...(page["after_hook"] === false && { isUntested: true }),
         ...(row["after_pending"] === true && { isAfterPending: true }),
         ...(typeof row["after_passed"] === "boolean" && { afterPassed: row["after_passed"] }),
         ...(rejected === true ? { isRejected: true } : {}),

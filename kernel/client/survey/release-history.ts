@@ -118,7 +118,7 @@ export function hasSucceeded(servers: readonly SurveyedServer[], image: ImageId)
     afterPassed ?? (role === "cancel" || role === "restore" || (!afterFailed && isAfterPending !== true));
   const own = reports.filter((each) => releaseIdOf(each) === build && !each.isTakenBack);
   // A server without the hook reports no failure for any build, so it counts only if no other has tested this one.
-  const tested = own.filter(({ hasAfterHook }) => hasAfterHook);
+  const tested = own.filter(({ isUntested }) => isUntested !== true);
   return (tested.length > 0 ? tested : own).some(hasPassed);
 }
 

@@ -51,13 +51,10 @@ export function advanceSurveyRequests(
   // thousands of listings.
   if (server.needed.size <= server.unavailable.size && missingPages(server).length === 0) {
     if (server.peerList.kind === "deferred") return;
-    const hasListings = server.holdingsSource === "listings" && server.listings.size > 0;
-    if (!hasListings || server.isBalancer || server.hasRecheckedDownloads)
-      return finishServer(state, server, "done");
-    // A listing also names images that are still downloading. A download that started after `/downloading/` was served
-    // would look complete, so that page is fetched again after the listings.
-    server.hasRecheckedDownloads = true;
-    server.needed.set("/downloading/", null);
+    const outdated = server.isBalancer || server.hasRepeatedPages ? [] : findOutdatedPages(server);
+    if (outdated.length === 0) return finishServer(state, server, "done");
+    server.hasRepeatedPages = true;
+    for (const page of outdated) server.needed.set(page, null);
   }
   if (hasUsedHeadStart(state, server, now) && isAlias(state, server))
     return finishServer(state, server, "silent");
@@ -70,6 +67,20 @@ export function advanceSurveyRequests(
   const isComplete = server.holdingsSource !== "history" && missingPages(server).every(isOptionalPage);
   if (isComplete && server.peerList.kind === "deferred") return;
   finishServer(state, server, isComplete ? "done" : "silent");
+}
+
+/** Returns the pages that must be fetched once more, because the server may have changed before it served the others. */
+function findOutdatedPages({ holdingsSource, listings, versions, page }: SurveyTarget): readonly string[] {
+  // A listing also names images that are still downloading, so one that `/downloading/` has missed would look complete.
+  const hasListings = holdingsSource === "listings" && listings.size > 0;
+  // Only the status page says how a hook has failed.
+  const hasUnexplainedFailure = versions?.some(
+    ({ isPresent, afterFailed, image }) =>
+      isPresent &&
+      afterFailed &&
+      page?.problems.some(({ code, fields }) => code === "after_failed" && fields.image === image) === false,
+  );
+  return [...(hasListings ? ["/downloading/"] : []), ...(hasUnexplainedFailure === true ? ["/status/"] : [])];
 }
 
 /** The history page has no holdings if the server is older, or the path is a base directory or is not configured. */

@@ -195,8 +195,8 @@ export type SurveyTarget = {
   downloading: JsonPage;
   /** Where the holdings will come from. `none` if they are not wanted, or the history page has supplied them. */
   holdingsSource: "history" | "listings" | "none";
-  /** True once `/downloading/` has been requested again, after the last listing arrived. */
-  hasRecheckedDownloads: boolean;
+  /** True once the pages that later ones may have outdated have been requested again. */
+  hasRepeatedPages: boolean;
   versions: readonly ListedVersion[] | null;
   refused: RefusedVersion | null;
   lastAccepted: RefusedVersion | null;

@@ -283,7 +283,7 @@ function applyPage(
       return;
     case "/downloading/":
       // A download that ended after the listing was served may have been aborted, so it still counts as running.
-      server.downloading = server.hasRecheckedDownloads ? { ...server.downloading, ...body } : body;
+      server.downloading = server.hasRepeatedPages ? { ...server.downloading, ...body } : body;
       return;
     case PEERS_PAGE: {
       const peers: DigestedPeer[] = [];
@@ -459,7 +459,7 @@ function addServer(state: SurveyState, address: Address, name: string): void {
     peerList: { kind: "deferred" },
     downloading: {},
     holdingsSource: "none",
-    hasRecheckedDownloads: false,
+    hasRepeatedPages: false,
     versions: null,
     refused: null,
     lastAccepted: null,

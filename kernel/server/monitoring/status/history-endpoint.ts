@@ -35,8 +35,8 @@ export type HistoryPage = {
   readonly path: VPath;
   /** Number of replaced versions that this server is configured to retain. */
   readonly keep_versions: number;
-  /** Set if this server has an `after` hook. Without one, a version that has not failed has not been tested either. */
-  readonly after_hook?: true;
+  /** True if this server has an `after` hook. Without one, a version that has not failed has not been tested either. */
+  readonly after_hook: boolean;
   readonly versions: readonly HistoryRow[];
   /** The current version while some or all of its files are missing. It is then not among `versions`. */
   readonly missing?: HistoryRow;
@@ -124,7 +124,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   return {
     path,
     keep_versions: keepVersions,
-    ...(after !== null && { after_hook: true }),
+    after_hook: after !== null,
     versions: [
       ...(isOnDisk ? [{ ...currentRowOf(committed), ...verifyingFieldOf(node, path) }] : []),
       ...retainedAt(node.history, path).map((each) => ({

@@ -5,6 +5,7 @@
 import { expect, test } from "vitest";
 import {
   findPredecessor,
+  hasSucceeded,
   mergeReleaseHistories,
   newestReleaseIn,
 } from "../../../../../kernel/client/survey/release-history.ts";
@@ -334,4 +335,12 @@ test("a rollback crosses a deletion only to restore the path, or to continue fro
   expect(targetOf([1_500, 3_000], restored, older)).toBeNull();
   expect(targetOf([1_500, 3_000], { ...deleted, afterFailed: true }, older)).toBeNull();
   expect(targetOf([3_000], version("c", 4_000, { isPresent: true }), deleted, older)).toBeNull();
+});
+
+test.each([
+  ["an older server, which does not report its hooks", {}, true],
+  ["a server without the hook", { isUntested: true }, false],
+] as const)("judges a build that has failed on one server, and is live on %s", (_, fields, isProven) => {
+  const servers = [server(1, [{ ...ONE, afterFailed: true }]), server(2, [{ ...ONE, ...fields }])];
+  expect(hasSucceeded(servers, ONE.image)).toBe(isProven);
 });

@@ -383,3 +383,27 @@ test.each([
 ])("finds a server that refuses the keys on either route (%#)", (expected, options) => {
   expect(survey(options).rows[1].refusesKeys).toBe(expected);
 });
+
+test.each([
+  ["was served before the hook failed", 1, 2],
+  ["has the failure", 0, 1],
+  ["never has the failure", 9, 2],
+])("fetches the status page at most once more if it %s", (_, healthyPages, requests) => {
+  const image = "ab".repeat(32);
+  const problem = {
+    code: "after_failed",
+    about: "/k/a",
+    what: "failed",
+    fields: { image, detail: "exit code 2" },
+  };
+  const history = { versions: [{ image, state: "present", after_failed: true }] };
+  let served = 0;
+  const direct = (_server, path) =>
+    path === "/status/"
+      ? { page: { machine_id: idOf(1), problems: served++ < healthyPages ? [] : [problem] } }
+      : path.startsWith("/history/")
+        ? { page: history }
+        : {};
+  const { count, rows } = survey({ size: 1, history: true, direct });
+  expect([count("1 /status/"), rows[0].problems.length]).toEqual([requests, Number(healthyPages < requests)]);
+});
