@@ -22,7 +22,7 @@ import {
 import { asList, asSeeds, asText, asInteger, JOBS_OPTION, type SeedRange } from "../options.ts";
 import { formatAlignedTable } from "../output/table.ts";
 import { generateTasks, createWorkload } from "../workers/workload.ts";
-import { NODES_MAX } from "../../scenarios/script/action-verbs.ts";
+import { NODES_MAX } from "../../scenarios/script/client-verbs.ts";
 import { writeUserFile } from "../user-files.ts";
 
 const LIMIT_MAX = 2 ** 40;

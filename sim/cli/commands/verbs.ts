@@ -3,7 +3,7 @@ import type { GrammarElement, LineGrammar } from "../../scenarios/script/line-gr
 import { VERBS } from "../../scenarios/script/script.ts";
 import { defineCommand, EXIT, printLine, SimUsageError } from "../command-spec.ts";
 import { CLUSTER_GRAMMAR } from "../../scenarios/script/cluster-grammar.ts";
-import { FAILING_CALLS } from "../../scenarios/script/action-verbs.ts";
+import { FAILING_CALLS } from "../../scenarios/script/fault-verbs.ts";
 import { EXPECTATION_HELP } from "../../scenarios/script/expectation-grammar.ts";
 
 const VERB_SYNTAX: ReadonlyMap<string, LineGrammar<object>> = new Map(

@@ -11,7 +11,7 @@ import {
 } from "../../scenarios/script/script.ts";
 import { missingServers, namedServers, withoutServers, withRenamedServer } from "./server-references.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";
-import { DEFAULT_DEADLINE_MICROS, CHANGE_DEFAULTS } from "../../scenarios/script/action-verbs.ts";
+import { DEFAULT_DEADLINE_MICROS, CHANGE_DEFAULTS } from "../../scenarios/script/client-verbs.ts";
 
 const REMOVABLE_SETTINGS = ["turn", "zones", "beside", "versions", "uploadRate", "downloadRate"] as const;
 /** Number of servers that the shrinker tries to remove before it accepts the size of the cluster. */

@@ -5,7 +5,7 @@ import type { ImageId } from "../../../kernel/core/model/ids.ts";
 import { annotationsOf } from "../../../kernel/core/model/record.ts";
 import type { Change } from "../../model/facts.ts";
 import { serversWithId } from "../../model/rollouts.ts";
-import { DEFAULT_DEADLINE_MICROS } from "../../scenarios/script/action-verbs.ts";
+import { DEFAULT_DEADLINE_MICROS } from "../../scenarios/script/client-verbs.ts";
 import type { SigningKey } from "../../scenarios/script/operator-verbs.ts";
 import type { RecordVerb } from "../../scenarios/script/script.ts";
 import { MILLISECOND } from "../../world/hosts/timeline.ts";

@@ -17,7 +17,7 @@ import { cborFieldOf, DELTA_MESSAGE_TYPES, readFrame } from "../../invariants/fr
 import type { Host, TrafficInterceptor } from "../../world/hosts/host-types.ts";
 import { SECOND } from "../../world/hosts/timeline.ts";
 import type { World } from "../../world/hosts/world.ts";
-import type { ByzantineBehaviour } from "../../scenarios/script/action-verbs.ts";
+import type { ByzantineBehaviour } from "../../scenarios/script/fault-verbs.ts";
 import { withFlippedBit } from "../../world/network/network.ts";
 import { concatChunks } from "../../../kernel/core/base/text.ts";
 

@@ -3,7 +3,7 @@ import type { FsCall, FsCode } from "../../../kernel/storage/io/syscall-types.ts
 import type { FaultHook } from "../../world/disk/disk.ts";
 import type { Host } from "../../world/hosts/host-types.ts";
 import type { RareEvent } from "./fault-coverage.ts";
-import { FAILING_CALLS } from "../../scenarios/script/action-verbs.ts";
+import { FAILING_CALLS } from "../../scenarios/script/fault-verbs.ts";
 import type { SimulatedCluster } from "../cluster/cluster-state.ts";
 
 /** @param otherwise injects errors into a host for which the script has no `fail` line */

@@ -16,7 +16,7 @@ import { CONSTANT_BOUNDS, type ConstantOverrides, REMOVED_CONSTANTS } from "./ke
 import { HOSTS, restrictedWord, oneOf, TIME, integerWord, YES_NO } from "./word-parsers.ts";
 import { AUTO_CLEAN_RULES } from "./retention-rules.ts";
 import { POLICY_OPTIONS } from "./operator-verbs.ts";
-import { NODES_MAX } from "./action-verbs.ts";
+import { NODES_MAX } from "./client-verbs.ts";
 
 export type ClusterSettings = FieldsOf<typeof CLUSTER_GRAMMAR>;
 

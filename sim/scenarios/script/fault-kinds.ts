@@ -5,7 +5,7 @@
  * Exclude a combination only if it is impossible by construction, never because searches happen to miss it.
  */
 import { type Phase, PHASES } from "./server-phases.ts";
-import { FAILING_CODES } from "./action-verbs.ts";
+import { FAILING_CODES } from "./fault-verbs.ts";
 
 /** A group of fault kinds, the phases in which they cannot occur, and the reason. */
 type PhaseRestriction = {

@@ -3,7 +3,7 @@
  * property tests produce scripts, the shrinker edits them, and people read them. `printScript` and `parseScript` are
  * inverses.
  *
- * Each verb is declared once, in `action-verbs.ts`, `operator-verbs.ts` or below. Its type, parser, printer, fast-check
+ * Each verb is declared once, in one of the `*-verbs.ts` files or below. Its type, parser, printer, fast-check
  * arbitrary and help are derived from that. `faults/perform-action.ts` implements the verbs. Times are whole microseconds.
  *
  * The field names of scripts and verbs are visible to user-defined protocols (`--cast`), so they must not change. In
@@ -24,7 +24,8 @@ import { PHASES } from "./server-phases.ts";
 import { field, optional, sequence, terminal } from "./syntax.ts";
 import { isLikelyTypo } from "./typo-match.ts";
 import { printTime } from "./print-time.ts";
-import { CALL, ACTIONS, NTH } from "./action-verbs.ts";
+import { CALL, NTH } from "./fault-verbs.ts";
+import { ACTIONS } from "./action-verbs.ts";
 import { type ClusterSettings, CLUSTER_GRAMMAR } from "./cluster-grammar.ts";
 import { type Expectation, printExpectation } from "./expectation-grammar.ts";
 

@@ -4,7 +4,7 @@
  */
 import { UNRESOLVABLE_NAME } from "../../../runner/cluster/peer-resolution.ts";
 import { TRAFFIC_KINDS } from "../../../world/network/network.ts";
-import { BYZANTINE_BEHAVIOURS, FAILING_CALLS, FAILING_CODES } from "../../script/action-verbs.ts";
+import { BYZANTINE_BEHAVIOURS, FAILING_CALLS, FAILING_CODES } from "../../script/fault-verbs.ts";
 import { KEEP_LIST_FORMATS } from "../../script/keep-lists.ts";
 import type { Operation, Random, Step } from "../generator-context.ts";
 

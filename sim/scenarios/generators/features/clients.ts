@@ -1,7 +1,7 @@
 /** The features of clients: uploads and their sources, reads and conditional changes. */
 import { STAMP_QUALITIES } from "../../../world/disk/calls/batch-calls.ts";
 import { fileNameOf, SMALL_CHANGE_CONTENTS } from "../../../world/disk/content/generated-trees.ts";
-import { CACHE_FAULTS } from "../../script/action-verbs.ts";
+import { CACHE_FAULTS } from "../../script/client-verbs.ts";
 import { fault } from "../faults/fault-table.ts";
 import {
   type FeatureTable,

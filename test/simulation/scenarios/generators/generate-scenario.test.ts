@@ -6,10 +6,10 @@ import { generateScript } from "../../../../sim/scenarios/generators/generate-sc
 import { isLargeWorld, planWorld, WORLD_FEATURES } from "../../../../sim/scenarios/generators/world-plan.ts";
 import {
   BYZANTINE_BEHAVIOURS,
-  CACHE_FAULTS,
   FAILING_CALLS,
   FAILING_CODES,
-} from "../../../../sim/scenarios/script/action-verbs.ts";
+} from "../../../../sim/scenarios/script/fault-verbs.ts";
+import { CACHE_FAULTS } from "../../../../sim/scenarios/script/client-verbs.ts";
 import { CLUSTER_GRAMMAR } from "../../../../sim/scenarios/script/cluster-grammar.ts";
 import { FAULT_NAMES } from "../../../../sim/scenarios/script/fault-kinds.ts";
 import { KEEP_LIST_FORMATS } from "../../../../sim/scenarios/script/keep-lists.ts";
