@@ -10,6 +10,7 @@
  *   sums       weak or section checksums       stamps     stat fingerprints
  *   descent    file ages of a tree             heritage   trees that a new stage can be built from
  */
+import type { BuildRef } from "../core/model/origin.ts";
 import type { OldCopy } from "../core/delta/recipes.ts";
 import type { UploadMode } from "../reconciliation/version.ts";
 import type { BlockHash, ImageId, UnixMs, VPath } from "../core/model/ids.ts";
@@ -574,6 +575,8 @@ export type RetainedTree = {
   readonly passed?: boolean;
   readonly isRejected?: true;
   readonly canarySteps?: CanaryPlan["steps"];
+  /** The build behind a change that states no root, if its parents have shown one. */
+  readonly root?: BuildRef;
 };
 
 /** A tree for the presence check. `stage` selects a retained version, and `isMissing` is the last known result. */

@@ -130,6 +130,12 @@ export function printNotice(
         `this rollback also cancels the unfinished deployment of ${nameOfBuild(notice.build)}; if you want that build, deploy it again`,
         notice.build.id,
       );
+    case "build_changed":
+      return warn(
+        notice.kind,
+        `the servers no longer keep ${nameOfBuild(notice.build)} as it was built, so this command restores ${id(notice.target.image)}, which is that build with later changes to its files`,
+        notice.target.image,
+      );
     case "undo_ended":
       return reportUndo(context, notice.image, notice.result);
     case "rollback_completed":

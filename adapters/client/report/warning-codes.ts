@@ -84,6 +84,10 @@ export const WARNING_REASONS = {
     "`rollback` skipped a version for the cause that the message names, such as a failed hook or rollout",
     "to restore that version, name it with `--to`",
   ],
+  build_changed: [
+    "`--to` names a build that the servers keep only with later changes to its files, so the command restores the last of those",
+    "review the files with `ciruela diff`, or deploy the build again",
+  ],
   revoked_skipped: [
     "`rollback` skipped a version whose key the servers no longer accept",
     "to restore that version, name it with `--to`",

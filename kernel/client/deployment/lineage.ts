@@ -11,6 +11,7 @@ import type { ImageId, VPath } from "../../core/model/ids.ts";
 import { type BuildRef, buildRefOf, commitOf, type Origin } from "../../core/model/origin.ts";
 import { RECORD_KINDS } from "../../core/model/record.ts";
 import { releaseIdOf } from "../../core/model/release.ts";
+import { type Ancestor, ancestorsOf } from "../../reconciliation/ancestry.ts";
 import { deploymentRecordOf, roleAt, stepAt } from "../../reconciliation/logged-version.ts";
 import { entriesAt, type RecordLog } from "../../reconciliation/record-log.ts";
 import type { VersionRank } from "../../reconciliation/version.ts";
@@ -81,18 +82,18 @@ export function* readLineage(path: VPath, servers: readonly SurveyedServer[]): U
 /** Returns whether an image is one of these builds, or was made from one by changes to files. */
 export function containsBuild(lineage: Lineage, image: ImageId, wanted: ReadonlySet<ImageId>): Containment {
   const { builds, origins, releases } = lineage;
-  const visited = new Set<ImageId>();
-  let [id, root] = [buildIdOf(builds, image), undefined as ImageId | undefined];
-  while (!wanted.has(id)) {
-    const origin = visited.has(id) ? undefined : origins.get(id);
-    visited.add(id);
-    if (origin === undefined) break;
-    root = origin.root?.id ?? root;
-    const parent = origin.parent?.image ?? origin.root?.id;
-    if (parent === undefined) return "no";
-    id = buildIdOf(builds, parent);
+  function lookUp(each: ImageId): Ancestor {
+    const id = buildIdOf(builds, each);
+    return { build: { id }, origin: origins.get(id) };
   }
-  if (wanted.has(id) || (root !== undefined && id !== root && wanted.has(root))) return "yes";
+  let [id, root] = [image, undefined as ImageId | undefined];
+  for (const { build, origin } of ancestorsOf(lookUp(image), lookUp)) {
+    id = build.id;
+    if (wanted.has(id)) return "yes";
+    if (origin !== undefined && origin.parent === undefined && origin.root === undefined) return "no";
+    root = origin?.root?.id ?? root;
+  }
+  if (root !== undefined && wanted.has(root)) return "yes";
   if (root !== undefined) {
     // The chain has a gap before its root, which may hide another change to that root.
     const mayBeInGap = (origin: Origin | undefined): boolean =>

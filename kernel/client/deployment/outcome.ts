@@ -195,6 +195,8 @@ export type DeploymentNotice =
       readonly cause: SkipCause | "faulty" | "rolled_back";
     }
   | { readonly kind: "deployment_superseded"; readonly build: BuildRef }
+  /** The servers keep the build that `--to` names only as `target`, with changes to its files. */
+  | { readonly kind: "build_changed"; readonly build: BuildRef; readonly target: HistoryVersion }
   | { readonly kind: "ambiguous_rollback"; readonly ambiguity: RollbackAmbiguity }
   /** The result of `--rollback-on-failure` for a failed upload of `image`. */
   | { readonly kind: "undo_ended"; readonly image: ImageId; readonly result: UndoResult }

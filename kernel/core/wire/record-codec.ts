@@ -15,6 +15,7 @@ import {
   type SignedRecord,
   type Statement,
 } from "../model/record.ts";
+import type { BuildRef } from "../model/origin.ts";
 import { ARRAY, BYTES, cborHead, decodeCbor, encodeCbor } from "./cbor/codec.ts";
 import {
   type Codec,
@@ -53,7 +54,7 @@ export const ANNOTATIONS = {
   message: optional(text),
   meta: optional(meta),
 };
-const build = struct({ id: image, commit: optional(text) });
+export const BUILD_REF: Codec<BuildRef> = struct({ id: image, commit: optional(text) });
 const STATEMENT: Codec<Statement> = struct({
   kind: where(text, (kind) => kind !== RECORD_KINDS.version),
   path,
@@ -61,8 +62,10 @@ const STATEMENT: Codec<Statement> = struct({
   image: optional(image),
   action: optional(text),
   base: optional(image),
-  origin: optional(struct({ parent: optional(struct({ image, timestamp: time })), root: optional(build) })),
-  step: optional(struct({ live: build, coming: optional(build) })),
+  origin: optional(
+    struct({ parent: optional(struct({ image, timestamp: time })), root: optional(BUILD_REF) }),
+  ),
+  step: optional(struct({ live: BUILD_REF, coming: optional(BUILD_REF) })),
   fallback: optional(image),
   fallbackExpires: optional(time),
   issued: optional(time),

@@ -43,7 +43,7 @@ const FILES_PER_CHECKPOINT = 64;
  * Durably records a replaced tree as a retained version. Fails with `stage_incomplete` if no tree has the stage's name.
  */
 export function* retainVersion(db: RootName, request: DiskRequest<"keep_version">): StorageRoutine<void> {
-  const { place, state, stage, isTakenBack, hasFailed, isRejected, passed, canarySteps } = request;
+  const { place, state, stage, isTakenBack, hasFailed, isRejected, passed, canarySteps, root } = request;
   const { path } = place;
   if (!(yield* hasTree(place, stage)))
     refuse("stage_incomplete", `${path} has no replaced version with the stage ID ${stage}`);
@@ -55,7 +55,11 @@ export function* retainVersion(db: RootName, request: DiskRequest<"keep_version"
     steps: canarySteps.flat().length > CANARY_SERVERS_MAX ? [] : canarySteps,
     retreat: null,
   };
-  const verdicts = { ...(isRejected && { isRejected }), ...(passed !== undefined && { passed }) };
+  const verdicts = {
+    ...(isRejected && { isRejected }),
+    ...(passed !== undefined && { passed }),
+    ...(root && { root }),
+  };
   const bytes = encodeState(path, state, { stage, mode }, plan, verdicts);
   yield* usingCreatedDatabase(db, retainedRecordsPathOf(keyOf(path)), (records) =>
     replaceFile(records, retainedRecordFile(path, stage), bytes, TAG),
@@ -108,7 +112,7 @@ function* readAll(records: Handle, undeleted: UndeletedEntry[]): StorageRoutine<
 function decodeRecord(bytes: Uint8Array): RetainedTree | null {
   const file = decodeStateFile(bytes);
   if (!file.ok) return null;
-  const { path, state, pending, canary, isRejected, passed } = file.value;
+  const { path, state, pending, canary, isRejected, passed, root } = file.value;
   const stage = parseTag(pending?.stage);
   if (path === null || stage === null) return null;
   const record = {
@@ -118,6 +122,7 @@ function decodeRecord(bytes: Uint8Array): RetainedTree | null {
     isTakenBack: pending?.mode === ROLLED_BACK,
     ...(isRejected === undefined ? {} : { isRejected }),
     ...(passed === undefined ? {} : { passed }),
+    ...(root === undefined ? {} : { root }),
     ...(canary === null ? {} : { canarySteps: canary.steps }),
   };
   return pending?.mode === AFTER_FAILED ? { ...record, hasFailed: true } : record;

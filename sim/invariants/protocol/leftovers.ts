@@ -151,10 +151,20 @@ export const noLeftovers: InvariantFactory = (run) => {
         (state.problems.list.has(`release of ${path}`) && versions.some(isBypassed)) ||
         versions.some(mayBeBypassed);
       const extra = Number(hasCancelled === true) + Number(isExpiring) + Number(hasLost);
+      // Each version that is not known to be a verified build may stand in the place of one, which then stays too.
+      const isBuild = (image: string | null): boolean =>
+        logged.some(({ records }) =>
+          records.some(
+            ({ statement }) =>
+              statement.image === image && statement.origin && Object.keys(statement.origin).length === 0,
+          ),
+        ) && !versions.some((each) => each.version.image === image && each.canarySteps !== undefined);
+      const others = images.filter((image) => !isBuild(image)).length;
+      const limitOf = (kept = 0): number => kept + extra + (kept === 0 ? 0 : Math.min(others, kept + 1));
       if (
         model
           .configsSince(name, 0)
-          .every(({ settings }) => count > (settings?.everywhere.keepVersions ?? 0) + extra)
+          .every(({ settings }) => count > limitOf(settings?.everywhere.keepVersions))
       )
         return ["version_lost", `${name} retains ${count} versions of ${path}`];
       for (const { version, stage } of versions) {

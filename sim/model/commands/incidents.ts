@@ -4,6 +4,7 @@
  * - An automatic undo returns to the last build that succeeded, even if its hook fails now.
  * - A build that is reported as not live or rolled back is gone. A later healthy build wins, and a later change to files stays.
  * - A command acts only on the build that it names.
+ * - No number of changes to files prevents the return to one of the last `keep-versions` builds.
  *
  * The order of overlapping commands is open, so these checks predict no history, unlike `path-model.ts`. They recognise a build
  * by its file `number`, which interim images and changes to files keep.
@@ -11,17 +12,18 @@
 import type { HookEvent } from "../../../kernel/core/model/hook-events.ts";
 import type { CommandOperation, CommandOption } from "./operations.ts";
 import { buildOf, type Files } from "./path-model.ts";
-import type {
-  CommandResult,
-  HookFailure,
-  Invocation,
-  RunningCommand,
-  SequenceDriver,
-  Waiting,
+import {
+  type CommandResult,
+  type HookFailure,
+  type Invocation,
+  type RunningCommand,
+  SEQUENCE_KEEP_VERSIONS,
+  type SequenceDriver,
+  type Waiting,
 } from "./sequence-driver.ts";
 
 /** An incident's other builds have these numbers, plus that of its own. */
-const [SECOND_BUILDS, BASELINE_BUILDS, UNRELATED_BUILDS] = [200, 300, 400];
+const [SECOND_BUILDS, BASELINE_BUILDS, UNRELATED_BUILDS, SCHEDULED_BUILDS] = [200, 300, 400, 500];
 const SHORT_NAME_DIGITS = 8;
 const OUTAGE_ATTEMPTS = 2;
 export const DATA_FILE = "rates.json";
@@ -66,6 +68,7 @@ export class IncidentRunner<Wait> {
     const good = this.#good ?? (yield* this.#deployHealthy(BASELINE_BUILDS + build, []));
     if (operation.command === "outage") yield* this.#runOutage(build, options, good);
     else if (operation.command === "smoke") yield* this.#runSmokeTest({ ...operation, options }, build, good);
+    else if (operation.command === "schedule") yield* this.#runSchedule(operation, build, options);
     else if (operation.variant === "patched") yield* this.#recallChanged(operation, build, options);
     else yield* this.#recallDuringJob(operation, build, options);
   }
@@ -106,6 +109,31 @@ export class IncidentRunner<Wait> {
     } else if (variant === "patched") yield* this.#overlapWithChange(client, build);
     else if (variant === "displaced") yield* this.#displace(client, job.options, build, good);
     else yield* this.#overlapWithJob(client, { variant, options: job.options }, SECOND_BUILDS + build, good);
+  }
+
+  *#runSchedule(
+    operation: CommandOperation,
+    build: number,
+    options: readonly CommandOption[],
+  ): Waiting<Wait, void> {
+    const kept = operation.variant === "three" ? 3 : operation.variant === "two" ? 2 : 1;
+    const { commit: to = "" } = yield* this.#rollbackOf(operation, build);
+    yield* this.#driver.keepVersions(kept);
+    let expected = "";
+    for (let later = 0; later <= kept; later++) {
+      const number = later * SCHEDULED_BUILDS + build;
+      yield* this.#deployHealthy(number, options);
+      for (let change = 0; change <= kept; change++)
+        this.#expectStatus("the change", yield* this.#writeData(10 * number + change), 0);
+      yield* this.#expectServed("after the changes");
+      expected ||= this.#live;
+    }
+    const result = yield* this.#run({ ...OWNER, command: "rollback", to });
+    this.#expectStatus("the rollback", result, 0);
+    this.#expectWarning("the rollback", result, "build_changed");
+    yield* this.#expectServed("after the rollback", expected);
+    this.#good = expected;
+    yield* this.#driver.keepVersions(SEQUENCE_KEEP_VERSIONS);
   }
 
   *#runAgain(job: Invocation, good: string): Waiting<Wait, void> {

@@ -35,8 +35,11 @@ const OPTIONS = ["retain", "exclude", "canary", "expires"] as const;
  * - `recall`: `rollback --from` runs between the steps of a job with `retain`, or `early`, during the first. It names the commit
  *   or `id`, in full or `short`, of the coming build, or of the `live`, a `replaced` or an `unknown` one. With `patched`, it names a
  *   live build whose files were changed, and no job is running. `retain` applies to the earlier builds.
+ * - `schedule`: with `keep-versions` of 1, `two` or `three`, a scheduled job changes a file of each build more often than that.
+ *   `rollback --to` then names the commit or `id` of the earliest build that must be kept.
  */
 const INCIDENTS = {
+  schedule: { options: ["retain", "id"], variants: ["two", "three"] },
   outage: { options: ["retain", "canary"], variants: [] },
   smoke: {
     options: ["retain"],
@@ -114,6 +117,8 @@ export const BASIC_INCIDENTS = [
   "smoke+late",
   "smoke+retain+killed",
   "smoke+abandoned",
+  "schedule",
+  "schedule+retain+id+two",
   "recall+short",
   "recall+id+live",
   "recall+retain+id+patched",

@@ -61,7 +61,7 @@ export function* runSequence<Wait>(
     staging: null,
     recordsCommits: operations.some(
       ({ command, options, variant }) =>
-        (command === "recall" && !options.includes("id")) ||
+        ((command === "recall" || command === "schedule") && !options.includes("id")) ||
         variant === "from" ||
         variant === "further" ||
         variant === "withdrawn",

@@ -8,6 +8,8 @@ import type { CommandOption } from "./operations.ts";
 import type { Files, ClusterConditions } from "./path-model.ts";
 
 export type Waiting<Wait, Value> = Generator<Wait, Value, void>;
+/** The initial `keep-versions`, with which no sequence loses a version. */
+export const SEQUENCE_KEEP_VERSIONS = 20;
 /** `approver` approves once the colleague has left. */
 export type Signer = "owner" | "colleague" | "approver";
 
@@ -18,7 +20,7 @@ export type Invocation = {
   readonly options: readonly CommandOption[];
   /** The commit that `sync` records, or the commit or ID that `rollback` names in `--from`. */
   readonly commit?: string | undefined;
-  /** The ID that `rollback` names in `--to`. */
+  /** The commit or ID that `rollback` names in `--to`. */
   readonly to?: string;
   /** True if the deadline passes while the command's hook is held. */
   readonly missesDeadline?: boolean;
@@ -99,6 +101,8 @@ export type SequenceDriver<Wait> = ClusterConditions & {
   /** Waits for the period of `retain` and `expires`, which is longer than any sequence. */
   outlastPeriod(): Waiting<Wait, void>;
   revokeColleague(): Waiting<Wait, void>;
+  /** Reloads every server with this `keep-versions`. */
+  keepVersions(count: number): Waiting<Wait, void>;
   /** Stops the last server, starts it again, or adds a new one. */
   changeServers(change: "stop" | "start" | "join"): Waiting<Wait, void>;
   fail(message: string): never;

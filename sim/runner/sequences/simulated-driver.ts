@@ -148,6 +148,10 @@ export function runCommands(cluster: SimulatedCluster, verb: VerbOf<"commands">)
       act(`keys * ${SEQUENCE_KEYS.colleague}=no`);
       return sleep(STABLE_MICROS);
     },
+    keepVersions(count) {
+      for (const name of nodes.keys()) act(`reload ${name} versions=${count}`);
+      return sleep(STABLE_MICROS);
+    },
     *changeServers(change) {
       // The servers choose their voters after the first version.
       if (change === "stop") yield CATCH_UP_MICROS;

@@ -13,6 +13,7 @@ import {
   type CommandOperation,
 } from "../../model/commands/operations.ts";
 import type { ClusterConditions } from "../../model/commands/path-model.ts";
+import { SEQUENCE_KEEP_VERSIONS } from "../../model/commands/sequence-driver.ts";
 
 export type CommandSequence = ClusterConditions & {
   readonly seed: number;
@@ -160,7 +161,7 @@ export function scriptOfSequence({
     operations.some(({ command }) => command === "smoke") &&
     !operations.some(needsCheckHook);
   return `seed ${seed}
-cluster ${servers} versions=20${omitsCheck ? "" : " check=yes"} after=yes${needsApproval ? " signatures=2 delete=yes" : ""}
+cluster ${servers} versions=${SEQUENCE_KEEP_VERSIONS}${omitsCheck ? "" : " check=yes"} after=yes${needsApproval ? " signatures=2 delete=yes" : ""}
 at 2s commands ${operations.map(printOperation).join(",")}${hasServerDown ? " down=yes" : ""}
 `;
 }

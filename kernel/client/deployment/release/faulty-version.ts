@@ -5,10 +5,11 @@
  * version that is still arriving, and every commit that has deployed the same files.
  */
 import type { ImageId } from "../../../core/model/ids.ts";
+import type { BuildRef } from "../../../core/model/origin.ts";
 import type { UpdateRoutine } from "../../update/routine.ts";
 import { buildIdOf, type BuildIds, recordSurvey } from "../build-ids.ts";
-import { findRelease, type HistoryRefusal, type VersionHistory } from "../history.ts";
-import { isProvenWithout, type Lineage, lineageOf, readLineage } from "../lineage.ts";
+import { findRelease, type HistoryRefusal, type HistoryVersion, type VersionHistory } from "../history.ts";
+import { containsBuild, isProvenWithout, type Lineage, lineageOf, readLineage } from "../lineage.ts";
 import type { Place } from "../outcome.ts";
 
 export type FaultyVersion = {
@@ -30,20 +31,46 @@ export function* identifyFaultyVersion(
   return builds === null ? { kind: "ambiguous", prefix: name, history } : { name, builds, lineage };
 }
 
+/** `build` is set if the servers keep the named build only with changes to its files. */
+export type IdentifiedTarget = { readonly name: string; readonly build?: BuildRef };
+
 /** Returns a name under which the history lists the target. It lists only the last commit that has deployed the same files. */
 export function* identifyTarget(
   { path }: Place,
   history: VersionHistory,
   name: string,
-): UpdateRoutine<string> {
+): UpdateRoutine<IdentifiedTarget | HistoryRefusal> {
   const isListed = (prefix: string): boolean => {
     const found = findRelease(history, prefix);
     return !("kind" in found) || found.kind === "ambiguous";
   };
-  if (isListed(name)) return name;
-  const builds = findNamedBuilds(yield* readLineage(path, history.responding), name) ?? [];
+  if (isListed(name)) return { name };
+  const lineage = yield* readLineage(path, history.responding);
+  const builds = findNamedBuilds(lineage, name);
+  if (builds === null) return { kind: "ambiguous", prefix: name, history };
   const [build, other] = [...builds].filter(isListed);
-  return build === undefined || other !== undefined ? name : build;
+  if (build !== undefined) return { name: other === undefined ? build : name };
+  const [changed, ...others] = [...builds].flatMap((id) => {
+    const version = findLastChange(history, lineage, id);
+    const ref = lineage.known.findLast((each) => each.id === id && each.commit !== undefined) ?? { id };
+    return version === undefined ? [] : { name: version.image, build: ref };
+  });
+  return others.length > 0 ? { kind: "ambiguous", prefix: name, history } : (changed ?? { name });
+}
+
+/**
+ * Returns the newest restorable change to a build. A live one counts only if a rollback has restored it, so that the command can
+ * be repeated. Otherwise, naming the live build means discarding its changes, which is no longer possible.
+ */
+function findLastChange(
+  { versions }: VersionHistory,
+  lineage: Lineage,
+  build: ImageId,
+): HistoryVersion | undefined {
+  const changes = versions.filter(({ image }) => containsBuild(lineage, image, new Set([build])) === "yes");
+  if (changes.some(({ isPresent, role }) => isPresent && (role ?? "deploy") === "deploy")) return undefined;
+  const restorable = changes.filter(({ isTakenBack, isUnverified }) => !isTakenBack && !isUnverified);
+  return restorable.find(({ isRevoked }) => !isRevoked) ?? restorable[0];
 }
 
 function needsLog(lineage: Lineage, name: string): boolean {

@@ -214,6 +214,15 @@ function* resolvePlan(
   if ("kind" in history) return history;
   const faulty = name === null ? null : yield* identifyFaultyVersion(place, history, name);
   if (faulty !== null && "kind" in faulty) return faulty;
-  const to = request.to === null ? null : yield* identifyTarget(place, history, request.to);
-  return planRelease({ ...request, to }, history, yield* wallTime(run), faulty);
+  const target = request.to === null ? null : yield* identifyTarget(place, history, request.to);
+  if (target !== null && "kind" in target) return target;
+  const planned = planRelease(
+    { ...request, to: target?.name ?? null },
+    history,
+    yield* wallTime(run),
+    faulty,
+  );
+  if (target?.build === undefined || !("plan" in planned)) return planned;
+  const notice = { kind: "build_changed", build: target.build, target: planned.plan.target } as const;
+  return { ...planned, warnings: [notice, ...planned.warnings] };
 }

@@ -37,6 +37,7 @@ import {
   text,
   unsigned,
 } from "../cbor/value-codecs.ts";
+import { BUILD_REF } from "../record-codec.ts";
 import { type Listing, SIGNED_STATE, type SignedState } from "../signed-state.ts";
 
 /** The extra fields of an upload record: the tag of its staging directory, and the upload mode. */
@@ -57,8 +58,9 @@ const FIELDS = {
   canary: omitWhen((plan) => plan === null, orNull(CANARY_PLAN)),
   /** Set in the record of a retained version that the `check` hook rejected. */
   isRejected: keyed("rejected", marker),
-  /** See `RetainedTree`. */
+  /** See `RetainedTree` for these two. */
   passed: advisory(flag),
+  root: advisory(BUILD_REF),
 };
 export type StateFile = Struct<typeof FIELDS> & {
   /**
@@ -89,7 +91,7 @@ export function encodeState(
   state: SignedState,
   pending: UploadRecordFields | null = null,
   canary?: CanaryPlan,
-  verdicts: Pick<StateFile, "isRejected" | "passed"> = {},
+  verdicts: Pick<StateFile, "isRejected" | "passed" | "root"> = {},
 ): Uint8Array<ArrayBuffer> {
   const check = checksumOfCbor(CHECKED.encode({ state, pending }));
   const additions = { canary: canary ?? null, ...verdicts, path, check };
@@ -108,7 +110,19 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
     const hasState = !(SIGNED_STATE.decode(decoded.value) instanceof Malformed);
     return errorResult("state_invalid", hasState ? "damaged" : "not an image with signatures");
   }
-  const { state, pending, canary, isRejected, passed, first, author, release, path = null, check } = file;
+  const {
+    state,
+    pending,
+    canary,
+    isRejected,
+    passed,
+    root,
+    first,
+    author,
+    release,
+    path = null,
+    check,
+  } = file;
   if (check !== undefined && !equalBytes(check, checksumOfCbor(CHECKED.encode(file))))
     return errorResult("state_invalid", "damaged");
   const provenance = { ...(first && { first }), ...(author && { author }), ...(release && { release }) };
@@ -119,6 +133,7 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
     canary,
     ...(isRejected && { isRejected }),
     ...(passed !== undefined && { passed }),
+    ...(root && { root }),
   });
 }
 

@@ -2,7 +2,8 @@
  * The `/history/PATH/` endpoint: the live and retained versions of a path, newest first. In its JSON, "present" means
  * live, "kept" means retained, and `taken_back` means rolled back.
  */
-import { roleAt, originAt, stepAt } from "../../../reconciliation/logged-version.ts";
+import { roleAt, stepAt } from "../../../reconciliation/logged-version.ts";
+import { completedOriginOf } from "../../releases/history/kept-builds.ts";
 import type { VersionRole } from "../../../reconciliation/version-role.ts";
 import { hasAfterHookFailed } from "../../state/releases/hooks.ts";
 import { newerRejectedVersionAt } from "../outdated-paths.ts";
@@ -23,7 +24,7 @@ import {
   type OriginJson,
   originToJson,
 } from "../../../boundary/status/record-pages.ts";
-import type { Version, VersionRank } from "../../../reconciliation/version.ts";
+import type { Version } from "../../../reconciliation/version.ts";
 import { lastAcceptedFieldOf, pathRulesFieldOf, type PathRulesJson } from "../../records/log-endpoint.ts";
 import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { retainedAt, type RetainedVersion, unchangedSince } from "../../state/releases/history.ts";
@@ -97,9 +98,9 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const isOnDisk = committed !== null && pathStateAt(node, path).kind !== "missing";
   const ageOf = (time = node.runtime.startedAt): number => Math.max(0, Math.floor(node.now.mono - time));
   const log = logAt(node.records, path);
-  const recordOf = (version: VersionRank): Pick<HistoryRow, "record" | "role" | "origin" | "step"> => {
+  const recordOf = (version: Version): Pick<HistoryRow, "record" | "role" | "origin" | "step"> => {
     const role = roleAt(log, path, version);
-    const [origin, step] = [originAt(log, path, version), stepAt(log, path, version)];
+    const [origin, step] = [completedOriginOf(node, path, version), stepAt(log, path, version)];
     return {
       ...recordFieldOf(versionAnnotationsOf(node, path, version)),
       ...(role !== "deploy" && { role }),

@@ -9,7 +9,8 @@
  * `auto-clean`, retained versions count towards their base directory's limit and are dropped before any live image.
  * They are also evicted when disk space runs low.
  *
- * The images of one release (`core/model/release.ts`) count as one version.
+ * The images of one release (`core/model/release.ts`) count as one version. So that changes to files never push out a
+ * build, a path also retains the last version of as many earlier builds (`kept-builds.ts`), and evicts those last.
  *
  * The version that an unfinished canary release would roll back to is exempt from all of these limits, even with
  * `keep-versions: 0`, because no other server may have it or be reachable. So is a lost release (`records/lost-releases.ts`).
@@ -50,6 +51,7 @@ import { releaseIdOf } from "../../../core/model/release.ts";
 import { findLostRelease } from "../../records/lost-releases.ts";
 import { servedVersionAt, versionFor } from "../../state/path-state.ts";
 import { hookRecordOf, liveHookRecordOf, runningHookRecordOf } from "../../state/releases/hook-record.ts";
+import { derivedRootOf, selectLastOfBuilds } from "./kept-builds.ts";
 import { evictLockedTrees } from "../../maintenance/gc/locked-trees.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
@@ -160,7 +162,8 @@ function retain(
     isRollbackTarget(node, path, retained.version.image) ||
     findLostRelease(node, path, successor, [retained]) !== null;
   if (isKnown || !isWanted) return;
-  storeRetained(node, path, retained);
+  const root = derivedRootOf(node, path, retained.version);
+  storeRetained(node, path, { ...retained, ...(root && { root }) });
 }
 
 /**
@@ -249,17 +252,24 @@ export function enforceVersionLimits(node: NodeState): void {
  */
 function enforceBaseLimits(node: NodeState, { key, keepMax }: DirectoryConfig): void {
   const bases = new Map<VPath, RetainedVersionAtPath[]>();
-  for (const each of listRetained(node, ({ path }) => keyOf(path) === key)) {
-    const base = parentOf(each.path) ?? each.path;
+  const counts = new Map<VPath, number>();
+  const baseOf = (path: VPath): VPath => parentOf(path) ?? path;
+  const imagesIn = (base: VPath): number => node.catalog.bases.get(base)?.entries.size ?? 0;
+  for (const [path, { length }] of node.history.retained)
+    counts.set(baseOf(path), (counts.get(baseOf(path)) ?? imagesIn(baseOf(path))) + length);
+  // This runs in every gossip round, and the order is costly.
+  const mayExceed = ({ path }: RetainedVersionAtPath): boolean =>
+    keyOf(path) === key && (counts.get(baseOf(path)) ?? 0) > keepMax;
+  for (const each of listRetained(node, mayExceed)) {
+    const base = baseOf(each.path);
     bases.set(base, [...(bases.get(base) ?? []), each]);
   }
   for (const [base, retained] of bases) {
-    const images = node.catalog.bases.get(base)?.entries.size ?? 0;
     const releaseOf = ({ path, version }: RetainedVersionAtPath): string => `${path} ${releaseIdOf(version)}`;
     const isLive = ({ path, version }: RetainedVersionAtPath): boolean =>
       getEntry(node.catalog, path).committed?.release?.id === releaseIdOf(version);
     const releases = [...new Set(retained.filter((each) => !isLive(each)).map(releaseOf))];
-    const excess = releases.slice(0, Math.max(0, images + releases.length - keepMax));
+    const excess = releases.slice(0, Math.max(0, imagesIn(base) + releases.length - keepMax));
     dropFirst(
       node,
       retained.filter((each) => excess.includes(releaseOf(each))),
@@ -339,14 +349,17 @@ function isInRoot(directory: DirectoryConfig, root: RootName | null): boolean {
 
 type RetainedVersionAtPath = RetainedVersion & { readonly path: VPath };
 
-/** Returns the matching versions that may be dropped, in eviction order: those of removed paths, rolled-back ones, then the oldest. */
+/**
+ * Returns the matching versions that may be dropped, in eviction order: those of removed paths, rolled-back ones, then the oldest.
+ * That order decides whose turn it is, but a path gives up the last versions of its builds only after all others.
+ */
 function listRetained(
   node: NodeState,
   matches: (retained: RetainedVersionAtPath) => boolean,
 ): readonly RetainedVersionAtPath[] {
   const isServed = ({ path }: RetainedVersionAtPath): number =>
     Number(headOf(getEntry(node.catalog, path)) !== null);
-  return [...node.history.retained]
+  const sorted = [...node.history.retained]
     .flatMap(([path, versions]) => {
       const lost = findLostRelease(node, path)?.retained;
       return versions
@@ -355,6 +368,18 @@ function listRetained(
     })
     .filter((each) => matches(each) && !isRollbackTarget(node, each.path, each.version.image))
     .toSorted((a, b) => isServed(a) - isServed(b) || compareRetained(b, a) || compareVPath(a.path, b.path));
+  const queues = new Map<VPath, RetainedVersionAtPath[]>();
+  for (const each of sorted) queues.set(each.path, [...(queues.get(each.path) ?? []), each]);
+  for (const [path, queue] of queues) {
+    if (queue.length === 1) continue;
+    const { committed: live } = getEntry(node.catalog, path);
+    const retained = retainedAt(node.history, path);
+    const builds = selectLastOfBuilds(node, path, { live, retained }, versionsMax(node, path, live));
+    const rankOf = ({ stage }: RetainedVersion): number =>
+      Number(builds.some((each) => each.stage === stage));
+    queue.sort((a, b) => rankOf(a) - rankOf(b));
+  }
+  return sorted.flatMap(({ path }) => queues.get(path)?.shift() ?? []);
 }
 
 /** Orders retained versions by priority. The result is negative if `a` should be retained longer than `b`. */
@@ -412,7 +437,15 @@ function enforcePathLimit(node: NodeState, path: VPath, live: Version | null): v
     each === lost ||
     isRollbackTarget(node, path, each.version.image) ||
     (each === lastRolledBack && each.version.timestamp > deployedAt);
-  dropRetainedVersions(node, path, (each) => !shouldRetain(each));
+  if (retainedAt(node.history, path).every(shouldRetain)) return;
+  const builds = selectLastOfBuilds(node, path, { live, retained: all }, max);
+  // The records that show a root may have arrived after its version was retained.
+  const learnt = builds.flatMap((each) => {
+    const root = each.root === undefined ? derivedRootOf(node, path, each.version) : undefined;
+    return root === undefined ? [] : { ...each, root };
+  });
+  dropRetainedVersions(node, path, (each) => !shouldRetain(each) && !builds.includes(each));
+  for (const each of learnt) storeRetained(node, path, each);
 }
 
 /**

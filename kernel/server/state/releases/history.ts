@@ -3,6 +3,7 @@ import { setNewest } from "../../../core/base/bounded-map.ts";
 import type { Version } from "../../../reconciliation/version.ts";
 import type { DirectoryConfig } from "../../../boundary/config.ts";
 import type { CanaryPlan } from "../../../core/model/canary-plan.ts";
+import type { BuildRef } from "../../../core/model/origin.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../../../core/model/ids.ts";
 
 export type HistoryState = {
@@ -58,6 +59,8 @@ export type RetainedVersion = {
   readonly isRejected?: true;
   /** The steps of the canary release that the version did not pass, because it was rolled back or superseded. */
   readonly canarySteps?: CanaryPlan["steps"];
+  /** The build behind a change that states no root, if its parents have shown one. */
+  readonly root?: BuildRef;
 };
 
 export type HistoryOperation =

@@ -221,6 +221,12 @@ export class ProcessDriver implements SequenceDriver<Wait> {
     );
   }
 
+  *keepVersions(count: number): Waiting<Wait, void> {
+    this.#note(`set keep-versions to ${count}`);
+    this.#cluster.setKeepVersions(count);
+    yield this.#expect("a server still has the old keep-versions", () => this.#cluster.keepsVersions(count));
+  }
+
   *changeServers(change: "stop" | "start" | "join"): Waiting<Wait, void> {
     const [cluster, server] = [this.#cluster, this.servers + Number(change === "join")];
     this.#note(`${change} n${server}`);

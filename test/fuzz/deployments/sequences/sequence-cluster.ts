@@ -15,7 +15,7 @@ const PAGE_RETRIES = 10;
 
 type DirectoryDiagnostics = { deploy_keys: string[]; voters: { is_voting: boolean } | null };
 type Download = { stalled: boolean; is_checked: boolean; waits_for: unknown[] };
-type History = { head: { signatures: unknown } | null; download: Download | null };
+type History = { keep_versions: number; head: { signatures: unknown } | null; download: Download | null };
 
 export class SequenceCluster extends DeploymentCluster {
   readonly hooks = new ControlledHooks(this.path("hooks"));
@@ -48,6 +48,22 @@ export class SequenceCluster extends DeploymentCluster {
     this.#reconfigure(
       "master.key",
       signers.map((signer) => this.keys[signer].publicLine.trim()),
+    );
+  }
+
+  setKeepVersions(count: number): void {
+    for (const server of this.servers) {
+      const file = join(this.configOf(server), "server.yaml");
+      const settings = JSON.parse(readFileSync(file, "utf8")) as object;
+      writeFileSync(this.path("server.yaml"), JSON.stringify({ ...settings, "keep-versions": count }));
+      renameSync(this.path("server.yaml"), file);
+    }
+    for (const server of this.running) this.processesOf(server).at(-1)?.signal("SIGHUP");
+  }
+
+  async keepsVersions(count: number): Promise<boolean> {
+    return (await this.#pages<History>(`/history${PATHS.site}`)).every(
+      (page) => page.keep_versions === count,
     );
   }
 
