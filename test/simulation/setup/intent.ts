@@ -68,13 +68,19 @@ export function knownRemovals({ removals }: Intent, { reached }: Run): readonly 
 
 /** Returns the items whose current line the checkout once had, in a commit or when it last applied, and has deleted. */
 export function deletedItems(
-  { lines }: Intent,
+  { lines, commits: applied }: Intent,
   { checkout: { head, tree, isShallow }, hasGit }: Trial,
 ): readonly Item[] {
   const commits = hasGit ? head.log.slice(0, isShallow ? 1 : undefined) : [];
   const earlier: readonly Times[] = [tree.applied.lines, ...commits.map((each) => each.tree.lines)];
+  // A later commit, such as that of an import, has brought the line back before anybody applied its deletion.
+  const later = [...applied.values()]
+    .flat()
+    .filter((each) => each.head !== head && each.head.log.includes(head));
+  const isRestored = (item: Item): boolean =>
+    hasGit && hasSameContent(tree, head.tree) && later.some((each) => each.head.tree.lines.has(item));
   return [...lines].flatMap(([item, at]) =>
-    !tree.lines.has(item) && earlier.some((each) => each.get(item) === at) ? item : [],
+    !tree.lines.has(item) && !isRestored(item) && earlier.some((each) => each.get(item) === at) ? item : [],
   );
 }
 

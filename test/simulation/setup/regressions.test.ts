@@ -172,6 +172,9 @@ const SCENARIOS: Readonly<Record<string, string>> = {
     alice setup y; bob commit; bob merge; ci 0`,
   "the withdrawal of a line that no server has used converges at once": `cluster 1
     bob list web4; bob commit; bob delist web4; bob setup --overwrite kill=2:01303 twice`,
+  "an old commit does not revoke a key that a later import has brought back": `cluster 1
+    bob add k3 keys/team.key; bob commit; bob push; ci 0; bob remove k3 keys/team.key; bob commit
+    bob push; alice setup --import; alice commit; alice squash; ci 0; bob setup --rotate-key`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,
