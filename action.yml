@@ -12,6 +12,8 @@ inputs:
     description: The reason for the deployment, which `ciruela history` shows. It is shortened to about 4,096 bytes.
   arguments:
     description: Further arguments of `ciruela sync`, one per line, without quotes. A long option may share a line with its value, as in `--confirm all`.
+  test:
+    description: A shell command that tests the deployment, without the deploy key. If it fails, the job's build is rolled back. It implies `--rollback-on-failure`.
   working-directory:
     description: The directory in which to run `ciruela sync`.
     default: .
@@ -38,3 +40,4 @@ runs:
         INPUT_CLUSTER: ${{ inputs.cluster }}
         INPUT_MESSAGE: ${{ inputs.message }}
         INPUT_TARGET: ${{ inputs.target }}
+        INPUT_TEST: ${{ inputs.test }}

@@ -11,10 +11,14 @@ import { type BuildRef, type Origin, rootOf } from "../core/model/origin.ts";
 
 /** `build` names the version's own files. The origin is undefined if the client stated none, or its record is gone. */
 export type Ancestor = { readonly build: BuildRef; readonly origin: Origin | undefined };
-export type AncestorLookup = (image: ImageId, timestamp: number) => Ancestor;
+/** The timestamp is 0 if it is unknown. */
+type AncestorLookup<Found = Ancestor> = (image: ImageId, timestamp: number) => Found;
 
 /** Yields a version, and then its ancestors. A change can reproduce earlier files, so one that recurs has no origin, and ends the chain. */
-export function* ancestorsOf(first: Ancestor, lookUp: AncestorLookup): Generator<Ancestor> {
+export function* ancestorsOf<Found extends Ancestor>(
+  first: Found,
+  lookUp: AncestorLookup<Found>,
+): Generator<Found> {
   const visited = new Set<ImageId>();
   let ancestor = first;
   while (!visited.has(ancestor.build.id)) {

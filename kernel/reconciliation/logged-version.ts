@@ -99,6 +99,18 @@ export function traceDeployment(
   return [...links, null];
 }
 
+/** Returns the last signature of an image up to a time. */
+export function findLoggedVersion(
+  log: RecordLog,
+  path: VPath,
+  image: ImageId,
+  until: number,
+): VersionRank | null {
+  for (const entry of entriesUntil(log, path, until))
+    if (recordsOf(entry, RECORD_KINDS.version, image).length > 0) return { image, timestamp: entry.time };
+  return null;
+}
+
 /** Returns a version's annotations, including those that its role inherits. */
 export function annotationsAt(log: RecordLog, path: VPath, version: VersionRank): Annotations {
   if (log.statements === 0) return {};

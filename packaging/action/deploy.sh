@@ -21,6 +21,7 @@ arguments=(--concise)
 [ -z "$INPUT_TARGET" ] || arguments+=("--target=$INPUT_TARGET")
 [ -z "$INPUT_CLUSTER" ] || arguments+=("--cluster=$INPUT_CLUSTER")
 [ -z "$INPUT_MESSAGE" ] || arguments+=("--message=$INPUT_MESSAGE")
+[ -z "${INPUT_TEST-}" ] || arguments+=(--rollback-on-failure "--test=$INPUT_TEST")
 while read -r line; do
   if [[ ${arguments[-1]} != --message && $line =~ ^(--[a-z-]+)\ +(.*)$ ]]; then
     line=${BASH_REMATCH[1]}=${BASH_REMATCH[2]}

@@ -9,7 +9,7 @@
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Replace OWNER/REPOSITORY@TAG below with the repository and the tag of your Ciruela release. Its action.yml describes the inputs.
 # Variable CIRUELA_SHA256, optional: the executable's checksum from the release's SHA256SUMS. It pins the client, which receives the deploy key.
-# Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own commit and fails.
+# Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own build and fails.
 # With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add the argument --confirm=all to require every server.
 name: deploy
 on:
@@ -53,13 +53,7 @@ jobs:
           sha256: ${{ vars.CIRUELA_SHA256 }}
           target: production
           arguments: --rollback-on-failure
-      # Replace curl with your own test. --from changes nothing if another commit is live by then.
-      - if: vars.SITE_URL != ''
-        run: |
-          curl --fail --silent --show-error --retry 3 --output /dev/null "$SITE_URL" && exit
-          ciruela rollback --target production --from "$GITHUB_SHA" --concise
-          exit 1
+          # Replace curl with your own test. It runs without the deploy key, and a failure undoes only this job's build.
+          test: '[ -z "$SITE_URL" ] || curl --fail --silent --show-error --retry 3 --output /dev/null "$SITE_URL"'
         env:
           SITE_URL: ${{ vars.SITE_URL }}
-          CIRUELA_KEY: ${{ secrets.CIRUELA_KEY }}
-          CIRUELA_CLUSTER: ${{ vars.CIRUELA_CLUSTER }}

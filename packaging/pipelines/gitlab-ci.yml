@@ -10,7 +10,7 @@
 # clusters, so without a fingerprint any host on the network path could impersonate the server and receive your files.
 # Variable CIRUELA_URL: the URL of a release's single executable for the runner's architecture, ciruela-VERSION-linux-ARCH.
 # Variable CIRUELA_SHA256: its checksum from the release's SHA256SUMS. It is verified because the client has access to the deploy key.
-# Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own commit and fails.
+# Variable SITE_URL, optional: a page that must respond after the deployment. If it does not, the job rolls back its own build and fails.
 # With `confirm: majority` in ciruela.yaml, the job succeeds while a minority of servers is down. Add --confirm all to require every server.
 
 # The build runs the scripts of every dependency, so it is a separate job, outside the environment that has the deploy key.
@@ -40,10 +40,7 @@ deploy:
     - curl --fail --silent --show-error --location --output /tmp/ciruela "$CIRUELA_URL"
     - echo "$CIRUELA_SHA256  /tmp/ciruela" | sha256sum --check --strict
     - install /tmp/ciruela /usr/local/bin/ciruela
-    - ciruela sync --target production --rollback-on-failure --concise
-    # Replace curl with your own test. --from changes nothing if another commit is live by then.
+    # Replace curl with your own test. It runs without the deploy key, and a failure undoes only this job's build.
     - |
-      if [ -n "$SITE_URL" ] && ! curl --fail --silent --show-error --retry 3 --output /dev/null "$SITE_URL"; then
-        ciruela rollback --target production --from "$CI_COMMIT_SHA" --concise
-        exit 1
-      fi
+      ciruela sync --target production --rollback-on-failure --concise \
+        --test '[ -z "$SITE_URL" ] || curl --fail --silent --show-error --retry 3 --output /dev/null "$SITE_URL"'

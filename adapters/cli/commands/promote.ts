@@ -29,6 +29,8 @@ import { withSigningKeys } from "../session/load-credentials.ts";
 import { runPathCommand } from "../workflows/path-command.ts";
 import { openSource, pathOf, splitLocation } from "../workflows/promotion-source.ts";
 import type { UploadMode } from "../../../kernel/client/upload/uploader.ts";
+import { parseTest, TEST_REMARK, UNDO_OPTIONS } from "../args/undo-options.ts";
+import { jobTestOf } from "../session/run-job-test.ts";
 
 const { dir: _, ...CLUSTER_OPTIONS } = ONE_CLUSTER_OPTIONS;
 const OPTIONS = {
@@ -50,6 +52,7 @@ const OPTIONS = {
   dryRun: flag("--dry-run", "show what would change at the destination, and deploy nothing"),
   allowEmpty: ALLOW_EMPTY_OPTION,
   canary: CANARY_OPTION,
+  ...UNDO_OPTIONS,
   ...RETAIN_OPTIONS,
   ...EXPIRY_OPTIONS,
   withoutMajority: WITHOUT_MAJORITY_OPTION,
@@ -72,13 +75,14 @@ export default defineCommand({
   remarks: [
     "The client verifies the signature of the source's version, and signs the same image for the destination with your key. The new version keeps the message and the metadata, and gets the metadata key `promoted_from`. The client downloads only the blocks that the destination is missing.",
     "HOST, --cluster and --proxy apply to the destination. A source that is a target uses that target's settings. The new image has another ID if the destination has `retain`, or if the client leaves out files that the source retains or the destination excludes.",
+    TEST_REMARK,
   ],
   statuses: {
     ...LEGACY_STATUSES,
     [EXIT.ok]: "enough servers have the version, as for `sync`; with `--dry-run`, both clusters responded",
     [EXIT.destination]: "a path is invalid",
     [EXIT.upload]:
-      "the source has no such version, it is empty (see `--allow-empty`), its signature is invalid, revoked or untrusted, a server rejected the version, no server responded, or the deadline passed",
+      "the source has no such version, it is empty (see `--allow-empty`), its signature is invalid, revoked or untrusted, a server rejected the version, no server responded, the deadline passed, or `--test` did not pass",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
@@ -91,7 +95,13 @@ export default defineCommand({
     const origin = await openSource({ ...command, entryPoints: entryPointsOf(command) }, context, keys);
     if (typeof origin === "number") return origin;
     return runPathCommand(
-      { ...command, intent: "promote", origin, prompt: promptOf(command) },
+      {
+        ...command,
+        ...jobTestOf(command, keys, context.stop),
+        intent: "promote",
+        origin,
+        prompt: promptOf(command),
+      },
       reporter,
       keys,
     );
@@ -107,7 +117,7 @@ function parse(
   const retention = parseRetention(values.retain, values.retainForMs, values.dropRetained);
   const mode = okResult<UploadMode>(values.append ? "append" : "replace");
   const canary = okResult(chooseCanarySteps(values.canary, target));
-  const parsed = combineResults({ clusters, path, retention, mode, canary });
+  const parsed = combineResults({ clusters, path, retention, mode, canary, test: parseTest(values) });
   const isSame = values.from === values.to && values.image === null;
   return parsed.ok && isSame ? errorResult("see_help", "--from and --to are the same") : parsed;
 }

@@ -56,6 +56,7 @@ export default defineCommand({
     "Without --to, the client skips versions that were rejected or cancelled, did not pass their canary rollout or `after` hook, or were deployed by a revoked key. It names each skipped version and the cause.",
     "With --from, the command is safe to repeat, and safe after any failure. It rolls back if the named version is live, cancels it if it is still arriving, and otherwise changes nothing. A commit stands for every version that was built from it.",
     "Without --from or --to, a rollback is ambiguous if it would undo a rollback, or if the last deployment never went live or is still uploading. In a terminal, the client then asks what you mean, unless you pass --plain or --json, or CI is set. If it does not ask, it refuses if the target has `on-ambiguity: refuse`, and otherwise warns and goes back from the newest version, so that a second rollback undoes the first.",
+    "In a terminal, the client also asks if the rollback would undo only a change to files, or restore a build that a later deployment has reverted. Elsewhere it only warns about those.",
   ],
   statuses: {
     ...LEGACY_STATUSES,
@@ -69,9 +70,9 @@ export default defineCommand({
   exits: EXIT_BY_ERROR,
   parse,
   run: withSigningKeys<RollbackCommand>((command, reporter, keys) => {
-    const refusesAmbiguity =
-      command.project?.["on-ambiguity"] === "refuse" || choicePromptOf(command) !== undefined;
-    return runPathCommand({ ...command, intent: "rollback", refusesAmbiguity }, reporter, keys);
+    const canAsk = choicePromptOf(command) !== undefined;
+    const refusesAmbiguity = command.project?.["on-ambiguity"] === "refuse" || canAsk;
+    return runPathCommand({ ...command, intent: "rollback", refusesAmbiguity, canAsk }, reporter, keys);
   }),
 });
 

@@ -6,7 +6,7 @@ import { okResult, errorResult } from "../../../kernel/core/base/result.ts";
 import type { RootName } from "../../../kernel/storage/io/syscall-types.ts";
 import { uploadExitStatusOf } from "../../../kernel/client/outcome/exit-status.ts";
 import type { SigningKey } from "../../crypto/ssh-keys/private-keys.ts";
-import { defineCommand, type ParsedCommand } from "../command.ts";
+import { type CommandContext, defineCommand, type ParsedCommand } from "../command.ts";
 import { planExitStatusOf, EXIT, EXIT_BY_ERROR, LEGACY_STATUSES } from "../session/exit-status.ts";
 import { quoted, printable } from "../../client/report/text-formatting.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
@@ -36,6 +36,7 @@ import { UPLOAD_MODES } from "../../client/input/values.ts";
 import { chooseCanarySteps } from "../../client/input/canary-steps.ts";
 import { parseRetention } from "../../client/input/retain.ts";
 import { setUpUploadAccess, withSigningKeys } from "../session/load-credentials.ts";
+import { parseTest, TEST_REMARK, UNDO_OPTIONS } from "../args/undo-options.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -60,10 +61,7 @@ const OPTIONS = {
   git: flag("--no-git", "do not record the Git commit of the project"),
   withoutMajority: WITHOUT_MAJORITY_OPTION,
   canary: CANARY_OPTION,
-  rollbackOnFailure: flag(
-    "--rollback-on-failure",
-    "if a hook fails or a server rejects the version, return to the previous one wherever it went live",
-  ),
+  ...UNDO_OPTIONS,
   trustedKeys: trustedKeysOption(
     "with --canary or --retain, require the current version to be signed by a key in FILE",
   ),
@@ -91,6 +89,7 @@ export default defineCommand({
   ],
   examples: [
     "ciruela sync --target production",
+    "ciruela sync --rollback-on-failure --test 'curl --fail https://example.org/'",
     "ciruela sync --message 'Fix the menu'",
     "ciruela sync -d /preview/pr-42 --expires 7d",
     "ciruela sync --replace ./build:/site/current web1",
@@ -104,6 +103,7 @@ export default defineCommand({
     "One HOST is enough, because the servers replicate the version among themselves. If you name several hosts without -m, the client treats each host as a separate cluster and uploads to each one. To name several servers of the same cluster, in case one is down, add -m.",
     "The optional OLD_ID in --replace is the full image ID of the version that you expect to replace, as printed by `ciruela status --plain`. With OLD_ID, the upload is a compare-and-swap that needs a majority of the directory's voters. See docs/guarantees.md.",
     "With --rollback-on-failure, the client undoes only its own deployment, and only while that is the newest. A server that is merely down or slow is no reason for a rollback. The command still exits with status 3.",
+    TEST_REMARK,
     "With --dry-run, the client warns if the destination, your keys, --confirm or the state of the servers would make the deployment fail, or if the --canary rollout could not start. These warnings do not change the exit status. A dry run cannot tell whether the upload fits in the free bytes and inodes of each server.",
   ],
   statuses: {
@@ -112,7 +112,7 @@ export default defineCommand({
     [EXIT.destination]:
       "a destination is invalid, or a source is unreadable, changed during the upload or is empty (see `--allow-empty`)",
     [EXIT.upload]:
-      "an upload failed because a server rejected it, no server responded, the deadline passed, or the version that --canary would revert to is signed by a revoked key or not by a key in `--trusted-keys`; other uploads in the same command may have succeeded",
+      "an upload failed because a server rejected it, no server responded, the deadline passed, `--test` did not pass, or the version that --canary would revert to is signed by a revoked key or not by a key in `--trusted-keys`; other uploads in the same command may have succeeded",
   },
   uploads: true,
   exits: EXIT_BY_ERROR,
@@ -150,6 +150,8 @@ function parse(
         );
       uploads.set(path, upload.value);
     }
+  const test = parseTest(values);
+  if (!test.ok) return test;
   const misplaced = checkMisplacedUpload(hosts);
   if (misplaced !== null) return errorResult("host", misplaced);
   const clusters = parseClusters(hosts, values.multiple);
@@ -193,7 +195,12 @@ function parse(
   });
 }
 
-async function sync(command: SyncCommand, reporter: Reporter, keys: readonly SigningKey[]): Promise<number> {
+async function sync(
+  command: SyncCommand,
+  reporter: Reporter,
+  keys: readonly SigningKey[],
+  { stop }: CommandContext,
+): Promise<number> {
   const { deploy } = await import("../../client/deployment/deploy.ts");
   const { withGitMetadata } = await import("../../client/deployment/deployment-record.ts");
   const record = await withGitMetadata(command, command.git, reporter);
@@ -201,9 +208,11 @@ async function sync(command: SyncCommand, reporter: Reporter, keys: readonly Sig
   // The first step of `retain` through one host would replace the image that the upload through another expects.
   const mayCompete = command.retention && command.uploads.some(({ oldImage }) => oldImage !== null);
   const { clusters } = mayCompete ? await withMergedClusters(command) : command;
+  const test =
+    command.test === null ? {} : (await import("../session/run-job-test.ts")).jobTestOf(command, keys, stop);
   const result = record.ok
     ? await deploy(
-        { ...command, clusters, intent: "deploy", record: record.value, prompt: promptOf(command) },
+        { ...command, ...test, clusters, intent: "deploy", record: record.value, prompt: promptOf(command) },
         keys,
         reporter,
       )

@@ -1,4 +1,4 @@
-/** Runs a user-specified program as a child process, without a shell. */
+/** Runs a user-specified program as a child process. */
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { sendSignal, startProgramWithRetry } from "../../process/spawn.ts";
 import { IS_WINDOWS } from "../../process/platform.ts";
@@ -12,6 +12,10 @@ export type UserCommandResult =
 export type UserCommandOptions = {
   /** Environment variables to set in addition to those of this process. */
   readonly environment: Readonly<Record<string, string>>;
+  /** Environment variables of this process that the program must not see. */
+  readonly hidden?: readonly string[];
+  /** If true, the only argument is a command line for the system's shell. */
+  readonly shell?: boolean;
   /** The file descriptor that receives the program's stdout. */
   readonly stdout: number;
   /** When aborted, sends SIGTERM to the program and its descendants. */
@@ -26,17 +30,19 @@ const VERSION_VARIABLES = ["CIRUELA_DIR", "CIRUELA_PATH", "CIRUELA_IMAGE", "CIRU
 
 export async function runUserCommand(
   args: readonly string[],
-  { environment, stdout, stop }: UserCommandOptions,
+  { environment, hidden = [], shell = false, stdout, stop }: UserCommandOptions,
 ): Promise<UserCommandResult> {
   // Drop inherited version variables, which are set if a hook started this process.
-  const inherited = Object.entries(process.env).filter(([name]) => !VERSION_VARIABLES.includes(name));
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !VERSION_VARIABLES.includes(name) && !hidden.includes(name),
+  );
   const env = { ...Object.fromEntries(inherited), ...environment };
   // Give the child its own process group only if there is no terminal. With a terminal, it must stay in the foreground
   // group to receive Ctrl-C and read input. Windows would open a new console window for it.
   const hasOwnGroup = !IS_WINDOWS && !hasTerminal();
   const started = await startProgramWithRetry(
     args,
-    { env, stdio: ["ignore", stdout, "inherit"], detached: hasOwnGroup },
+    { env, stdio: ["ignore", stdout, "inherit"], detached: hasOwnGroup, shell },
     stop,
   );
   if (!started.ok) return { kind: "not_started", how: started.detail };

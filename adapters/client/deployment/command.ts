@@ -7,6 +7,7 @@ import type { Reporter } from "../report/reporter.ts";
 import type { ReadSettings, UploadSettings, Prompt } from "../settings.ts";
 import type { TrustPolicy } from "../trust/trusted-keys.ts";
 import type { ExecutableOptions } from "../upload/plan-executables.ts";
+import type { TestFailure } from "../../../kernel/client/deployment/outcome.ts";
 
 /** `label` is how the record names the source. */
 export type PromotionSource = ReadSettings & {
@@ -22,6 +23,8 @@ export type DeploymentCommand = UploadSettings &
     readonly prompt?: Prompt | undefined;
     /** True if the client itself wrote the source, so that no ignore file applies. */
     readonly isStaged?: boolean;
+    /** Runs the job's own test. */
+    readonly runTest?: (timeoutMs: number) => Promise<TestFailure | null>;
     /** Called before a kept version is signed again. */
     readonly onRelease?: () => void;
   } & (

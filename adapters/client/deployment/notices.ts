@@ -70,6 +70,7 @@ export function printNotice(
     case "guard":
       return warn(...describeFinding(context, notice.finding));
     case "later_commit_replaced":
+    case "changes_discarded":
     case "files_removed":
       return printReplacementNotice(context, notice);
     case "observed":

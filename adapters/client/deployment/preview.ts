@@ -27,6 +27,8 @@ import type { DeploymentOutcome, Place } from "../../../kernel/client/deployment
 import type { SurveyedServerAccess } from "../connection/access-denials.ts";
 import type { UploadSettings } from "../settings.ts";
 import { isAbsent } from "../../../kernel/client/update/read-base.ts";
+import { checkDiscardedChanges } from "../../../kernel/client/deployment/discarded-changes.ts";
+import { atPlace } from "../../../kernel/client/deployment/observe.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -73,9 +75,11 @@ export async function previewDeployment(
   if (!command.retention && mode === "replace" && old !== null && readManifest(old) === null)
     suggestRetain(reporter, path, { older: old, newer: build }, "would delete");
   if (mode === "replace")
-    await session.run((request, host) =>
-      checkCommitOrder({ request, host }, target, findLiveVersion(servers), index.image),
-    );
+    await session.run(function* (request, host) {
+      const live = findLiveVersion(servers);
+      yield* atPlace(target, checkDiscardedChanges({ request, host }, target, live, index));
+      yield* checkCommitOrder({ request, host }, target, live, index.image);
+    });
   const uploadName = formatUploadName({ cluster: cluster.name, path });
   const emptiness = mode === "replace" && !command.allowEmpty ? emptinessOf(build) : null;
   const emptying = emptiness !== null && old !== null && emptiesPath(emptiness, old) ? emptiness : null;

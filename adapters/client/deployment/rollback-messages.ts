@@ -4,6 +4,7 @@ import type {
   NotLiveOutcome,
   RollbackAmbiguity,
   RollbackChoice,
+  TestFailure,
   UndoResult,
   ChangedBuild,
 } from "../../../kernel/client/deployment/outcome.ts";
@@ -76,6 +77,12 @@ export function describeAmbiguity({ cause, other, plan: { history } }: RollbackA
         : `the last attempt to restore ${name ?? "an earlier version"} has failed`;
     case "uploading":
       return `${name ?? "a new version"} is still being deployed, and is not live`;
+    case "changed": {
+      const root = history.versions.find(({ isPresent }) => isPresent)?.origin?.root;
+      return `the live version is a change to the files of ${root === undefined ? "a build" : nameOfBuild(root)}`;
+    }
+    case "reverted":
+      return `the last deployment has reverted ${name ?? "a build"}`;
     default:
       return unreachable(cause);
   }
@@ -98,6 +105,8 @@ export function describeChoices({
   };
   function effectOf({ result, command }: RollbackChoice, at: number): string {
     if (result === null) return "Leave the path without a version";
+    if (cause === "changed" && at > 0)
+      return at === 1 ? "Undo only the last change, and keep that build" : `Go back to ${nameOf(result)}`;
     if (at > 0) return `${command?.to === undefined ? "Go back to" : "Restore"} ${nameOf(result)}`;
     const cancels = cause === "uploading" || command?.intent === "stop";
     return `${cancels ? "Cancel that deployment, and keep" : "Keep"} ${nameOf(result)}`;
@@ -110,17 +119,23 @@ export function describeChoices({
 }
 
 export function warnAboutAmbiguity(
-  { reporter, where: { path } }: PlaceContext,
+  { reporter, settings, where: { path } }: PlaceContext,
   ambiguity: RollbackAmbiguity,
 ): void {
   const { target } = ambiguity.plan;
+  if (ambiguity.cause === "changed") {
+    const earlier = ambiguity.choices.at(-1)?.result ?? target;
+    const command = formatPathCommand(settings, "rollback", path, ["--to", shortId(releaseIdOf(earlier))]);
+    const message = `${printable(path)}: ${describeAmbiguity(ambiguity)}, so this rollback undoes only that change, and the build stays live; to go back to ${nameOf(earlier)}, run \`${command}\``;
+    return printWarning(reporter, { reason: "build_stays_live", message, path, image: target.image });
+  }
   const effect = target.isPresent
     ? `only cancels that deployment, and ${nameOf(target)} stays live`
     : ambiguity.cause === "not_restored" && ambiguity.other === target.image
       ? "tries that again"
       : `restores ${nameOf(target)}`;
   printWarning(reporter, {
-    reason: "ambiguous_rollback",
+    reason: ambiguity.cause === "reverted" ? "reverted_build_restored" : "ambiguous_rollback",
     message: `${printable(path)}: ${describeAmbiguity(ambiguity)}, so this rollback ${effect}; to state what you mean, use --from or --to`,
     path,
     image: target.image,
@@ -162,7 +177,8 @@ function describeObstacle(
   return {
     not_rejected: `no server has rejected it, and no hook has failed; to undo it anyway, run ${command}`,
     built_upon: "no hook has failed for it, and the live version may be a later change to its files",
-    was_live: "the same files were live before this command",
+    was_live: `the same files were live before this command; to remove them anyway, run ${command}`,
+    untested: `its test has no result; it is still live, and to undo it, run ${command}`,
     redeployed: `a later command has made the same files live again; to undo that, run ${command}`,
     hook_running: `its \`after\` hook is still running; it is still live, so check \`ciruela status\`, and if the hook fails, run ${command}`,
     contested: `a later deployment has not finished; it is still live, and to remove it and cancel that deployment, run ${command}`,
@@ -220,4 +236,23 @@ export function reportUndo(context: PlaceContext, image: ImageId, result: UndoRe
     `Rolled back ${printable(path)} to ${nameOf(target)}, because the deployment failed.`,
     jsonObject("rolled_back", { ...where, image: target.image, old_image: image }),
   );
+}
+
+export type UndoneDeployment = { readonly context: PlaceContext; readonly result: UndoResult };
+
+/** Prints the last line of a job whose test has not passed. `reportUndo` has already explained each build that stays. */
+export function reportFailedTest(
+  reporter: Reporter,
+  { kind, how }: TestFailure,
+  undone: readonly UndoneDeployment[],
+): void {
+  const states = undone.map(({ context: { where }, result }) => {
+    const path = printable(where.path);
+    if (result.kind === "not_live") return `${path} already has another version`;
+    return result.kind === "undone" && result.holders.length === 0
+      ? `${path} was rolled back to ${nameOf(result.target)}`
+      : `${path} was not rolled back: see the warning above`;
+  });
+  const reason = kind === "failed" ? "test_failed" : "test_unfinished";
+  reporter.error(reason, [`the test ${how}`, ...new Set(states)].join("; "));
 }

@@ -40,6 +40,7 @@ import { type StepReporter, createStepReporter } from "./retain-reports.ts";
 import { indexObserverOf, observeBuilds } from "../update/observe-builds.ts";
 import { uploadKeyOf } from "../report/upload-state.ts";
 import { printable, shortId } from "../report/text-formatting.ts";
+import { reportFailedTest, type UndoneDeployment } from "./rollback-messages.ts";
 
 type PlaceSession = PlaceContext & {
   trust: TrustPolicy;
@@ -60,6 +61,7 @@ export class DeploymentSession {
   readonly #scans = new Map<string, ReportOf<"scanned">>();
   /** By source, the exclusions of its scan, including its ignore files. */
   readonly #rules = new Map<string | null, ExclusionRules>();
+  readonly #undone: UndoneDeployment[] = [];
   #opened: VersionReader | null = null;
   /** Wraps the storage port, so that a scan applies the exclusions, and uploads can read a stored version. */
   readonly storage: (disk: Storage) => Storage;
@@ -100,6 +102,7 @@ export class DeploymentSession {
       ...content,
       startedAt: command.access.startedAt,
       now: Date.now(),
+      hasTest: command.runTest !== undefined,
       mustBeSigned: command.trustedKeys !== null,
     };
     const host = this.#createHost();
@@ -225,6 +228,7 @@ export class DeploymentSession {
     return {
       notify: (place, notice) => {
         const context = this.#sessionAt(place);
+        if (notice.kind === "undo_ended") this.#undone.push({ context, result: notice.result });
         if (notice.kind === "steps_ended") reportSteps(context, notice);
         else printNotice(context, notice);
       },
@@ -258,6 +262,13 @@ export class DeploymentSession {
           const { compareCommits } = await import("../project/git-metadata.ts");
           return command.project ? compareCommits(command.project.directory, live, own) : null;
         }),
+      runTest: (timeoutMs) =>
+        locally(async () => {
+          this.#reporter.terminal?.clearProgress();
+          this.#reporter.note("The servers have confirmed the deployment. Running the test.");
+          return (await command.runTest?.(timeoutMs)) ?? null;
+        }),
+      reportTest: (failure) => reportFailedTest(this.#reporter, failure, this.#undone),
       confirm: (place, finding) =>
         at(
           place,

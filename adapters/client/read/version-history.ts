@@ -6,6 +6,7 @@ import {
   buildHistory,
   type HistoryRefusal,
   type HistoryVersion,
+  filterTrustedVersions,
   findVersion,
   hasCommit,
   type SignatureInfo,
@@ -131,6 +132,20 @@ export async function findVersionByPrefix(
 ): Promise<Result<HistoryVersion, HistoryErrorCode>> {
   const found = findVersion(history, prefix);
   return "kind" in found ? describeHistoryRefusal(source, found, NO_TRUST, reporter) : okResult(found);
+}
+
+/** Finds a version by its ID or commit, if `--trusted-keys` allows it. */
+export async function findKeptVersion(
+  source: Parameters<typeof fetchVersionHistory>[0],
+  prefix: string,
+  trust: TrustPolicy,
+  reporter: Reporter,
+): Promise<Result<HistoryVersion, HistoryErrorCode>> {
+  const history = await fetchVersionHistory(source, trust, reporter);
+  const found = history.ok ? await findVersionByPrefix(history.value, prefix, source, reporter) : history;
+  return found.ok && filterTrustedVersions([found.value], trust).length === 0
+    ? historyError(source, "not_signed", explainUntrustedVersion(found.value, trust))
+    : found;
 }
 
 /** Prints the versions between which the user must choose, with their commits and messages. */

@@ -406,6 +406,14 @@ export const COMMAND_REASONS = {
     "the requested version is not in the history of the path, or no earlier version was kept",
     "list the versions with `ciruela history`; `keep-versions` in server.yaml sets how many are kept, as does `keep-max-directories` with `auto-clean`",
   ],
+  test_failed: [
+    "the command of `--test` has exited with an error, so the client has tried to undo the deployment",
+    "see the output of the test; the warning `not_rolled_back` explains a build that stays live",
+  ],
+  test_unfinished: [
+    "the command of `--test` could not start, or the deadline or a signal has ended it, so the build stays live",
+    "test the build yourself, and if it is faulty, run the `rollback --from` in the warning",
+  ],
   unverified_base: [
     "the version to change has not passed its canary rollout, and there is no earlier one to return to",
     "deploy a corrected version with `sync`, or name this one with `--old-image`",
@@ -435,7 +443,10 @@ export const COMMAND_REASONS = {
     "`history --all --verify`: an entry has an invalid signature, or none by a key in `--trusted-keys`",
     "treat the marked entries as forged, or add the missing key to the file",
   ],
-  ambiguous: ["the prefix matches more than one image ID or commit", "use a longer prefix"],
+  ambiguous: [
+    "the name matches more than one image ID or commit, or its commit has several builds",
+    "use one of the IDs that `ciruela history` lists",
+  ],
   other_cluster: [
     "`audit`: the version on the `--against` cluster cannot be read",
     "see the message for the cause",

@@ -256,6 +256,18 @@ export const WARNING_REASONS = {
     "`sync` replaces a version from a later Git commit, for example because an old job was run again",
     "if that is a mistake, deploy the later commit again",
   ],
+  changes_discarded: [
+    "`sync` or `promote` replaces a version with changes to files, such as from `put-file`, that the new build does not have",
+    "if you need them, run the command in the message, and make them in the source too",
+  ],
+  build_stays_live: [
+    "a plain `rollback` undoes only a change to files, although the servers keep an earlier build",
+    "to remove the build too, run the command in the message",
+  ],
+  reverted_build_restored: [
+    "a plain `rollback` restores a build that the live deployment has undone, as after `git revert`",
+    "to go further back, use `--to`",
+  ],
   commit_not_recorded: [
     "the project is in a Git repository, but Git is missing, refuses the directory or reports no commit",
     "fix the cause in the message, or add `git: false` to the target",

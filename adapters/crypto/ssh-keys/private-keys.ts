@@ -65,7 +65,7 @@ export type FoundKeys = {
   readonly warnings: readonly string[];
 };
 
-const DEFAULT_KEY_VARIABLE = "CIRUELA_KEY";
+export const DEFAULT_KEY_VARIABLE = "CIRUELA_KEY";
 /** Default key files, relative to the home directory, in search order. */
 const DEFAULT_KEY_FILES = [".ssh/id_ed25519", ".ssh/id_ciruela", ".ciruela/id_ed25519"];
 const NO_UNLOCKERS: KeyUnlockers = { findInAgent: () => undefined, promptPassphrase: () => null };

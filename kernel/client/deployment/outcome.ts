@@ -18,6 +18,7 @@ import type { Finding } from "./guards.ts";
 import type { HistoryRefusal, SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
 import type { PlanNotice } from "./retain/retain-base.ts";
 import type { BuildRef } from "../../core/model/origin.ts";
+import type { DiscardedChanges } from "./discarded-changes.ts";
 
 /** A path in one cluster. */
 export type Place = { readonly path: VPath; readonly cluster: ClusterJob };
@@ -53,8 +54,9 @@ export type RollbackAmbiguity = LastEvent & {
 };
 
 export type LastEvent = {
-  readonly cause: "rolled_back" | "never_live" | "not_restored" | "uploading";
-  /** The version that was rolled back, has failed, could not be restored or is arriving. Null if it is unknown. */
+  /** `changed` means a change to files, and `reverted` a deployment of earlier files. */
+  readonly cause: "rolled_back" | "never_live" | "not_restored" | "uploading" | "changed" | "reverted";
+  /** The version that was rolled back or reverted, has failed, could not be restored or is arriving. Null if it is unknown. */
   readonly other: ImageId | null;
 };
 
@@ -94,7 +96,12 @@ export type UndoResult =
   | { readonly kind: "built_upon" }
   /** The wait for the build's `after` hook, or for the result of a later deployment, has timed out. */
   | { readonly kind: "hook_running" | "contested" }
+  /** The job's own test has not ended. */
+  | { readonly kind: "untested" }
   | { readonly kind: "no_target" | "unreachable" };
+
+/** A test is `unfinished` if it could not start, or the deadline or a signal has ended it. `how` follows "the test". */
+export type TestFailure = { readonly kind: "failed" | "unfinished"; readonly how: string };
 
 export type RolloutPlan = {
   readonly groups: readonly (readonly SurveyedServer[])[];
@@ -177,6 +184,7 @@ export type RestoreObstacle = "busy" | "unreadable" | "approval" | "assets_faile
 export type ReplacementNotice =
   /** If the deployment had no message, `later` has the subject of its commit. */
   | { readonly kind: "later_commit_replaced"; readonly later: Annotations; readonly own: Annotations }
+  | ({ readonly kind: "changes_discarded" } & DiscardedChanges)
   | { readonly kind: "files_removed"; readonly count: number };
 
 export type DeploymentNotice =

@@ -1,8 +1,8 @@
 /**
- * Reports what a deployment has taken away: a later commit, and files.
+ * Reports what a deployment has taken away: a later commit, changes to files, and files.
  *
- * Both facts arrive with responses that the upload receives anyway: the live version's record with the timestamp query or the
- * survey, and the count with a receipt. Neither has been verified, so they must never decide more than a message.
+ * These facts arrive with responses that the upload receives anyway: the live version's record with the timestamp query or the
+ * survey, and the count with a receipt. None has been verified, so they must never decide more than a message.
  */
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import type { ImageId } from "../../core/model/ids.ts";
@@ -13,6 +13,8 @@ import type { UpdateRoutine } from "../update/routine.ts";
 import type { ReplacedVersion } from "../upload/state.ts";
 import type { PathView, Place, UploadsOutcome } from "./outcome.ts";
 import type { DeploymentRun } from "./request.ts";
+import { checkDiscardedChanges } from "./discarded-changes.ts";
+import { atPlace } from "./observe.ts";
 
 /** A server supplies the name, and Git receives it as an argument. */
 const COMMIT_PATTERN = /^[0-9a-f]{7,64}$/;
@@ -31,7 +33,10 @@ export function* reportReplacements(
     if (job.mode !== "replace" || !isLive || source.index === null) continue;
     const place = { path: job.path, cluster: cluster.job };
     const live = replaced ?? findLiveVersion(serversAt(views, place));
-    yield* checkCommitOrder(run, place, live, source.index.image);
+    const { index } = source;
+    if (live?.isChange === true) yield* atPlace(place, checkDiscardedChanges(run, place, live, index));
+    if (run.request.intent !== "deploy") continue;
+    yield* checkCommitOrder(run, place, live, index.image);
     if (removedFiles > 0) run.host.notify(place, { kind: "files_removed", count: removedFiles });
   }
 }
@@ -44,7 +49,9 @@ function serversAt(views: ReadonlyMap<Place, PathView>, { path, cluster }: Place
 
 export function findLiveVersion(servers: readonly SurveyedServer[]): ReplacedVersion | null {
   const live = mergeReleaseHistories(servers).versions.find(({ isPresent }) => isPresent);
-  return live ? { image: live.image, annotations: live.annotations ?? live.source?.annotations ?? {} } : null;
+  if (live === undefined) return null;
+  const annotations = live.annotations ?? live.source?.annotations ?? {};
+  return { image: live.image, annotations, ...(live.origin?.parent && { isChange: true }) };
 }
 
 /**

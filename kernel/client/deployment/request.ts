@@ -13,7 +13,7 @@ import { type UpdateRoutine, currentTime } from "../update/routine.ts";
 import type { UploadJob, UploaderConfig } from "../upload/state.ts";
 import type { FindingOf } from "./guards.ts";
 import type { VersionSigner, HistoryVersion } from "./history.ts";
-import type { DeploymentNotice, Place } from "./outcome.ts";
+import type { DeploymentNotice, Place, TestFailure } from "./outcome.ts";
 
 /** A local directory and its destination. */
 export type DirectoryUpload = Pick<UploadJob, "source" | "path" | "mode" | "oldImage" | "isExclusive">;
@@ -53,6 +53,10 @@ export type DeploymentOptions = Pick<
   readonly rollbackOnFailure?: boolean;
   /** If true, an ambiguous rollback returns its possible meanings instead of acting on one. */
   readonly refusesAmbiguity?: boolean;
+  /** If true, a person can choose, so it also does that for a minor ambiguity. */
+  readonly canAsk?: boolean;
+  /** If true, `runTest` of the host decides whether a confirmed deployment has succeeded. It needs `rollbackOnFailure`. */
+  readonly hasTest?: boolean;
 };
 
 export type DeploymentRequest = DeploymentOptions &
@@ -99,6 +103,10 @@ export type DeploymentHost = {
   exclusionsOf(source: RootName | null): (file: ByteString) => boolean;
   /** Looks up the commit `live` in the project's repository. Returns null if that does not have it. */
   compareCommits(live: string, own: string): UpdateRoutine<CommitFacts | null>;
+  /** Runs the job's own test. Returns null if it has passed. */
+  runTest(timeoutMs: number): UpdateRoutine<TestFailure | null>;
+  /** Reports that the test has failed the command, after the notices about its undo. */
+  reportTest(failure: TestFailure): void;
   /** Returns true if the user agrees to proceed. */
   confirm(place: Place, finding: FindingOf<"empty">): UpdateRoutine<boolean>;
 };

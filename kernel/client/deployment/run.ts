@@ -2,7 +2,7 @@
  * The deployment routine: the one place that sequences `sync`, `upload`, `promote`, `rollback` and `release`, for the command
  * line, the library and the simulator.
  *
- *   observe -> plan -> check the guards -> upload, in two steps with `retain` -> finalise a rollout, or undo a failure
+ *   observe -> plan -> check the guards -> upload, in two steps with `retain` -> finalise a rollout -> test, or undo a failure
  *
  * A command has one deadline, one view of each path and one place in the order, however many versions it signs. It signs
  * nothing until every path has passed its guards. A plain `sync` observes nothing, and is a single upload.
@@ -65,8 +65,7 @@ import { readMissingBase, readVerifiedBase } from "./retain/missing-base.ts";
 import { preparedTreeOf } from "./retain/retain-plan.ts";
 import { deployWithRetention } from "./retain/two-steps.ts";
 import { runRelease } from "./release/run-release.ts";
-import { undoFailedDeployment } from "./release/undo-failure.ts";
-import { reportReplacements } from "./replaced-version.ts";
+import { concludeDeployment } from "./conclude.ts";
 import { uploadJobs, concludeSteps, retainsNothing } from "./upload-steps.ts";
 import { COMPLETE_BUILD, type Origin } from "../../core/model/origin.ts";
 
@@ -138,12 +137,7 @@ function* deployDirectories(
       if (isScanned && only && prefetch && planned.views.get(only)?.silent.length === 0)
         yield* awaitTask(prefetch);
       const outcome = isScanned ? yield* deployBuilds(run, targets, planned, builds) : result;
-      const isUndone =
-        run.request.rollbackOnFailure === true &&
-        !outcome.succeeded &&
-        (yield* undoFailures(run, planned, outcome));
-      if (!isUndone) yield* reportReplacements(run, outcome, planned.views);
-      return { ...outcome, kind: "uploaded", ...(isUndone && { isUndone }) };
+      return yield* concludeDeployment(run, planned.views, outcome);
     }
     const { source, emptiness } = empty;
     for (const target of targets.filter(
@@ -154,29 +148,6 @@ function* deployDirectories(
     }
     guarded.delete(source);
   }
-}
-
-/** Returns true if uploads have failed, and all of them have been rolled back. */
-function* undoFailures(
-  run: DeploymentRun,
-  { views }: PlannedTargets,
-  { transfers }: UploadsResult,
-): UpdateRoutine<boolean> {
-  const failures = [...views].flatMap(([{ path, cluster }, before]) => {
-    const transfer = transfers.find(
-      (each) => each.job.path === path && each.cluster.job.name === cluster.name,
-    );
-    return transfer === undefined || transfer.finished?.ok === true
-      ? []
-      : { path, cluster, transfer, before };
-  });
-  const undone = yield* atPlaces(failures, function* (place): UpdateRoutine<boolean> {
-    const result = yield* undoFailedDeployment(run, place, place.transfer, place.before);
-    const image = place.transfer.source.index?.image;
-    if (image !== undefined) run.host.notify(place, { kind: "undo_ended", image, result });
-    return result.kind === "undone" && result.holders.length === 0;
-  });
-  return undone.length > 0 && undone.every(Boolean);
 }
 
 /** Observes the targets if the request depends on their state, and plans the job of each. */
@@ -314,7 +285,7 @@ function* promote(
     version,
     omitted: [...(readManifest(read.index)?.files.keys() ?? [])],
   });
-  return yield* deployBuilds(run, targets, planned, [build]);
+  return yield* concludeDeployment(run, planned.views, yield* deployBuilds(run, targets, planned, [build]));
 }
 
 /** The plan for deploying a build: the images that it would sign, in order, and the job of the last one or its refusal. */

@@ -270,7 +270,12 @@ export type TimestampQuery = {
 };
 
 /** A version that an upload replaces, as a server describes it. Older servers omit the annotations. */
-export type ReplacedVersion = { readonly image: ImageId; readonly annotations: Annotations };
+export type ReplacedVersion = {
+  readonly image: ImageId;
+  readonly annotations: Annotations;
+  /** Set if the version is a change to files. */
+  readonly isChange?: true;
+};
 
 /** The state of one upload to one cluster. */
 export type UploadTransfer = {

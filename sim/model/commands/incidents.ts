@@ -68,6 +68,7 @@ export class IncidentRunner<Wait> {
     const good = this.#good ?? (yield* this.#deployHealthy(BASELINE_BUILDS + build, []));
     if (operation.command === "outage") yield* this.#runOutage(build, options, good);
     else if (operation.command === "smoke") yield* this.#runSmokeTest({ ...operation, options }, build, good);
+    else if (operation.command === "probe") yield* this.#runJobTest({ ...operation, options }, build, good);
     else if (operation.command === "schedule") yield* this.#runSchedule(operation, build, options);
     else if (operation.variant === "patched") yield* this.#recallChanged(operation, build, options);
     else yield* this.#recallDuringJob(operation, build, options);
@@ -109,6 +110,16 @@ export class IncidentRunner<Wait> {
     } else if (variant === "patched") yield* this.#overlapWithChange(client, build);
     else if (variant === "displaced") yield* this.#displace(client, job.options, build, good);
     else yield* this.#overlapWithJob(client, { variant, options: job.options }, SECOND_BUILDS + build, good);
+  }
+
+  *#runJobTest({ options, variant }: CommandOperation, build: number, good: string): Waiting<Wait, void> {
+    if (variant === "unchanged") yield* this.#deployHealthy(build, options);
+    const test = variant === "passed" || variant === "unfinished" ? variant : "failed";
+    const result = yield* this.#run({ ...this.#syncOf(build, [...options, "undo"]), test });
+    this.#good = variant === undefined ? good : describeFiles(buildOf(build));
+    yield* this.#expectServed("after the test", this.#good);
+    if (variant === "passed") this.#expectStatus("the job", result, 0);
+    else this.#expectTrueReport(result, build);
   }
 
   *#runSchedule(

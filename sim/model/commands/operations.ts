@@ -37,8 +37,10 @@ const OPTIONS = ["retain", "exclude", "canary", "expires"] as const;
  *   live build whose files were changed, and no job is running. `retain` applies to the earlier builds.
  * - `schedule`: with `keep-versions` of 1, `two` or `three`, a scheduled job changes a file of each build more often than that.
  *   `rollback --to` then names the commit or `id` of the earliest build that must be kept.
+ * - `probe`: the job's own test fails, has `passed` or is `unfinished`. Or it fails although the job has left the path `unchanged`.
  */
 const INCIDENTS = {
+  probe: { options: ["retain", "canary"], variants: ["passed", "unfinished", "unchanged"] },
   schedule: { options: ["retain", "id"], variants: ["two", "three"] },
   outage: { options: ["retain", "canary"], variants: [] },
   smoke: {
@@ -117,6 +119,7 @@ export const BASIC_INCIDENTS = [
   "smoke+late",
   "smoke+retain+killed",
   "smoke+abandoned",
+  "probe+retain+canary",
   "schedule",
   "schedule+retain+id+two",
   "recall+short",

@@ -25,6 +25,8 @@ export type Invocation = {
   /** True if the deadline passes while the command's hook is held. */
   readonly missesDeadline?: boolean;
   readonly refusesAmbiguity?: boolean;
+  /** The result of the command of `--test`. */
+  readonly test?: "passed" | "failed" | "unfinished";
 } & (
   | { readonly command: "sync" | "patch"; readonly files: Files; readonly allowEmpty?: true }
   | { readonly command: "approve"; readonly images: readonly string[] }

@@ -37,6 +37,8 @@ export function createDeploymentHost(overrides: Partial<DeploymentHost>): Deploy
     warnAboutSecrets: () => immediately(undefined),
     exclusionsOf: () => () => false,
     compareCommits: () => immediately(null),
+    runTest: () => immediately(null),
+    reportTest() {},
     confirm: () => immediately(false),
     ...overrides,
   };

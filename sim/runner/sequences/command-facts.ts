@@ -76,6 +76,10 @@ export class CommandFacts {
     if (report.type !== "finished") return;
     this.#taskEndedAt = this.#cluster.model.env.now();
     if (report.ok || !this.#hasDeployed || this.#command.undoable === null || this.#undo !== null) return;
+    this.beginUndo();
+  }
+
+  beginUndo(): void {
     const faultsBefore = this.#cluster.coverage.injected();
     this.#undo = { faultsBefore, hasSurveyed: false, hasMissedServer: false };
     this.#setUndoing(true);

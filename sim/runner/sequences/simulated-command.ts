@@ -32,6 +32,10 @@ import type { UpdateClient } from "../clients/update-process.ts";
 import { type SimulatedCluster, secretOf } from "../cluster/cluster-state.ts";
 import { CommandFacts } from "./command-facts.ts";
 import { CommandReports } from "./command-reports.ts";
+import { isMinorAmbiguity } from "../../../kernel/client/deployment/release/ambiguity.ts";
+import { sleep } from "../../../kernel/client/update/routine.ts";
+
+const TEST_MS = 700;
 
 export const SEQUENCE_PATHS = { site: "/site/app" as VPath, staging: "/site/staging" as VPath };
 const [owner, colleague, approver] = SIGNING_KEYS;
@@ -169,6 +173,7 @@ export function startCommand(
         deadlineMs: invocation.missesDeadline ? MISSED_DEADLINE_MS : deadlineMs,
         allowEmpty: "allowEmpty" in invocation,
         rollbackOnFailure: has("undo"),
+        hasTest: invocation.test !== undefined,
         refusesAmbiguity: invocation.refusesAmbiguity === true,
         ...(command === "sync" && invocation.commit && { record: { meta: { commit: invocation.commit } } }),
         canary: has("canary") ? [{ kind: "count", servers: 1 }] : null,
@@ -180,11 +185,18 @@ export function startCommand(
       {
         ...tools.host,
         exclusionsOf: () => isExcluded,
+        *runTest() {
+          yield* sleep(TEST_MS);
+          const { test = "passed" } = invocation;
+          if (test === "failed") facts.beginUndo();
+          return test === "passed" ? null : { kind: test, how: test };
+        },
         inheritRecord: ({ annotations }) => immediately(okResult(annotationsOf({ meta: annotations?.meta }))),
         notify(_, notice) {
           reports.notify(notice);
           facts.notify(notice);
-          result.warnings.push(WARNING_CODES[notice.kind] ?? notice.kind);
+          const isMinor = notice.kind === "ambiguous_rollback" && isMinorAmbiguity(notice.ambiguity);
+          if (!isMinor) result.warnings.push(WARNING_CODES[notice.kind] ?? notice.kind);
           if (notice.kind === "steps_ended") result.output += ` ${notice.ended.kind}`;
           if (notice.kind === "undo_ended") recordUndo(result, notice.result);
         },

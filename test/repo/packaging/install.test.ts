@@ -17,7 +17,7 @@ install() { echo "installed $(cat "$1")"; }
 
 test("the GitLab CI example installs the executable only if its checksum matches", () => {
   const gitlab = parse(read("packaging/pipelines/gitlab-ci.yml")) as { deploy: { script: string[] } };
-  const script = gitlab.deploy.script.slice(0, -2).join("\n");
+  const script = gitlab.deploy.script.slice(0, -1).join("\n");
   const directory = mkdtempSync(join(tmpdir(), "ciruela-pipeline-"));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   writeFileSync(join(directory, "step"), SHELL_STUBS + script.replaceAll("/tmp/", `${directory}/`));
@@ -33,20 +33,19 @@ test("the GitLab CI example installs the executable only if its checksum matches
 });
 
 test.each([
-  ["GitHub", parse(read("packaging/pipelines/github.yml")).jobs.deploy.steps.at(-1).run],
+  ["GitHub", parse(read("packaging/pipelines/github.yml")).jobs.deploy.steps.at(-1).with.test],
   ["GitLab", parse(read("packaging/pipelines/gitlab-ci.yml")).deploy.script.at(-1)],
-])(
-  "the %s CI example rolls back its own commit, and fails, only if the site does not respond",
-  (_, script) => {
-    const run = (curlStatus: number) =>
-      spawnSync("bash", ["-ec", `curl() { return ${curlStatus}; }; ciruela() { echo "$@"; }\n${script}`], {
-        encoding: "utf8",
-        env: { ...process.env, SITE_URL: "site", GITHUB_SHA: "1a2b", CI_COMMIT_SHA: "1a2b" },
-      });
-    expect(run(0)).toMatchObject({ status: 0, stdout: "" });
-    expect(run(22)).toMatchObject({ status: 1, stdout: expect.stringMatching(/^rollback .*--from 1a2b /) });
-  },
-);
+])("the test of the %s CI example fails only if SITE_URL is set and does not respond", (_, script) => {
+  const run = (curlStatus: number, url: string) =>
+    spawnSync(
+      "bash",
+      ["-ec", `curl() { return ${curlStatus}; }; ciruela() { eval "\${@: -1}"; }\n${script}`],
+      {
+        env: { ...process.env, SITE_URL: url },
+      },
+    ).status;
+  expect([run(0, "site"), run(22, "site"), run(22, "")]).toEqual([0, 22, 0]);
+});
 
 test("the Containerfile uses Debian 13 base images for both its build stage and its runtime stage", () => {
   const bases = Array.from(

@@ -3,6 +3,9 @@
  *
  * Its user wants to undo the last deployment. That is clear if the last thing that happened to the path is a deployment that went
  * live, or a removal. After a rollback or a failed deployment, the live version is probably the good one.
+ *
+ * Two more cases are *minor*: the rollback would undo only a change to files, or restore a build that a deployment has reverted. Both
+ * are what earlier releases did and what a script may intend, so only a person is asked about them.
  */
 import type { ImageId } from "../../../core/model/ids.ts";
 import { newestReleaseIn } from "../../survey/release-history.ts";
@@ -10,7 +13,9 @@ import { findVersionRolledBackBy, roleOfNewest } from "../../survey/release-plan
 import type { HistoryVersion, VersionHistory } from "../history.ts";
 import type { LastEvent, ReleasePlan, RollbackAmbiguity, RollbackChoice } from "../outcome.ts";
 import { buildsOf, imagesOfBuild } from "./faulty-version.ts";
-import { chooseTargetAvoiding, findFailedDeployment } from "./plan-rollback.ts";
+import { chooseTargetAvoiding, findFailedDeployment, findSuspectImages } from "./plan-rollback.ts";
+import { releaseIdOf } from "../../../core/model/release.ts";
+import { lineageOf } from "../lineage.ts";
 
 export function findAmbiguity(plan: ReleasePlan): RollbackAmbiguity | null {
   const { history, target, action } = plan;
@@ -18,6 +23,7 @@ export function findAmbiguity(plan: ReleasePlan): RollbackAmbiguity | null {
   // Repeating an unfinished rollback changes no version.
   const event = action === "repeat" ? null : findLastEvent(plan, current);
   if (event === null) return null;
+  if (event.cause === "changed") return findEarlierBuild(plan, event, current);
   const builds = buildsOf(history);
   const liveImages = new Set(current ? imagesOfBuild(builds, current.image) : []);
   // A deployment with `retain` starts with an image of the live build, and `--from` would take that for the live version.
@@ -38,6 +44,28 @@ export function findAmbiguity(plan: ReleasePlan): RollbackAmbiguity | null {
   return { cause: event.cause, other, plan, choices };
 }
 
+export function isMinorAmbiguity({ cause }: LastEvent): boolean {
+  return cause === "changed" || cause === "reverted";
+}
+
+/** Returns null if the rollback already leaves the live build, or if no earlier one is kept. */
+function findEarlierBuild(
+  plan: ReleasePlan,
+  event: LastEvent,
+  current: HistoryVersion | null,
+): RollbackAmbiguity | null {
+  const { history, target } = plan;
+  const [lineage, root] = [lineageOf(history.responding), current?.origin?.root?.id ?? releaseIdOf(target)];
+  const suspects = findSuspectImages(history, { lineage, builds: new Set([root]) });
+  const earlier = suspects.has(target.image) ? chooseTargetAvoiding(history, suspects) : null;
+  if (earlier === null || earlier === current) return null;
+  const choices = [target, earlier].map((result) => ({
+    result,
+    command: { intent: "rollback", to: result.image } as const,
+  }));
+  return { ...event, plan, choices: [{ result: current, command: null }, ...choices] };
+}
+
 function findLastEvent({ history, target }: ReleasePlan, current: HistoryVersion | null): LastEvent | null {
   const newest = newestReleaseIn(history);
   if (newest !== null && newest.image !== current?.image) return { cause: "uploading", other: newest.image };
@@ -51,7 +79,12 @@ function findLastEvent({ history, target }: ReleasePlan, current: HistoryVersion
   if (role === "cancel" || role === "assets")
     return { cause: "never_live", other: findCancelledVersion(history, current) };
   const isUndone = (current.first?.timestamp ?? 0) < target.timestamp;
-  return role === "restore" ? { cause: "rolled_back", other: isUndone ? target.image : null } : null;
+  if (role === "restore") return { cause: "rolled_back", other: isUndone ? target.image : null };
+  if (current.origin?.parent !== undefined) return { cause: "changed", other: null };
+  // Without a new deployment, a failed hook or a finished rollout may also have signed the live files again.
+  const isReverted =
+    role === "deploy" && current.first !== null && isUndone && target.origin?.parent === undefined;
+  return isReverted ? { cause: "reverted", other: target.image } : null;
 }
 
 function findCancelledVersion(history: VersionHistory, current: HistoryVersion): ImageId | null {

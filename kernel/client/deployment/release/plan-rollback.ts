@@ -158,7 +158,7 @@ export function describeChangedBuild(
 }
 
 /** Returns the listed images that contain the faulty builds, or may. */
-function findSuspectImages(
+export function findSuspectImages(
   { versions }: VersionHistory,
   { lineage, builds }: Omit<FaultyVersion, "name">,
 ): ReadonlySet<ImageId> {

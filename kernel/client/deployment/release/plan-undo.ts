@@ -17,8 +17,9 @@ export type FailedDeployment = VersionRank & {
   /** The servers as they were before the deployment. */
   readonly before: readonly SurveyedServer[];
   readonly hasReceipt: boolean;
-  /** True if the upload has reported a failed hook or a rejection. */
+  /** True if the upload has reported a failed hook or a rejection, or the job's own test has failed. */
   readonly wasRejected: boolean;
+  readonly hasFailedTest?: boolean;
 };
 
 export type UndoPlan = {
@@ -64,7 +65,8 @@ export function planUndo(history: VersionHistory, lineage: Lineage, failed: Fail
     previous?.isUnverified === false &&
     releaseIdOf(previous) === failed.build &&
     !isReplacedSince(previous.timestamp);
-  if (wasLive && (from.timestamp < failed.timestamp || hasSucceeded(failed.before, previous.image)))
+  const isUnchanged = from.timestamp < failed.timestamp || failed.hasFailedTest === true;
+  if (wasLive && (isUnchanged || hasSucceeded(failed.before, previous.image)))
     return { step: { kind: "was_live" } };
   if (live && !isOurs(live))
     return { step: { kind: "changed", ...describeChangedBuild(history, { lineage, builds }, live) } };

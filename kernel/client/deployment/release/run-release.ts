@@ -35,7 +35,7 @@ import { classifyRestore, planRetainedRollback } from "../retain/retain-base.ts"
 import { ROLLBACK_WAIT_MS } from "../retain/step-io.ts";
 import { deployWithRetention } from "../retain/two-steps.ts";
 import { uploadJobs, concludeSteps } from "../upload-steps.ts";
-import { findAmbiguity } from "./ambiguity.ts";
+import { findAmbiguity, isMinorAmbiguity } from "./ambiguity.ts";
 import { cancelsAssetsOfFaultyBuild, isVersionInFlight, runContestedRollback } from "./contested-rollback.ts";
 import { identifyFaultyVersion, identifyTarget } from "./faulty-version.ts";
 import { haltRollout } from "./halt-rollout.ts";
@@ -90,7 +90,8 @@ function* attemptRelease(
   const { plan } = planned;
   const isPlain = request.intent === "rollback" && request.to === null && !request.faulty;
   const ambiguity = isPlain ? findAmbiguity(plan) : null;
-  if (ambiguity !== null && request.refusesAmbiguity === true) return { kind: "ambiguous", ambiguity };
+  const refuses = ambiguity && isMinorAmbiguity(ambiguity) ? request.canAsk : request.refusesAmbiguity;
+  if (ambiguity !== null && refuses === true) return { kind: "ambiguous", ambiguity };
   const warnings = [
     ...planned.warnings,
     ...(ambiguity ? [{ kind: "ambiguous_rollback", ambiguity } as const] : []),

@@ -1,5 +1,5 @@
 /**
- * `sync --rollback-on-failure`: undoes a deployment that a hook or a server has failed.
+ * `sync --rollback-on-failure`: undoes a deployment that a hook, a server or the job's own test has failed.
  *
  *   observe -> plan (`plan-undo.ts`) -> wait, or cancel -> observe again, until the build is gone or must stay,
  *   and the hooks of the restored version have ended
@@ -53,6 +53,7 @@ export function* undoFailedDeployment(
   place: Place,
   transfer: Readonly<UploadTransfer>,
   before: PathView | undefined,
+  hasFailedTest: boolean,
 ): UpdateRoutine<UndoResult> {
   const [{ index }, timestamp] = [transfer.source, transfer.signed?.timestamp];
   if (index === null || timestamp === undefined || !transfer.announced || transfer.job.role === "assets")
@@ -66,7 +67,8 @@ export function* undoFailedDeployment(
     build: transfer.job.record?.step?.live.id ?? buildIdOfTree(index),
     before: before?.responding ?? [],
     hasReceipt: transfer.receipts.size > 0,
-    wasRejected: wasRejected(transfer),
+    wasRejected: hasFailedTest || wasRejected(transfer),
+    hasFailedTest,
   };
   const hookDeadline = Math.max(command.deadline, (yield* currentTime()) + SETTLE_MS);
   const cancellations: Cancellation[] = [];

@@ -198,7 +198,12 @@ function recordTimestamps(
     const { image, timestamp, signatures } = version;
     // A response that arrives after the signing may already describe our own version.
     if (transfer.signed === null && timestamp > (transfer.replaced?.timestamp ?? 0))
-      transfer.replaced = { image, timestamp, annotations: parseAnnotations(entry["record"]) ?? {} };
+      transfer.replaced = {
+        image,
+        timestamp,
+        annotations: parseAnnotations(entry["record"]) ?? {},
+        ...(entry["is_change"] === true && { isChange: true }),
+      };
     if (!isFarFuture(timestamp, state.now)) continue;
     query.open += 1;
     state.effects.push({

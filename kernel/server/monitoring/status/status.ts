@@ -59,6 +59,7 @@ import {
   servedVersionAt,
 } from "../../state/path-state.ts";
 import { countPathsIn, countStoredPaths, knownPaths, knownPathsIn } from "../../state/path-inventory.ts";
+import { originAt } from "../../../reconciliation/logged-version.ts";
 
 export { keysAcceptedFromPeers } from "./diagnostics.ts";
 export { type Health, formatHealth, formatHealthSummary } from "./health.ts";
@@ -401,7 +402,10 @@ function newestPage(node: NodeState, paths: readonly VPath[]): Json {
       const reservation = reserved > head.timestamp ? { reserved: rfc3339(reserved) } : {};
       const retention = expectedVersionAt(node, path)?.release && { retains: true };
       const record = recordFieldOf(versionAnnotationsOf(node, path, head));
-      return [[path, { ...headToJson(node, path, head), ...reservation, ...retention, ...record }]];
+      const change = originAt(logAt(node.records, path), path, head)?.parent && { is_change: true };
+      return [
+        [path, { ...headToJson(node, path, head), ...reservation, ...retention, ...record, ...change }],
+      ];
     }),
   );
 }

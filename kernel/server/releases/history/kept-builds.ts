@@ -6,11 +6,14 @@
  */
 import type { ImageId, VPath } from "../../../core/model/ids.ts";
 import { type BuildRef, buildRefOf, type Origin } from "../../../core/model/origin.ts";
-import { RECORD_KINDS } from "../../../core/model/record.ts";
 import { releaseIdOf } from "../../../core/model/release.ts";
 import { type Ancestor, findRoot } from "../../../reconciliation/ancestry.ts";
-import { annotationsAt, originAt, stepAt } from "../../../reconciliation/logged-version.ts";
-import { entriesUntil, recordsOf } from "../../../reconciliation/record-log.ts";
+import {
+  annotationsAt,
+  findLoggedVersion,
+  originAt,
+  stepAt,
+} from "../../../reconciliation/logged-version.ts";
 import type { Version, VersionRank } from "../../../reconciliation/version.ts";
 import type { NodeState } from "../../state/node-state.ts";
 import { type RetainedVersion, retainedAt } from "../../state/releases/history.ts";
@@ -36,12 +39,10 @@ function buildOf(node: NodeState, path: VPath, version: Version): BuildRef | und
   function lookUp(image: ImageId, timestamp: number): Ancestor {
     const kept = retained.find((each) => each.version.image === image)?.version;
     if (kept !== undefined) return describe(kept, releaseIdOf(kept));
-    for (const entry of entriesUntil(log, path, timestamp || version.timestamp)) {
-      if (recordsOf(entry, RECORD_KINDS.version, image).length === 0) continue;
-      const rank = { image, timestamp: entry.time };
-      return describe(rank, stepAt(log, path, rank)?.live.id ?? image);
-    }
-    return { build: { id: image }, origin: undefined };
+    const rank = findLoggedVersion(log, path, image, timestamp || version.timestamp);
+    return rank === null
+      ? { build: { id: image }, origin: undefined }
+      : describe(rank, stepAt(log, path, rank)?.live.id ?? image);
   }
   return findRoot(describe(version, releaseIdOf(version)), lookUp, ANCESTORS_MAX);
 }

@@ -45,6 +45,9 @@ export function prepareCommand(invocation: Invocation, settings: CommandSettings
   const options = [
     ...invocation.options.flatMap((option) => flags[option] ?? []),
     ...(confirm === null ? [] : ["--confirm", confirm]),
+    ...(invocation.test
+      ? ["--test", { passed: "true", failed: "false", unfinished: "kill $$" }[invocation.test]]
+      : []),
     ...deadline,
   ];
   mkdirSync(join(directory, "build"), { recursive: true });
