@@ -272,6 +272,10 @@ export const WARNING_REASONS = {
     "the project is in a Git repository, but Git is missing, refuses the directory or reports no commit",
     "fix the cause in the message, or add `git: false` to the target",
   ],
+  retained_space: [
+    "a server has no space for a version that retains files of other builds; the message names the largest",
+    "deploy the build with `--drop-retained`, or free space on that server",
+  ],
   retain_unmatched: [
     "no file of the source matches the `retain` patterns",
     "write the patterns relative to the source, such as `assets/**`",

@@ -19,6 +19,7 @@ import type { HistoryRefusal, SignedImage, VersionHistory, HistoryVersion } from
 import type { PlanNotice } from "./retain/retain-base.ts";
 import type { BuildRef } from "../../core/model/origin.ts";
 import type { DiscardedChanges } from "./discarded-changes.ts";
+import type { RetainedSpace } from "./retain/retained-space.ts";
 
 /** A path in one cluster. */
 export type Place = { readonly path: VPath; readonly cluster: ClusterJob };
@@ -118,6 +119,8 @@ export type RetainNotice =
   | PlanNotice
   /** The current version is damaged, so the pages and their assets are deployed together. */
   | { readonly kind: "interim_skipped" }
+  /** A server has no space for an image with these retained files. */
+  | ({ readonly kind: "retained_space" } & RetainedSpace)
   /** The deployment replaces the unfinished rollout of this image, and cancels it first. */
   | { readonly kind: "rollout_cancelled"; readonly image: ImageId }
   | { readonly kind: "awaiting_servers" | "servers_skipped"; readonly servers: readonly SurveyedServer[] }

@@ -8,6 +8,8 @@ import { atPlaces } from "./observe.ts";
 import type { UploadsOutcome, Place, RetainResult, PathView } from "./outcome.ts";
 import type { DeploymentRequest, DeploymentRun } from "./request.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
+import { rejectionReasonsOf } from "../upload/replace-outcome.ts";
+import { measureRetainedFiles } from "./retain/retained-space.ts";
 
 export function* uploadJobs(
   run: DeploymentRun,
@@ -52,6 +54,11 @@ export function* concludeSteps(
 ): UpdateRoutine<UploadsOutcome> {
   run.host.notify(place, { kind: "steps_ended", ended, build });
   const { sourceFailed = false, transfers = [], outcome } = ended.kind === "uploaded" ? ended.result : {};
+  for (const { finished, source, ...transfer } of transfers) {
+    const isFull = finished?.ok === false && rejectionReasonsOf(transfer).includes("no_space");
+    const space = isFull && source.index !== null ? measureRetainedFiles(source.index, build) : null;
+    if (space !== null) run.host.notify(place, { kind: "retained_space", ...space });
+  }
   const isUnswitched = ended.kind !== "uploaded" || ended.step === "interim";
   yield* finalise(run, transfers);
   return {

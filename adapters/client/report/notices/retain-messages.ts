@@ -10,7 +10,7 @@ import { formatReadError } from "../../read/read-errors.ts";
 import { jsonObject } from "../json-schema.ts";
 import type { ClientErrorCode } from "../reason-codes.ts";
 import { printWarning, type Reporter, displayId } from "../reporter.ts";
-import { printable, quoted, textOfPath, shortId } from "../text-formatting.ts";
+import { formatBytes, printable, quoted, textOfPath, shortId } from "../text-formatting.ts";
 import { formatServerNames } from "./server-descriptions.ts";
 import { createServerNames } from "../server-names.ts";
 
@@ -35,8 +35,10 @@ export function printRetainNotice(
   notice: RetainNotice,
 ): void {
   const path = printable(where.path);
-  const warn = (reason: "retained_name_reused" | "retain_unmatched" | "not_retained", text: string): void =>
-    printWarning(reporter, { reason, message: `${path}: ${text}`, ...where });
+  const warn = (
+    reason: "retained_name_reused" | "retain_unmatched" | "not_retained" | "retained_space",
+    text: string,
+  ): void => printWarning(reporter, { reason, message: `${path}: ${text}`, ...where });
   switch (notice.kind) {
     case "names_reused":
       return warn(
@@ -58,6 +60,15 @@ export function printRetainNotice(
         "not_retained",
         "the new assets cannot be deployed first, because no server has an intact copy of the current version: deploying them together with the pages and the retained files",
       );
+    case "retained_space": {
+      const files = notice.largest.map(
+        (each) => `${formatFileSample([each.path])} (${formatBytes(each.bytes)})`,
+      );
+      return warn(
+        notice.kind,
+        `a server has no space for this version, which retains ${formatBytes(notice.bytes)} in ${pluralise(notice.count, "file")} of other builds, such as ${files.join(", ")}: to drop all of them, deploy the build with --drop-retained, after which open pages cannot load them`,
+      );
+    }
     case "rollout_cancelled":
       return reporter.note(
         `note: ${path}: cancelling the unfinished rollout of ${displayId(reporter, notice.image)}, which this deployment replaces`,
