@@ -28,7 +28,7 @@ import {
 import type { ClientErrorCode } from "../report/reason-codes.ts";
 import { displayId, type Reporter, type Warning, printWarning } from "../report/reporter.ts";
 import { printable, shortId, shellQuote } from "../report/text-formatting.ts";
-import { describeAnnotations } from "../report/version-label.ts";
+import { describeVersion } from "../report/version-label.ts";
 import { checkBaseSigner } from "../trust/check-base-signer.ts";
 import { describeSigner } from "../trust/identify-signer.ts";
 import { trustScopeOf } from "../trust/trusted-keys.ts";
@@ -88,7 +88,7 @@ export function printNotice(
         omitted.length === 0
           ? ""
           : `, without the ${pluralise(omitted.length, "file")} that it retains from other builds`;
-      const label = describeAnnotations(version.annotations);
+      const label = describeVersion(version);
       const suffix = label !== null && reporter.terminal ? ` (${label})` : "";
       return reporter.note(
         `Promoting ${id(version.image)}${suffix} from ${from} to ${name}, ${printable(formatSignedBy(version))}${without}.`,
@@ -242,7 +242,7 @@ export function printReleaseLabels(
   { history, from, target }: ReleasePlan,
 ): void {
   for (const version of new Set([history.versions.find(({ image }) => image === from), target])) {
-    const label = describeAnnotations(version?.annotations);
+    const label = describeVersion(version);
     if (version !== undefined && label !== null)
       reporter.note(`${printable(path)}: ${version.image} is ${label}`);
   }
@@ -262,7 +262,7 @@ export function describeRelease(
     path,
     target: target.source ?? target,
     from: left?.source?.image ?? left?.image ?? from,
-    fromLabel: describeAnnotations(left?.annotations),
+    fromLabel: describeVersion(left),
   };
   // Leaving the interim image of `retain` for its own build changes no page either.
   const keepsFiles =

@@ -19,13 +19,13 @@ import { adviseOnRestoration, describeRestorationFaults } from "../report/outcom
 import { printWarning, type Reporter, displayId, type Warning } from "../report/reporter.ts";
 import { printable, shortId } from "../report/text-formatting.ts";
 import { uploadKeyOf } from "../report/upload-state.ts";
-import { describeAnnotations } from "../report/version-label.ts";
+import { describeAnnotations, describeVersion } from "../report/version-label.ts";
 import type { PlaceContext } from "./command.ts";
 import type { BuildRef } from "../../../kernel/core/model/origin.ts";
 
 /** Names a release for a person, such as `19076ed6 (commit 1a2b3c4 "Fix the menu")`. */
 export function nameOf(version: HistoryVersion): string {
-  const label = describeAnnotations(version.annotations);
+  const label = describeVersion(version);
   return `${shortId(releaseIdOf(version))}${label === null ? "" : ` (${label})`}`;
 }
 

@@ -25,7 +25,7 @@ import { COMMAND_REASONS, formatReasonText } from "../report/reason-codes.ts";
 import { describeRemoval } from "../report/notices/record-messages.ts";
 import { noteRelayedResponses } from "../report/notices/relayed-responses.ts";
 import { formatServerNames } from "../report/notices/server-descriptions.ts";
-import { describeAnnotations } from "../report/version-label.ts";
+import { describeVersion } from "../report/version-label.ts";
 import { printable, quoted, shortId } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
 import { isReadAccessDenied, withDenials } from "../connection/access-denials.ts";
@@ -163,10 +163,7 @@ function ambiguousVersionError(
   const isMatch = (each: HistoryVersion): boolean =>
     hasCommit(each, prefix) || imagesOf(each).some((id) => id.startsWith(prefix));
   for (const version of versions.filter(isMatch)) {
-    const [id, label] = [
-      shortId(releaseIdOf(version), versions.flatMap(imagesOf)),
-      describeAnnotations(version.annotations),
-    ];
+    const [id, label] = [shortId(releaseIdOf(version), versions.flatMap(imagesOf)), describeVersion(version)];
     reporter.note(`note: ${quoted(prefix)} matches ${id}${label === null ? "" : `, ${label}`}`);
   }
   return historyError(source, "ambiguous", `${quoted(prefix)} matches more than one image ID`);

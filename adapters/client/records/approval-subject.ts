@@ -22,6 +22,7 @@ import type { PromotionSource } from "../deployment/command.ts";
 import { describeRefusal } from "../deployment/refusals.ts";
 import { DeploymentSession } from "../deployment/session.ts";
 import type { ReadSettings } from "../settings.ts";
+import { describeVersion, labelOf } from "../report/version-label.ts";
 
 const SURVEY_TIMEOUT_MS = 3_000;
 const PATHS_MAX = 5;
@@ -59,7 +60,10 @@ export async function printApprovalSubject(
   const describe = async ({ path: at, image }: { path: VPath; image: string }): Promise<string> => {
     const history = await fetchVersionHistory({ ...from, path: at }, NO_TRUST, reporter);
     const version = history.ok ? history.value.versions.find((each) => each.image === image) : undefined;
-    const details = version && [printable(formatSignedBy(version)), formatAnnotations(version.annotations)];
+    const details = version && [
+      printable(formatSignedBy(version)),
+      labelOf(version)?.isChanged ? describeVersion(version) : formatAnnotations(version.annotations),
+    ];
     return [`${printable(at)} is serving ${shortId(image)}`, ...(details ?? [])].filter(Boolean).join(", ");
   };
   if (current.length === 0)

@@ -4,18 +4,15 @@
  */
 import { unreachable } from "../../../kernel/core/base/assert.ts";
 import type { ImageId, VPath } from "../../../kernel/core/model/ids.ts";
-import type { Annotations } from "../../../kernel/core/model/record.ts";
 import type { PublicKey } from "../../../kernel/signatures/public-key.ts";
 import { printable, shortId } from "./text-formatting.ts";
 import { keyName, relativeTime } from "./format.ts";
-import { describeAnnotations } from "./version-label.ts";
+import { describeVersion, type LabelledVersion } from "./version-label.ts";
 
-export type SignedVersion = {
-  readonly image: ImageId;
+export type SignedVersion = LabelledVersion & {
   readonly timestamp: number;
   readonly key: PublicKey | null;
   readonly comment: string | null;
-  readonly annotations?: Annotations;
 };
 
 /** The version that an operation leaves, with its commit and message. */
@@ -61,9 +58,9 @@ function phrasesOf(
   operation: ReleaseOperation,
   nowMs: number,
 ): Readonly<Record<"verb" | "doing" | "done", string>> {
-  const { image, timestamp, key, comment, annotations } = operation.target;
+  const { image, timestamp, key, comment } = operation.target;
   const [path, id] = [printable(operation.path), shortId(image)];
-  const label = describeAnnotations(annotations);
+  const label = describeVersion(operation.target);
   const from =
     "from" in operation
       ? `${shortId(operation.from)}${operation.fromLabel ? ` (${operation.fromLabel})` : ""}`

@@ -11,6 +11,7 @@ import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
 import { type Cell, fitTable, type Reduction } from "./fitted-table.ts";
 import { ageCellOf, annotationCellsOf, COMMIT_WIDTH } from "./version-cells.ts";
+import { labelOf } from "../../../client/report/version-label.ts";
 
 const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES", "COMMIT", "MESSAGE"] as const;
 /** A person chooses a release by its commit and its message, so those columns are truncated last. */
@@ -61,7 +62,7 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
     [formatSignerNames(entry), abbreviateSigners(entry)],
     [entry.servers.join(" of "), isCountRepeated ? "" : entry.servers.join(" of ")],
     describeChanges(entry),
-    ...annotationCellsOf(entry.annotations),
+    ...annotationCellsOf(labelOf(entry)),
   ]);
   const redeployed = entries.flatMap(({ original, isPresent, key, ...entry }) =>
     original === null || (!isPresent && original.key === key)

@@ -8,7 +8,7 @@ import {
   explainsAt,
   problemsRelevantTo,
 } from "../../../../kernel/boundary/status/problem-symptoms.ts";
-import type { Annotations } from "../../../../kernel/core/model/record.ts";
+import type { VersionLabel } from "../../../client/report/version-label.ts";
 import { buildIdOf, type BuildIds, isAddingAssets } from "../../../../kernel/client/deployment/build-ids.ts";
 import { pluralise } from "../../../plural.ts";
 import type { Finding } from "../../../client/diagnosis/findings.ts";
@@ -60,7 +60,7 @@ export type ClusterDetails = {
   /** The name of the key that signed each version, keyed by image ID and path. */
   readonly signers: ReadonlyMap<string, string>;
   /** The message and the metadata of each version that has any, with the same keys. */
-  readonly annotations?: ReadonlyMap<string, Annotations>;
+  readonly annotations?: ReadonlyMap<string, VersionLabel>;
   /** When each version was deployed, if a later job has signed it only to add its own assets. */
   readonly deployedAt?: ReadonlyMap<string, number>;
   readonly builds?: BuildIds;

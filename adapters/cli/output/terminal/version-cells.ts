@@ -1,13 +1,14 @@
 /** The cells that describe a version in the tables of `history`, `history --all` and `status`. */
-import { type Annotations, COMMIT_TIME_KEY } from "../../../../kernel/core/model/record.ts";
+import { COMMIT_TIME_KEY } from "../../../../kernel/core/model/record.ts";
 import { relativeTime } from "../../../client/report/format.ts";
 import { formatPair, formatUtcTime } from "../../../client/report/notices/record-messages.ts";
 import { printable } from "../../../client/report/text-formatting.ts";
 import type { Cell } from "./fitted-table.ts";
+import type { VersionLabel } from "../../../client/report/version-label.ts";
 
 const COMMIT_DIGITS = 7;
-/** The width of an abbreviated commit with `-dirty`. Other values of `commit` are truncated to it. */
-export const COMMIT_WIDTH = 13;
+/** The width of an abbreviated commit with `+changes`. Other values of `commit` are truncated to it. */
+export const COMMIT_WIDTH = 15;
 
 /** Returns an age such as "3 minutes ago", which is abbreviated to "3m ago". */
 export function ageCellOf(timeMs: number, nowMs: number): readonly [full: string, short: string] {
@@ -17,12 +18,13 @@ export function ageCellOf(timeMs: number, nowMs: number): readonly [full: string
 
 /** Returns the cells `COMMIT` and `MESSAGE`. The second has the first line of the message, and the other annotations. */
 export function annotationCellsOf(
-  annotations: Annotations | null | undefined,
+  annotations: VersionLabel | null | undefined,
 ): readonly [commit: string, message: Cell] {
   const {
     message = "",
     meta: { commit = "", dirty, [COMMIT_TIME_KEY]: _, ...meta } = {},
     expires,
+    isChanged,
   } = annotations ?? {};
   const [firstLine = "", ...otherLines] = message.trim().split(/\r?\n/);
   const subject = printable(firstLine) + (otherLines.length > 0 ? "..." : "");
@@ -33,7 +35,7 @@ export function annotationCellsOf(
   const short = /^[0-9a-f]{8,}$/i.test(commit) ? commit.slice(0, COMMIT_DIGITS) : printable(commit);
   const expiryDay = expiry.map((text) => text.replace(/ \S+ UTC$/, ""));
   return [
-    short + (commit !== "" && dirty === "true" ? "-dirty" : ""),
+    short + (commit !== "" && dirty === "true" ? "-dirty" : "") + (isChanged ? "+changes" : ""),
     [
       joined(subject, bracketed([...pairs, ...expiry])),
       joined(bracketed(expiryDay), subject, bracketed(pairs)),

@@ -40,6 +40,7 @@ import { assessVoters, type VoterHealth } from "./voter-health.ts";
 import { identifySigner } from "../../../client/trust/identify-signer.ts";
 import { NO_TRUST } from "../../../client/trust/trusted-keys.ts";
 import { ClusterAccess } from "../../../client/connection/cluster-access.ts";
+import { labelOf } from "../../../client/report/version-label.ts";
 
 /** Maximum number of versions whose signer is looked up, newest first, since each lookup costs one request. */
 const VERSIONS_MAX = 500;
@@ -67,7 +68,7 @@ export async function fetchClusterDetails(
   return {
     mode,
     signers: await nameSigners(versions),
-    annotations: annotationsByVersion(versions),
+    annotations: annotationsByVersion(versions.map((each) => ({ ...each, annotations: labelOf(each) }))),
     deployedAt: new Map(
       versions.flatMap((each) => (each.source ? [[signerKey(each), each.source.timestamp] as const] : [])),
     ),
@@ -151,7 +152,11 @@ async function fetchMode(
   return MODES_BY_EXPOSURE.find((mode) => modes.includes(mode)) ?? null;
 }
 
-function annotationsByVersion(versions: readonly LiveVersion[]): ReadonlyMap<string, Annotations> {
+function annotationsByVersion(
+  versions: readonly (Pick<LiveVersion, "path" | "image"> & {
+    readonly annotations?: Annotations | undefined;
+  })[],
+): ReadonlyMap<string, Annotations> {
   return new Map(
     versions.flatMap((version) =>
       version.annotations === undefined ? [] : [[signerKey(version), version.annotations] as const],

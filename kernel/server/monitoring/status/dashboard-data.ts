@@ -20,6 +20,8 @@ import { versionAnnotationsOf } from "../../records/version-records.ts";
 import { compareText, utf8Length } from "../../../core/base/text.ts";
 import { expectedVersionAt, pathStateAt, servedVersionAt } from "../../state/path-state.ts";
 import { countStoredPaths, knownBases, knownPathsIn } from "../../state/path-inventory.ts";
+import { releaseIdOf } from "../../../core/model/release.ts";
+import { completedOriginOf } from "../../releases/history/kept-builds.ts";
 
 const RUNNING_MAX = 20;
 const PROBLEMS_MAX = 50;
@@ -128,7 +130,12 @@ function versionAt(node: NodeState, text: string): Json {
   const path = parseVPath(text);
   const version = path && servedVersionAt(node, path);
   if (path === null || version === null) return null;
-  return { ...versionToJson(version), ...recordFieldOf(versionAnnotationsOf(node, path, version)) };
+  const root = completedOriginOf(node, path, version)?.root;
+  return {
+    ...versionToJson(version),
+    ...recordFieldOf(versionAnnotationsOf(node, path, version)),
+    ...(root && root.id !== releaseIdOf(version) && { root }),
+  };
 }
 
 function versionToJson({ image, timestamp }: VersionRank): { readonly [key: string]: Json } {

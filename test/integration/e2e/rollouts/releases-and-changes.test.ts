@@ -55,6 +55,10 @@ test("changes keep the previous build, and a plain rollback names the command th
   await putFlag("old");
   await sync("faulty");
   for (const text of ["1", "2", "3"]) await putFlag(text);
+  for (const name of ["status", "history"])
+    expect((await rig.client([name, "--concise", "-d", path(), rig.addressOf(1)])).stdout).toContain(
+      "6661756+changes",
+    );
   const plain = await run("rollback");
   expect([plain.status, served(), served("flag")]).toEqual([0, "faulty", "2"]);
   expect(plain.stderr).toContain(`(commit ${commitOf("faulty").slice(0, 7)}), so this rollback undoes only`);

@@ -166,11 +166,17 @@ function renderPath(cluster: ClusterState, path: string): readonly HTMLElement[]
   const record = rollout.holders
     .map(({ overview }) => overview?.paths.get(path)?.record)
     .find((each) => each !== undefined);
+  const root = rollout.holders
+    .map(({ overview }) => overview?.paths.get(path)?.root)
+    .find((each) => each !== undefined);
+  const build =
+    root && `${shortImage(root.id)}${root.commit === undefined ? "" : ` (commit ${root.commit})`} + changes`;
   const changes = cluster.changes.filter((each) => each.path === path).slice(0, CHANGES_MAX);
   return [
     definitionList([
       ["Image ID", rollout.image],
       ["Signed", formatFullTime(rollout.signed)],
+      ["Build", build ?? ""],
       ["Message", record?.message ?? ""],
       ...(record?.meta ?? []).map(([key, value]) => [`Metadata: ${key}`, value] as const),
       ["Environment", record?.environment ?? ""],

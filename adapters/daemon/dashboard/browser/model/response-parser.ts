@@ -41,7 +41,12 @@ const record = object({
   environment: textOrEmpty,
   expires: time,
 });
-const version = object({ image: text, signed: at("timestamp", time), record: optional(record) });
+const version = object({
+  image: text,
+  signed: at("timestamp", time),
+  record: optional(record),
+  root: optional(object({ id: text, commit: optional(text) })),
+});
 export type VersionInfo = Decoded<typeof version>;
 export type ServerProblem = ReportedProblem & { readonly since: number | null };
 const problem = transform(
