@@ -3,6 +3,8 @@
  *
  *   changed lines -> probes in the workers' bundle -> each run's hits -> corpus of scripts -> variations
  *
+ * The related scripts (`related-scripts.ts`) run first, and those that reach the change are a third of the parents.
+ *
  * A variation has no seed that would generate it again, so a failing one is written to a file.
  */
 import { mkdtempSync, writeFileSync } from "node:fs";
@@ -20,7 +22,7 @@ import { printScript } from "../../scenarios/script/script.ts";
 import { createChangeCoverage, type FileCoverage } from "../coverage/change-coverage.ts";
 import type { ChangedLines } from "../coverage/changed-lines.ts";
 import { placeProbes } from "../coverage/line-probes.ts";
-import { createScriptCorpus } from "../coverage/script-corpus.ts";
+import { type CorpusEntry, createScriptCorpus } from "../coverage/script-corpus.ts";
 import { currentBuild } from "../current-build.ts";
 import type { Shard } from "../options.ts";
 import type { ProbeListener } from "../workers/task-runner.ts";
@@ -36,11 +38,19 @@ export type AimedSearch = {
 
 type Variation = { readonly script: string };
 
-export function createAimedSearch(changed: ChangedLines, firstSeed: number, shard: Shard): AimedSearch {
+export function createAimedSearch(
+  changed: ChangedLines,
+  firstSeed: number,
+  shard: Shard,
+  related: readonly string[] = [],
+): AimedSearch {
   const random = randomOf(keyedPrng(firstSeed, "corpus", String(shard.at)));
   let corpus = createScriptCorpus([], random);
   let coverage = createChangeCoverage([]);
-  const variations: Variation[] = [];
+  const variations: Variation[] = related.map((script) => ({ script }));
+  const originals: ReadonlySet<RunInput> = new Set(variations);
+  const favourites: CorpusEntry[] = [];
+  let changedProbes: readonly number[] = [];
   const worlds = new WeakMap<RunInput, number | null>();
   let directory: string | undefined;
 
@@ -48,7 +58,7 @@ export function createAimedSearch(changed: ChangedLines, firstSeed: number, shar
   const variationAt = (at: number): Variation => (variations[at] ??= vary(seedAt(at)));
 
   function vary(seed: number): Variation {
-    const parent = corpus.choose();
+    const parent = favourites.length > 0 && random.oneIn(3) ? random.pick(...favourites) : corpus.choose();
     const parsed = parseScript(parent?.script ?? "");
     assert(parent !== null && parsed.ok, "a variation is scheduled only if the corpus has a valid script");
     const variation = { script: printScript(varyScript(parsed.script, parent.world, seed)) };
@@ -63,7 +73,7 @@ export function createAimedSearch(changed: ChangedLines, firstSeed: number, shar
 
   return {
     variations: {
-      isReady: () => !corpus.isEmpty(),
+      isReady: (at) => at < related.length || !corpus.isEmpty(),
       of: variationAt,
       nameOf: (at) => `variation ${seedAt(at)}`,
       argumentsOf(at) {
@@ -78,6 +88,7 @@ export function createAimedSearch(changed: ChangedLines, firstSeed: number, shar
         const probes = placeProbes(text, map, changed);
         corpus = createScriptCorpus(probes, random);
         coverage = createChangeCoverage(probes);
+        changedProbes = probes.flatMap(({ isChanged }, at) => (isChanged ? at : []));
         return probes.map(({ offset }) => offset);
       },
       record(at, { script, defect }, seconds, hits) {
@@ -85,7 +96,16 @@ export function createAimedSearch(changed: ChangedLines, firstSeed: number, shar
         // The variations of a failing script would find the same bug again and again.
         if (defect !== null) return;
         const world = worldOf(schedule.of(at));
-        corpus.add({ script, world, seconds, isVariation: schedule.extraKindOf(at) !== null }, hits);
+        const isRelated = originals.has(schedule.of(at));
+        const entry = {
+          script,
+          world,
+          seconds,
+          isVariation: !isRelated && schedule.extraKindOf(at) !== null,
+        };
+        corpus.add(entry, hits);
+        if (isRelated && changedProbes.some((probe) => hits.inRun.charCodeAt(probe) > 0))
+          favourites.push(entry);
       },
     }),
     coverage: () => coverage.result(),

@@ -191,6 +191,7 @@ async function aimAtChange(args: {
       changed,
       args.range.from,
       args.shard ?? SINGLE_SHARD,
+      (await import("../coverage/related-scripts.ts")).findRelatedScripts([...changed.keys()]),
     );
   process.stderr.write(
     `warning: the kernel has not changed since ${args.since}, so this hunt is not aimed\n`,
