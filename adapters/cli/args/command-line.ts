@@ -112,6 +112,7 @@ async function hasOwnVersionOption(args: readonly string[]): Promise<boolean> {
   if (name === undefined || !args.some((arg) => /^--version(?:=|$)/.test(arg))) return false;
   const at = args.indexOf("--version");
   if (at > args.indexOf(name) && args[at + 1]?.startsWith("-") === false) return true;
+  if (args.length === 2 && at === 1) return false; // Alone, it cannot be meant for the command.
   const specs = Object.values((await loadCommand(name)).options);
   return specs.some(({ options }) => options.some(({ long }) => long === "--version"));
 }

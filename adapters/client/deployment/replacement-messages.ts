@@ -1,12 +1,11 @@
 /** The messages about what a deployment has replaced (`kernel/client/deployment/replaced-version.ts`). */
-import type { ReplacementNotice } from "../../../kernel/client/deployment/outcome.ts";
+import type { DiscardedChanges, ReplacementNotice } from "../../../kernel/client/deployment/outcome.ts";
 import { pluralise } from "../../plural.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { printWarning } from "../report/reporter.ts";
 import { printable, shortId, textOfPath } from "../report/text-formatting.ts";
 import { describeAnnotations } from "../report/version-label.ts";
 import type { PlaceContext } from "./command.ts";
-import type { DiscardedChanges } from "../../../kernel/client/deployment/discarded-changes.ts";
 import { joinNames, keyName } from "../report/format.ts";
 import { formatPathCommand, formatUtcTime } from "../report/notices/record-messages.ts";
 import { formatFileSample } from "../report/notices/retain-messages.ts";

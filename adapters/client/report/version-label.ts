@@ -1,7 +1,7 @@
 /** Names a release by its commit and its message, wherever a person chooses between releases. */
 import type { Annotations } from "../../../kernel/core/model/record.ts";
 import { printable } from "./text-formatting.ts";
-import type { ListedVersion } from "../../../kernel/client/survey/history-page.ts";
+import type { ListedVersion } from "../../../kernel/client/survey/survey.ts";
 import { commitOf } from "../../../kernel/core/model/origin.ts";
 import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 

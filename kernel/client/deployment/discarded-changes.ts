@@ -4,7 +4,6 @@
  * The timestamp query shows whether the live version is a change, so a deployment over a build sends no further request. The log
  * and the history have not been verified, so they must never decide more than a message.
  */
-import type { ByteString } from "../../core/base/text.ts";
 import type { IndexBody } from "../../core/index/builder.ts";
 import { ownTreeOf } from "../../core/index/retain-manifest.ts";
 import { differencesBetween } from "../../core/index/trees/difference.ts";
@@ -18,26 +17,8 @@ import { awaitTask, currentTime, remainingTime, startTask, type UpdateRoutine } 
 import type { ReplacedVersion } from "../upload/state.ts";
 import type { HistoryVersion } from "./history.ts";
 import { fallbacksOf, observeHistory } from "./observe.ts";
-import type { Place } from "./outcome.ts";
+import type { DiscardedChange, DiscardedChanges, Place } from "./outcome.ts";
 import type { DeploymentRun } from "./request.ts";
-
-export type DiscardedChange = {
-  readonly key: PublicKey;
-  /** The key's comment on the servers. */
-  readonly comment: string | null;
-  readonly time: number;
-  readonly message: string | undefined;
-};
-
-export type DiscardedChanges = {
-  /** The last change, and whether a server keeps it. */
-  readonly image: ImageId;
-  readonly isKept: boolean;
-  /** The last change of each author, newest first. */
-  readonly changes: readonly DiscardedChange[];
-  /** The changed entries that the new build does not have in that form, or null if the old build is no longer kept. */
-  readonly files: readonly { readonly path: ByteString; readonly wasRemoved: boolean }[] | null;
-};
 
 /** The deployment is complete, so its report must not take long. */
 const TIMEOUT_MS = 6_000;

@@ -18,7 +18,7 @@ import type { Finding } from "./guards.ts";
 import type { HistoryRefusal, SignedImage, VersionHistory, HistoryVersion } from "./history.ts";
 import type { PlanNotice } from "./retain/retain-base.ts";
 import type { BuildRef } from "../../core/model/origin.ts";
-import type { DiscardedChanges } from "./discarded-changes.ts";
+import type { PublicKey } from "../../signatures/public-key.ts";
 import type { RetainedSpace } from "./retain/retained-space.ts";
 
 /** A path in one cluster. */
@@ -183,6 +183,24 @@ export type DeploymentRefusal =
     };
 
 export type RestoreObstacle = "busy" | "unreadable" | "approval" | "assets_failed";
+
+export type DiscardedChange = {
+  readonly key: PublicKey;
+  /** The key's comment on the servers. */
+  readonly comment: string | null;
+  readonly time: number;
+  readonly message: string | undefined;
+};
+
+export type DiscardedChanges = {
+  /** The last change, and whether a server keeps it. */
+  readonly image: ImageId;
+  readonly isKept: boolean;
+  /** The last change of each author, newest first. */
+  readonly changes: readonly DiscardedChange[];
+  /** The changed entries that the new build does not have in that form, or null if the old build is no longer kept. */
+  readonly files: readonly { readonly path: ByteString; readonly wasRemoved: boolean }[] | null;
+};
 
 export type ReplacementNotice =
   /** If the deployment had no message, `later` has the subject of its commit. */

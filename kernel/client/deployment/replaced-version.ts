@@ -35,7 +35,7 @@ export function* reportReplacements(
     const live = replaced ?? findLiveVersion(serversAt(views, place));
     const { index } = source;
     if (live?.isChange === true) yield* atPlace(place, checkDiscardedChanges(run, place, live, index));
-    if (run.request.intent !== "deploy") continue;
+    if (run.request.intent === "promote") continue;
     yield* checkCommitOrder(run, place, live, index.image);
     if (removedFiles > 0) run.host.notify(place, { kind: "files_removed", count: removedFiles });
   }

@@ -154,8 +154,10 @@ test("the pipelines and manifests use only command-line options that exist", () 
     ...(github.jobs.deploy.steps ?? []).map(({ run }) => run ?? ""),
     ...(gitlab.deploy.script ?? []),
   ];
-  const clientLines = lines.flatMap((text) => text.match(/(?<=^ *)ciruela .*/gm) ?? []);
-  expect(clientLines).toHaveLength(4);
+  const clientLines = lines.flatMap(
+    (text) => text.replaceAll("\\\n", "").match(/(?<=^ *)ciruela .*/gm) ?? [],
+  );
+  expect(clientLines).toHaveLength(2);
   const start = ["ciruela-server", ...(loadDaemonSet().spec.template.spec.containers[0].args ?? [])].join(
     " ",
   );

@@ -7,8 +7,8 @@ import type { Cell } from "./fitted-table.ts";
 import type { VersionLabel } from "../../../client/report/version-label.ts";
 
 const COMMIT_DIGITS = 7;
-/** The width of an abbreviated commit with `+changes`. Other values of `commit` are truncated to it. */
-export const COMMIT_WIDTH = 15;
+/** The width of an abbreviated commit with `-dirty`. Other values of `commit` are truncated to it. */
+export const COMMIT_WIDTH = 13;
 
 /** Returns an age such as "3 minutes ago", which is abbreviated to "3m ago". */
 export function ageCellOf(timeMs: number, nowMs: number): readonly [full: string, short: string] {

@@ -36,7 +36,12 @@ export function findAmbiguity(plan: ReleasePlan): RollbackAmbiguity | null {
   const choices: RollbackChoice[] = [
     { result: kept, command: isBetweenSteps ? { intent: "stop" } : other && leave(other) },
   ];
-  const earlier = current && chooseTargetAvoiding(history, liveImages);
+  const earlier =
+    current &&
+    chooseTargetAvoiding(
+      history,
+      new Set([...liveImages, ...(event.cause === "reverted" ? [target.image] : [])]),
+    );
   if (current && earlier && earlier !== kept)
     choices.push({ result: earlier, command: leave(current.image) });
   if (choices.every(({ result }) => result !== target))

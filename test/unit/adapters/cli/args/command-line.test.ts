@@ -36,6 +36,7 @@ test("`sync` uses the same defaults as 0.6.12 when no options are given", async 
     allowOlderServers: false,
     git: true,
     rollbackOnFailure: false,
+    test: null,
     plain: null,
     dir: null,
     cluster: null,
@@ -240,7 +241,7 @@ test("`watch` parses the words after `--` as the command to run, and -d as a loc
 });
 
 test("a command without a --version option rejects it with a value, instead of printing the program's version", async () => {
-  expect(await parse("cat", "--version", "abcd", "-d", "/site/x", "-f", "/a", "host")).toMatchObject({
+  expect(await parse("ls", "--version", "abcd", "-d", "/site/x", "host")).toMatchObject({
     ok: false,
     code: "usage",
   });

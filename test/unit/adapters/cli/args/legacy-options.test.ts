@@ -190,6 +190,7 @@ describe("client options", () => {
         "--dry-run",
         "--canary",
         "--rollback-on-failure",
+        "--test",
         "--retain",
         "--retain-for",
         "--drop-retained",

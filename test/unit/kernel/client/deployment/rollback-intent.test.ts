@@ -133,7 +133,11 @@ test("--to accepts a commit that names one version", () => {
 
 test.each([
   ["a deployment", null, [HEALTHY]],
-  ["a deployment of earlier files", null, [has([A, live("b", 40, { first: B }), C])]],
+  [
+    "a deployment of earlier files",
+    "reverted: b from c, a from b, c to c",
+    [has([A, live("b", 40, { first: B }), C])],
+  ],
   ["a retry", null, [has([A, live("b", 41, { first: B, deployedAt: 20, role: "retry" })])]],
   ["a rejection and a deployment", null, [has([A, { ...C, isTakenBack: true }, live("b", 40)])]],
   ["the switch of a canary", null, [CANARY, HEALTHY]],
