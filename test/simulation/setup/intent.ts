@@ -29,6 +29,8 @@ export type Intent = {
   readonly joinedAt: Map<string, number>;
   /** The time of the line with which each server has last joined. Another branch may have added a later line for it. */
   readonly joinLines: Map<string, number>;
+  /** The commit that each server has last joined from, unless a pending edit or the command line has added it. */
+  readonly joinCommits: Map<string, Commit | null>;
   /** The time of the line that has put each item on the servers. */
   readonly lines: Map<Item, number>;
   /** The items that a run has removed, and that no user has asked for since. */
@@ -153,7 +155,10 @@ export function asksToRemove(intent: Intent, name: string, trial: Trial): boolea
   const { lines, deletions, applied } = trial.checkout.tree;
   const askedAt = Math.max(deletions.get(name) ?? -1, applied.adoptions.get(name) ?? -1);
   const isDeleted = !lines.has(name) && askedAt >= (intent.joinedAt.get(name) ?? 0);
-  return isDeleted || intent.removals.has(name) || deletedItems(intent, trial).includes(name);
+  // A run may apply a commit after a later one has already deleted its line.
+  const isUndone =
+    !lines.has(name) && trial.checkout.head.log.some((each) => each === intent.joinCommits.get(name));
+  return isDeleted || isUndone || intent.removals.has(name) || deletedItems(intent, trial).includes(name);
 }
 
 /** Returns true if a full clone has applied a descendant of the commit that has changed the directory. */
@@ -257,6 +262,8 @@ export function recordRun(intent: Intent, trial: Trial, now: number): readonly I
       if (!isJoin) continue;
       joinedAt.set(each, now);
       intent.joinLines.set(each, lines.get(each)!);
+      const isCommitted = checkout.head.tree.lines.get(each) === (tree.lines.get(each) ?? -1);
+      intent.joinCommits.set(each, isCommitted && !args.includes(`root@${each}`) ? checkout.head : null);
     }
   }
   for (const grant of hasApplied(run) ? grants : [])

@@ -175,6 +175,10 @@ const SCENARIOS: Readonly<Record<string, string>> = {
   "an old commit does not revoke a key that a later import has brought back": `cluster 1
     bob add k3 keys/team.key; bob commit; bob push; ci 0; bob remove k3 keys/team.key; bob commit
     bob push; alice setup --import; alice commit; alice squash; ci 0; bob setup --rotate-key`,
+  "a commit removes the server that a late run of its ancestor has added again": `cluster 1
+    bob list web4; bob setup y; bob commit; alice setup; alice commit; bob revert 2; bob push
+    bob setup --yes; alice squash; alice commit; bob push; alice revert 1; alice push; bob setup --yes
+    ci 0`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

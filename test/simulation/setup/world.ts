@@ -74,6 +74,7 @@ export function createWorld(size: number, options: Pick<World, "hasGit" | "count
     members: new Set(names),
     joinedAt: new Map(),
     joinLines: new Map(),
+    joinCommits: new Map(),
     lines: new Map(lines),
     removals: new Map(),
     cancellations: new Map(),
