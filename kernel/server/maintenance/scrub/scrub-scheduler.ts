@@ -67,6 +67,9 @@ const MS_PER_BLOCK = 4;
  */
 const SMALL_BLOCKS_PER_BLOCK = 10;
 
+/** An unidentified tree confirms nothing, and may fail the probe, so a read that has failed is soon repeated. */
+const UNVERIFIED_RETRY_MS = 30_000;
+
 /** The repair takes seconds, so its problem must last until an operator has seen it. */
 const PRIVATE_FILE_PROBLEM_MS = 24 * 3_600_000;
 
@@ -251,7 +254,9 @@ function markSuspect(node: NodeState, path: VPath, problem: Problem | null): voi
 export function setSuspect(node: NodeState, path: VPath, suspect: Omit<SuspectImage, "at">): void {
   if (suspect.isDamaged && !node.scrub.damaged.get(path)?.isDamaged) rescrubSiblings(node.scrub, path);
   node.scrub.postponed.delete(path); // a suspect is scrubbed from the beginning
-  node.scrub.damaged.set(path, { ...suspect, at: nextSuspectScrubAt(node) });
+  const isUrgent = !suspect.isDamaged && isUnverifiedAt(node, path);
+  const at = Math.min(nextSuspectScrubAt(node), isUrgent ? node.now.mono + UNVERIFIED_RETRY_MS : Infinity);
+  node.scrub.damaged.set(path, { ...suspect, at: at as MonoMs });
   updateDamageProblem(node, path);
 }
 
