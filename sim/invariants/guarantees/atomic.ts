@@ -41,6 +41,14 @@ export function atomic({ model, world, limits }: CheckedRun): Invariant {
       throw new Violation("mixed_tree", `${host} ${path} matches no uploaded image: ${tree.difference}`);
     if (by === "server" && tree.kind !== "image" && version !== null && removing?.image !== version.image)
       throw new Violation("went_back", `${host} ${path} has disappeared`);
+    // An operator who deletes a base directory also deletes the replaced trees in it.
+    if (by !== "server" && tree.kind !== "image")
+      replaced.set(
+        host,
+        replaced
+          .get(host)
+          ?.filter((each) => each.path !== path || isIntact(world.host(host) as Host, each)) ?? [],
+      );
     const subtree = live.get(locationKey(host, path)) ?? null;
     if (by === "server" && tree.kind === "image" && subtree !== null)
       getOrCreate(replaced, host, () => []).push({
