@@ -1,5 +1,5 @@
 /**
- * Reports the changes to files that a deployment discards, such as a flag that somebody has switched off by hand.
+ * Reports the changes to files that a deployment discards, such as a flag that a user has disabled with `put-file`.
  *
  * The timestamp query shows whether the live version is a change, so a deployment over a build sends no further request. The log
  * and the history have not been verified, so they must never decide more than a message.
