@@ -59,11 +59,13 @@ function adviseOnRestoring(
     formatPathCommand(settings, name, where.path, options);
   const [first, id] = [files?.[0], shortId(image)];
   const file = first === undefined ? "/FILE" : textOfPath(first.path);
+  // In a pipe, `put-file` would deploy an empty file if the version is no longer kept.
+  const copy = `${id}.restored`;
   const command =
     first?.wasRemoved === true
       ? run("patch", "--remove", file)
-      : `${run("cat", "--version", id, "-f", file)} | ${run("put-file", "-s", "-", "-f", file)}`;
+      : `${run("cat", "--version", id, "-f", file)} > ${copy} && ${run("put-file", "-s", copy, "-f", file)}`;
   if (files === null)
-    return `\`${run("diff", "--from", id)}\` lists the files that differ; to restore one, run \`${command}\``;
-  return `to restore ${files.length === 1 ? "them" : "the first file"}, run \`${printable(command)}\``;
+    return `\`${run("diff", "--from", id)}\` lists the files that differ; to restore one while that version is kept, run \`${command}\``;
+  return `to restore ${files.length === 1 ? "them" : "the first file"} while that version is kept, run \`${printable(command)}\``;
 }

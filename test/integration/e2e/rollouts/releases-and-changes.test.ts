@@ -39,11 +39,11 @@ function putFlag(text: string, ...more: string[]) {
 const withClient = (command: string) =>
   `ciruela() { CIRUELA_KEY=$(cat ${rig.key.file}) ${process.execPath} ${CLIENT_PROGRAM} "$@"; }; ${command}`;
 
-function runAdvice(stderr: string): void {
+function runAdvice(stderr: string, status = 0): void {
   const [, command = "false"] = /run `(ciruela [^`]+)`/.exec(stderr) ?? [];
   const env = { PATH: process.env["PATH"], HOME: rig.path("home") };
-  const result = spawnSync("sh", ["-c", withClient(command)], { encoding: "utf8", env });
-  expect(result.status, `${command}\n${result.stderr}`).toBe(0);
+  const result = spawnSync("sh", ["-c", withClient(command)], { encoding: "utf8", env, cwd: rig.path(".") });
+  expect(result.status, `${command}\n${result.stderr}`).toBe(status);
 }
 
 beforeEach(async () => {
@@ -86,6 +86,8 @@ test("sync warns if it discards a change, and its remedy restores the file alone
   expect(stderr).toMatch(/has discarded the changes to "flag", last made by .*"Incident"/);
   runAdvice(stderr);
   expect([served(), served("flag")]).toEqual(["next", "off"]);
+  runAdvice(stderr.replace(/--version \w+/, "--version deadbeef"), 66);
+  expect(served("flag")).toBe("off");
 });
 
 test("sync does not warn if the source has the change", async () => {
