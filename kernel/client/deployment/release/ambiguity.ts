@@ -62,7 +62,13 @@ function findEarlierBuild(
   const { history, target } = plan;
   const [lineage, root] = [lineageOf(history.responding), current?.origin?.root?.id ?? releaseIdOf(target)];
   const suspects = findSuspectImages(history, { lineage, builds: new Set([root]) });
-  const earlier = suspects.has(target.image) ? chooseTargetAvoiding(history, suspects) : null;
+  // A build that came between two deployments of the live one has been reverted.
+  const own = history.versions.filter(({ image }) => suspects.has(image));
+  const since = Math.min(...own.map((each) => (each.first ?? each).timestamp));
+  const reverted = history.versions.filter(({ timestamp }) => timestamp > since).map(({ image }) => image);
+  const earlier = suspects.has(target.image)
+    ? chooseTargetAvoiding(history, new Set([...suspects, ...reverted]))
+    : null;
   if (earlier === null || earlier === current) return null;
   const choices = [target, earlier].map((result) => ({
     result,

@@ -76,6 +76,14 @@ test("a plain rollback warns before it restores a build that a deployment has re
   expect(served()).toBe("faulty");
 });
 
+test("a plain rollback of a change does not advise a reverted build", async () => {
+  await sync("faulty");
+  await sync("good");
+  await putFlag("off");
+  const { status, stderr } = await run("rollback");
+  expect([status, stderr]).toEqual([0, expect.not.stringContaining("to go back to")]);
+});
+
 test("sync warns if it discards a change, and its remedy restores the file alone", async () => {
   await putFlag("off", "--message", "Incident");
   expect((await sync("next", "--dry-run")).stderr).toMatch(
