@@ -50,7 +50,7 @@ export function summariseCommand(run: CommandOutcome): readonly string[] {
   const { status, isInterrupted, contextOf } = run;
   const errors = mergeErrors(run);
   const hasConflict = hasConflictError(run.errors);
-  const succeeded = run.uploads.filter(({ finished }) => finished?.ok === true);
+  const succeeded = run.uploads.filter(({ finished, isUndone }) => finished?.ok === true && !isUndone);
   const unsuccessful = run.uploads.filter(({ finished }) => finished?.ok !== true);
   // If the command succeeded, do not report failed uploads: they were earlier attempts that `--redo` retried
   // successfully.

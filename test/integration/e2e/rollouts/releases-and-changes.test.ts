@@ -111,6 +111,7 @@ test.each(["--concise", "--canary=1"])("a failed test undoes its own build, with
     option,
   );
   expect([status, served()]).toEqual([3, "good"]);
+  expect(stderr).not.toMatch(/^Deployed/m);
   expect(stderr).toMatch(/the test exited with status 22; \S+ was rolled back to \w+ \(commit 676f6f6\)\n$/);
 });
 
