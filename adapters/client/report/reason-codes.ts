@@ -411,7 +411,7 @@ export const COMMAND_REASONS = {
     "see the output of the test; the warning `not_rolled_back` explains a build that stays live",
   ],
   test_unfinished: [
-    "the command of `--test` could not start, or the deadline or a signal has ended it, so the build stays live",
+    "the shell for `--test` could not start, or the deadline or a signal has ended it, so the build stays live",
     "test the build yourself, and if it is faulty, run the `rollback --from` in the warning",
   ],
   unverified_base: [
