@@ -227,6 +227,16 @@ function uploadToJson(upload: UploadStatus): NestedJsonFields<"upload"> {
 function outcomeToJson(upload: UploadStatus): Partial<NestedJsonFields<"upload">> {
   const outcome = deriveOutcome(upload);
   const live = outcome.live.map(({ server, image }) => ({ ...serverNameToJson(server), image }));
+  const { restored, isUndone, finished } = upload;
+  // The servers had confirmed the upload before its test failed.
+  if (finished?.ok === true && isUndone && restored !== undefined)
+    return {
+      state: "cancelled",
+      cause: "the test has failed",
+      may_go_live: false,
+      live: live.map((each) => ({ ...each, image: restored })),
+      summary: `The deployment to ${upload.path} was rolled back, because its test has failed.`,
+    };
   const summary = describeOutcome(upload, upload.path, outcome);
   const cause = upload.finished?.ok === true ? null : describeCause(upload, outcome);
   return { state: outcome.state, cause, may_go_live: outcome.mayGoLive, live, summary };

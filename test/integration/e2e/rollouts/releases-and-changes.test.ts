@@ -4,7 +4,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "../../../support/ensure-built.ts";
-import { ClusterRig, writeFileTree } from "../../../support/rig/cluster-rig.ts";
+import { ClusterRig, parseJsonRows, writeFileTree } from "../../../support/rig/cluster-rig.ts";
 import { CLIENT_PROGRAM } from "../../../support/rig/server-config.ts";
 
 let rig: ClusterRig;
@@ -113,6 +113,12 @@ test.each(["--concise", "--canary=1"])("a failed test undoes its own build, with
   expect([status, served()]).toEqual([3, "good"]);
   expect(stderr).not.toMatch(/^Deployed/m);
   expect(stderr).toMatch(/the test exited with status 22; \S+ was rolled back to \w+ \(commit 676f6f6\)\n$/);
+});
+
+test("the JSON result of a failed test names the restored version as live", async () => {
+  const rows = parseJsonRows((await tested("next", "false", "--json")).stdout);
+  const { image } = rows.find(({ type }) => type === "rolled_back") ?? {};
+  expect(rows.at(-1)).toMatchObject({ ok: false, uploads: [{ state: "cancelled", live: [{ image }] }] });
 });
 
 test("the test gets neither the key nor stdout", async () => {
