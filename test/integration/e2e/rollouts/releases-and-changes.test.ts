@@ -116,7 +116,7 @@ test.each(["--concise", "--canary=1"])("a failed test undoes its own build, with
 });
 
 test("the JSON result of a failed test names the restored version as live", async () => {
-  const rows = parseJsonRows((await tested("next", "false", "--json")).stdout);
+  const rows = parseJsonRows(await tested("next", "false", "--json"));
   const { image } = rows.find(({ type }) => type === "rolled_back") ?? {};
   expect(rows.at(-1)).toMatchObject({ ok: false, uploads: [{ state: "cancelled", live: [{ image }] }] });
 });
