@@ -179,6 +179,9 @@ const SCENARIOS: Readonly<Record<string, string>> = {
     bob list web4; bob setup y; bob commit; alice setup; alice commit; bob revert 2; bob push
     bob setup --yes; alice squash; alice commit; bob push; alice revert 1; alice push; bob setup --yes
     ci 0`,
+  "an interrupted join does not bring back a server that has been removed since": `cluster 2
+    alice list web4; alice setup root@web4 kill=5:20120; bob delist web1; bob commit; bob push; ci 0
+    alice commit; alice push; ci 0`,
   ...Object.fromEntries(
     ["merge; ci 0", "merge ours; ci 0", "merge ours; ci 0 shallow", "squash; ci 0"].map((ending) => [
       `a branch that has adopted a server does not undo its removal: ${ending}`,

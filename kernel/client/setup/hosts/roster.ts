@@ -87,7 +87,8 @@ export function takeRoster(
     (name) =>
       !returning.includes(name) &&
       (delisted.includes(name) ||
-        (revoked.includes(peerGrantOf(name)) && !newest.some(({ state }) => state.peers.includes(name)))),
+        (revoked.includes(peerGrantOf(name)) &&
+          !newest.some(({ state }) => state.pending !== "join" && state.peers.includes(name)))),
   );
   const hosts = [
     ...unreachable.map((each) => ({ ...each, machine: null })),
