@@ -59,7 +59,7 @@ const RESTORE_OBSTACLES: Readonly<Record<RestoreObstacle, string>> = {
 
 export function printNotice(
   context: PlaceContext,
-  notice: Exclude<DeploymentNotice, { kind: "steps_ended" }>,
+  notice: Exclude<DeploymentNotice, { kind: "steps_ended" | "failure_judged" }>,
 ): void {
   const { command, reporter, where } = context;
   const [{ path }, name] = [where, printable(where.path)];

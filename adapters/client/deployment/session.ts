@@ -37,6 +37,7 @@ import { inheritRecord } from "./deployment-record.ts";
 import { printNotice, reportSigner } from "./notices.ts";
 import { describeFileLoss } from "./refusals.ts";
 import { type StepReporter, createStepReporter } from "./retain-reports.ts";
+import { SupersededReports } from "./superseded-reports.ts";
 import { indexObserverOf, observeBuilds } from "../update/observe-builds.ts";
 import { uploadKeyOf } from "../report/upload-state.ts";
 import { printable, shortId } from "../report/text-formatting.ts";
@@ -62,6 +63,7 @@ export class DeploymentSession {
   /** By source, the exclusions of its scan, including its ignore files. */
   readonly #rules = new Map<string | null, ExclusionRules>();
   readonly #undone: UndoneDeployment[] = [];
+  readonly #superseded: SupersededReports;
   #opened: VersionReader | null = null;
   /** Wraps the storage port, so that a scan applies the exclusions, and uploads can read a stored version. */
   readonly storage: (disk: Storage) => Storage;
@@ -73,6 +75,7 @@ export class DeploymentSession {
     wrap = (disk: Storage): Storage => disk,
   ) {
     [this.#command, this.#keys, this.#reporter] = [command, keys, reporter];
+    this.#superseded = new SupersededReports(reporter);
     const origin = command.intent === "promote" ? command.origin : null;
     this.#origin = origin && {
       path: origin.path,
@@ -106,9 +109,10 @@ export class DeploymentSession {
       mustBeSigned: command.trustedKeys !== null,
     };
     const host = this.#createHost();
-    return runUpdateRoutine(routineOf(request, host), this.#commonPerformers()).finally(() =>
-      this.#opened?.close(),
-    );
+    return runUpdateRoutine(routineOf(request, host), this.#commonPerformers()).finally(() => {
+      this.#superseded.releaseAll();
+      return this.#opened?.close();
+    });
   }
 
   async contextOf(place: Place): Promise<PlaceSession> {
@@ -150,7 +154,8 @@ export class DeploymentSession {
 
   #report(report: UploaderReport, isComposed: boolean): void {
     const { intent } = this.#command;
-    if (intent === "deploy" || intent === "promote") return this.#reporter.report(report);
+    if (intent === "deploy" || intent === "promote")
+      return (isComposed ? this.#reporter : this.#superseded).report(report);
     const facts = { isSignedAgain: true, isRollback: intent !== "retry" } as const;
     if (report.type !== "scanned" || !isComposed)
       this.#reporter.report(report.type === "finished" ? { ...report, ...facts } : report);
@@ -230,6 +235,8 @@ export class DeploymentSession {
         const context = this.#sessionAt(place);
         if (notice.kind === "undo_ended") this.#undone.push({ context, result: notice.result });
         if (notice.kind === "steps_ended") reportSteps(context, notice);
+        else if (notice.kind === "failure_judged")
+          this.#superseded.release(uploadKeyOf(context.where), notice.continuation);
         else printNotice(context, notice);
       },
       identify: (place, signings) =>

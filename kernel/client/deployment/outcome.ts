@@ -208,11 +208,16 @@ export type ReplacementNotice =
   | ({ readonly kind: "changes_discarded" } & DiscardedChanges)
   | { readonly kind: "files_removed"; readonly count: number };
 
+/** A later version that contains the build of a superseded upload, and the servers on which that build has passed. */
+export type Continuation = { readonly image: ImageId; readonly holders: readonly SurveyedServer[] };
+
 export type DeploymentNotice =
   | RetainNotice
   | ExpiryWarning
   | ReplacementNotice
   | { readonly kind: "guard"; readonly finding: Finding }
+  /** An upload has reported a failure. It has succeeded after all if there is a continuation. */
+  | { readonly kind: "failure_judged"; readonly continuation: Continuation | null }
   | { readonly kind: "observed"; readonly servers: readonly SurveyedServer[] }
   | { readonly kind: "untrusted"; readonly version: SignedImage; readonly isFallback: boolean }
   | { readonly kind: "rollout"; readonly rollout: RolloutPlan; readonly view: PathView }

@@ -4,6 +4,7 @@ import { mergeReleaseHistories } from "../survey/release-history.ts";
 import { type UpdateRoutine, remainingTime, runTask, type UploadsResult } from "../update/routine.ts";
 import type { UploadJob, ClusterJob } from "../upload/state.ts";
 import { finalisationJobsOf, finaliseRollout } from "./finalise-canary.ts";
+import { judgeFailedUploads } from "./continued-build.ts";
 import { atPlaces } from "./observe.ts";
 import type { UploadsOutcome, Place, RetainResult, PathView } from "./outcome.ts";
 import type { DeploymentRequest, DeploymentRun } from "./request.ts";
@@ -18,7 +19,10 @@ export function* uploadJobs(
   view?: PathView,
 ): UpdateRoutine<UploadsOutcome> {
   const deadlineMs = Math.min(run.request.deadlineMs, yield* remainingTime(run.deadline));
-  const result = yield* runTask("uploads", { jobs, clusters, deadlineMs });
+  const uploaded = yield* runTask("uploads", { jobs, clusters, deadlineMs });
+  const { intent } = run.request;
+  const result =
+    intent === "deploy" || intent === "promote" ? yield* judgeFailedUploads(run, uploaded) : uploaded;
   const live = mergeReleaseHistories(view?.responding ?? []).versions.find(({ isPresent }) => isPresent);
   for (const {
     job,

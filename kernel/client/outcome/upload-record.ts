@@ -4,8 +4,9 @@ import type { HookReport } from "../../core/model/hook-report.ts";
 import type { Address, ImageId, VPath } from "../../core/model/ids.ts";
 import type { SurveyedServer } from "../survey/state.ts";
 import { isConflict } from "../upload/replace-outcome.ts";
+import { isSameServer } from "./server-identity.ts";
 import { buildIdOfTree } from "../deployment/build-ids.ts";
-import type { DeploymentNotice } from "../deployment/outcome.ts";
+import type { Continuation, DeploymentNotice } from "../deployment/outcome.ts";
 
 type ReportOf<Type extends UploaderReport["type"]> = Extract<UploaderReport, { readonly type: Type }>;
 
@@ -162,6 +163,26 @@ export function recordSteps(
   { ended, build }: Extract<DeploymentNotice, { kind: "steps_ended" }>,
 ): void {
   if (ended.kind === "uploaded" && ended.step === "interim") upload.assetsOf = buildIdOfTree(build);
+}
+
+/** Returns the final report of a superseded upload whose build has stayed live. */
+export function asContinuedReport(
+  report: ReportOf<"finished">,
+  { holders }: Continuation,
+): ReportOf<"finished"> {
+  const names = holders.map(({ hostname, address }) => hostname ?? address);
+  return {
+    ...report,
+    ok: true,
+    why: "received",
+    servers: names,
+    received: names,
+    waitingFor: [],
+    unconfirmed: [],
+    unmet: [],
+    holders: holders.map(({ machine, address, hostname }) => ({ machine, address, hostname })),
+    missing: (report.missing ?? []).filter((each) => !holders.some((holder) => isSameServer(holder, each))),
+  };
 }
 
 export function holderCount({ holders, received }: UploadRecord): number {

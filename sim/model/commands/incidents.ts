@@ -3,6 +3,7 @@
  *
  * - An automatic undo returns to the last build that succeeded, even if its hook fails now.
  * - A build that is reported as not live or rolled back is gone. A later healthy build wins, and a later change to files stays.
+ * - A healthy job succeeds, even if a change to its files overlaps its hook.
  * - A command acts only on the build that it names.
  * - No number of changes to files prevents the return to one of the last `keep-versions` builds.
  *
@@ -93,7 +94,7 @@ export class IncidentRunner<Wait> {
   *#runSmokeTest({ options, variant }: CommandOperation, build: number, good: string): Waiting<Wait, void> {
     const job = this.#syncOf(build, [...options, "undo"]);
     const faulty = describeFiles(buildOf(build));
-    if (variant !== "displaced") this.#failHook("after", build);
+    if (variant !== "displaced" && variant !== "continued") this.#failHook("after", build);
     const client = yield* this.#context.start({ ...job, missesDeadline: variant === "late" }, "after");
     if (variant === "abandoned") {
       client.signal("kill");
@@ -108,6 +109,7 @@ export class IncidentRunner<Wait> {
       this.#expectTrueReport(result, build);
       yield* this.#runAgain(job, good);
     } else if (variant === "patched") yield* this.#overlapWithChange(client, build);
+    else if (variant === "continued") yield* this.#continueWithChange(client, build);
     else if (variant === "displaced") yield* this.#displace(client, job.options, build, good);
     else yield* this.#overlapWithJob(client, { variant, options: job.options }, SECOND_BUILDS + build, good);
   }
@@ -159,6 +161,13 @@ export class IncidentRunner<Wait> {
     if (change.status === 0 || !this.#driver.needsApproval) this.#expectData(build);
     this.#expectTrueReport(result, build);
     yield* this.#followAdvice(result, build);
+  }
+
+  *#continueWithChange(client: RunningCommand<Wait>, build: number): Waiting<Wait, void> {
+    this.#expectStatus("the change", yield* this.#writeData(build), 0);
+    this.#expectStatus("the healthy job", yield* client.exit(), 0);
+    this.#good = `${describeFiles(buildOf(build))} with data ${build}`;
+    yield* this.#expectServed("after the change", this.#good);
   }
 
   *#overlapWithJob(

@@ -31,7 +31,8 @@ const OPTIONS = ["retain", "exclude", "canary", "expires"] as const;
  * - `outage`: the `after` hook fails for every version, while a job with `--rollback-on-failure` runs twice.
  * - `smoke`: the `after` hook of such a job is about to fail. Meanwhile, a second job deploys a healthy, `rejected` or `unhealthy`
  *   build, or the files are `patched`. Or the job is `late` for its deadline or `killed`, and runs again, unless it is `abandoned`.
- *   If the build is `displaced`, its hook passes, but may have tested the unhealthy build of a second job instead.
+ *   If the build is `displaced`, its hook passes, but may have tested the unhealthy build of a second job instead. If it
+ *   is `continued`, its hook passes while the files are patched.
  * - `recall`: `rollback --from` runs between the steps of a job with `retain`, or `early`, during the first. It names the commit
  *   or `id`, in full or `short`, of the coming build, or of the `live`, a `replaced` or an `unknown` one. With `patched`, it names a
  *   live build whose files were changed, and no job is running. `retain` applies to the earlier builds.
@@ -45,7 +46,7 @@ const INCIDENTS = {
   outage: { options: ["retain", "canary"], variants: [] },
   smoke: {
     options: ["retain"],
-    variants: ["rejected", "unhealthy", "patched", "late", "killed", "abandoned", "displaced"],
+    variants: ["rejected", "unhealthy", "patched", "late", "killed", "abandoned", "displaced", "continued"],
   },
   recall: {
     options: ["retain", "id", "short", "early"],
@@ -116,6 +117,7 @@ export const BASIC_INCIDENTS = [
   "smoke+retain+rejected",
   "smoke+unhealthy",
   "smoke+patched",
+  "smoke+continued",
   "smoke+late",
   "smoke+retain+killed",
   "smoke+abandoned",

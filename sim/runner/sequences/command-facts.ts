@@ -87,6 +87,13 @@ export class CommandFacts {
 
   notify(notice: DeploymentNotice): void {
     const { host, path, faulty: build, isPlainRollback } = this.#command;
+    if (notice.kind === "failure_judged") {
+      // The undo starts only now, if at all.
+      this.#undo = null;
+      this.#setUndoing(false);
+      if (notice.continuation === null && this.#hasDeployed && this.#command.undoable !== null)
+        this.beginUndo();
+    }
     if (notice.kind === "undo_ended") this.#endUndo(notice.result);
     if (notice.kind !== "releasing") return;
     const { from, target } = notice.plan;

@@ -7,6 +7,7 @@ import { deriveBuildOutcome } from "../../../kernel/client/outcome/derive-outcom
 import { isSameServer } from "../../../kernel/client/outcome/server-identity.ts";
 import { surveyFailures } from "../../../kernel/client/outcome/survey-failures.ts";
 import {
+  asContinuedReport,
   createUploadRecord,
   recordReport,
   recordSteps,
@@ -32,6 +33,8 @@ export class CommandReports {
   }
 
   notify(notice: DeploymentNotice): void {
+    if (notice.kind === "failure_judged" && notice.continuation !== null && this.#upload?.finished)
+      this.report(asContinuedReport(this.#upload.finished, notice.continuation));
     if (notice.kind !== "steps_ended") return;
     if (notice.ended.kind !== "uploaded") this.#undeployed = buildIdOfTree(notice.build);
     else if (this.#upload !== null) recordSteps(this.#upload, notice);

@@ -196,7 +196,8 @@ export function startCommand(
           reports.notify(notice);
           facts.notify(notice);
           const isMinor = notice.kind === "ambiguous_rollback" && isMinorAmbiguity(notice.ambiguity);
-          if (!isMinor) result.warnings.push(WARNING_CODES[notice.kind] ?? notice.kind);
+          if (!isMinor && notice.kind !== "failure_judged")
+            result.warnings.push(WARNING_CODES[notice.kind] ?? notice.kind);
           if (notice.kind === "steps_ended") result.output += ` ${notice.ended.kind}`;
           if (notice.kind === "undo_ended") recordUndo(result, notice.result);
         },

@@ -94,6 +94,10 @@ export function formatDeployedThenReplaced(path: string, winner: string): string
   return `note: ${printable(path)}: the change was deployed, and another deployment has been made on top of it: the servers now have ${winner}`;
 }
 
+export function formatContinuedBuild(path: string, successor: string): string {
+  return `note: ${printable(path)}: a later change was made to this build, which is live as part of ${successor}`;
+}
+
 /** Formats the error for a change that lost the race against another client's change. */
 export function formatSuperseded(path: string, winner: string): string {
   return `${printable(path)}: superseded: another change was deployed first, and the servers now have ${winner}`;

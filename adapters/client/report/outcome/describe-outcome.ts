@@ -24,7 +24,7 @@ export function describeOutcome(
   const id = shortId(outcome.image);
   if (state === "skipped") return `Skipped ${id}: ${path} already has another version.`;
   if (state === "deployed")
-    return `Deployed ${id} to ${path}${holderCount(upload) > 0 ? ` on ${coverageOf(upload)}` : ", and a later version has replaced it"}.`;
+    return `Deployed ${id} to ${path}${holderCount(upload) > 0 ? ` on ${coverageOf(upload)}` : ", and a later version has followed it"}.`;
   const names = serverNamesOf(upload);
   const where =
     serving.length === 0
