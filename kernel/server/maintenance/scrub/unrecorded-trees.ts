@@ -88,6 +88,7 @@ function applyExamination(
   examination.dueAt = nextRetryAt(examination.tries++, node.now);
   // The next attempt usually overcomes an error, or applies a deletion that had to wait for the log.
   if (examination.tries === 1 && (!result.ok || examination.hasNewDeletion)) return;
+  if (result.ok && mayPeerReplace(node, path)) return;
   const place = `${root}${path.slice(keyOf(path).length + 1)}`;
   const problem = result.ok
     ? problemOf("tree_unrecorded", { place, command: `ciruela delete -d ${quoteShellArgument(path)}` })
@@ -97,6 +98,17 @@ function applyExamination(
     node.problems.list.get(`download ${path}`)?.fields.error === "already_exists" ||
     (!result.ok && [path, parentOf(path)].some((each) => isUnreadAt(node, each)));
   setProblem(node, `state of ${path}`, isReported ? null : problem);
+}
+
+/** The remedy of an unrecorded tree deletes its path on every server, so it must not be given for a path that is live elsewhere. */
+function mayPeerReplace({ catalog, admission, antiEntropy }: NodeState, path: VPath): boolean {
+  const [{ isDone, awaited }, base] = [antiEntropy.catchUp, parentOf(path) ?? path];
+  return (
+    getEntry(catalog, path).pending !== null ||
+    [...admission.uploads.values()].some((each) => each.path === path) ||
+    (!isDone && (awaited === null || awaited.has(path) || awaited.has(base))) ||
+    [...antiEntropy.inFlight.values()].some((each) => each.base === base && each.undecided !== 0)
+  );
 }
 
 /** Returns true if a deletion that has arrived may still have a tree to set aside. */
