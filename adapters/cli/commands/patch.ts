@@ -59,6 +59,7 @@ import { parseDestination } from "../../client/input/paths.ts";
 import { printDifferences } from "../output/entry-changes.ts";
 import { replaceExitStatusOf, failWithReason } from "../output/failures.ts";
 import { applyPatch, formatEdit, type PatchPlan, type PatchStep } from "../../client/patch/apply-patch.ts";
+import { warnAboutNamedFiles } from "../../client/local/rewritten-warnings.ts";
 
 const PRIVATE_NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 
@@ -151,6 +152,7 @@ async function patch(
   const filterTree = createTreeFilters(command, reporter);
   const first = await expandPatch(changes, undefined, filterTree);
   if (!first.ok) return failWithReason(reporter, "source", first.detail);
+  warnAboutNamedFiles(reporter, first.value.named, command.dryRun);
   const run: PatchRun = { filterTree, command, reporter, changes, expanded: first.value, scans: 1 };
   const changeAt = (edit: number): PatchChange | undefined => changes[run.expanded.changeOf[edit] ?? 0];
   const intent = first.value.hasDirectory ? "put_tree" : "change";

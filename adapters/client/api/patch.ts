@@ -11,7 +11,8 @@ import type * as api from "./declarations.d.ts";
 import { previewOf, unchanged } from "./dry-runs.ts";
 import { CiruelaError } from "./error.ts";
 import { openSnapshot } from "./snapshot.ts";
-import { stageFiles } from "./staged-files.ts";
+import { namedFilesOf, stageFiles } from "./staged-files.ts";
+import { warnAboutNamedFiles } from "../local/rewritten-warnings.ts";
 
 export async function patchFiles(
   call: Call,
@@ -55,10 +56,11 @@ export async function patchFiles(
     describeEdit: (edit) => formatEdit(edits[edit] as ContentEdit),
     async stage({ puts }, directory) {
       call.stagedDirectory = directory;
-      stageFiles(
-        directory,
-        puts.map((put) => [put.path, encodeContent(edits[put.edit]?.content), put.executable]),
+      const files = puts.map(
+        (put) => [put.path, encodeContent(edits[put.edit]?.content), put.executable] as const,
       );
+      if (attempts === 1) warnAboutNamedFiles(call.reporter, namedFilesOf(files), dryRun);
+      stageFiles(directory, files);
       return okResult(null);
     },
   });

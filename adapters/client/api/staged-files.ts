@@ -8,6 +8,7 @@ import { createTemporaryDirectory, runWithCleanup } from "../local/temporary-dir
 import { textOfPath } from "../report/text-formatting.ts";
 import { describeStagingError } from "../update/change-file.ts";
 import { CiruelaError, unwrap } from "./error.ts";
+import type { NamedFile } from "../local/rewritten-warnings.ts";
 
 type StagedFile = readonly [file: ByteString, bytes: Buffer, isExecutable?: boolean];
 
@@ -22,6 +23,10 @@ export function withStagedFiles<Value>(
     return use(directory);
   };
   return runWithCleanup(run, () => removeQuietly(directory));
+}
+
+export function namedFilesOf(files: Iterable<StagedFile>): readonly NamedFile[] {
+  return Array.from(files, ([path, content]) => ({ path, size: content.length, content }));
 }
 
 export function stageFiles(directory: string, files: Iterable<StagedFile>): void {

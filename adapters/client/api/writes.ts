@@ -24,8 +24,9 @@ import { CiruelaError, unwrap } from "./error.ts";
 import { decodeContent, patternsArgument, usageError, encodeContent } from "./arguments.ts";
 import { createAssetMatcher } from "../../../kernel/client/deployment/retain/retain-plan.ts";
 import { previewOf, previewPlan, previewSource, unchanged } from "./dry-runs.ts";
-import { withStagedFiles } from "./staged-files.ts";
+import { namedFilesOf, withStagedFiles } from "./staged-files.ts";
 import type * as api from "./declarations.d.ts";
+import { warnAboutNamedFiles } from "../local/rewritten-warnings.ts";
 
 export async function deploySource(
   call: Call,
@@ -65,6 +66,7 @@ export async function deploySource(
     const command = { ...settings, intent: "deploy", uploads: [job] } as const;
     return options.dryRun === true ? previewSource(call, command, job) : runCommand(call, path, command);
   };
+  if (isStaged) warnAboutNamedFiles(call.reporter, namedFilesOf(content), options.dryRun);
   return isStaged ? withStagedFiles(content, upload) : upload(content);
 }
 

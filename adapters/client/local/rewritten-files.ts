@@ -63,8 +63,15 @@ export function tableOfEntries(entries: readonly SourceEntry[]): EntryTable {
   };
 }
 
+/** Returns the local file or the bytes of an entry. */
+type ContentLookup = (path: ByteString) => string | Uint8Array;
+
 /** A file that a negated pattern names is intended, and is not returned. For bytecode, it may also name the directory. */
-export function findRewrittenFiles(source: string, table: EntryTable, rules: ExclusionRules): RewrittenFiles {
+export function findRewrittenFiles(
+  source: string | ContentLookup,
+  table: EntryTable,
+  rules: ExclusionRules,
+): RewrittenFiles {
   const [compiled, likely, possible]: [number[], number[], number[]] = [[], [], []];
   for (let at = 0; at < table.count; at++) {
     const size = table.sizeAt(at);
@@ -92,8 +99,10 @@ function sample(entries: readonly number[]): readonly number[] {
   return entries.filter((_, nth) => nth % stride === 0);
 }
 
-function readHeader(source: string, path: ByteString): string {
-  const file = Buffer.concat([Buffer.from(source), bytesOf(path)]);
+function readHeader(source: string | ContentLookup, path: ByteString): string {
+  const content = typeof source === "string" ? source : source(path);
+  if (typeof content !== "string") return Buffer.from(content.subarray(0, HEADER_BYTES)).toString("latin1");
+  const file = typeof source === "string" ? Buffer.concat([Buffer.from(source), bytesOf(path)]) : content;
   const flags = constants.O_RDONLY | constants.O_NONBLOCK;
   // The scan reports an unreadable file.
   return tryOr("", () => readHead(file, HEADER_BYTES, flags).toString("latin1"));

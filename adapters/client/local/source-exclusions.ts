@@ -23,7 +23,7 @@ import type { Storage } from "../../runtime/ports.ts";
 import { findPatternMistake, type PatternMistake } from "../input/exclude-pattern.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { type Reporter, printWarning } from "../report/reporter.ts";
-import { printable, quoted, shellQuote, textOfPath } from "../report/text-formatting.ts";
+import { printable, quoted, textOfPath } from "../report/text-formatting.ts";
 import { CLUSTERS_DIRECTORY_NAME, PROJECT_FILE_NAME } from "../project/target.ts";
 import type { UploadSettings } from "../settings.ts";
 import type { WARNING_REASONS } from "../report/warning-codes.ts";
@@ -37,6 +37,7 @@ import {
   suspectEntriesOf,
 } from "./sensitive-files.ts";
 import { listedEntryOf, listingOf, type SourceListing } from "./source-listing.ts";
+import { describeRewrittenFiles } from "./rewritten-warnings.ts";
 
 export type ExclusionOptions = Pick<UploadSettings, "project" | "copyOutsideLinks"> & {
   readonly exclude: readonly string[];
@@ -205,17 +206,9 @@ export function createExclusionReporter(
         `${verb} symbolic links without their targets: ${names}; ${fix}, or add the pattern !NAME if the servers have its target`,
       );
     }
-    const { bytecode, databases } = findRewrittenFiles(source, report.table, rules);
-    if (bytecode[0] !== undefined)
-      warn(
-        "python_bytecode",
-        `${verb} Python bytecode that depends on file times, such as ${quoted(localPath(bytecode[0]))}; the servers have other times, so Python ignores it, or overwrites it and damages the version; delete every __pycache__ and run \`python3 -m compileall -f --invalidation-mode checked-hash ${shellQuote(source)}\`, or exclude __pycache__`,
-      );
-    if (databases.length > 0)
-      warn(
-        "sqlite_wal",
-        `${verb} a SQLite database in WAL mode: ${summariseNames(databases, (path) => quoted(localPath(path)))}; its readers must create files beside it, which fails or damages the version; run \`sqlite3 FILE 'PRAGMA journal_mode=DELETE'\`, or add the pattern !NAME if they open it with immutable=1`,
-      );
+    const rewritten = findRewrittenFiles(source, report.table, rules);
+    for (const { reason, message } of describeRewrittenFiles(rewritten, localPath, source, dryRun))
+      warn(reason, message);
     const unused =
       project === undefined && existsSync(PROJECT_FILE_NAME)
         ? ` (the exclusions in ${PROJECT_FILE_NAME} apply only if you use --target instead of a host)`

@@ -57,6 +57,7 @@ import type { UploadSettings, Prompt } from "../settings.ts";
 import { formatDeployedThenReplaced, formatSuperseded } from "../report/notices/upload-messages.ts";
 import { formatReadError } from "../read/read-errors.ts";
 import type { ClientErrorCode } from "../report/reason-codes.ts";
+import { warnAboutNamedFiles } from "../local/rewritten-warnings.ts";
 
 const READ_TIMEOUT_MS = 30_000;
 
@@ -261,10 +262,12 @@ async function stageChange(
   const prepared = refusal ?? (await context.prepare(context, previous?.base ?? null, base));
   if (prepared !== null && "kind" in prepared) return { kind: "exit", exit: prepared };
   const baseText = { text, runs: [{ before: 0, after: 0, count: index.entryCount }] };
-  if (
-    file !== null &&
-    isSmallChange(base, context.command.file, prepared?.length ?? sizeOfRegularFile(context.staged))
-  ) {
+  const size = prepared?.length ?? sizeOfRegularFile(context.staged);
+  if (previous === null)
+    warnAboutNamedFiles(context.reporter, [
+      { path: context.command.file, size, content: prepared ?? context.staged },
+    ]);
+  if (file !== null && isSmallChange(base, context.command.file, size)) {
     const bytes = new Uint8Array(prepared ?? readFileSync(context.staged));
     const content = { file: context.command.file, bytes, executable: file.executable };
     return { kind: "ready", source: { source: inMemory, base: index, baseText, content } };

@@ -1,5 +1,5 @@
 /**
- * Finds secrets among the files that a mount's commit adds, renames or rewrites, as after `cp -r` of a working copy.
+ * Finds secrets, and files that their readers rewrite, among the files that a mount's commit adds, renames or rewrites, as after `cp -r` of a working copy.
  * Files that the mounted version already has are public, and a warning about them would accompany every commit.
  */
 import type { ByteString } from "../../../kernel/core/base/text.ts";
@@ -12,6 +12,7 @@ import type { Warning } from "../../client/report/reporter.ts";
 import { quoted, textOfPath } from "../../client/report/text-formatting.ts";
 import type { ChangedTree } from "./changed-tree.ts";
 import type { Draft } from "./draft.ts";
+import { describeNamedFiles } from "../../client/local/rewritten-warnings.ts";
 
 const NO_RULES = { files: [], overrides: [] };
 
@@ -34,9 +35,15 @@ export function findSensitiveChanges(
     if (entry.local !== null) dataFiles.set(entry.path, entry.local.file);
   }
   const found = findSensitiveEntries((file) => dataFiles.get(file) ?? null, suspects.values(), NO_RULES);
-  return Array.from(found, ([{ description }, files]) => {
+  const local = [...dataFiles].map(([file, content]) => ({
+    path: file,
+    size: suspects.get(file)?.size ?? 0,
+    content,
+  }));
+  const secrets = Array.from(found, ([{ description }, files]): Warning => {
     const names = summariseNames(files, (file) => quoted(directory.replace(/\/+$/, "") + textOfPath(file)));
     const message = `publishing ${description}: ${names}; if this is not intended, remove them and commit again, or use \`ciruela patch --remove\``;
     return { reason: "sensitive_file", message, path };
   });
+  return [...secrets, ...describeNamedFiles(local).map((warning) => ({ ...warning, path }))];
 }

@@ -24,6 +24,7 @@ import { isWriteError, formatTemporaryFileError } from "../../../client/local/te
 import { quoted, textOfPath } from "../../../client/report/text-formatting.ts";
 import { setExecutable } from "../../../disk/portable/file-modes.ts";
 import { createPathStager, UnstageablePath } from "../../../client/local/staged-paths.ts";
+import type { NamedFile } from "../../../client/local/rewritten-warnings.ts";
 
 const SLASH = Buffer.from("/");
 
@@ -53,6 +54,8 @@ export type ExpandedPatch = {
   readonly pipes: ReadonlyMap<number, Uint8Array>;
   /** An entry that was removed while its directory was being read, if any. */
   readonly vanished: Buffer | null;
+  /** The files and pipes that the changes name themselves, which no tree filter has seen. */
+  readonly named: readonly NamedFile[];
   /** True if a change puts a local directory. */
   readonly hasDirectory: boolean;
 };
@@ -62,6 +65,7 @@ type ExpansionState = {
   readonly edits: TreeEdit[];
   readonly locals: Map<number, LocalSource>;
   readonly skipped: string[];
+  readonly named: NamedFile[];
   readonly closed: string[];
   readonly entries: Map<number, LocalEntry>;
   readonly pipes: Map<number, Uint8Array>;
@@ -81,6 +85,7 @@ export async function expandPatch(
 ): Promise<Result<ExpandedPatch, "source">> {
   const expansion: ExpansionState = {
     filterTree,
+    named: [],
     edits: [],
     locals: new Map(),
     skipped: [],
@@ -122,7 +127,10 @@ async function expandNamedPath(
 ): Promise<void> {
   const { edits, locals, pipes } = expansion;
   const entry = pipes.has(change) ? null : observeLocalEntry(file, true);
-  if (entry?.stats.isFile() === true) return expandEntry(entry, path, expansion, null);
+  if (entry?.stats.isFile() === true) {
+    expansion.named.push({ path, size: Number(entry.stats.size), content: file.toString() });
+    return expandEntry(entry, path, expansion, null);
+  }
   if (entry?.stats.isDirectory() === true) {
     const filter = expansion.filterTree?.(file, path) ?? null;
     expandEntry(entry, path, expansion, filter, isTemporaryDirectory(file.toString()));
@@ -130,6 +138,7 @@ async function expandNamedPath(
   }
   const bytes = pipes.get(change) ?? (await buffer(openReadStream(file)));
   pipes.set(change, bytes);
+  expansion.named.push({ path, size: bytes.length, content: bytes });
   locals.set(edits.length, { kind: "piped", file, bytes });
   edits.push({ kind: "put", path, executable: false });
 }

@@ -333,3 +333,14 @@ test("a deployment that is superseded after a server has confirmed it has an unk
   await newer;
   expect(result).toMatchObject({ outcome: "unknown", message: expect.stringContaining("superseded") });
 });
+
+test("warns about a WAL database in files from memory", async () => {
+  const codes: string[] = [];
+  const own = await connect({ onWarning: ({ code }) => codes.push(code) });
+  const database = "SQLite format 3\0\x10\0\x02\x02".padEnd(512, "\0");
+  await own.deploy("/site/wal", { files: { a: database } });
+  await own.patch("/site/wal", [{ put: "/b", content: database }]);
+  await own.update("/site/wal", "/c", () => database);
+  await own.close();
+  expect(codes).toEqual(["sqlite_wal", "sqlite_wal", "sqlite_wal"]);
+});
