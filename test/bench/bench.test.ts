@@ -145,14 +145,14 @@ test("the benchmark targets table leaves the target and verdict cells empty for 
   expect(formatTargetsTable([row])).toMatch(/\| work +\| time of aria2c +\| +\| 2\.00 x +\| +\|/);
 });
 
-test.each(["memory", "descriptors", "database"])(
+test.each(["memory", "descriptors", "database", "disk"])(
   "the soak accepts cycles of the %s, and fails if one server leaks",
   (resource) => {
-    const level = { memory: [90, 90], descriptors: [40, 40], database: [70, 70] };
+    const level = { memory: [90, 90], descriptors: [40, 40], database: [70, 70], disk: [5, 5] };
     const samplesOf = (use: (nth: number) => number) =>
       Array.from({ length: 50 }, (_, nth) => ({ ...level, [resource]: [200, use(nth)] }));
     const [cycling, leaking] = [samplesOf((nth) => 10 + 4 * (nth % 16)), samplesOf((nth) => 50 + nth)];
-    expect(checkGrowth(cycling, 50_000).map(meetsTarget)).toEqual([true, true, true]);
+    expect(checkGrowth(cycling, 50_000).map(meetsTarget)).toEqual([true, true, true, true]);
     expect(() => checkGrowth(leaking, 50_000)).toThrow(`the growth of the ${resource} is 34%`);
   },
 );

@@ -1,5 +1,5 @@
 /**
- * Checks that the memory, descriptors and database of each server level off while one watched path keeps changing. Unlike
+ * Checks that the memory, descriptors, database and base directory of each server level off while one watched path keeps changing. Unlike
  * other rows, it fails the run if it misses a target.
  *
  * Garbage collection makes these figures rise and fall, so the peaks of the two halves of the run are compared.
@@ -17,8 +17,8 @@ const DATABASE_CHANGES_MIN = 50_000;
 /** Enough to see the peak of a cycle, which takes about 1,000 versions. */
 const SAMPLES = 500;
 const [ID, TITLE, PATH] = ["server-soak", "servers during many changes of one path", "/site/flags"];
-/** Descriptors are few, and requests in flight hold some. A leak of one in 1,000 changes still exceeds their limit. */
-const GROWTH_PERCENT_MAX = { memory: 10, descriptors: 25, database: 10 } as const;
+/** Descriptors are few, and requests in flight hold some. A leak of one in 1,000 changes still exceeds their limit. The disk follows the rate of changes. */
+const GROWTH_PERCENT_MAX = { memory: 10, descriptors: 25, database: 10, disk: 25 } as const;
 type Resource = keyof typeof GROWTH_PERCENT_MAX;
 const RESOURCES = Object.keys(GROWTH_PERCENT_MAX) as Resource[];
 
@@ -34,7 +34,9 @@ export const serverSoakBenchmark: BenchmarkGroup = {
       process.stderr.write(
         `${ID}: the database is not judged, because that needs ${DATABASE_CHANGES_MIN} changes\n`,
       );
-    const servers = await BenchCluster.open(context.directory, 3, { settings: "mtime-step: 1ms\n" });
+    const servers = await BenchCluster.open(context.directory, 3, {
+      settings: "mtime-step: 1ms\nkeep-versions: 5\n",
+    });
     try {
       const checks = checkGrowth(await sampleChanges(servers, changes), changes);
       return [{ id: ID, title: TITLE, costs: new CostsByTool(), checks }];
@@ -61,7 +63,8 @@ async function sampleChanges(servers: BenchCluster, changes: number): Promise<re
     }
   }
   try {
-    await cluster.deploy(PATH, { files: { count: "0" } });
+    // The server keeps the earlier builds throughout, besides the last changes.
+    for (const build of ["a", "b", "c"]) await cluster.deploy(PATH, { files: { count: "0", build } });
     await Promise.race([watch(), change()]);
     const count = Number(await cluster.read(PATH, "count"));
     if (count !== changes) throw new Error(`the counter is ${count} after ${changes} changes`);
@@ -76,14 +79,15 @@ function takeSample(servers: BenchCluster, changes: number): SoakSample {
   const diskMiBOf = (path: string): number =>
     Number.parseInt(spawnSync("du", ["-sk", path], { encoding: "utf8" }).stdout, 10) / 1_024;
   const database = servers.started.map((each) => diskMiBOf(servers.dbOf(each)));
+  const disk = servers.started.map((each) => diskMiBOf(servers.rootOf(each)));
   const memory = servers.started.map((each) => servers.memoryMiBOf(each, "VmRSS"));
   const descriptors = servers.started.map((each) => readdirSync(`/proc/${servers.pidOf(each)}/fd`).length);
   const sizes = (values: readonly number[]): string =>
     `${values.map((each) => each.toFixed(1)).join(" ")} MiB`;
   process.stderr.write(
-    `${changes} changes: memory ${sizes(memory)}, descriptors ${descriptors.join(" ")}, database ${sizes(database)}\n`,
+    `${changes} changes: memory ${sizes(memory)}, descriptors ${descriptors.join(" ")}, database ${sizes(database)}, disk ${sizes(disk)}\n`,
   );
-  return { memory, descriptors, database };
+  return { memory, descriptors, database, disk };
 }
 
 /** Returns the greatest growth of each resource on any server. Throws if one has not levelled off. */
