@@ -166,7 +166,7 @@ function ambiguousVersionError(
     const [id, label] = [shortId(releaseIdOf(version), versions.flatMap(imagesOf)), describeVersion(version)];
     reporter.note(`note: ${quoted(prefix)} matches ${id}${label === null ? "" : `, ${label}`}`);
   }
-  return historyError(source, "ambiguous", `${quoted(prefix)} matches more than one image ID`);
+  return historyError(source, "ambiguous", `${quoted(prefix)} matches more than one version`);
 }
 
 /** The error names a path that has the version, if there is one. */
@@ -177,6 +177,17 @@ async function unlistedVersionError(
   reporter: Reporter,
 ): Promise<HistoryError> {
   const { path, access } = source;
+  const changed = all.versions.find(({ origin }) =>
+    [origin?.root?.commit, origin?.root?.id].some((each) => each?.startsWith(text)),
+  );
+  if (changed !== undefined) {
+    const id = shortId(releaseIdOf(changed));
+    const detail = `the servers keep ${quoted(text)} only with changes to its files, as ${id}`;
+    return errorResult(
+      "no_such_version",
+      `${printable(path)}: no_such_version: ${detail}: use that ID, or deploy the build again`,
+    );
+  }
   const entryPoints = readableAddressesOf(all.responding);
   const servers = await surveyCluster(null, { access, entryPoints, deadlineMs: OTHER_PATHS_TIMEOUT_MS });
   const elsewhere = servers

@@ -81,8 +81,8 @@ export const UPLOAD_REASONS: Readonly<Record<string, ReasonText>> = {
     "ask the holder of another deploy key to run `ciruela approve`",
   ],
   approval_mismatch: [
-    "this change has no approval, and an unused approval is for another path or another image",
-    "ask the approver to run `ciruela approve` for this path and image",
+    "an unused approval is for another path or other files; with `retain`, any deployment since the approval changes the files",
+    "ask the approver to run the `ciruela approve` command that this attempt prints",
   ],
   approval_expired: ["the approval has expired", "ask the approver to run `ciruela approve` again"],
   record_missing: [

@@ -13,14 +13,14 @@ import type { VersionSigner } from "../../../kernel/client/deployment/history.ts
 import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { ListedVersion } from "../../../kernel/client/survey/survey.ts";
 import { type ImageId, keyOf } from "../../../kernel/core/model/ids.ts";
-import { printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
+import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { addTrustedKey, trustedKeysFile, formatTrustedLine } from "./trusted-keys-file.ts";
 import { jsonObject } from "../report/json-schema.ts";
 import { READ_REASONS, formatReasonText } from "../report/reason-codes.ts";
 import { printable, quoted, shortId } from "../report/text-formatting.ts";
 import type { Reporter } from "../report/reporter.ts";
 import type { Prompt } from "../settings.ts";
-import { identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
+import { COMMENT_LENGTH_MAX, identifySigner, lookUpSigner, describeSigner } from "./identify-signer.ts";
 import { NO_TRUST, type TrustPolicy, type SignerLookup, warnAboutTrustedKeysFile } from "./trusted-keys.ts";
 
 export type BaseSignerCheck = {
@@ -50,7 +50,7 @@ export function checkBaseSigner(base: BaseSignerCheck, reporter: Reporter): stri
   // A rollout with `retain` signs one version's files both as its base and as its fallback.
   if (!isFirstMention(reporter, `${path} ${image}`)) return null;
   const advice = isFirstMention(reporter, `${path} ${key}`) ? `. ${formatTrustAdvice(base)}` : "";
-  const message = `warning: ${describeUntrustedSigner(base)}${advice}`;
+  const message = `warning: ${summariseUntrustedSigner(base)}${advice}`;
   const fields = { path, image, key, key_comment: signer.comment };
   reporter.note(message, jsonObject("warning", { reason: "untrusted_signer", message, ...fields }));
   return null;
@@ -149,6 +149,15 @@ function describeUntrustedSigner(base: BaseSignerCheck): string {
   return `${printable(base.scope.path)}: ${describeSigner(base.image, base.signer)}; ${consequence}`;
 }
 
+/** The common warning, which recurs until the user trusts the key. Its advice has the whole key. */
+function summariseUntrustedSigner(base: BaseSignerCheck): string {
+  const { key, comment, trust, isRevoked } = base.signer;
+  if (key === null || comment === null || isRevoked || trust === "expired" || base.isRollbackTarget)
+    return describeUntrustedSigner(base);
+  const name = quoted(comment.slice(0, COMMENT_LENGTH_MAX));
+  return `${printable(base.scope.path)}: signing the files of ${shortId(base.image)} from the untrusted key ${name} (${printFingerprint(key)})`;
+}
+
 function formatTrustAdvice({ scope, signer: { key, trust, isRevoked } }: BaseSignerCheck): string {
   if (isRevoked) return "If the key was stolen, these files may be forged";
   // A fresh runner would lose the line in its home directory.
@@ -160,5 +169,5 @@ function formatTrustAdvice({ scope, signer: { key, trust, isRevoked } }: BaseSig
   if (trust === "expired") return `If the key is still in use, update its expiry-time in ${file}`;
   if (key === null)
     return `Add the keys that deploy to this path to ${file}, or list them with --trusted-keys`;
-  return `If you know the key, add this line to ${file}: ${formatTrustedLine(scope, key)}`;
+  return `If you know it, add to ${file}: ${formatTrustedLine(scope, key)}`;
 }

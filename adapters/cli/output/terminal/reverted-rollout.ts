@@ -55,7 +55,7 @@ export function describeRevertedRollout(
     .map(([event, servers]) => ` Its ${event} hook failed on ${names.list(servers)}.`);
   const cause =
     hooks.length === 0
-      ? " It was stopped or rolled back before it had finished, or a canary failed."
+      ? " No server reports a failed hook. `ciruela history` shows whether it failed or was cancelled."
       : hooks.join("");
   const outcome =
     unreverted.length === 0 ? "reverted" : `cancelled, but it is still live on ${names.list(unreverted)}`;

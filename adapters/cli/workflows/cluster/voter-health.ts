@@ -47,7 +47,8 @@ export function assessVoters(
     const list = { path: `/${key}`, cluster_id, epoch, mode, guarded: true, voters };
     const summary = printable(`/${key}: ${joinWithAnd(voters.map(nameOf))} (${mode})`);
     const missing = voters.filter(({ state }) => state !== "voting").map(nameOf);
-    return { list, summary, risk: voterRiskOf(list, missing, servers.length) };
+    const areRunning = voters.every(({ state }) => state !== "unreachable");
+    return { list, summary, risk: voterRiskOf(list, missing, servers.length, areRunning) };
   });
 }
 

@@ -47,7 +47,10 @@ export function checkConfiguration({ up, path }: ClusterFacts, keys: readonly Us
     ]),
     ...compareDeployKeys(up, path, keys),
   ];
-  return { findings, summary: "the servers have the same peers, settings and deploy keys" };
+  const subject = up.every(({ diagnostics }) => diagnostics !== null)
+    ? "the servers"
+    : "the servers that report them";
+  return { findings, summary: `${subject} have the same peers, settings and deploy keys` };
 }
 
 function findDuplicateIds(up: readonly ExaminedServer[]): readonly Finding[] {

@@ -168,6 +168,7 @@ export function voterRiskOf(
   }: { readonly path: string; readonly mode: string; readonly voters: readonly unknown[] },
   hosts: readonly string[],
   serverCount: number,
+  areRunning = false,
 ): VoterRisk | null {
   const available = voters.length - hosts.length;
   const spare = available - majorityOf(voters.length);
@@ -176,11 +177,14 @@ export function voterRiskOf(
   const count = printable(`${available} of ${voters.length} voters available${missing}`);
   const command = (verb: string, operands: string): string =>
     `\`ciruela voters ${verb} -d ${printable(shellQuote(path))} ${operands}\``;
+  const first = areRunning
+    ? "the missing voters are running but do not vote, as after the loss of a database: wait until they have rejoined"
+    : "start the missing voters";
   if (spare < 0)
     return {
       reason: "voters_blocked",
       message: `conditional changes of ${printable(path)} are blocked (${count})`,
-      remedy: `start the missing voters; if they are permanently lost, or this is a restored copy, run ${command("reset", "HOST...")}`,
+      remedy: `${first}; if they are permanently lost, or this is a restored copy, run ${command("reset", "HOST...")}`,
       hosts,
     };
   const addition = `use three voters, which ${command("add", "SERVER HOST")} adds one at a time`;
@@ -197,7 +201,7 @@ export function voterRiskOf(
   return {
     reason: "voters_at_risk",
     message: `one more failure would block conditional changes of ${printable(path)} (${count})`,
-    remedy: hosts.length === 0 ? growth : `start the missing voters, or ${replacement}`,
+    remedy: hosts.length === 0 ? growth : `${first}, or ${replacement}`,
     hosts,
   };
 }

@@ -59,6 +59,9 @@ test("changes keep the previous build, and a plain rollback names the command th
     expect((await rig.client([name, "--concise", "-d", path(), rig.addressOf(1)])).stdout).toContain(
       "6661756+changes",
     );
+  expect((await run("rollback", "--to", commitOf("faulty"))).stderr).toContain(
+    "only with changes to its files, as",
+  );
   const plain = await run("rollback");
   expect([plain.status, served(), served("flag")]).toEqual([0, "faulty", "2"]);
   expect(plain.stderr).toContain(`(commit ${commitOf("faulty").slice(0, 7)}), so this rollback undoes only`);
@@ -178,4 +181,17 @@ test("refuses --test without --rollback-on-failure before it deploys", async () 
   const { stderr } = await sync("next", "--test", `touch ${rig.path("ran")}`);
   expect([served(), existsSync(rig.path("ran"))]).toEqual(["good", false]);
   expect(stderr).toContain("needs --rollback-on-failure");
+});
+
+test("every command that writes a named file warns about a WAL database and about bytecode", async () => {
+  const [database, bytecode] = [rig.path("search"), rig.path("compiled")];
+  writeFileSync(database, "SQLite format 3\0\x10\0\x02\x02".padEnd(512, "\0"));
+  writeFileSync(bytecode, "ab\r\n".padEnd(32, "\0"));
+  const warningsOf = async (...args: string[]) =>
+    parseJsonRows(await run(...args, "--json")).flatMap((row) => (row.type === "warning" ? row.reason : []));
+  expect(await warningsOf("put-file", "-s", database, "-f", "/a.db")).toEqual(["sqlite_wal"]);
+  expect(
+    await warningsOf("patch", "--put", `${database}:/b`, "--put", `${bytecode}:/__pycache__/a.pyc`),
+  ).toEqual(["python_bytecode", "sqlite_wal"]);
+  expect(await warningsOf("put-file", "-s", bytecode, "-f", "/data")).toEqual([]);
 });

@@ -71,7 +71,7 @@ test.each([
     ]);
     expect(parseJsonRows(refused).at(-1)?.["message"]).toContain(untrustedKeyMessage());
     const warned = await run(command);
-    expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyMessage()) });
+    expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(`the untrusted key "mallory" (${fingerprint})`) });
     expect(warned.stderr).toContain(`"${file}": ${line}\n`);
     expect([servedFile("readme"), existsSync(file)]).toEqual(["changed", false]);
   },

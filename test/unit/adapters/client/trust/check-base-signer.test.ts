@@ -24,7 +24,7 @@ function warningsAbout(...images) {
 test("a command warns once about each version, and advises once about each key", () => {
   vi.stubEnv("CI", "");
   expect(warningsAbout("a", "a", "b")).toEqual([
-    expect.stringMatching(/aaaaaaaa was signed .* add this line/),
+    expect.stringMatching(/aaaaaaaa was signed .* If you know it, add to /),
     expect.stringMatching(/bbbbbbbb was signed .* cover its files$/),
   ]);
 });

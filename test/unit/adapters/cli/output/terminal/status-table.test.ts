@@ -160,7 +160,7 @@ test("status reports a reverted rollout, and does not show the revert as a deplo
   );
   expect(render(startedMs + 1, { refused: cancelled })).toBe(`${reverted} Its check hook failed on web1.`);
   expect(render(startedMs + 1, {}, [cancelled])).toBe(
-    `${reverted} It was stopped or rolled back before it had finished, or a canary failed.`,
+    `${reverted} No server reports a failed hook. \`ciruela history\` shows whether it failed or was cancelled.`,
   );
   const stuck = render(startedMs + 1, {
     holdings: [holding(IMAGE, 2)],
