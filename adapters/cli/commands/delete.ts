@@ -2,7 +2,7 @@
 import { errorResult } from "../../../kernel/core/base/result.ts";
 import { type DeleteCommand, deleteFromCluster, listServers } from "../../client/records/change-records.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
-import { printable, shortId } from "../../client/report/text-formatting.ts";
+import { printable } from "../../client/report/text-formatting.ts";
 import { pluralise } from "../../plural.ts";
 import {
   accessOptions,
@@ -65,20 +65,21 @@ export default defineCommand({
       reporter.data(`Would delete ${subject}.`, jsonObject("dry_run of delete", { path, image }));
       return false;
     };
-    const result = await deleteFromCluster({ ...command, confirm }, keys, reporter);
+    const namesBuilds = process.stdout.isTTY && !command.json;
+    const result = await deleteFromCluster({ ...command, confirm, namesBuilds }, keys, reporter);
     if (dryRun && !result.ok && result.code === "declined") return SYSEXIT.ok;
     if (!result.ok) return failRecordCommand(reporter, path, result);
-    const { image, confirmed, unconfirmed } = result.value;
+    const { image, subject, confirmed, unconfirmed } = result.value;
     const silent = unconfirmed.filter(({ answered }) => !answered);
     if (silent.length > 0)
       reporter.note(
-        `note: ${listServers(silent)} did not respond: a returning server applies the deletion only if its release supports records, so check \`ciruela status\` then`,
+        `note: ${listServers(silent)} did not respond: a server deletes the path when it returns, unless its release is too old for deletions, so check \`ciruela status\` then`,
       );
     const servers = `${confirmed.length} of ${pluralise(confirmed.length + unconfirmed.length, "server")}`;
     reporter.data(
       image === null
         ? `${printable(path)} has no version, so there is nothing to delete.`
-        : `Deleted ${printable(path)} (version ${shortId(image)}) on ${servers}.`,
+        : `Deleted ${subject} on ${servers}.`,
       jsonObject("deleted", { path, image, ...serverFieldsOf(result.value) }),
     );
     return SYSEXIT.ok;

@@ -27,6 +27,9 @@ import {
   recordSettingsOf,
   runRecordRoutine,
 } from "./record-tasks.ts";
+import { servedImageOf } from "../../../kernel/client/survey/release-history.ts";
+import { joinWithAnd } from "../report/format.ts";
+import { nameImage } from "../report/version-label.ts";
 
 export const OLDER_SERVERS_EFFECT =
   ", and would keep serving the path, so nothing was changed: upgrade first, or add --allow-older-servers";
@@ -38,12 +41,17 @@ export type DeleteCommand = RecordCommand & {
   readonly allowOlderServers: boolean;
   /** If true, a path without a version is no error. */
   readonly ifExists: boolean;
+  /** If true, a version is named by its build and commit, as a person sees it in `status`. */
+  readonly namesBuilds?: boolean;
   /** Returns false to delete nothing. `subject` names the path, its version and the number of servers. */
   readonly confirm?: (subject: string, image: ImageId) => boolean | Promise<boolean>;
 };
 
-/** `image` is null if there was nothing to delete. */
-export type Deletion = Pick<RecordOutcome, "confirmed" | "unconfirmed"> & { readonly image: ImageId | null };
+/** `image` is null if there was nothing to delete. `subject` names the path and its version. */
+export type Deletion = Pick<RecordOutcome, "confirmed" | "unconfirmed"> & {
+  readonly image: ImageId | null;
+  readonly subject?: string;
+};
 
 export async function deleteFromCluster(
   command: DeleteCommand,
@@ -52,14 +60,22 @@ export async function deleteFromCluster(
 ): Promise<RecordResult<Deletion>> {
   const { path, deadlineMs, confirm: isConfirmed } = command;
   const where = printable(path);
+  let subject = where;
   const ask = async (image: ImageId, { responding, silent }: PathServers): Promise<boolean> => {
+    const versions = responding.flatMap((server) => server.versions ?? []);
+    // In a conflict, the servers serve several versions, and all of them are deleted.
+    const served = new Set([image, ...responding.flatMap((server) => servedImageOf(server) ?? [])]);
+    const names = new Set(Array.from(served, (each) => nameImage(each, versions)));
+    subject = command.namesBuilds
+      ? `${joinWithAnd([...names])} at ${where}`
+      : `${where} (version ${shortId(image)})`;
     const holders = pluralise(
       responding.filter(({ holdings, rules }) => holdings.length > 0 || rules?.mayHaveFiles).length,
       "server",
     );
     const later =
       silent.length === 0 ? "" : `, and later from the unreachable ${listServers(silent)} if supported there`;
-    return isConfirmed?.(`${where} (version ${shortId(image)}) from ${holders}${later}`, image) ?? true;
+    return isConfirmed?.(`${subject} from ${holders}${later}`, image) ?? true;
   };
   const result = await runRecordRoutine(
     command,
@@ -135,7 +151,7 @@ export async function deleteFromCluster(
       path,
       message: `${where}: remove the path by hand on ${listServers(older)}, which cannot apply a deletion before an upgrade`,
     });
-  return okResult(result);
+  return okResult({ ...result, subject });
 }
 
 async function findEnclosingPath({ path, access, entryPoints }: RecordCommand): Promise<VPath | null> {

@@ -1,9 +1,10 @@
 /** Names a release by its commit and its message, wherever a person chooses between releases. */
 import type { Annotations } from "../../../kernel/core/model/record.ts";
-import { printable } from "./text-formatting.ts";
+import { printable, shortId } from "./text-formatting.ts";
 import type { ListedVersion } from "../../../kernel/client/survey/survey.ts";
 import { commitOf } from "../../../kernel/core/model/origin.ts";
 import { releaseIdOf } from "../../../kernel/core/model/release.ts";
+import { hasCode, type ReportedProblem } from "../../../kernel/boundary/status/reported-problem.ts";
 
 const COMMIT_DIGITS = 7;
 const SUBJECT_CHARACTERS_MAX = 50;
@@ -23,6 +24,34 @@ export function labelOf(version: LabelledVersion | undefined): VersionLabel | un
 
 export function describeVersion(version: LabelledVersion | undefined): string | null {
   return describeAnnotations(labelOf(version));
+}
+
+/** Names an image by its build, as in `ab44da41 (commit 1a2b3c4 + changes)`. An image that is not listed keeps its own ID. */
+export function nameImage(image: string, versions: readonly LabelledVersion[]): string {
+  const version = versions.find((each) => each.image === image);
+  const label = describeVersion(version);
+  return (
+    shortId(version === undefined ? image : releaseIdOf(version)) + (label === null ? "" : ` (${label})`)
+  );
+}
+
+/** Replaces the IDs in the text of a problem with the names of their versions. */
+export function nameImagesIn(
+  text: string,
+  problem: ReportedProblem,
+  versions: readonly LabelledVersion[],
+): string {
+  const { image, peer_image, change, interim } = problem.fields;
+  // No command prints the ID of an interim image.
+  const nameOf = (each: string): string =>
+    each === image && interim === true && hasCode(problem, "check_rejected")
+      ? "a deployment with `retain`"
+      : nameImage(each, versions);
+  const images = [image, peer_image, change].flatMap((each) => each ?? []);
+  return text.replace(/\b[0-9a-f]{8}\b/g, (id) => {
+    const full = images.find((each) => each.startsWith(id));
+    return full === undefined ? id : nameOf(full);
+  });
 }
 
 /** Returns a label such as `commit 1a2b3c4 "Fix the menu"`, or null if the release has neither. */

@@ -1,5 +1,4 @@
 /** The concise output of `ciruela status`: a table with a row for each version of each path, followed by whatever needs attention. */
-import { hasCode, type ReportedProblem } from "../../../../kernel/boundary/status/reported-problem.ts";
 import type { ServerHolding } from "../../../../kernel/client/survey/survey.ts";
 import { keyOf, type VPath, levelOf } from "../../../../kernel/core/model/ids.ts";
 import type { SecurityMode } from "../../../../kernel/boundary/security-mode.ts";
@@ -32,6 +31,7 @@ import {
 import { describeRemoval } from "../../../client/report/notices/record-messages.ts";
 import { type Cell, fitTable, type Reduction } from "./fitted-table.ts";
 import { ageCellOf, annotationCellsOf, COMMIT_WIDTH } from "./version-cells.ts";
+import { nameImagesIn } from "../../../client/report/version-label.ts";
 
 const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "COMMIT", "STATE", "MESSAGE"] as const;
 /** The state and the signer, which may be revoked, are never truncated. */
@@ -304,8 +304,11 @@ function describeOverdueExpiries(
 
 /** Lists the problems that servers report, merging identical problems from several servers into one line. */
 function describeProblems(servers: readonly SurveyedServer[], names: ServerNames): readonly string[] {
+  const versions = servers.flatMap((server) => server.versions ?? []);
   const problems = servers.flatMap((server) => {
-    const reported = server.problems.map((each) => printable(`${each.about}: ${withoutInterimId(each)}`));
+    const reported = server.problems.map((each) =>
+      nameImagesIn(printable(`${each.about}: ${each.what}`), each, versions),
+    );
     const connectivityProblem = server.isHeard ? null : describeUnusualOutage(server);
     return [...(connectivityProblem === null ? [] : [connectivityProblem]), ...reported].map((text) => ({
       server,
@@ -319,12 +322,4 @@ function describeProblems(servers: readonly SurveyedServer[], names: ServerNames
   const omitted = lines.length - PROBLEMS_MAX;
   if (omitted <= 0) return lines;
   return [...lines.slice(0, PROBLEMS_MAX), `The dashboard lists ${pluralise(omitted, "more problem")}.`];
-}
-
-/** No command prints the ID of an interim image. */
-function withoutInterimId(problem: ReportedProblem): string {
-  const { image, interim } = problem.fields;
-  return hasCode(problem, "check_rejected") && interim === true && image !== undefined
-    ? problem.what.replace(image.slice(0, 8), "a deployment with `retain`")
-    : problem.what;
 }

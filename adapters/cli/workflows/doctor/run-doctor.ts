@@ -22,6 +22,7 @@ import { explainSlowHashing } from "./hashing-note.ts";
 import { explainPairSetting } from "./pair-note.ts";
 import { runChecks } from "./run-checks.ts";
 import { checkSource } from "./source-check.ts";
+import { withVersionNames } from "./version-names.ts";
 
 type DoctorCommand = AccessOptions &
   GlobalOptions & {
@@ -96,7 +97,9 @@ export async function runDoctor(
     if (performance.now() >= retryUntil) break;
   }
   const { results, pairNote, up } = examined;
-  for (const check of CHECKS) printCheck(check, results[check], reporter);
+  const named =
+    process.stdout.isTTY && !command.json ? await withVersionNames(results, up, command.access) : results;
+  for (const check of CHECKS) printCheck(check, named[check], reporter);
   if (pairNote !== null) reporter.note(pairNote);
   const hashingNote = await explainSlowHashing(up);
   if (hashingNote !== null) reporter.note(hashingNote);

@@ -111,6 +111,6 @@ test("`delete` does not guarantee that a stopped server will apply the deletion"
   await rig.stop(2);
   expect(await rig.client(rig.signed("delete", "-d", "/site/deleted", rig.addressOf(1)))).toMatchObject({
     status: 0,
-    stderr: expect.stringContaining("applies the deletion only if its release supports records"),
+    stderr: expect.stringContaining("unless its release is too old for deletions"),
   });
 });
