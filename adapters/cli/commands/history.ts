@@ -11,6 +11,7 @@ import { withTrustedKeys } from "../session/load-credentials.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
 import { formatServerNames } from "../../client/report/notices/server-descriptions.ts";
 import { renderHistory } from "../output/terminal/history-table.ts";
+import { mergeTimeline } from "../workflows/cluster/merge-timeline.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { parseReadArguments, surveyArgumentParser } from "../args/path-arguments.ts";
 import {
@@ -57,7 +58,8 @@ export default defineCommand({
     "ciruela history -d /site/current --json web1",
   ],
   remarks: [
-    "Versions are listed newest first. Each line of the output describes one version: when it was signed and by which key, what changed since the previous version, and how many servers have it. A terminal gets a table that fits its width; use `--plain` for the full details.",
+    "A terminal gets a table of what happened, newest first: each deployment, failure and rollback, who signed it, and whether the servers still have its files. A run of changes to files is one row.",
+    "With `--plain` or `--json`, or in a pipe, each line describes one version that the servers keep: when it was signed and by which key, what changed since the previous version, and how many servers have it.",
     "The `keep-versions` setting in server.yaml controls how many earlier versions a server keeps, and `keep-log` how many entries its log has. docs/reference/records.md explains what the log proves.",
   ],
   statuses: VERSION_STATUSES,
@@ -86,9 +88,15 @@ async function history(
   trust: TrustPolicy,
 ): Promise<number> {
   const { path } = command;
-  const found = await listVersions(command, trust, reporter, (entry) => {
-    if (reporter.terminal === undefined) printVersion(path, entry, reporter);
-  });
+  // The log's signatures are not checked here, so `--trusted-keys` leaves only the kept versions.
+  const needsLog = reporter.terminal !== undefined && !trust.mustBeSigned;
+  const listing = needsLog ? (await import("../../client/records/read-log.ts")).listLog : null;
+  const [log, found] = await Promise.all([
+    listing?.({ ...command, verify: false }, trust) ?? null,
+    listVersions(command, trust, reporter, (entry) => {
+      if (reporter.terminal === undefined) printVersion(path, entry, reporter);
+    }),
+  ]);
   if (!found.ok) return failWithReason(reporter, found.code, found.detail);
   const [{ entries, arriving, responding }, silent] = [found.value, withDenials(found.value.silent)];
   const removal = entries.some(({ isPresent }) => isPresent) ? null : describeRemovalOn(command, responding);
@@ -100,7 +108,9 @@ async function history(
     const isUnnamed = arriving !== null && isAddingAssets(responding, arriving.image);
     const facts = {
       path,
-      entries: entries.map(withoutAssetsStep),
+      entries,
+      events: mergeTimeline(path, found.value, log, reporter.terminal.builds),
+      builds: reporter.terminal.builds,
       arriving: arriving?.image ?? null,
       isUnnamed,
       silent,
@@ -160,11 +170,4 @@ function printVersion(path: VPath, version: VersionEntry, reporter: Reporter): v
       ...recordJsonOf(version.annotations),
     }),
   );
-}
-
-/** A job that has only added its assets to the live build has not deployed that build. */
-function withoutAssetsStep(entry: VersionEntry): VersionEntry {
-  if (entry.role !== "assets" || entry.source === undefined || entry.isRevoked) return entry;
-  const { timestamp, key, comment, trust, signers } = entry.source;
-  return { ...entry, timestamp, key, comment, trust, signers, original: null };
 }

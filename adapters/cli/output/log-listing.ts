@@ -1,5 +1,6 @@
 /** The output of `ciruela history --all`: the events of a log, newest first. */
-import { recordLog, recordSurvey } from "../../../kernel/client/deployment/build-ids.ts";
+import { type BuildIds, recordLog, recordSurvey } from "../../../kernel/client/deployment/build-ids.ts";
+import { type JudgedEvent, judgeEvents } from "../../../kernel/client/records/timeline.ts";
 import { printFingerprint, printPublicKey } from "../../crypto/ssh-keys/public-keys.ts";
 import { listServers } from "../../client/records/change-records.ts";
 import { type ListedEvent, listLog } from "../../client/records/read-log.ts";
@@ -18,10 +19,11 @@ import { pluralise } from "../../plural.ts";
 import { SYSEXIT } from "../session/exit-status.ts";
 import { failWithReason } from "./failures.ts";
 import { failRecordCommand } from "./record-results.ts";
+import { eventCellOf, explainUnknown, labelOfEvent } from "./terminal/event-cells.ts";
 import { type Cell, fitTable, type Reduction } from "./terminal/fitted-table.ts";
 import { ageCellOf, annotationCellsOf, COMMIT_WIDTH } from "./terminal/version-cells.ts";
 
-const HEADERS = ["TIME", "ACTION", "PATH", "VERSION", "BY", "SIGNATURE", "COMMIT", "MESSAGE"] as const;
+const HEADERS = ["TIME", "EVENT", "PATH", "VERSION", "BY", "SIGNATURE", "COMMIT", "MESSAGE"] as const;
 const REDUCTIONS: readonly Reduction<(typeof HEADERS)[number]>[] = [
   ["MESSAGE", "abbreviate"],
   ["MESSAGE", 50],
@@ -31,6 +33,8 @@ const REDUCTIONS: readonly Reduction<(typeof HEADERS)[number]>[] = [
   ["COMMIT", COMMIT_WIDTH],
   ["MESSAGE", 30],
   ["TIME", "abbreviate"],
+  ["EVENT", "abbreviate"],
+  ["COMMIT", "abbreviate"],
   ["BY", 12],
   ["MESSAGE", 12],
   ["PATH", 16],
@@ -62,7 +66,10 @@ export async function printLog(
     recordLog(terminal.builds, log);
   }
   if (terminal === undefined) for (const event of events) printEvent(event, reporter);
-  else terminal.conclude(renderLog(events, path, Date.now(), terminal.columns()));
+  else {
+    const judged = judgeEvents(events, log, responding);
+    terminal.conclude(renderLog(judged, path, Date.now(), terminal.columns(), terminal.builds));
+  }
   const failed = events.filter(({ verdict }) => verdict === "invalid" || verdict === "untrusted");
   const total = events.length === 1 ? "1 entry" : `${events.length} entries`;
   if (failed.length > 0)
@@ -87,14 +94,16 @@ export async function printLog(
 
 /** Renders the entries of the log of `path`, which may be a base directory. */
 export function renderLog(
-  events: readonly ListedEvent[],
+  events: readonly (ListedEvent & JudgedEvent)[],
   path: string,
   nowMs: number,
   terminalColumns: number,
+  builds: BuildIds = new Map(),
 ): readonly string[] {
-  const rows = events.map((event) => rowOf(event, path, nowMs));
+  const rows = events.map((event) => rowOf(event, path, nowMs, builds));
   const { lines, hints } = fitTable(HEADERS, rows, REDUCTIONS, terminalColumns);
-  return hints.length === 0 ? lines : [...lines, "", ...hints];
+  const notes = [...hints, ...explainUnknown(events)];
+  return notes.length === 0 ? lines : [...lines, "", ...notes];
 }
 
 function namesOf({ signers }: ListedEvent): string {
@@ -103,18 +112,23 @@ function namesOf({ signers }: ListedEvent): string {
   );
 }
 
-function rowOf(event: ListedEvent, listedPath: string, nowMs: number): readonly Cell[] {
-  const { time, action, path, image, signers, verdict, annotations } = event;
+function rowOf(
+  event: ListedEvent & JudgedEvent,
+  listedPath: string,
+  nowMs: number,
+  builds: BuildIds,
+): readonly Cell[] {
+  const { time, path, image, signers, verdict } = event;
   const inner = path.startsWith(`${listedPath}/`) ? path.slice(listedPath.length + 1) : path;
   const names = joinWithAnd(signers.map(({ key, comment }) => keyName(key, comment)));
   return [
     [formatUtcTime(time), ageCellOf(time, nowMs)[1]],
-    printable(action),
+    eventCellOf(event),
     path === listedPath ? "" : [printable(path), printable(inner)],
     shortId(image ?? ""),
     [namesOf(event), signers.some(({ isRevoked }) => isRevoked) ? `revoked: ${names}` : names],
     verdict ?? "",
-    ...annotationCellsOf(annotations),
+    ...annotationCellsOf(labelOfEvent(event, builds)),
   ];
 }
 

@@ -11,6 +11,7 @@ import type { ReadResult } from "../../../kernel/client/read/reader.ts";
 import type { PackedIndex } from "../../../kernel/core/index/packed.ts";
 import { type Result, okResult } from "../../../kernel/core/base/result.ts";
 import { ownTreeOf } from "../../../kernel/core/index/retain-manifest.ts";
+import { releaseIdOf } from "../../../kernel/core/model/release.ts";
 import { finalTimestampOf } from "../../../kernel/reconciliation/version-role.ts";
 import { withDenials } from "../connection/access-denials.ts";
 import type { ReadSettings } from "../settings.ts";
@@ -31,6 +32,8 @@ export type VersionEntry = HistoryVersion & {
   readonly servers: readonly [holders: number, total: number];
   /** The changes since the previous version, or null if one of the two indexes is unavailable. */
   readonly changes: ChangeTotals | null;
+  /** The ID of that previous version's build. */
+  readonly comparedWith: ImageId | null;
 };
 
 export type VersionList = Pick<VersionHistory, "responding" | "silent" | "arriving"> & {
@@ -78,11 +81,13 @@ export async function listVersions(
     const [newer = null, older = null] = (await pairs[0]) ?? [];
     const changes =
       newer === null || older === null ? null : changeTotalsOf(changesBetween(ownTreeOf(older), newer));
+    const before = findPredecessor({ versions }, release);
     const entry = {
       ...version,
       original: originalDeploymentOf(version),
       servers: countServers(version, found.value),
       changes,
+      comparedWith: before && releaseIdOf(before),
     };
     entries.push(entry);
     onEntry(entry);

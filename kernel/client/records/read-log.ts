@@ -43,6 +43,8 @@ export type LogEvent = {
   readonly action: string;
   readonly path: VPath;
   readonly time: number;
+  /** The timestamp of the version, which is earlier than `time` for a cancellation. Null if the event has signed none. */
+  readonly timestamp: number | null;
   readonly image: ImageId | null;
   readonly keys: readonly string[];
   readonly annotations: Annotations;
@@ -108,6 +110,7 @@ function eventsIn(log: RecordLog, entry: LogEntry): readonly LogEvent[] {
       return {
         ...event,
         action: kind,
+        timestamp: null,
         time: Math.max(time, statement.issued ?? 0),
         annotations: annotationsOf(statement),
       };
@@ -117,6 +120,7 @@ function eventsIn(log: RecordLog, entry: LogEntry): readonly LogEvent[] {
     return {
       ...event,
       action,
+      timestamp: time,
       time: Math.max(time, record?.statement.issued ?? 0),
       annotations: annotationsAt(log, path, { image, timestamp: time }),
       records: record === null ? records : [...records, record],

@@ -7,8 +7,8 @@ import type { Cell } from "./fitted-table.ts";
 import type { VersionLabel } from "../../../client/report/version-label.ts";
 
 const COMMIT_DIGITS = 7;
-/** The width of an abbreviated commit with `-dirty`. Other values of `commit` are truncated to it. */
-export const COMMIT_WIDTH = 13;
+/** The width of an abbreviated commit with `+changes`. Other values of `commit` are truncated to it. */
+export const COMMIT_WIDTH = 15;
 
 /** Returns an age such as "3 minutes ago", which is abbreviated to "3m ago". */
 export function ageCellOf(timeMs: number, nowMs: number): readonly [full: string, short: string] {
@@ -19,7 +19,7 @@ export function ageCellOf(timeMs: number, nowMs: number): readonly [full: string
 /** Returns the cells `COMMIT` and `MESSAGE`. The second has the first line of the message, and the other annotations. */
 export function annotationCellsOf(
   annotations: VersionLabel | null | undefined,
-): readonly [commit: string, message: Cell] {
+): readonly [commit: Cell, message: Cell] {
   const {
     message = "",
     meta: { commit = "", dirty, [COMMIT_TIME_KEY]: _, ...meta } = {},
@@ -34,8 +34,9 @@ export function annotationCellsOf(
   const joined = (...parts: readonly string[]): string => parts.filter((part) => part !== "").join(" ");
   const short = /^[0-9a-f]{8,}$/i.test(commit) ? commit.slice(0, COMMIT_DIGITS) : printable(commit);
   const expiryDay = expiry.map((text) => text.replace(/ \S+ UTC$/, ""));
+  const name = short + (commit !== "" && dirty === "true" ? "-dirty" : "");
   return [
-    short + (commit !== "" && dirty === "true" ? "-dirty" : "") + (isChanged ? "+changes" : ""),
+    isChanged ? [`${name}+changes`, `${name}+`] : name,
     [
       joined(subject, bracketed([...pairs, ...expiry])),
       joined(bracketed(expiryDay), subject, bracketed(pairs)),

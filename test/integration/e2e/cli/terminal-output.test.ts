@@ -349,10 +349,8 @@ test(
     Warning: one more failure would block conditional changes of /site (2 of 3 voters available; missing: n3): start the missing voters, or replace them in peers.txt.
     "
   `);
-    expect(table.text.split("\n").slice(0, 2).join("\n")).toMatchInlineSnapshot(`
-    "VERSION   STATE    DEPLOYED  BY   SERVERS  CHANGES
-    bc1fe63b  current  AGE  key  2 of 3   1 changed (4 B)"
-  `);
+    expect(table.text).toMatch(/^TIME \(UTC\) +EVENT +VERSION +FILES +BY +SERVERS\b/);
+    expect(table.text).toMatch(/^[\d :-]+ deployed +bc1fe63b +current +key +2 of 3/m);
     expect(table.text).toMatch(/\n\/site\/current is serving \w{8} on 2 of 3 servers\.\n$/);
     expect(lines.text).toMatch(/^[0-9a-f]{64} {2}present .* on 2 of 3 servers$/m);
   },

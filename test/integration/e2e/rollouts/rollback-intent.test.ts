@@ -134,7 +134,7 @@ test("history --all names a build by one ID, also for images that no server keep
   }
   const rows = (await run("history", "--all", "--concise")).stdout
     .split("\n")
-    .filter((row) => row.includes("rollback"));
+    .filter((row) => row.includes("rolled back"));
   expect(rows.slice(0, 2)).toEqual([expect.stringContaining(id), expect.stringContaining(id)]);
 });
 

@@ -18,6 +18,7 @@ function entryOf(number: number, facts = {}) {
     servers: [3, 3],
     changes: { added: 12, changed: 3, removed: 11, bytes: 1_200_000 },
     original: null,
+    comparedWith: String(number + 1).repeat(64),
     annotations: annotated("Fix the menu on small screens"),
     ...facts,
   };
@@ -26,34 +27,50 @@ const eventOf = (entry, facts = {}) => ({
   ...entry,
   time: entry.timestamp,
   action: "rollback",
+  outcome: entry.afterFailed ? "hook_failed" : "live",
   path: "/preview/pr-42",
   verdict: null,
   ...facts,
 });
-const history = (entries, columns: number) =>
-  renderHistory({ path: "/site/current", entries, arriving: null, silent: [], nowMs: NOW }, columns);
+function history(
+  entries,
+  columns: number,
+  events = entries.map((each) => eventOf(each, { action: "deploy" })),
+) {
+  const view = {
+    path: "/site/current",
+    entries,
+    events,
+    builds: new Map(),
+    arriving: null,
+    silent: [],
+    nowMs: NOW,
+  };
+  return renderHistory(view, columns);
+}
 const ENTRIES = [entryOf(1), entryOf(2, { annotations: annotated("Add prices", { dirty: "true" }) })];
 
 test("history keeps the commit and the message at 80 columns, and adds details in wider terminals", () => {
   expect(
     [80, 100, 140].map((columns) => history(ENTRIES, columns).join("\n")).join("\n\n"),
   ).toMatchInlineSnapshot(`
-    "VERSION   STATE    DEPLOYED  BY         COMMIT         MESSAGE
-    11111111  current  10m ago   deploy@ci  3f9c3f9        Fix the menu on small...
-    22222222  kept     20m ago   deploy@ci  3f9c3f9-dirty  Add prices
+    "TIME (UTC)   EVENT     VERSION   FILES    BY         COMMIT         MESSAGE
+    12-31 23:50  deployed  11111111  current  deploy@ci  3f9c3f9        Fix the m...
+    12-31 23:40  deployed  22222222  kept     deploy@ci  3f9c3f9-dirty  Add prices
 
     Use --plain to see the full details.
     /site/current is serving 11111111 on 3 of 3 servers.
 
-    VERSION   STATE    DEPLOYED  BY         CHANGES     COMMIT         MESSAGE
-    11111111  current  10m ago   deploy@ci  +12 ~3 -11  3f9c3f9        Fix the menu on small screens
-    22222222  kept     20m ago   deploy@ci  +12 ~3 -11  3f9c3f9-dirty  Add prices
+    TIME (UTC)   EVENT     VERSION   FILES    BY         COMMIT         MESSAGE
+    12-31 23:50  deployed  11111111  current  deploy@ci  3f9c3f9        Fix the menu on small screens
+    12-31 23:40  deployed  22222222  kept     deploy@ci  3f9c3f9-dirty  Add prices
 
+    Use --plain to see the full details.
     /site/current is serving 11111111 on 3 of 3 servers.
 
-    VERSION   STATE    DEPLOYED        BY         SERVERS  CHANGES     COMMIT         MESSAGE
-    11111111  current  10 minutes ago  deploy@ci  3 of 3   +12 ~3 -11  3f9c3f9        Fix the menu on small screens
-    22222222  kept     20 minutes ago  deploy@ci  3 of 3   +12 ~3 -11  3f9c3f9-dirty  Add prices
+    TIME (UTC)           EVENT     VERSION   FILES    BY         SERVERS  CHANGES     COMMIT         MESSAGE
+    2026-12-31 23:50:00  deployed  11111111  current  deploy@ci  3 of 3   +12 ~3 -11  3f9c3f9        Fix the menu on small screens
+    2026-12-31 23:40:00  deployed  22222222  kept     deploy@ci  3 of 3               3f9c3f9-dirty  Add prices
 
     /site/current is serving 11111111 on 3 of 3 servers."
   `);
@@ -64,15 +81,15 @@ test("history --all abbreviates times and paths before it truncates a message", 
   expect(
     [80, 120].map((columns) => renderLog(events, "/preview", NOW, columns).join("\n")).join("\n\n"),
   ).toMatchInlineSnapshot(`
-    "TIME     ACTION    PATH   VERSION   BY         COMMIT         MESSAGE
-    10m ago  rollback  pr-42  11111111  deploy@ci  3f9c3f9        Fix the menu on...
-    20m ago  rollback  pr-42  22222222  deploy@ci  3f9c3f9-dirty  Add prices
+    "TIME     EVENT        PATH   VERSION   BY         COMMIT         MESSAGE
+    10m ago  rolled back  pr-42  11111111  deploy@ci  3f9c3f9        Fix the menu...
+    20m ago  rolled back  pr-42  22222222  deploy@ci  3f9c3f9-dirty  Add prices
 
     Use --plain to see the full details.
 
-    TIME                     ACTION    PATH            VERSION   BY         COMMIT         MESSAGE
-    2026-12-31 23:50:00 UTC  rollback  /preview/pr-42  11111111  deploy@ci  3f9c3f9        Fix the menu on small screens
-    2026-12-31 23:40:00 UTC  rollback  /preview/pr-42  22222222  deploy@ci  3f9c3f9-dirty  Add prices"
+    TIME                     EVENT        PATH            VERSION   BY         COMMIT         MESSAGE
+    2026-12-31 23:50:00 UTC  rolled back  /preview/pr-42  11111111  deploy@ci  3f9c3f9        Fix the menu on small screens
+    2026-12-31 23:40:00 UTC  rolled back  /preview/pr-42  22222222  deploy@ci  3f9c3f9-dirty  Add prices"
   `);
 });
 
@@ -104,12 +121,24 @@ test.each(AWKWARD_MESSAGES)(
   },
 );
 
+test("history cuts a long past after the oldest version that is kept", () => {
+  const events = Array.from({ length: 50 }, (_, at) => eventOf(entryOf(at + 1), { action: "deploy" }));
+  const countRows = (...kept: number[]) =>
+    history(
+      kept.map((each) => entryOf(each)),
+      200,
+      events,
+    ).indexOf("") - 1;
+  expect([countRows(1), countRows(1, 40)]).toEqual([30, 40]);
+  expect(history([entryOf(1)], 200, events)).toContain("Use --all to see the earlier events.");
+});
+
 test("history keeps the number of servers if the versions differ in it", () => {
   expect(history([entryOf(1), entryOf(2, { servers: [1, 3] })], 80)[2]).toContain("1 of 3");
 });
 
 test("history prints complete labelled lines if no table fits", () => {
-  expect(history(ENTRIES, 40)).toContain("MESSAGE   Fix the menu on small screens");
+  expect(history(ENTRIES, 40)).toContain("MESSAGE     Fix the menu on small screens");
 });
 
 test.each(["✨", "♻️", "👍🏽", "👩🏽‍💻", "🇸🇪", "❤️‍🔥", "日"])("%s occupies two columns", (text) => {
