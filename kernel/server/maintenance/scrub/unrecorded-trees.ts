@@ -21,6 +21,7 @@ import { deletionTimeOf, expiryTimeOf, removalCauseOf } from "../../records/remo
 import type { ExamineOperation } from "../../state/maintenance/presence.ts";
 import { setProblem } from "../../state/monitoring/problems.ts";
 import { type NodeState, requestDisk } from "../../state/node-state.ts";
+import type { PeerReport } from "../../state/replication/catch-up.ts";
 import { logAt } from "../../state/replication/records.ts";
 import { nextRetryAt } from "../gc/delete-queue.ts";
 import { pathStateAt } from "../../state/path-state.ts";
@@ -101,12 +102,14 @@ function applyExamination(
 }
 
 /** The remedy of an unrecorded tree deletes its path on every server, so it must not be given for a path that is live elsewhere. */
-function mayPeerReplace({ catalog, admission, antiEntropy }: NodeState, path: VPath): boolean {
-  const [{ isDone, awaited }, base] = [antiEntropy.catchUp, parentOf(path) ?? path];
+function mayPeerReplace({ catalog, admission, antiEntropy, config, now }: NodeState, path: VPath): boolean {
+  const [{ awaited, reports }, base] = [antiEntropy.catchUp, parentOf(path) ?? path];
+  const differs = ({ seenAt, isComplete, unmatched }: PeerReport): boolean =>
+    now.mono - seenAt < config.limits.silenceMs && (!isComplete || unmatched.has(base));
   return (
     getEntry(catalog, path).pending !== null ||
     [...admission.uploads.values()].some((each) => each.path === path) ||
-    (!isDone && (awaited === null || awaited.has(path) || awaited.has(base))) ||
+    ((awaited === null || awaited.has(path) || awaited.has(base)) && [...reports.values()].some(differs)) ||
     [...antiEntropy.inFlight.values()].some((each) => each.base === base && each.undecided !== 0)
   );
 }

@@ -7,7 +7,16 @@ import { PATH, serverAfter } from "../../records/records-rig.ts";
 test.each([
   ["no peer has the path", [`state of ${PATH}`], () => {}],
   ["a peer's signature is being verified", [], ({ admission }) => admission.uploads.set(1, { path: PATH })],
-  ["the peers have not reported yet", [], ({ antiEntropy }) => (antiEntropy.catchUp.isDone = false)],
+  [
+    "a peer's digest differs",
+    [],
+    ({ antiEntropy, now }) =>
+      antiEntropy.catchUp.reports.set("", {
+        seenAt: now.mono,
+        isComplete: true,
+        unmatched: new Map([["/site", ""]]),
+      }),
+  ],
   [
     "a peer's listing is in flight",
     [],
@@ -15,7 +24,6 @@ test.each([
   ],
 ])("if %s, an unrecorded tree has the problems %j", (_, expected, prepare) => {
   const node = serverAfter("start", {});
-  Object.assign(node.antiEntropy.catchUp, { isDone: true, awaited: null });
   prepare(node);
   scheduleExamination(node.presence, PATH, Infinity, false);
   const examination = node.presence.examinations.get(PATH);
