@@ -104,6 +104,10 @@ function explain({ about, what, code, fields }: ReportedProblem): {
     : (messageOf(code, fields) ?? splitLegacyRemedy(about, what) ?? what);
   if (typeof message !== "string") return message;
   const { kind } = parseSubject(about);
-  const general = kind === null ? "See the server's log." : PROBLEMS[kind][1];
+  const sentences = (kind === null ? "See the server's log." : PROBLEMS[kind][1]).split(/(?<=\.) /);
+  // The message may end with a part of the general remedy.
+  const isNew = (sentence: string, at: number): boolean =>
+    at === 0 || !message.includes(sentence.slice(1, -1));
+  const general = sentences.filter(isNew).join(" ");
   return { cause: message, remedy: general.replace(/^./, (first) => first.toLowerCase()).replace(/\.$/, "") };
 }

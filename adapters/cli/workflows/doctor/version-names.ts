@@ -1,6 +1,6 @@
 /** Names the versions in the findings of `ciruela doctor` for a person, as `status` does. */
 import { historyPagePath } from "../../../../kernel/boundary/status/status-page-parser.ts";
-import { type ListedVersion, parseListedVersions } from "../../../../kernel/client/survey/history-page.ts";
+import { type ListedVersion, parseListedVersions } from "../../../../kernel/client/survey/survey.ts";
 import type { ClusterAccess } from "../../../client/connection/cluster-access.ts";
 import { createStatusClient } from "../../../client/connection/status-client.ts";
 import type { ClusterFacts } from "../../../client/diagnosis/cluster-facts.ts";

@@ -429,10 +429,10 @@ function describeDamage(finding: string, remedy: string): string {
 function describeHookFailure(
   event: string,
   fields: Pick<ProblemFields, "image" | "interim" | "detail">,
-): Message {
+): string {
   // No server keeps an interim image for a retry.
   const retry = fields.interim ? "" : ", or fix the server and run `ciruela release retry`";
-  return withRemedy(`${event} ${fields.image.slice(0, 8)}${detailOf(fields)}`, `deploy a corrected version${retry}`, "; ");
+  return `${event} ${fields.image.slice(0, 8)}${detailOf(fields)}; deploy a corrected version${retry}`;
 }
 
 function detailOf({ detail }: Pick<ProblemFields, "detail">): string {
