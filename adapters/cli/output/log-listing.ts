@@ -7,11 +7,7 @@ import { type ListedEvent, listLog } from "../../client/records/read-log.ts";
 import type { RecordCommand } from "../../client/records/record-tasks.ts";
 import { joinWithAnd, keyName } from "../../client/report/format.ts";
 import { jsonObject } from "../../client/report/json-schema.ts";
-import {
-  formatAnnotations,
-  formatUtcTime,
-  recordJsonOf,
-} from "../../client/report/notices/record-messages.ts";
+import { formatAnnotations, recordJsonOf } from "../../client/report/notices/record-messages.ts";
 import type { Reporter } from "../../client/report/reporter.ts";
 import { printable, shortId } from "../../client/report/text-formatting.ts";
 import type { TrustPolicy } from "../../client/trust/trusted-keys.ts";
@@ -21,9 +17,9 @@ import { failWithReason } from "./failures.ts";
 import { failRecordCommand } from "./record-results.ts";
 import { eventCellOf, explainUnknown, labelOfEvent } from "./terminal/event-cells.ts";
 import { type Cell, fitTable, type Reduction } from "./terminal/fitted-table.ts";
-import { ageCellOf, annotationCellsOf, COMMIT_WIDTH } from "./terminal/version-cells.ts";
+import { annotationCellsOf, COMMIT_WIDTH, timeCellOf } from "./terminal/version-cells.ts";
 
-const HEADERS = ["TIME", "EVENT", "PATH", "VERSION", "BY", "SIGNATURE", "COMMIT", "MESSAGE"] as const;
+const HEADERS = ["TIME (UTC)", "EVENT", "PATH", "VERSION", "BY", "SIGNATURE", "COMMIT", "MESSAGE"] as const;
 const REDUCTIONS: readonly Reduction<(typeof HEADERS)[number]>[] = [
   ["MESSAGE", "abbreviate"],
   ["MESSAGE", 50],
@@ -32,7 +28,7 @@ const REDUCTIONS: readonly Reduction<(typeof HEADERS)[number]>[] = [
   ["BY", 20],
   ["COMMIT", COMMIT_WIDTH],
   ["MESSAGE", 30],
-  ["TIME", "abbreviate"],
+  ["TIME (UTC)", "abbreviate"],
   ["EVENT", "abbreviate"],
   ["COMMIT", "abbreviate"],
   ["BY", 12],
@@ -122,7 +118,7 @@ function rowOf(
   const inner = path.startsWith(`${listedPath}/`) ? path.slice(listedPath.length + 1) : path;
   const names = joinWithAnd(signers.map(({ key, comment }) => keyName(key, comment)));
   return [
-    [formatUtcTime(time), ageCellOf(time, nowMs)[1]],
+    timeCellOf(time, nowMs),
     eventCellOf(event),
     path === listedPath ? "" : [printable(path), printable(inner)],
     shortId(image ?? ""),

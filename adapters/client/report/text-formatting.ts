@@ -56,7 +56,7 @@ const SHORT_ID_LENGTH = 8;
 export function shortId(image: string, others: readonly string[] = []): string {
   let length = SHORT_ID_LENGTH;
   for (const other of others.filter((each) => each !== image))
-    while (other.startsWith(image.slice(0, length))) length += 1;
+    while (length < image.length && other.startsWith(image.slice(0, length))) length += 1;
   return image.slice(0, length);
 }
 

@@ -121,7 +121,7 @@ function eventsIn(log: RecordLog, entry: LogEntry): readonly LogEvent[] {
       ...event,
       action,
       timestamp: time,
-      time: Math.max(time, record?.statement.issued ?? 0),
+      time: Math.max(time, record?.statement.issued ?? 0, record?.statement.undo?.time ?? 0),
       annotations: annotationsAt(log, path, { image, timestamp: time }),
       records: record === null ? records : [...records, record],
     };

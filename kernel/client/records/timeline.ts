@@ -9,7 +9,7 @@ import type { ImageId } from "../../core/model/ids.ts";
 import type { Origin } from "../../core/model/origin.ts";
 import { RECORD_KINDS, type Statement } from "../../core/model/record.ts";
 import { deploymentRecordOf, originAt, roleAt } from "../../reconciliation/logged-version.ts";
-import { entryAt, type RecordLog } from "../../reconciliation/record-log.ts";
+import { createRecordLog, entryAt, type RecordLog } from "../../reconciliation/record-log.ts";
 import { rollbackTimestampOf, type VersionRole } from "../../reconciliation/version-role.ts";
 import { parseRfc3339 } from "../../core/base/rfc3339.ts";
 import type { SurveyedServer } from "../survey/state.ts";
@@ -17,12 +17,14 @@ import type { LogEvent } from "./read-log.ts";
 
 /**
  * `hook_failed` means that the version went live, and failed its `after` hook on some server. A version is `undone` if its own
- * command or its canaries have cancelled it for another or an unknown reason, and `cancelled` if a user has.
+ * command has cancelled it for another or an unknown reason, and `cancelled` if a user has.
  */
 export type EventOutcome =
   | "live"
   | "hook_failed"
   | "rejected"
+  | "test_failed"
+  | "canary_failed"
   | "undone"
   | "cancelled"
   | "pending"
@@ -39,19 +41,20 @@ type Event = Pick<LogEvent, "path" | "image" | "timestamp">;
 /** @param servers the survey of the events' path, or none if they have several paths */
 export function judgeEvents<Each extends Event>(
   events: readonly Each[],
-  log: RecordLog,
+  merged: RecordLog | null,
   servers: readonly SurveyedServer[],
 ): readonly (Each & JudgedEvent)[] {
+  const log = merged ?? createRecordLog();
   const proven = findProvenVersions(log);
   return events.map((event) => {
     const { path, image, timestamp } = event;
     if (image === null || timestamp === null) return { ...event, outcome: null, origin: undefined };
     const reported = findReportedOutcome(servers, image, timestamp);
     const isProven = proven.has(`${path} ${timestamp} ${image}`);
-    const outcome =
-      reported === "hook_failed" || reported === "rejected"
-        ? reported
-        : (findCancellation(log, event, timestamp) ?? reported ?? (isProven ? "live" : "unknown"));
+    const cancellation = findCancellation(log, event, timestamp);
+    const isExplained =
+      reported === "rejected" || (reported === "hook_failed" && cancellation !== "canary_failed");
+    const outcome = isExplained ? reported : (cancellation ?? reported ?? (isProven ? "live" : "unknown"));
     return { ...event, outcome, origin: originAt(log, path, { image, timestamp }) };
   });
 }
@@ -85,12 +88,13 @@ function findCancellation(log: RecordLog, { path, image }: Event, timestamp: num
   )?.statement.image;
   if (restored === undefined || roleAt(log, path, { image: restored, timestamp: time }) !== "cancel")
     return null;
-  // A job's own cancellation states no later start than its version, and the rollback of a rollout has no record of its own.
-  const { issued } = deploymentRecordOf(entry, restored)?.statement ?? {};
-  const isPresigned = entryAt(log, path, timestamp)?.records.some(
-    ({ statement }) => statement.fallback === restored,
-  );
-  return (issued === undefined ? isPresigned : issued <= time) ? "undone" : "cancelled";
+  const { issued, undo } = deploymentRecordOf(entry, restored)?.statement ?? {};
+  if (undo?.cause === "test") return "test_failed";
+  if (undo?.cause === "hook") return "hook_failed";
+  // An older client states no cause, but its own cancellation has started no later than its version.
+  if (issued !== undefined) return issued <= time ? "undone" : "cancelled";
+  const rollout = entryAt(log, path, timestamp)?.records ?? [];
+  return rollout.some(({ statement }) => statement.fallback === restored) ? "canary_failed" : "cancelled";
 }
 
 /** Returns the versions that a client has confirmed, or on which a later record builds, as `PATH TIMESTAMP IMAGE`. */

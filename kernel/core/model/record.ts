@@ -26,6 +26,8 @@ export type DeploymentFields = Annotations & {
   readonly base?: ImageId;
   readonly origin?: Origin;
   readonly step?: StepBuilds;
+  /** When `--rollback-on-failure` signed this cancellation, and why: `test`, `hook` or `rejection`. Only `history` reads it. */
+  readonly undo?: { readonly time: number; readonly cause: string };
 };
 
 export type Statement = DeploymentFields & {

@@ -69,6 +69,7 @@ const STATEMENT: Codec<Statement> = struct({
   fallback: optional(image),
   fallbackExpires: optional(time),
   issued: optional(time),
+  undo: optional(struct({ time, cause: text })),
   ...ANNOTATIONS,
 });
 const RECORD_PAYLOAD = tuple({ domain: oneOf(["ciruela record"]), statement: STATEMENT });

@@ -24,6 +24,8 @@ const PAST_TENSES: ReadonlyMap<string, string> = new Map([
 const OUTCOMES: Readonly<Record<Exclude<EventOutcome, "live">, string>> = {
   hook_failed: "hook failed",
   rejected: "rejected",
+  test_failed: "test failed",
+  canary_failed: "canary failed",
   undone: "failed",
   cancelled: "cancelled",
   pending: "in progress",

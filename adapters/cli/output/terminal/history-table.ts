@@ -10,10 +10,9 @@ import type { VersionEntry } from "../../../client/read/list-versions.ts";
 import type { ImageId, VPath } from "../../../../kernel/core/model/ids.ts";
 import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
 import { type Cell, fitTable, type Reduction } from "./fitted-table.ts";
-import { annotationCellsOf, COMMIT_WIDTH } from "./version-cells.ts";
+import { annotationCellsOf, COMMIT_WIDTH, timeCellOf } from "./version-cells.ts";
 import type { VersionLabel } from "../../../client/report/version-label.ts";
 import type { BuildIds } from "../../../../kernel/client/deployment/build-ids.ts";
-import { formatUtcTime } from "../../../client/report/notices/record-messages.ts";
 import { eventCellOf, explainUnknown, type HistoryEvent, labelOfEvent } from "./event-cells.ts";
 import { arrangeRows, type HistoryRow } from "./history-rows.ts";
 
@@ -129,12 +128,6 @@ export function renderHistory(view: HistoryView, terminalColumns: number): reado
         : `${path} ${removal}`
       : `${path} is serving ${shortId(releaseIdOf(current), images)} on ${current.servers[0]} of ${pluralise(current.servers[1], "server")}.`,
   ];
-}
-
-/** Returns a time such as `2027-01-05 14:20:31`. It is abbreviated to `14:20:31` today, and otherwise to `01-05 14:20`. */
-function timeCellOf(timeMs: number, nowMs: number): readonly [full: string, short: string] {
-  const [time = "", now = ""] = [timeMs, nowMs].map((each) => formatUtcTime(each).replace(" UTC", ""));
-  return [time, time.slice(0, 10) === now.slice(0, 10) ? time.slice(11) : time.slice(5, 16)];
 }
 
 function describeRun({ events }: HistoryRow): Cell {

@@ -16,6 +16,12 @@ export function ageCellOf(timeMs: number, nowMs: number): readonly [full: string
   return [age, age.replace(/(\d) (\w)\w+/, "$1$2")];
 }
 
+/** Returns a time such as `2027-01-05 14:20:31`. It is abbreviated to `14:20:31` today, and otherwise to `01-05 14:20`. */
+export function timeCellOf(timeMs: number, nowMs: number): readonly [full: string, short: string] {
+  const [time = "", now = ""] = [timeMs, nowMs].map((each) => formatUtcTime(each).replace(" UTC", ""));
+  return [time, time.slice(0, 10) === now.slice(0, 10) ? time.slice(11) : time.slice(5, 16)];
+}
+
 /** Returns the cells `COMMIT` and `MESSAGE`. The second has the first line of the message, and the other annotations. */
 export function annotationCellsOf(
   annotations: VersionLabel | null | undefined,

@@ -3,7 +3,6 @@ import { buildIdOf, type BuildIds, recordLog } from "../../../../kernel/client/d
 import { judgeEvents } from "../../../../kernel/client/records/timeline.ts";
 import { RECORD_KINDS } from "../../../../kernel/core/model/record.ts";
 import { releaseIdOf } from "../../../../kernel/core/model/release.ts";
-import { createRecordLog } from "../../../../kernel/reconciliation/record-log.ts";
 import { ROLES } from "../../../../kernel/reconciliation/version-role.ts";
 import type { VersionEntry, VersionList } from "../../../client/read/list-versions.ts";
 import type { listLog } from "../../../client/records/read-log.ts";
@@ -20,8 +19,8 @@ export function mergeTimeline(
   listed: Awaited<ReturnType<typeof listLog>> | null,
   builds: BuildIds,
 ): readonly HistoryEvent[] {
-  const { events = [], log = createRecordLog() } = listed?.ok === true ? listed.value : {};
-  recordLog(builds, log);
+  const { events = [], log = null } = listed?.ok === true ? listed.value : {};
+  if (log !== null) recordLog(builds, log);
   const logged = events.filter((each) => each.path === path && each.action !== RECORD_KINDS.approve);
   const named = new Set(logged.map(({ image }) => image && buildIdOf(builds, image)));
   const unlogged = entries.filter((each) => !named.has(releaseIdOf(each)));

@@ -102,15 +102,24 @@ export function* undoFailedDeployment(
     }
     if (step.kind !== "cancel") return step;
     if (checkSigner(run, place, step.target) !== null) return { kind: "no_target" };
+    const time = yield* wallTime(run);
+    const cause = hasFailedTest
+      ? "test"
+      : failed.wasRejected && !transfer.hasHookFailed
+        ? "rejection"
+        : "hook";
     const job = {
       source: "" as RootName,
       path: place.path,
       mode: "replace",
       known: step.target.image,
       startedAt: command.request.startedAt, // A job that has started since must not be superseded.
-      record: annotationsOf({ environment: transfer.job.record?.environment }),
+      record: {
+        ...annotationsOf({ environment: transfer.job.record?.environment }),
+        undo: { time: Math.floor(time), cause },
+      },
       ...knownServersOf(view),
-      ...planCancellation(history, step.from, step.target.image, yield* wallTime(run)),
+      ...planCancellation(history, step.from, step.target.image, time),
     } as const;
     const rules = { confirm: view.responding.length, deadlineMs: yield* remainingTime(run.deadline) };
     yield* runTask("upload", { job, entryPoints: fallbacksOf(view), rules, isSilent: true, onReport() {} });

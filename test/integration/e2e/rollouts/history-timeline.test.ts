@@ -60,9 +60,9 @@ test("history tells which commit was live, and why", async () => {
     "changed, kept, 4444444+",
     "deployed, kept, 4444444",
     "rolled back, kept, 1111111+",
-    "failed, gone, 3333333",
+    "test failed, gone, 3333333",
     "rolled back, kept, 1111111+",
-    "failed, gone, 2222222",
+    "hook failed, gone, 2222222",
     "4 changes, kept, 1111111+",
     "deployed, changed, 1111111",
   ]);
@@ -86,26 +86,39 @@ test("doctor and delete name a version by its commit, but only in a terminal", a
   expect(await timeline()).toContain("hook failed, kept, 5555555");
   expect((await run("delete", "--dry-run")).stdout).toMatch(/^Would delete \S+ \(version \w{8}\) from 3/);
   expect(await atTerminal("delete", "--yes")).toMatch(named);
+  expect((await run("history", "--concise")).stdout).toMatch(/^[\d :-]+ deleted +key$/m);
+});
+
+test("an automatic rollback has its own time", async () => {
+  await sync(1, "good");
+  await sync(2, "good", "--rollback-on-failure", "--test", "sleep 1; false");
+  const [undone, deployed] = parseJsonRows(await run("history", "--all", "--json")).map(({ time }) =>
+    Date.parse(time),
+  );
+  expect(undone - deployed).toBeGreaterThanOrEqual(1_000);
 });
 
 test.each([
   ["slow", [], 0],
   ["slow", ["--concise", "--rollback-on-failure", "--confirm", "all"], 0],
   ["slow-unhealthy", [], 3],
-])("if a change overlaps the hook of a %s build, with %j, sync exits with %i", async (page, options, expected) => {
-  await sync(6, "good");
-  writeFileSync(rig.path("held"), "");
-  rmSync(rig.path("started"), { force: true });
-  const job = sync(7, page, ...options, ...(options.length === 0 ? ["--json"] : []));
-  await until("the hook runs", () => existsSync(rig.path("started")));
-  const change = putRates("1");
-  await until("the change is live", () =>
-    SERVERS.every((server) => existsSync(join(rig.rootOf(server), `p${paths}/rates`))),
-  );
-  rmSync(rig.path("held"));
-  const [result] = await Promise.all([job, change]);
-  expect(result.status, result.stderr).toBe(expected);
-  if (options.length > 0) expect(result.stdout + result.stderr).toMatch(/^Deployed .* on 3 of 3 servers/m);
-  else expect(parseJsonRows(result).at(-1)).toMatchObject({ ok: expected === 0 });
-  if (expected === 0) expect(result.stdout + result.stderr).not.toMatch(/superseded|newer version/);
-});
+])(
+  "if a change overlaps the hook of a %s build, with %j, sync exits with %i",
+  async (page, options, expected) => {
+    await sync(6, "good");
+    writeFileSync(rig.path("held"), "");
+    rmSync(rig.path("started"), { force: true });
+    const job = sync(7, page, ...options, ...(options.length === 0 ? ["--json"] : []));
+    await until("the hook runs", () => existsSync(rig.path("started")));
+    const change = putRates("1");
+    await until("the change is live", () =>
+      SERVERS.every((server) => existsSync(join(rig.rootOf(server), `p${paths}/rates`))),
+    );
+    rmSync(rig.path("held"));
+    const [result] = await Promise.all([job, change]);
+    expect(result.status, result.stderr).toBe(expected);
+    if (options.length > 0) expect(result.stdout + result.stderr).toMatch(/^Deployed .* on 3 of 3 servers/m);
+    else expect(parseJsonRows(result).at(-1)).toMatchObject({ ok: expected === 0 });
+    if (expected === 0) expect(result.stdout + result.stderr).not.toMatch(/superseded|newer version/);
+  },
+);

@@ -152,7 +152,7 @@ test("a failed canary and a rejected version leave the old pages live, with the 
   await until("the canary has rolled back", () => state() === "good: first good unhealthy");
   expect(await history()).toHaveLength(3);
   const [, logged] = /shows this build as (\w{8})/.exec(canary.stderr) ?? [];
-  expect((await run("history", "--concise")).stdout).toMatch(new RegExp(`hook failed +${logged} +kept`));
+  expect((await run("history", "--concise")).stdout).toMatch(new RegExp(`canary failed +${logged} +kept`));
   const invalid = words(sourceOf("page", { "about.html": "invalid" }), "--concise");
   const [, planned] = /would deploy (\w{8})/.exec((await rig.client([...invalid, "--dry-run"])).stdout) ?? [];
   const [, live] = /is serving (\w{8})/.exec((await run("history", "--concise")).stdout) ?? [];

@@ -81,15 +81,15 @@ test("history --all abbreviates times and paths before it truncates a message", 
   expect(
     [80, 120].map((columns) => renderLog(events, "/preview", NOW, columns).join("\n")).join("\n\n"),
   ).toMatchInlineSnapshot(`
-    "TIME     EVENT        PATH   VERSION   BY         COMMIT         MESSAGE
-    10m ago  rolled back  pr-42  11111111  deploy@ci  3f9c3f9        Fix the menu...
-    20m ago  rolled back  pr-42  22222222  deploy@ci  3f9c3f9-dirty  Add prices
+    "TIME (UTC)   EVENT        PATH   VERSION   BY         COMMIT
+    12-31 23:50  rolled back  pr-42  11111111  deploy@ci  3f9c3f9
+    12-31 23:40  rolled back  pr-42  22222222  deploy@ci  3f9c3f9-dirty
 
     Use --plain to see the full details.
 
-    TIME                     EVENT        PATH            VERSION   BY         COMMIT         MESSAGE
-    2026-12-31 23:50:00 UTC  rolled back  /preview/pr-42  11111111  deploy@ci  3f9c3f9        Fix the menu on small screens
-    2026-12-31 23:40:00 UTC  rolled back  /preview/pr-42  22222222  deploy@ci  3f9c3f9-dirty  Add prices"
+    TIME (UTC)           EVENT        PATH            VERSION   BY         COMMIT         MESSAGE
+    2026-12-31 23:50:00  rolled back  /preview/pr-42  11111111  deploy@ci  3f9c3f9        Fix the menu on small screens
+    2026-12-31 23:40:00  rolled back  /preview/pr-42  22222222  deploy@ci  3f9c3f9-dirty  Add prices"
   `);
 });
 
