@@ -128,7 +128,7 @@ async function expandNamedPath(
   const { edits, locals, pipes } = expansion;
   const entry = pipes.has(change) ? null : observeLocalEntry(file, true);
   if (entry?.stats.isFile() === true) {
-    expansion.named.push({ path, size: Number(entry.stats.size), content: file.toString() });
+    expansion.named.push({ path, size: entry.stats.size, content: file.toString() });
     return expandEntry(entry, path, expansion, null);
   }
   if (entry?.stats.isDirectory() === true) {

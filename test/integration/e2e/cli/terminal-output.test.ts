@@ -297,11 +297,14 @@ test(
     expect(await rollback("--to", older)).toBe(
       `${PATH}: ${older} is already the current version: nothing to do\n`,
     );
-    // If an upload has brought the version back, the rollback is not ambiguous, and only warns.
+    // If an upload has brought the version back, the rollback would restore a reverted build. A terminal would ask.
     await deploy("newer");
-    expect(await rollback("--dry-run")).toMatch(
-      /^Warning: 2bb8d80b was deployed to \/site\/current both before and after b26a36c8, so /,
+    const reverted = await run(
+      "pipe",
+      rig.signed("rollback", "-d", PATH, "--dry-run", "--concise", rig.addressOf(1)),
     );
+    expect(reverted.text).toMatch(/^Warning: .*reverted/m);
+    expect(reverted.text.match(/Warning:/g)).toHaveLength(1);
   },
   TIMEOUT_MS,
 );

@@ -53,6 +53,7 @@ const run = (command: string, ...more: readonly string[]): Promise<ProcessResult
   return rig.client(rig.signed(name, ...rest, "-d", PATH, ...more, rig.addressOf(1)), editor());
 };
 const PUT = "put-file -s LOCAL -f /readme";
+const untrustedKeyWarning = (): string => `from the untrusted key "mallory" (${fingerprint})`;
 const untrustedKeyMessage = (): string =>
   `was signed by a key that you do not trust yet: ${fingerprint}, which the server calls "mallory"`;
 
@@ -71,7 +72,7 @@ test.each([
     ]);
     expect(parseJsonRows(refused).at(-1)?.["message"]).toContain(untrustedKeyMessage());
     const warned = await run(command);
-    expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(`the untrusted key "mallory" (${fingerprint})`) });
+    expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyWarning()) });
     expect(warned.stderr).toContain(`"${file}": ${line}\n`);
     expect([servedFile("readme"), existsSync(file)]).toEqual(["changed", false]);
   },
@@ -219,7 +220,7 @@ describe.runIf(canMount)("mount commit", () => {
     });
     expect(await mounts.control("commit", "m")).toMatchObject({
       status: 0,
-      stderr: expect.stringContaining(untrustedKeyMessage()),
+      stderr: expect.stringContaining(untrustedKeyWarning()),
     });
     change("two");
     const own = await mounts.control("commit", "m", "--trusted-keys", ownKeyFile);
@@ -227,7 +228,7 @@ describe.runIf(canMount)("mount commit", () => {
     await uploadBy(other);
     change("three");
     const redone = await mounts.control("commit", "m", "--redo");
-    expect(redone).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyMessage()) });
+    expect(redone).toMatchObject({ status: 0, stderr: expect.stringContaining(untrustedKeyWarning()) });
     expect([servedFile("three"), await mounts.control("end", "m")]).toMatchObject(["three", { status: 0 }]);
   });
 });

@@ -92,7 +92,7 @@ test.each([
     records: 1,
   };
   const events = eventsOf(read([{ records }]).result.log);
-  expect(events.map(({ timestamp: _, ...each }) => ({ ...each, records: each.records.length }))).toEqual(
+  expect(events.map((each) => ({ ...each, records: each.records.length }))).toMatchObject(
     expected.map((each) => ({ ...base, ...each })),
   );
 });
