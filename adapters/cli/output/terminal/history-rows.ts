@@ -59,7 +59,7 @@ function foldChanges(events: readonly HistoryEvent[]): readonly HistoryRow["even
       run !== undefined &&
       isChange(run[0]) &&
       isChange(event) &&
-      run[0].origin?.root?.id === event.origin?.root?.id &&
+      new Set([run[0], event].flatMap(({ origin }) => origin?.root?.id ?? [])).size <= 1 &&
       (event.outcome === run[0].outcome || (event.outcome === "unknown" && run[0].outcome === "live"));
     if (continues) run.push(event);
     else runs.push([event]);
