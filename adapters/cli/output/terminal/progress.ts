@@ -8,6 +8,7 @@ import { describeMissingServer, withSubject } from "../../../client/report/serve
 import { serverNamesOf } from "../../../client/report/server-names.ts";
 import { adviseFewerServers } from "./upload-summary.ts";
 import type { ReportOf } from "../../../client/report/report-types.ts";
+import { formatBytes } from "../../../client/report/text-formatting.ts";
 import { wrapText } from "../../args/wrap-text.ts";
 
 const WAIT_REASONS_MAX = 4;
@@ -33,6 +34,22 @@ export function drawProgress(
     return [...wrapped.slice(0, share - 1), wrapped.slice(share - 1).join(" ")].filter(Boolean);
   });
   return [...bars, ...lines.slice(0, freeRows).map((line) => truncateToWidth(`  ${line}`, screen.columns))];
+}
+
+/** Returns the progress for a log, in which a bar that is never redrawn has no use. */
+export function describeProgress(
+  label: string,
+  upload: UploadStatus,
+  hasAmount: boolean,
+  screen: Screen,
+  nowMs: number,
+): readonly string[] {
+  const [, servers = "", ...reasons] = drawProgress([], [upload], { ...screen, color: false }, nowMs);
+  const amount =
+    hasAmount && upload.held !== null
+      ? `${upload.held}% on the servers, ${formatBytes(upload.sentBytes)} sent; `
+      : "";
+  return servers === "" ? reasons : [`${label}: ${amount}${servers.trim()}`, ...reasons];
 }
 
 /**

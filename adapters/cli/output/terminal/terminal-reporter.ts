@@ -31,7 +31,7 @@ import {
 } from "../../../client/report/notices/waiting-messages.ts";
 import { capitalise, joinNames, keyName } from "../../../client/report/format.ts";
 import { describeStart, type ReleaseOperation } from "../../../client/report/operation-messages.ts";
-import { drawProgress } from "./progress.ts";
+import { describeProgress, drawProgress } from "./progress.ts";
 import { type CommandError, summariseCommand } from "./command-summary.ts";
 import { createServerNames } from "../../../client/report/server-names.ts";
 import {
@@ -132,14 +132,16 @@ export function createTerminalReporter(options: TerminalReporterOptions): Report
   function showProgress(report: UploaderReport, upload: UploadStatus | null): void {
     if (canRedraw)
       region.show(drawProgress([...state.scans.values()], [...state.uploads.values()], screen(), now()));
-    else if (report.type === "scan" || report.type === "progress" || report.type === "waiting") {
-      const lines = drawProgress(
-        report.type === "scan" ? [report] : [],
-        upload === null ? [] : [upload],
-        { ...screen(), color: false },
-        now(),
+    else if (report.type === "scan")
+      write(stderr, drawProgress([report], [], { ...screen(), color: false }, now()));
+    else if (upload !== null && (report.type === "progress" || report.type === "waiting")) {
+      // Progress is reported rarely here, so a `waiting` report has the newer state of the servers.
+      const current =
+        report.type === "waiting" ? { ...upload, missing: report.servers, unconfirmed: [] } : upload;
+      write(
+        stderr,
+        describeProgress(labelOfUpload(upload), current, report.type === "progress", screen(), now()),
       );
-      write(stderr, lines);
     }
   }
 

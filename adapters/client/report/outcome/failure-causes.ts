@@ -31,6 +31,10 @@ export function describeFailureCauses(
   ignored: readonly string[] = [],
 ): readonly (readonly string[])[] {
   const rejections = unexplainedRejectionsOf(upload).filter(({ reason }) => !ignored.includes(reason));
+  // The outcome's own line states the space that a single server is missing.
+  const isStated =
+    rejections.length === 1 && rejections[0]?.reason === "no_space" && rejections[0].detail !== undefined;
+  if (isStated && hookFailuresOf(upload).length === 0 && upload.finished?.ok === false) return [];
   const byReason = [...groupBy(rejections, ({ reason }) => reason)].toSorted(([a], [b]) =>
     compareNames(a, b),
   );

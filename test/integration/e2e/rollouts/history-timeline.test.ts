@@ -122,3 +122,18 @@ test.each([
     if (expected === 0) expect(result.stdout + result.stderr).not.toMatch(/superseded|newer version/);
   },
 );
+
+test("the log of a slow job names the hook that it waits for, and has no progress bar", async () => {
+  writeFileSync(rig.path("held"), "");
+  const source = writeFileTree(rig.path("slow"), { page: "slow" });
+  const job = rig.spawnClient(
+    rig.signed("sync", "--concise", "--replace", `${source}:${path()}`, rig.addressOf(1)),
+  );
+  job.stderr?.on(
+    "data",
+    (chunk) => String(chunk).includes("running after") && rmSync(rig.path("held"), { force: true }),
+  );
+  const { stderr } = await collectOutput(job);
+  expect(stderr).toMatch(/^\/site\/p\d+: running after: n\d/m);
+  expect(stderr).not.toMatch(/\[[#-]+\]/);
+});

@@ -26,8 +26,11 @@ test("names the retained file that does not fit, and --drop-retained removes it"
     return rig.client(rig.signed("sync", ...common, ...options, rig.addressOf(1)));
   }
   expect((await sync("one", {})).status).toBe(0);
-  const large = await sync("large", { "assets/video": randomBytes(2_500_000).toString("hex") });
-  expect(large.status).toBe(3);
+  const large = await sync("large", { "assets/video": randomBytes(2_500_000).toString("hex") }, "--concise");
+  expect([large.status, large.stderr.match(/the version needs|disk is full/g)]).toEqual([
+    3,
+    ["the version needs"],
+  ]);
 
   const blocked = await sync("small", {});
   expect(blocked.status).toBe(3);
