@@ -52,7 +52,7 @@ import { receivePeerRecords } from "../../records/receive-records.ts";
 import { handlePeerLogDigest, requestLogComparison } from "../../records/reconcile-logs.ts";
 import { forgetHolder, recordHolder } from "../../maintenance/scrub/missing-paths.ts";
 import { requestPage, sendGossip, sendPeerRequest } from "../../state/network-effects.ts";
-import { forgetDifferences, recordDifferences } from "./differences.ts";
+import { forgetDifferences, hasRecords, recordDifferences } from "./differences.ts";
 
 export const RECONCILIATIONS_MAX = 64;
 /** Number of entries requested in a partial listing, as a fraction of the limit `longListingEntries`. */
@@ -115,7 +115,9 @@ export function handlePeerDigest(node: NodeState, base: VPath, digest: Digest, a
   if (!isBaseOf(directory, base)) return reportLevelMismatch(node, directory, { base, address });
   const key = listingKeyOf(base, digest);
   const reconciled = state.reconciled.get(key);
-  if (reconciled !== undefined && reconciled.until > node.now.mono && reconciled.recheckAt > node.now.wall) {
+  const isCached =
+    reconciled !== undefined && reconciled.until > node.now.mono && reconciled.recheckAt > node.now.wall;
+  if (isCached && (reconciled.needsRecords !== true || hasRecords(node, address))) {
     clearPartialListings(state.partialListings, base, digest, address);
     if (reconciled.isBehind) notifyLaggingPeer(node, base, address);
     return;
@@ -255,7 +257,11 @@ export function processListing(node: NodeState, key: ListingKey, listing: Listin
   const local = isWhole ? [...entries] : listing.flatMap(([name]) => entryOf(entries, name));
   const { decisions, offers } = offersOf(node, { base, directory, listing, address, key }, local);
   if (isWhole) reviewConflicts(node, base, reconciliation.sources, decisions);
-  recordDifferences(node, { base, directory, address, key, isWhole }, decisions);
+  reconciliation.needsRecords = recordDifferences(
+    node,
+    { base, directory, address, key, isWhole },
+    decisions,
+  );
   recordComparedListing(node, key, offers, restorable);
   const validFrom = ({ theirs }: Extract<ListingDecision, { kind: "future" }>): number =>
     theirs.timestamp - node.config.limits.futureSkewMs;

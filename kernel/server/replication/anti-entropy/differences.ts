@@ -39,11 +39,13 @@ type ComparedListing = {
   readonly isWhole: boolean;
 };
 
+/** Returns true if a peer without records would differ with the same listing, although this one does not. */
 export function recordDifferences(
   node: NodeState,
   listing: ComparedListing,
   decisions: readonly ListingDecision[],
-): void {
+): boolean {
+  let needsRecords = false;
   const [{ base, address, key }, { differences }, seenAt] = [listing, node.antiEntropy, node.now.mono];
   const before = new Map(differences);
   if (listing.isWhole) forgetDifferences(node, base, address);
@@ -51,10 +53,12 @@ export function recordDifferences(
     if (decision.kind !== "take" && decision.kind !== "future") continue;
     const [path, version] = [joinVPath(base, decision.name), decision.theirs];
     const code = path === null ? null : causeOf(node, listing, path, decision);
+    needsRecords ||= path !== null && code === null && removalCauseOf(node, path, version) !== null;
     if (path === null || code === null || (differences.size >= DIFFERENCES_MAX && !differences.has(path)))
       continue;
     differences.set(path, { code, version, address, key, since: before.get(path)?.since ?? seenAt, seenAt });
   }
+  return needsRecords && hasRecords(node, address);
 }
 
 export function forgetDifferences(
@@ -83,7 +87,7 @@ function causeOf(
   return decision.isAcceptable || directory.autoClean ? null : "peer_version_replayed";
 }
 
-function hasRecords({ gossip }: NodeState, address: Address): boolean {
+export function hasRecords({ gossip }: NodeState, address: Address): boolean {
   return supportsFeature(peerAt(gossip.view, address) ?? undefined, "records");
 }
 

@@ -43,6 +43,8 @@ export type Reconciliation = {
   recheckAt: number;
   /** True if the peer is missing versions that we have. */
   isBehind: boolean;
+  /** Set if the listing has a removed version, which only a peer that supports records will remove or report. */
+  needsRecords?: boolean;
   attempts: number;
   since: MonoMs;
 };
@@ -61,7 +63,11 @@ export type PeerOffer = {
  * A reconciled digest. It expires at `until` or `recheckAt`, whichever is first. `isBehind` means that peers with this
  * digest are missing some of our versions.
  */
-type ReconciledDigest = { readonly until: MonoMs; readonly recheckAt: number; readonly isBehind: boolean };
+type ReconciledDigest = {
+  readonly until: MonoMs;
+  readonly recheckAt: number;
+  readonly isBehind: boolean;
+} & Pick<Reconciliation, "needsRecords">;
 
 /** The digest of one of our base directories, with the catalog revision and the time at which it was computed. */
 type OwnDigest = { readonly digest: Digest; readonly revision: number; readonly at: UnixMs };
@@ -169,8 +175,10 @@ export function finishReconciliation(
   containedMs: number,
 ): void {
   state.inFlight.delete(key);
-  const { exact, recheckAt, isBehind } = reconciliation;
-  if (exact) cacheReconciledDigest(state, key, { until: (now + containedMs) as MonoMs, recheckAt, isBehind });
+  const { exact, recheckAt, isBehind, needsRecords } = reconciliation;
+  const until = (now + containedMs) as MonoMs;
+  if (exact)
+    cacheReconciledDigest(state, key, { until, recheckAt, isBehind, ...(needsRecords && { needsRecords }) });
 }
 
 export function cacheReconciledDigest(
