@@ -344,10 +344,10 @@ function backOff(
   freeMemory(download);
   // A commit that failed near its end may already have made the image visible, so its path is recovered before the
   // retry. If the error shows that the stage has lost data, restart from loading the index to find the missing blocks.
-  const again =
-    download.staging.mayBePublished || (kind === "commit" && !RELOAD_CODES.includes(code))
-      ? "commit"
-      : "load";
+  // A directory above the stage may have been deleted, and only the preparation creates it again.
+  const isLost =
+    RELOAD_CODES.includes(code) || (code === "missing" && !result.ok && result.isBeforeSwitch === true);
+  const again = download.staging.mayBePublished || (kind === "commit" && !isLost) ? "commit" : "load";
   if (again === "load") forgetStoredBlocks(download);
   else if (!result.ok && result.isBeforeSwitch !== true) download.staging.mayBePublished = true;
   const ms = Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** (download.failures - 1));
