@@ -270,6 +270,7 @@ function dropDownloads(
 function dropDownload(node: NodeState, download: Download): void {
   const { path, pending } = download;
   endDownload(node.downloads, download);
+  node.space.reservations.delete(pending.stage); // The stage may be resumed on another device.
   if (isRescanning(node.directories, keyOf(path))) abortPendingUpload(node.catalog, path, pending.stage);
   endRecycling(node, download, false);
   endSubscriptions(node, download, false);
