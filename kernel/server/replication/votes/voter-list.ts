@@ -92,16 +92,20 @@ function pinnedServersOf(node: NodeState, directory: DirectoryVotes, name: strin
 }
 
 export function machineAt(
-  { config, gossip: { view } }: NodeState,
+  { config, gossip: { view }, membership }: NodeState,
   { machines, stored }: DirectoryVotes,
   { currentPeer, lastMachine, address, name }: PeerListEntry,
 ): MachineId | null {
-  const known = currentPeer?.machine ?? machines.get(address) ?? lastMachine;
-  if (known !== null) return known;
+  const members = stored?.epoch?.members ?? [];
+  const voter = members.find((member) => member.address === address)?.machine ?? null;
   // Debian resolves a host's own name to a loopback address, on which the server may not listen.
   const isOwnName = name === config.hostname && address.endsWith(`:${config.port}`);
-  if (isOwnName || view.loggedOwnAddresses.has(address)) return config.machine;
-  return stored?.epoch?.members.find((member) => member.address === address)?.machine ?? null;
+  const known = currentPeer?.machine ?? machines.get(address) ?? lastMachine;
+  if (known === null && (isOwnName || membership.ownAddresses.has(address))) return config.machine;
+  const seen = known ?? (view.loggedOwnAddresses.has(address) ? config.machine : null);
+  // Anyone can replay one voter's datagram from the address of another, so only TCP may show that the other is gone.
+  const mayBeReplay = seen !== machines.get(address) && members.some(({ machine }) => machine === seen);
+  return (mayBeReplay ? voter : null) ?? seen ?? voter;
 }
 
 /** Returns the servers behind one name, each of which may have an IPv4 and an IPv6 address. */
